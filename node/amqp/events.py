@@ -30,6 +30,10 @@ class Verdict(Enum):
     REJECT = "reject"  # basic.nack and basic.reject without requeue: the messages are dropped, or become dead letters
 
 
+ACKED = Verdict.ACK
+"""For the way of messages: to look up a member of an enum takes as long as to call a function."""
+
+
 @dataclass(slots=True)
 class Login:
     """The client has sent its name and password. Answer with `login_accepted` or `login_refused`.

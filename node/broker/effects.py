@@ -55,6 +55,11 @@ class Slice(NamedTuple):
     redelivered: int
     attempts: int = 0
 
+    @property
+    def ids(self) -> tuple[int, int]:
+        """The first and the last delivery id."""
+        return self.first_id, self.first_id + self.count - 1
+
 
 class Reply(NamedTuple):
     """The answer to the command that carried `ticket` (never 0).
@@ -143,9 +148,9 @@ class AskedBack(NamedTuple):
 
 
 class Rewound(NamedTuple):
-    """The messages that a consumer of this node has returned are ready again.
+    """The group has carried out a `commands.rewind` of a consumer of this node.
 
-    If the group assigned messages to the consumer earlier, their effects come before this one.
+    The deliveries that the group has taken back come before this effect, and all new ones come after it.
     """
 
     consumer: int

@@ -1,5 +1,6 @@
 """Planted bugs of messages that lie ahead of consumers, and of acks that are told together."""
 
+from copy import deepcopy
 from typing import Any
 
 import pytest
@@ -7,9 +8,9 @@ import pytest
 from node.broker.effects import GetResult
 from node.broker.queues import base, commands
 from node.broker.queues.queue import Queue
-from node.session.delivery.consumer import ClientConsumer
 from node.session.delivery.getter import Getter
 from node.session.delivery.settling import Settling
+from node.session.delivery.stock import Stock
 
 Patch = pytest.MonkeyPatch
 
@@ -21,15 +22,14 @@ def what_was_never_sent_is_settled(patch: Patch) -> None:
 
 def what_is_given_back_is_sent_all_the_same(patch: Patch) -> None:
     """A node keeps what it has given back, and sends it with the next ack."""
-    original = ClientConsumer.take_unsent
+    original = Stock.keep
+    patch.setattr(Stock, "keep", lambda stock, count_max: original(deepcopy(stock), count_max))
 
-    def take(consumer: Any, kept: int) -> Any:
-        backlog = consumer.backlog.copy()
-        ranges = original(consumer, kept)
-        consumer.backlog = backlog
-        return ranges
 
-    patch.setattr(ClientConsumer, "take_unsent", take)
+def a_rewind_takes_back_what_was_sent(patch: Patch) -> None:
+    """A rewind begins one delivery too early."""
+    original = commands.rewind
+    patch.setattr(commands, "rewind", lambda consumer, first_id: original(consumer, first_id - 1))
 
 
 def what_comes_back_stands_at_the_end(patch: Patch) -> None:
@@ -69,6 +69,7 @@ def only_one_consumer_is_heard(patch: Patch) -> None:
 MUTANTS = [
     (what_was_never_sent_is_settled, 3),
     (what_is_given_back_is_sent_all_the_same, 6),
+    (a_rewind_takes_back_what_was_sent, 1),
     (what_comes_back_stands_at_the_end, 3),
     (basic_get_takes_a_message_twice, 5),
     (a_broken_order_is_not_marked, 3),

@@ -5,7 +5,7 @@ between the nodes. The node of the consumer says how many messages may lie ahead
 in such a round.
 
 A message ahead was never sent, so it counts as ready. It comes back when another consumer could have it at once
-(`AskedBack`), or when the client settles nothing for a while. Then it is in the queue as if it had never left.
+(`AskedBack`), or when it has lain ahead for too long. Then it is in the queue as if it had never left.
 """
 
 from collections.abc import Iterable
@@ -21,6 +21,15 @@ AHEAD_MAX = 2000
 """The most messages that lie ahead of one consumer."""
 EXPIRY_MS_MIN = 1000
 """A message that expires in less time than this stays in its queue. There it expires in time."""
+TIMEOUT_MS_MIN = 60_000
+"""Nothing lies ahead of a consumer with a shorter timeout, because the timeout counts from the assignment."""
+
+
+def needs_more(consumer: Consumer) -> bool:
+    """Whether a consumer has all the messages that it may have, so that its node should ask for more ahead."""
+    return (
+        consumer.unacked >= consumer.window + consumer.ahead and not 0 < consumer.timeout_ms < TIMEOUT_MS_MIN
+    )
 
 
 def may_lie_ahead(queue: "Queue", now: int) -> bool:

@@ -51,6 +51,8 @@ _PREFETCH_MAX = 0xFFFFFFFF
 
 UNSENT = 2
 """The value of `failed` in a GIVE_BACK of deliveries that were never sent."""
+ALL_IDS = 1 << 62
+"""A delivery id that no consumer reaches."""
 UNLIMITED_WINDOW = 1 << 62
 """The window of a consumer that may hold any number of messages. Nobody can reach it."""
 NO_ACK_WINDOW = 2000
@@ -394,6 +396,11 @@ def unsent(consumer: int, ranges: Sequence[Range]) -> Parts:
     return _command(
         CommandKind.GIVE_BACK, GIVE_BACK.pack(consumer, UNSENT, len(ranges)) + _pack_ranges(ranges)
     )
+
+
+def rewind(consumer: int, first_id: int) -> Parts:
+    """Like `unsent`, for all deliveries from `first_id` on, also those that the node has not heard of yet."""
+    return unsent(consumer, [(first_id, ALL_IDS)])
 
 
 def discard(consumer: int, ranges: Sequence[Range]) -> Parts:

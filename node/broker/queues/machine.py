@@ -18,8 +18,10 @@ from itertools import chain
 from cluster.machine import Meta
 from node.broker.effects import AskedBack, QueueEffect, Refusal, Refused, Rewound
 from node.broker.queues import commands_read, gets, online, picking
+from node.broker.queues.ahead import needs_more
 from node.broker.queues.base import Duties
 from node.broker.queues.commands import (
+    ALL_IDS,
     UNLIMITED_WINDOW,
     UNSENT,
     CommandKind,
@@ -187,7 +189,7 @@ class QueueMachine(ConsumerCommands):
         if found is None:
             return
         consumer, queue = found
-        if queue.ready_count and consumer.unacked >= consumer.window + consumer.ahead:
+        if queue.ready_count and needs_more(consumer):
             self._late = consumer
         self._unrefer(queue, self._release(consumer, queue, ranges))
         self._let_go(consumer, queue)
@@ -219,12 +221,12 @@ class QueueMachine(ConsumerCommands):
             is_marked = self.version < Behaviour.AHEAD
             queue.undo(self._release(consumer, queue, ranges), meta.ts, is_marked=is_marked)
             queue.serve_next()
+            if meta.origin == self._local_node and ranges[-1:] == (ALL_IDS,):
+                self._deliveries.pop(number, None)
+                self._effects.append(Rewound(number))
         else:
             runs = self._release(consumer, queue, ranges)
             queue.give_back(runs, failed=bool(failed), now=meta.ts)
-            if meta.origin == self._local_node:
-                self._deliveries.pop(number, None)
-                self._effects.append(Rewound(number))
         self._let_go(consumer, queue)
         self._follow_up(queue)
 

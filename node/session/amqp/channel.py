@@ -232,7 +232,7 @@ class ChannelSession(InOrder[ChannelEvent]):
     def cancelled(self, consumer: "ClientConsumer") -> None:
         """End a consumer whose queue is gone. The client is told if it can understand that."""
         self.forget(consumer)
-        consumer.backlog.clear()
+        consumer.stock.keep(0)
         if self.session.amqp.capabilities.get("consumer_cancel_notify"):
             self.notify(BasicCancel(consumer_tag=consumer.tag, no_wait=True))
 

@@ -62,7 +62,7 @@ def recover(channel: "ChannelSession", method: methods.BasicRecover | methods.Ba
         channel.send(methods.BasicRecoverOk())
     # Not before the answer: the client takes all deliveries that come before it for returned messages.
     for consumer, ranges in returned.items():
-        let_go(channel, consumer, count_of(ranges), Verdict.REQUEUE, is_told=True)
+        let_go(channel, consumer, count_of(ranges), Verdict.REQUEUE)
 
 
 def consume(channel: "ChannelSession", method: methods.BasicConsume) -> Script:
@@ -119,8 +119,7 @@ def cancel(channel: "ChannelSession", method: methods.BasicCancel) -> Script:
         session.node.submit(consumer.group, commands.detach(channel.ask(consumer.group), consumer.id))
         yield
         channel.forget(consumer)
-        if unsent := consumer.leave():  # the client must not get them after cancel-ok
-            session.node.submit(consumer.group, unsent)
+        consumer.leave()
         channel.forget_holders()
     if not method.no_wait:
         channel.send(methods.BasicCancelOk(consumer_tag=method.consumer_tag))
@@ -158,14 +157,13 @@ def get(channel: "ChannelSession", method: methods.BasicGet) -> Script:
                 channel.send(methods.BasicGetEmpty())
                 return
             got = getter.keep(value)
-        ids = [(got.slice.first_id, got.slice.first_id)]
         try:
             yield from _write_got(channel, record.group, getter.id, got, no_ack=method.no_ack)
         except LostEntry:
-            session.node.submit(record.group, commands.settle(getter.id, ids))
+            session.node.submit(record.group, commands.settle(getter.id, [got.slice.ids]))
             continue
         if method.no_ack and not channel.gone:
-            session.shared.consumers.settling.add(record.group, getter.id, ids)
+            session.shared.consumers.settling.add(record.group, getter.id, *got.slice.ids)
         return
 
 

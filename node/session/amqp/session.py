@@ -197,10 +197,7 @@ class AmqpSession(ClientSession):
             channel.limit = None
         for consumer in channel.consumers.values():
             consumer.forget()
-            if unsent := consumer.leave():
-                # The client never saw these messages, so they do not count as failed. The consumer is detached first,
-                # otherwise it would be assigned the same messages again.
-                self.node.submit(consumer.group, commands.detach(0, consumer.id) + unsent)
+            consumer.leave()
         channel.consumers.clear()
         channel.hand_back()
         for group in channel.groups:

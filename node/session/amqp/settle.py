@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING
 
-from node.amqp.events import Verdict
+from node.amqp.events import ACKED, Verdict
 from node.broker.queues import commands
 
 if TYPE_CHECKING:
@@ -17,22 +17,36 @@ def settle(channel: "ChannelSession", event: "Settle") -> None:
     """Tell the groups what the client has settled, or keep it until the transaction is committed."""
     if channel.transaction is not None:
         channel.transaction.keep_settled(event)
-        return
-    outcome = event.outcome
-    session = channel.session
-    consumers = session.shared.consumers
-    for consumer, ranges in by_consumer(event.deliveries).items():
-        holder = channel.holders.get(consumer)
+    elif event.outcome is ACKED:
+        _ack(channel, event.deliveries)
+    else:
+        for consumer, ranges in by_consumer(event.deliveries).items():
+            if (holder := channel.holders.get(consumer)) is not None:
+                channel.session.node.submit(holder.group, command(event.outcome, consumer, ranges))
+                let_go(channel, consumer, count_of(ranges), event.outcome)
+
+
+def _ack(channel: "ChannelSession", deliveries: list[Delivered]) -> None:
+    """Let the next messages go out at once. The groups hear of the acks later, together with others."""
+    consumers, limit = channel.session.shared.consumers, channel.limit
+    for consumer_id, first_id, last_id in deliveries:
+        holder = channel.holders.get(consumer_id)
         if holder is None:
             continue
-        group, count = holder.group, count_of(ranges)
-        if outcome is not Verdict.ACK:
-            session.node.submit(group, command(outcome, consumer, ranges))
-        elif (known := consumers.by_id.get(consumer)) is not None:
-            known.ack(ranges, count)
+        count = last_id - first_id + 1
+        for traffic in holder.traffic:
+            traffic.ack += count
+        consumer = consumers.by_id.get(consumer_id)
+        if consumer is None:
+            consumers.settling.add(holder.group, consumer_id, first_id, last_id)
         else:
-            consumers.settling.add(group, consumer, ranges)
-        let_go(channel, consumer, count, outcome, is_told=outcome is not Verdict.ACK)
+            consumer.ack(first_id, last_id)
+        if limit is not None:
+            limit.settled(consumer_id, count)
+        elif consumer is not None and consumer.stock.count:
+            consumer.flush()
+    if limit is not None:
+        limit.flush()
 
 
 def command(outcome: Verdict, consumer: int, ranges: list[tuple[int, int]]) -> commands.Parts:
@@ -44,22 +58,14 @@ def command(outcome: Verdict, consumer: int, ranges: list[tuple[int, int]]) -> c
     return commands.give_back(consumer, ranges, failed=True)
 
 
-def let_go(
-    channel: "ChannelSession",
-    consumer_id: int,
-    count: int,
-    outcome: Verdict,
-    *,
-    is_told: bool,
-) -> None:
-    """Note that the client no longer holds some messages. So waiting messages can go out at once.
+def let_go(channel: "ChannelSession", consumer_id: int, count: int, outcome: Verdict) -> None:
+    """Note that the client no longer holds some messages, and that their group was told so.
 
     Args:
         channel: the channel on which the messages were delivered.
         consumer_id: the consumer or getter that held them.
         count: how many messages.
         outcome: what the client has done with them.
-        is_told: the group has been told. If not, it hears of it later, together with other acks.
     """
     if outcome is Verdict.ACK and (holder := channel.holders.get(consumer_id)) is not None:
         for traffic in holder.traffic:
@@ -70,8 +76,8 @@ def let_go(
     consumers = channel.session.shared.consumers
     consumer = consumers.by_id.get(consumer_id)
     if consumer is not None:
-        consumer.settled(count, is_told=is_told, is_returned=outcome is Verdict.REQUEUE)
-        if consumer.backlog and limit is None:
+        consumer.settled(count, is_returned=outcome is Verdict.REQUEUE)
+        if consumer.stock.count and limit is None:
             consumer.flush()
     elif outcome is Verdict.REQUEUE and (getter := consumers.getters.get(consumer_id)) is not None:
         getter.hand_back()  # the next basic.get finds what was returned

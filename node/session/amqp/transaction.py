@@ -104,7 +104,7 @@ class Transaction:
             session.node.submit(group, tuple(parts))
         for event in settled:
             for consumer, ranges in by_consumer(event.deliveries).items():
-                let_go(channel, consumer, count_of(ranges), event.outcome, is_told=True)
+                let_go(channel, consumer, count_of(ranges), event.outcome)
         if not by_group:
             return None
         session.charge(size_bytes)

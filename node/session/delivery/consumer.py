@@ -5,7 +5,7 @@ memory.
 
 A group learns of an ack only when it is committed. So it assigns to a fast consumer more than the client may hold
 (`node.broker.queues.ahead`). The rest lies ahead of the consumer here, and an ack lets it go out at once. When others
-could have these messages, or when the client settles nothing for a while, they go back to the queue.
+could have these messages, or when they have waited for too long, they go back to the queue.
 
 If a consumer does not use acks, messages are settled when they are sent. Nobody waits for that, so its group hears of
 many at once.
@@ -14,15 +14,13 @@ A consumer knows its client only as a `DeliveryWriter`. Without a writer, assign
 one. So a consumer can outlive its connection.
 """
 
-from collections import deque
 from typing import TYPE_CHECKING, Protocol
 
 from cluster.ports import Awaited, LostEntry
-from node.broker.effects import CAME_BACK
 from node.broker.queues import ahead, commands
 from node.broker.version import Behaviour
 from node.session.delivery.settling import Settling
-from node.session.delivery.stock import Stock
+from node.session.delivery.stock import Pace, Stock
 
 if TYPE_CHECKING:
     from node.broker.effects import AskedBack, Slice
@@ -78,8 +76,7 @@ class Consumers:
         settling: acks that the groups were not told yet.
         awaiting: consumers whose next message must come from another node.
         getters: getters with messages ahead, by their ids.
-        waiting: consumers and getters with messages ahead. The value says how many messages the client had settled at
-            the last tick.
+        waiting: consumers that may have messages ahead.
     """
 
     __slots__ = ("awaiting", "by_id", "getters", "node", "settling", "waiting")
@@ -90,15 +87,16 @@ class Consumers:
         self.settling = Settling()
         self.awaiting: dict[int, ClientConsumer] = {}
         self.getters: dict[int, Getter] = {}
-        self.waiting: dict[ClientConsumer | Getter, int] = {}
+        self.waiting: dict[ClientConsumer, None] = {}
 
     def tick(self) -> None:
         """Give back messages ahead of slow clients, tell groups of acks, and try again what could not be read."""
-        for consumer, settled in list(self.waiting.items()):
-            if consumer.settled_count == settled:
+        now_ms = self.node.now_ms()
+        for consumer in list(self.waiting):
+            if not consumer.stock.count or consumer.stock.is_stale(now_ms):
                 consumer.hand_back()
-            else:
-                self.waiting[consumer] = consumer.settled_count
+        for getter in list(self.getters.values()):
+            getter.tick(now_ms)
         for group in self.settling.groups():
             self.tell(group, is_patient=False)
         awaiting, self.awaiting = self.awaiting, {}
@@ -136,13 +134,12 @@ class ClientConsumer:
 
     Attributes:
         unacked: number of messages that were sent to the client and that it has not settled.
-        backlog: messages that are assigned to the consumer and not sent yet.
-        settled_count: number of messages that the client has settled since the beginning.
+        stock: messages that are assigned to the consumer and not sent yet.
     """
 
     __slots__ = (
-        "_consumers", "_held", "_is_rewinding", "_newest", "_owed", "_returns", "_stock", "backlog", "group", "head",
-        "id", "no_ack", "prefetch", "settled_count", "tag", "unacked", "window", "writer",
+        "_ahead", "_consumers", "_low", "_owed", "_pace", "_rewinds", "_settled_count", "group", "head",
+        "id", "no_ack", "prefetch", "stock", "tag", "unacked", "window", "writer",
     )  # fmt: skip
 
     def __init__(  # noqa: PLR0917 - what it is, then how it behaves
@@ -168,14 +165,13 @@ class ClientConsumer:
         self.window = window
         self.prefetch = prefetch
         self.unacked = 0
-        self._held = 0  # number of deliveries that the group still counts for this consumer
-        self._owed = 0  # how many of these the client has settled already
-        self._returns = 0  # number of returns of the client that the group has not carried out yet
-        self._is_rewinding = False  # True: the client gets nothing until all returns are carried out
-        self._stock = Stock(consumers.node.now_ms())
-        self._newest: tuple[int, ...] = ()  # of all slices that were sent, the one that was published last
-        self.settled_count = 0
-        self.backlog: deque[Slice] = deque()
+        self.stock = Stock()
+        self._ahead = 0  # how many messages may lie ahead, as the group was told
+        self._low = 0  # when the stock has fallen to so many messages, the group must fill it
+        self._owed = 0  # number of acks that the group may not have heard of
+        self._rewinds = 0  # number of `commands.rewind` that the group has not carried out yet
+        self._settled_count = 0
+        self._pace = Pace(consumers.node.now_ms())
 
     # From the group to the client
 
@@ -186,20 +182,27 @@ class ClientConsumer:
             slices: the messages.
             is_late: the messages had to wait until the group heard of the client's acks.
         """
-        if is_late and self._has_stock:
-            self._set_ahead(self._stock.pace.ahead(self.settled_count, self._consumers.node.now_ms()) or 1)
-        self.backlog.extend(slices)
-        count = sum([piece.count for piece in slices])
-        self._held += count
-        self._stock.unsent += count
+        if self._rewinds:
+            return  # the group is about to take these messages back, too
+        stock = self.stock
+        stock.add(slices)
         self.flush()
-        self._stock.filled()
+        self._low = stock.count // 2
+        if self.no_ack:
+            return
+        now_ms = self._consumers.node.now_ms()
+        if is_late:
+            self._set_ahead(self._pace.ahead(self._settled_count, now_ms))
+        else:  # the client may have been idle, so this time says nothing about its pace
+            self._pace.begin(self._settled_count, now_ms)
+        if stock.count:
+            self._consumers.waiting[self] = None
 
     def flush(self, count_max: int = UNLIMITED) -> bool:
         """Write waiting messages, as long as the socket and the client have room. Returns whether any was written.
 
         Args:
-            count_max: write at most so many messages.
+            count_max: this consumer's share of the room under a shared limit.
         """
         writer = self.writer
         if writer is None:
@@ -208,140 +211,78 @@ class ClientConsumer:
         if not session.shared.unread.may_send(session):
             session.stalled[self.id] = self
             return False
-        backlog = self.backlog
-        first_id = backlog[0].first_id if backlog else 0
-        last_id = 0
-        room = min(self.room, count_max)
-        while backlog and room > 0 and session.room_bytes > 0 and session.writable:
-            piece = backlog.popleft()
-            if piece.count > room:
-                backlog.appendleft(_last_part(piece, room))
-                piece = piece._replace(count=room)
-            if piece.redelivered == CAME_BACK:
-                piece = marked(piece, self._newest)
+        stock, limit = self.stock, writer.limit
+        room = self.prefetch - self.unacked if self.prefetch and not self.no_ack else UNLIMITED
+        # Without acks, messages do not count for the shared limit. But as in RabbitMQ, they wait if it is reached.
+        if limit is not None and not (self.no_ack and limit.room > 0):
+            room = min(room, limit.room, count_max)
+        has_sent = False
+        while room > 0 and stock.count and session.room_bytes > 0 and session.writable:
+            piece = stock.take(room)
             try:
                 writer.write(self, piece)
-            except LostEntry:
-                self._give_up(piece)
+            except LostEntry:  # settle these messages, so that those behind them go on
+                self._consumers.node.submit(self.group, commands.settle(self.id, [piece.ids]))
                 continue
             except Awaited:
-                backlog.appendleft(piece)
+                stock.put_back(piece)
                 self._consumers.awaiting[self.id] = self
                 room = 0
                 break
-            self._newest = max(self._newest, piece)
-            room -= piece.count
-            self._sent(writer, piece.count)
-            last_id = piece.first_id + piece.count - 1
-        if last_id and self.no_ack:
-            # Ids that were given back may lie in between. The group ignores them, so one range is enough.
-            self.ack([(first_id, last_id)], last_id - first_id + 1)
-        if backlog and room > 0:
+            count = piece.count
+            room -= count
+            self.unacked += count
+            has_sent = True
+            if self.no_ack:
+                self.ack(*piece.ids)
+            elif limit is not None:
+                limit.sent(self.id, count)
+        if room > 0 and stock.count:
             session.stalled[self.id] = self
             if session.writable:
                 session.shared.stalled[session.conn] = session
-        else:
+        elif session.stalled:
             session.stalled.pop(self.id, None)
-            if backlog and self._has_stock:
-                self._consumers.waiting.setdefault(self, self.settled_count)
-        return last_id > 0
-
-    @property
-    def _has_stock(self) -> bool:
-        """Whether messages may lie ahead of this consumer. They may not if it shares a limit with others."""
-        return not self.no_ack and (self.writer is None or self.writer.limit is None)
-
-    @property
-    def room(self) -> int:
-        """How many more messages may go to the client."""
-        if self._is_rewinding:
-            return 0
-        limit = self.writer.limit if self.writer is not None else None
-        if self.no_ack:
-            # Without acks, messages do not count for the shared limit. But as in RabbitMQ, they wait if it is reached.
-            return UNLIMITED if limit is None or limit.room > 0 else 0
-        room = self.prefetch - self.unacked if self.prefetch else UNLIMITED
-        return room if limit is None else min(room, limit.room)
-
-    def _sent(self, writer: DeliveryWriter, count: int) -> None:
-        self.unacked += count
-        self._stock.unsent -= count
-        if writer.limit is not None and not self.no_ack:
-            writer.limit.sent(self.id, count)
-
-    def _give_up(self, piece: "Slice") -> None:
-        """Settle messages whose entry is lost, so that the messages behind them go on."""
-        self.told(piece.count)
-        self._stock.unsent -= piece.count
-        ids = [(piece.first_id, piece.first_id + piece.count - 1)]
-        self._consumers.node.submit(self.group, commands.settle(self.id, ids))
+        return has_sent
 
     # From the client to the group
 
-    def settled(self, count: int, *, is_told: bool, is_returned: bool) -> None:
-        """Note that the client has acknowledged, rejected or returned messages.
+    def ack(self, first_id: int, last_id: int) -> None:
+        """Settle deliveries. The group hears of it at once only if the client would otherwise run out of messages.
+
+        There is time as long as half of the stock is still here, or as long as the group counts less than half of the
+        window as held.
+        """
+        count = last_id - first_id + 1
+        self._consumers.settling.add(self.group, self.id, first_id, last_id)
+        self.unacked -= count
+        self._settled_count += count
+        self._owed += count
+        left = self.stock.count
+        if (
+            left - count <= self._low
+            and self.window
+            and (left + self.unacked + self._owed) * 2 >= self.window
+        ):
+            self._owed = 0
+            self._low = (left - count) // 2 if left > count else 0
+            self._consumers.tell(self.group, is_patient=False)
+
+    def settled(self, count: int, *, is_returned: bool) -> None:
+        """Note that the client no longer holds `count` messages, and that the group was told so.
 
         Args:
-            count: number of messages.
-            is_told: the group has been told. If not, it hears of it later, together with other acks.
             is_returned: the messages must be delivered again.
         """
         self.unacked -= count
-        self.settled_count += count
-        if is_told:
-            self.told(count)
-        if is_returned:
-            self._returns += 1
-            if not self.unacked:
-                # The client holds no message now. Its next one must be the returned one, and not one that lies ahead.
-                self._is_rewinding = True
-                self.hand_back()
+        self._settled_count += count
+        if is_returned and not self.unacked:
+            # The client holds no message now. Its next one must be the returned one, and not one that lies ahead.
+            self._submit(self._rewind(0))
 
     def rewound(self) -> None:
-        """Count a return that the group has carried out. After the last one, the client gets messages again."""
-        self._returns -= 1
-        if self._is_rewinding and not self._returns:
-            self.hand_back()
-            self._is_rewinding = False
-
-    def ack(self, ranges: list[commands.Range], count: int) -> None:
-        """Settle deliveries. The group hears of it at once only if the client would otherwise run out of messages.
-
-        There is time as long as the group counts less than half of the window as held, or as long as at least half of
-        the messages ahead are still here.
-
-        Args:
-            ranges: the delivery ids.
-            count: number of deliveries.
-        """
-        consumers = self._consumers
-        consumers.settling.add(self.group, self.id, ranges)
-        self._owed += count
-        if self.window and self._held * 2 >= self.window and not self._stock.lasts(count):
-            self.told(0)
-            if not self._stock.ahead and self._has_stock:
-                self._set_ahead(1)  # so the next ack finds a message here
-            consumers.tell(self.group, is_patient=False)
-
-    def told(self, count: int) -> None:
-        """Note that the group hears now of `count` settled or returned messages, and of all earlier ones."""
-        self._held -= self._owed + count
-        self._owed = 0
-
-    # The window
-
-    def resize(self, window: int) -> None:
-        """Tell the group a new window. Unsent messages beyond this window go back."""
-        if window != self.window:
-            self.window = window
-            self._tell_window(window or commands.UNLIMITED_WINDOW)
-
-    def _set_ahead(self, count: int) -> None:
-        node = self._consumers.node
-        count = min(count, ahead.AHEAD_MAX)
-        if count != self._stock.ahead and node.has_version(self.group, Behaviour.AHEAD):
-            self._stock.ahead = count
-            node.submit(self.group, commands.set_ahead(self.id, count), is_patient=True)
+        """Count a rewind that the group has carried out. After the last one, assigned messages count again."""
+        self._rewinds -= 1
 
     def hand_back(self, *, is_asked: bool = False, is_all: bool = False) -> None:
         """Give back the messages ahead. Others could have them, or the client needs long for the messages that it has.
@@ -351,13 +292,28 @@ class ClientConsumer:
             is_all: give back all messages that were not sent, also those that the client has room for.
         """
         self._consumers.waiting.pop(self, None)
-        if self._is_rewinding or is_all:
-            ranges = self.take_unsent(0)
-        else:
-            ranges = self.take_unsent(max(self.window - self.unacked, 0)) if self.window > 0 else []
-        if ranges or is_asked:
-            self._stock.ahead = 0
-            self._consumers.node.submit(self.group, commands.unsent(self.id, ranges))
+        kept = 0 if is_all else max((self.window or UNLIMITED) - self.unacked, 0)
+        if self.stock.count > kept or is_asked:
+            self._submit(self._rewind(kept))
+
+    def _rewind(self, kept: int) -> commands.Parts:
+        """Make the command that gives back all but `kept` unsent messages, and all that are on their way here."""
+        self._ahead = self._low = 0
+        self._rewinds += 1
+        return commands.rewind(self.id, self.stock.keep(kept))
+
+    def _submit(self, command: commands.Parts) -> None:
+        """Submit a command. The group hears all acks first, so that it knows how much room the client has."""
+        self._consumers.tell(self.group)
+        self._consumers.node.submit(self.group, command)
+
+    # The window
+
+    def resize(self, window: int) -> None:
+        """Tell the group a new window. Unsent messages beyond this window go back."""
+        if window != self.window:
+            self.window = window
+            self._tell_window(window or commands.UNLIMITED_WINDOW)
 
     def park(self) -> None:
         """Give back all messages that were not sent, and get no new ones until `resize`."""
@@ -365,12 +321,21 @@ class ClientConsumer:
         self._tell_window(self.unacked)
 
     def _tell_window(self, size: int) -> None:
-        self._stock.ahead = 0
-        ranges = self.take_unsent(max(size - self.unacked, 0))
-        parts = commands.resize(self.id, size)
-        if ranges:
-            parts += commands.unsent(self.id, ranges)
-        self._consumers.node.submit(self.group, parts)
+        kept = max(size - self.unacked, 0)
+        rewind = self._rewind(kept) if self.stock.count > kept or self._ahead else ()
+        self._submit(commands.resize(self.id, size) + rewind)
+
+    def _set_ahead(self, count: int) -> None:
+        node = self._consumers.node
+        count = min(count, ahead.AHEAD_MAX)
+        if count == self._ahead or self.window == PARKED or not node.has_version(self.group, Behaviour.AHEAD):
+            return
+        if count:
+            # A client without a stock needs one soon: its next ack should find a message here.
+            node.submit(self.group, commands.set_ahead(self.id, count), is_patient=self._ahead > 0)
+            self._ahead = count
+        else:
+            self.hand_back(is_asked=True)
 
     # The end
 
@@ -386,42 +351,10 @@ class ClientConsumer:
             self.writer.session.stalled.pop(self.id, None)
             self.writer = None
 
-    def leave(self) -> commands.Parts:
-        """Return the command that gives back all unsent messages. It is empty if there cannot be any."""
-        ranges = self.take_unsent(0)
-        return commands.unsent(self.id, ranges) if ranges or self._stock.ahead else ()
-
-    def take_unsent(self, kept: int) -> list[tuple[int, int]]:
-        """Remove all but `kept` messages from the backlog. Returns their delivery ids, which must be given back."""
-        ranges = []
-        backlog, self.backlog = self.backlog, deque()
-        for piece in backlog:
-            if piece.count > kept:
-                first_id = piece.first_id + kept
-                ranges.append((first_id, piece.first_id + piece.count - 1))
-                self.told(piece.count - kept)
-                self._stock.unsent -= piece.count - kept
-                if kept:
-                    self.backlog.append(piece._replace(count=kept))
-                kept = 0
-            else:
-                self.backlog.append(piece)
-                kept -= piece.count
-        return ranges
-
-
-def marked(piece: "Slice", newest: tuple[int, ...]) -> "Slice":
-    """Mark a message that came back as redelivered, if the client has had a later one.
-
-    The message was never sent. But the client must know that the order is broken (AMQP 0-9-1, 4.7).
-    """
-    return piece._replace(redelivered=True) if piece < newest else piece
-
-
-def _last_part(piece: "Slice", skipped: int) -> "Slice":
-    """A slice without its first `skipped` messages."""
-    return piece._replace(
-        first_record=piece.first_record + skipped,
-        count=piece.count - skipped,
-        first_id=piece.first_id + skipped,
-    )
+    def leave(self) -> None:
+        """Give back all unsent messages for good. The client never saw them, so they do not count as failed."""
+        if self.stock.count or self._ahead or self._rewinds:
+            # The consumer must not be assigned the same messages again. If it uses acks, it stays attached. So the next
+            # single active consumer begins only when the messages that this client holds are back, too.
+            stop = commands.detach(0, self.id) if self.no_ack else commands.resize(self.id, 0)
+            self._submit(stop + self._rewind(0))

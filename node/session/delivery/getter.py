@@ -4,17 +4,14 @@ If a client takes one message after the other, the getter asks for some more ahe
 between the nodes. Messages that the client does not take go back to the queue.
 """
 
-from collections import deque
 from typing import TYPE_CHECKING
 
-from node.broker.effects import CAME_BACK, GetResult
+from node.broker.effects import GetResult
 from node.broker.queues import ahead, commands
 from node.broker.version import Behaviour
-from node.session.delivery.consumer import marked
-from node.session.delivery.stock import Pace
+from node.session.delivery.stock import Pace, Stock
 
 if TYPE_CHECKING:
-    from node.broker.effects import Slice
     from node.session.delivery.consumer import Consumers
 
 
@@ -29,46 +26,31 @@ class Getter:
 
     Attributes:
         id: the id by which the group knows this getter.
-        settled_count: number of messages that the client has taken since the beginning.
     """
 
-    __slots__ = ("_ahead", "_ahead_count", "_consumers", "_newest", "_pace", "_remaining", "_session", "group", "id",
-                 "settled_count", "uid")  # fmt: skip
+    __slots__ = (
+        "_consumers", "_pace", "_remaining", "_session", "_stock", "_taken_at_tick", "_taken_count", "group", "id", "uid",
+    )  # fmt: skip
 
     def __init__(self, consumers: "Consumers", group: int, uid: int, session: int) -> None:
         self._consumers = consumers
         self._session = session
-        self._ahead: deque[Slice] = deque()
-        self._ahead_count = 0  # number of messages in them
+        self._stock = Stock()
         self._remaining = 0  # number of messages in the queue, as the group has last said
         self._pace = Pace(consumers.node.now_ms())
+        self._taken_count = self._taken_at_tick = 0  # messages that the client has taken since the beginning
         self.id = consumers.node.next_id()
         self.group = group
         self.uid = uid
-        self.settled_count = 0
-        self._newest: tuple[
-            int, ...
-        ] = ()  # of all messages that the client was given, the one published last
 
     def take(self) -> GetResult | None:
         """Return the next message if one lies ahead, else None."""
-        if not self._ahead:
-            return None
-        piece = self._ahead.popleft()
-        if piece.count > 1:
-            rest = piece._replace(
-                first_record=piece.first_record + 1, first_id=piece.first_id + 1, count=piece.count - 1
-            )
-            self._ahead.appendleft(rest)
-            piece = piece._replace(count=1)
-        self.settled_count += 1
-        self._ahead_count -= 1
-        return GetResult(self._in_order(piece), self._remaining + self._ahead_count)
+        return self._next() if self._stock.count else None
 
     def ask(self, ticket: int) -> None:
         """Ask the group for the next message, and for some ahead if the client is fast."""
         node = self._consumers.node
-        more = self._pace.ahead(self.settled_count, node.now_ms())
+        more = self._pace.ahead(self._taken_count, node.now_ms())
         who = (ticket, self._session, self.id, self.uid)
         if node.has_version(self.group, Behaviour.AHEAD):
             node.submit(self.group, commands.get_some(*who, min(more, ahead.AHEAD_MAX)))
@@ -77,27 +59,30 @@ class Getter:
 
     def keep(self, got: GetResult) -> GetResult:
         """Take the answer of the group: keep the messages ahead, and return the message for the client."""
-        self.settled_count += 1
-        self._ahead.extend(got.ahead)
-        self._ahead_count += sum([piece.count for piece in got.ahead])
+        self._stock.keep(0)  # the group may have forgotten this getter, and then its delivery ids begin anew
+        self._stock.add((got.slice, *got.ahead))
         self._remaining = got.remaining
         if got.ahead:
-            self._consumers.waiting[self] = self.settled_count
             self._consumers.getters[self.id] = self
-        return got._replace(slice=self._in_order(got.slice), remaining=got.remaining + self._ahead_count)
+        return self._next()
 
-    def _in_order(self, piece: "Slice") -> "Slice":
-        if piece.redelivered == CAME_BACK:
-            piece = marked(piece, self._newest)
-        self._newest = max(self._newest, piece)
-        return piece
+    def tick(self, now_ms: int) -> None:
+        """Give back the messages ahead if the client has stopped asking, or if they have waited for too long."""
+        if self._taken_count == self._taken_at_tick or self._stock.is_stale(now_ms):
+            self.hand_back()
+        self._taken_at_tick = self._taken_count
 
     def hand_back(self, *, is_asked: bool = False, is_all: bool = True) -> None:  # noqa: ARG002 - it is always all
         """Give back the messages that the client has not taken; see `ClientConsumer.hand_back`."""
-        self._consumers.waiting.pop(self, None)
         self._consumers.getters.pop(self.id, None)
-        if self._ahead or is_asked:
-            ids = [(piece.first_id, piece.first_id + piece.count - 1) for piece in self._ahead]
-            self._ahead.clear()
-            self._ahead_count = 0
-            self._consumers.node.submit(self.group, commands.unsent(self.id, ids))
+        if count := self._stock.count:
+            first_id = self._stock.keep(0)
+            self._consumers.node.submit(
+                self.group, commands.unsent(self.id, [(first_id, first_id + count - 1)])
+            )
+        elif is_asked:
+            self._consumers.node.submit(self.group, commands.unsent(self.id, []))
+
+    def _next(self) -> GetResult:
+        self._taken_count += 1
+        return GetResult(self._stock.take(1), self._remaining + self._stock.count)

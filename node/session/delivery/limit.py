@@ -49,9 +49,7 @@ class SharedLimit:
         self._held = {each.id: each.unacked for each in consumers.values() if not each.no_ack}
         self._unacked = sum(self._held.values())
         self._turn = 0  # which consumer is served next
-        self._waited: dict[
-            int, int
-        ] = {}  # consumer -> what was next in its backlog when it was last looked at
+        self._waited: dict[int, int] = {}  # consumer -> what was next in its stock when it was last looked at
         self._parked: list[ClientConsumer] = []  # they get no messages while there is no room
         self.prefetch = 0
         self.look_ms = NEVER_MS
@@ -99,15 +97,15 @@ class SharedLimit:
         consumers = list(self._consumers.values())
         start = self._turn % len(consumers) if consumers else 0
         order = [*range(start, len(consumers)), *range(start)]
-        waiting = [number for number in order if consumers[number].backlog]
+        waiting = [number for number in order if consumers[number].stock.count]
         while waiting and self.room > 0:
             share = -(-self.room // len(waiting))
             served = []
             for number in waiting:
                 consumer = consumers[number]
-                if consumer.flush(UNLIMITED if consumer.no_ack else share):
+                if consumer.flush(share):
                     self._turn = number + 1
-                    if consumer.backlog:
+                    if consumer.stock.count:
                         served.append(number)
             waiting = served
 
@@ -120,13 +118,13 @@ class SharedLimit:
         if self.room > 0:
             return
         for consumer in self._consumers.values():
-            if not consumer.backlog or consumer.no_ack:
+            if not consumer.stock.count or consumer.no_ack:
                 continue
-            if waited.get(consumer.id) == consumer.backlog[0].first_id:
+            if waited.get(consumer.id) == consumer.stock.next_id:
                 consumer.park()
                 self._parked.append(consumer)
             else:
-                self._waited[consumer.id] = consumer.backlog[0].first_id
+                self._waited[consumer.id] = consumer.stock.next_id
         self._set_timer()
 
     def _resize(self, consumer: "ClientConsumer") -> None:

@@ -15,14 +15,18 @@ class Settling:
     def __init__(self) -> None:
         self._by_group: dict[int, dict[int, list[commands.Range]]] = {}
 
-    def add(self, group: int, holder: int, ranges: list[commands.Range]) -> None:
+    def add(self, group: int, holder: int, first_id: int, last_id: int) -> None:
         """Add settled deliveries. `holder` is the id of the consumer or getter that holds them."""
-        known = self._by_group.setdefault(group, {}).setdefault(holder, [])
-        if known and known[-1][1] + 1 == ranges[0][0]:
-            known[-1] = (known[-1][0], ranges[0][1])
-            known += ranges[1:]
+        holders = self._by_group.get(group)
+        if holders is None:
+            holders = self._by_group[group] = {}
+        known = holders.get(holder)
+        if known is None:
+            holders[holder] = [(first_id, last_id)]
+        elif known[-1][1] + 1 == first_id:
+            known[-1] = (known[-1][0], last_id)
         else:
-            known += ranges
+            known.append((first_id, last_id))
 
     def take(self, group: int) -> commands.Parts:
         """Return the commands that tell a group of all its acks. There may be none."""

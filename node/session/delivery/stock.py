@@ -1,52 +1,130 @@
 """The stock of a consumer: the messages that lie ahead of it. There are about as many as its client settles in 100 ms.
 
 A round between the nodes takes less than that, on a busy machine too. So the next message is always here, and the group
-hears of many acks at once. If a client needs longer than 100 ms for each message, one message lies ahead of it. That
-one goes back if the client needs very long (`Consumers.tick`).
+hears of many acks at once. A client that usually works long on a message has no stock: a round hardly delays it.
 """
 
+from collections import deque
 from typing import Final
 
+from node.broker.effects import CAME_BACK, Slice
+
 AHEAD_MS: Final = 100
+SPARE: Final = 2
+"""So many more messages lie ahead, because some jobs end sooner than a round does."""
+SLOW_MS: Final = 200
+"""Nothing lies ahead of a client that needs longer than this for a usual message."""
+TRUST: Final = 8
+"""At most so many messages lie ahead for each one that the client has settled lately. One short job proves little."""
+MEMORY: Final = 8
+"""The pace is a mean of about so many measurements."""
+AGE_MS_MAX: Final = 700
+"""When a message has lain ahead for so long, the stock goes back. This is well below `ahead.EXPIRY_MS_MIN`."""
+
+_new: Final = tuple.__new__  # makes a named tuple in a third of the time
 
 
 class Pace:
     """Measures how fast a client settles messages."""
 
-    __slots__ = ("_count", "_since_ms")
+    __slots__ = ("_count", "_passed_ms", "_settled", "_since_ms")
 
     def __init__(self, now_ms: int) -> None:
-        self._count = 0
-        self._since_ms = now_ms
+        self._settled = self._passed_ms = 0  # sums of the measurements, in which older ones count less
+        self.begin(0, now_ms)
+
+    def begin(self, count: int, now_ms: int) -> None:
+        """Begin the next measurement. The client has settled `count` messages so far."""
+        self._count, self._since_ms = count, now_ms
 
     def ahead(self, count: int, now_ms: int) -> int:
-        """Return how many messages the client settles in AHEAD_MS. `count` were settled since the beginning."""
-        settled, self._count = count - self._count, count
-        passed_ms, self._since_ms = max(now_ms - self._since_ms, 1), now_ms
-        return settled * AHEAD_MS // passed_ms
+        """End a measurement and begin the next one. Returns how many messages should lie ahead of the client."""
+        settled = count - self._count
+        # One long pause must not hide for long that the client is fast again.
+        passed_ms = min(now_ms - self._since_ms, AGE_MS_MAX * max(settled, 1))
+        self._settled += settled - self._settled // MEMORY
+        self._passed_ms += passed_ms - self._passed_ms // MEMORY
+        self.begin(count, now_ms)
+        if self._passed_ms > self._settled * SLOW_MS:
+            return 0
+        return min(self._settled * AHEAD_MS // max(self._passed_ms, 1) + SPARE, self._settled * TRUST)
 
 
 class Stock:
-    """The messages that lie ahead of one consumer.
+    """The messages that are assigned to one consumer or getter and not sent yet, in the order of their delivery ids.
 
     Attributes:
-        unsent: number of messages that are assigned to the consumer and not sent yet.
-        ahead: how many messages may lie ahead, as the group was told.
-        pace: how fast the client is.
+        count: number of these messages.
     """
 
-    __slots__ = ("_most", "ahead", "pace", "unsent")
+    __slots__ = ("_arrivals", "_end_id", "_newest", "_slices", "count")
 
-    def __init__(self, now_ms: int) -> None:
-        self.unsent = 0
-        self.ahead = 0
-        self.pace = Pace(now_ms)
-        self._most = 0  # the value of `unsent` when messages last came
+    def __init__(self) -> None:
+        self.count = 0
+        self._slices: deque[Slice] = deque()
+        self._end_id = 1  # the delivery id after the last one that came
+        self._arrivals: list[tuple[int, int]] = []  # (id, ms): all lower ids had come by this time
+        self._newest: tuple[int, ...] = ()  # of all slices that were taken, the one that was published last
 
-    def filled(self) -> None:
-        """Note that new messages have come, and that the client was sent as many as it has room for."""
-        self._most = self.unsent
+    @property
+    def next_id(self) -> int:
+        """The delivery id of the next message. No message from this id on was sent."""
+        return self._slices[0].first_id if self.count else self._end_id
 
-    def lasts(self, count: int) -> bool:
-        """Whether half of the stock is still here after `count` more messages."""
-        return (self.unsent - count) * 2 > self._most
+    def add(self, slices: "list[Slice] | tuple[Slice, ...]") -> None:
+        """Add messages that the group has assigned. There is at least one."""
+        self._slices += slices
+        for piece in slices:
+            self.count += piece.count
+        self._end_id = slices[-1].first_id + slices[-1].count
+
+    def take(self, count_max: int) -> Slice:
+        """Remove and return the next slice, or its first `count_max` messages. The stock must not be empty."""
+        piece = self._slices[0]
+        index, offset, record, count, first_id, redelivered, attempts = piece
+        if count > count_max:
+            rest = (
+                index,
+                offset,
+                record + count_max,
+                count - count_max,
+                first_id + count_max,
+                redelivered,
+                attempts,
+            )
+            self._slices[0] = _new(Slice, rest)
+            count = count_max
+            piece = _new(Slice, (index, offset, record, count, first_id, redelivered, attempts))
+        else:
+            self._slices.popleft()
+        self.count -= count
+        if piece > self._newest:
+            self._newest = piece
+        elif redelivered == CAME_BACK and piece[:3] < self._newest[:3]:
+            # The message was never sent. But the client must know that the order is broken (AMQP 0-9-1, 4.7).
+            return piece._replace(redelivered=True)
+        return piece
+
+    def put_back(self, piece: Slice) -> None:
+        """Undo the last `take`, because the slice cannot be sent yet."""
+        self._slices.appendleft(piece)
+        self.count += piece.count
+
+    def keep(self, count_max: int) -> int:
+        """Drop all but the first `count_max` messages. Returns the first delivery id that the stock lacks then."""
+        while self.count > count_max:
+            piece = self._slices.pop()
+            kept = max(piece.count - (self.count - count_max), 0)
+            self.count -= piece.count - kept
+            self._end_id = piece.first_id + kept
+            if kept:
+                self._slices.append(piece._replace(count=kept))
+        self._arrivals.clear()
+        return self._end_id
+
+    def is_stale(self, now_ms: int) -> bool:
+        """Whether a message has waited here for too long. Call this with each tick while there are messages."""
+        next_id = self.next_id
+        self._arrivals = [arrival for arrival in self._arrivals if arrival[0] > next_id]
+        self._arrivals.append((self._end_id, now_ms))
+        return now_ms - self._arrivals[0][1] >= AGE_MS_MAX

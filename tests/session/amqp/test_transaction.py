@@ -65,7 +65,7 @@ def test_settlements_take_effect_with_the_commit() -> None:
     assert _count(broker, "q") == (0, 3)
     assert client.take() == []
     client.send(1, m.TxCommit())
-    assert [type(item.method) for item in client.take()] == [m.BasicDeliver, m.TxCommitOk]
+    assert [type(item.method) for item in client.take()] == [m.TxCommitOk, m.BasicDeliver]
     assert _count(broker, "q") == (0, 1)
 
 

@@ -4,6 +4,7 @@ import pytest
 
 from node.broker.queues.ahead import lying_ahead
 from node.broker.queues.commands import CommandKind
+from node.session.delivery.stock import AGE_MS_MAX
 from node.wire import methods as m
 from tests.session.client import Client
 from tests.session.loopback import SHARDS, Loopback
@@ -28,7 +29,7 @@ def _fast(broker: Loopback, published: int) -> Client:
     return client
 
 
-def _ahead(broker: Loopback) -> int:
+def ahead_count(broker: Loopback) -> int:
     queues = [queue for machine in broker.machines.values() for queue in machine._queues.values()]
     return sum(lying_ahead(queue.loaded.values()) for queue in queues)
 
@@ -70,17 +71,17 @@ def test_a_consumer_that_has_settled_nothing_is_assigned_no_more_than_its_prefet
     client.call(m.BasicConsume(queue="q"), m.BasicConsumeOk)
     client.publish("q", *[b"x"] * (PREFETCH + 9))
     client.take()
-    assert not _ahead(broker)
+    assert not ahead_count(broker)
 
 
 def test_what_lies_ahead_goes_back_when_the_client_works_for_long() -> None:
     """So others can have it, and it expires and counts like all that waits."""
     broker = Loopback()
     client = _fast(broker, 10 * PREFETCH)
-    assert _ahead(broker) == 8 * PREFETCH
+    assert ahead_count(broker) == 8 * PREFETCH
     broker.tick(50)
-    broker.tick(50)
-    assert not _ahead(broker)
+    broker.tick(AGE_MS_MAX)
+    assert not ahead_count(broker)
     assert ready_count(watched(broker)) == 8 * PREFETCH
     assert len(client.take()) == PREFETCH
 
@@ -89,7 +90,7 @@ def test_what_lies_ahead_goes_to_who_could_have_it_at_once() -> None:
     """A message does not wait behind another while a consumer is idle."""
     broker = Loopback()
     busy = _fast(broker, 3 * PREFETCH)
-    assert _ahead(broker) == PREFETCH
+    assert ahead_count(broker) == PREFETCH
     idle = ready(broker)
     idle.send(1, m.BasicConsume(queue="q"))
     assert [item.body for item in idle.take()[1:]] == [
@@ -126,7 +127,7 @@ def test_a_returned_message_comes_again_before_what_lies_ahead(how: str) -> None
     client.call(m.BasicConsume(queue="q"), m.BasicConsumeOk)
     client.publish("q", *[b"%d" % number for number in range(9)])
     client.send(1, m.BasicAck(1))
-    assert _ahead(broker)
+    assert ahead_count(broker)
     shard = broker.place("/", "q")
     broker.held[shard] = None
     client.send(1, m.BasicAck(2))  # the group assigns more for it, which comes before the returned message

@@ -1,0 +1,169 @@
+"""How many messages lie ahead of a consumer, for how long, and in which order they come after they went back."""
+
+from typing import Any
+
+import pytest
+
+from node.wire import methods as m
+from tests.session.client import Client
+from tests.session.delivery.test_ahead import ahead_count
+from tests.session.loopback import Loopback
+
+TICK_MS = 50
+
+
+class Worker:
+    """A client that takes one message of the queue q at a time.
+
+    Attributes:
+        got: the number in each message that it was sent, and whether the message was marked as redelivered.
+    """
+
+    def __init__(self, broker: Loopback, *, is_global: bool = False) -> None:
+        self.client = broker.connect().login().open()
+        self.client.call(m.BasicQos(prefetch_count=1, global_=is_global), m.BasicQosOk)
+        self.client.send(1, m.BasicConsume(queue="q", no_wait=True))
+        self.got: list[tuple[int, bool]] = []
+
+    def read(self) -> list[tuple[int, bool]]:
+        self.got += [(int(item.body), item.method.redelivered) for item in self.client.take() if item.body]
+        return self.got
+
+    def finish(self, count: int = 1) -> None:
+        for _ in range(count):
+            self.client.send(1, m.BasicAck(len(self.read())))
+
+
+def _filled(broker: Loopback, count: int, **arguments: Any) -> Client:
+    client = broker.connect().login().open()
+    named = {name.replace("_", "-"): value for name, value in arguments.items()}
+    client.call(m.QueueDeclare(queue="q", durable=True, arguments=named), m.QueueDeclareOk)
+    client.publish("q", *[b"%d" % number for number in range(count)])
+    return client
+
+
+def _wait(broker: Loopback, time_ms: int) -> None:
+    for _ in range(time_ms // TICK_MS):
+        broker.tick(TICK_MS)
+
+
+@pytest.mark.parametrize("is_global", [False, True])
+def test_worker_goes_on_without_its_group(is_global: bool) -> None:
+    """Celery sets its prefetch for the whole channel."""
+    broker = Loopback()
+    _filled(broker, 100)
+    worker = Worker(broker, is_global=is_global)
+    worker.finish(3)
+    broker.held[broker.place("/", "q")] = None
+    worker.finish(3)
+    assert worker.read() == [(number, False) for number in range(7)]
+
+
+def test_next_job_is_at_hand_after_one_long_job() -> None:
+    broker = Loopback()
+    _filled(broker, 100)
+    worker = Worker(broker)
+    worker.finish(3)
+    _wait(broker, 500)
+    broker.held[broker.place("/", "q")] = None
+    worker.finish()
+    assert len(worker.read()) == 5
+
+
+def test_nothing_lies_ahead_of_a_worker_whose_jobs_are_all_long() -> None:
+    broker = Loopback()
+    _filled(broker, 100)
+    worker = Worker(broker)
+    found = []
+    for _ in range(5):
+        _wait(broker, 300)
+        worker.finish()
+        found.append(ahead_count(broker))
+    assert found == [0] * 5
+
+
+def test_time_without_messages_does_not_make_a_worker_look_slow() -> None:
+    broker = Loopback()
+    publisher = _filled(broker, 1)
+    worker = Worker(broker)
+    worker.finish()
+    _wait(broker, 3000)
+    publisher.publish("q", *[b"1"] * 100)
+    worker.finish()
+    assert ahead_count(broker) > 0
+
+
+def test_expired_message_is_not_sent_to_a_worker_that_has_become_slow() -> None:
+    """The worker never stands still, but it would need many seconds for the messages ahead."""
+    broker = Loopback()
+    _filled(broker, 1000, x_message_ttl=1500)
+    worker = Worker(broker)
+    worker.finish(200)
+    for _ in range(1500 // TICK_MS):
+        worker.finish()
+        broker.tick(TICK_MS)
+    broker.tick(TICK_MS)
+    before = len(worker.read())
+    worker.finish()
+    assert len(worker.read()) == before
+
+
+def test_expired_message_is_not_given_to_a_basic_get_that_has_become_slow() -> None:
+    broker = Loopback()
+    client = _filled(broker, 1000, x_message_ttl=1500)
+    for number in range(200 + 1500 // TICK_MS):
+        client.call(m.BasicGet(queue="q", no_ack=True), m.BasicGetOk)
+        if number >= 200:
+            broker.tick(TICK_MS)
+    client.send(1, m.BasicGet(queue="q"))
+    assert client.take_methods() == [m.BasicGetEmpty()]
+
+
+def test_timeout_does_not_cancel_a_worker_that_finishes_each_job_in_time() -> None:
+    """The time that a message lies ahead must not count against the worker."""
+    broker = Loopback()
+    _filled(broker, 1000, x_consumer_timeout=300)
+    worker = Worker(broker)
+    worker.finish(50)
+    for _ in range(20):
+        broker.tick(TICK_MS)
+        worker.finish()
+    assert broker.frontend.consumer_count == 1
+
+
+def test_only_consumer_keeps_the_order_when_messages_are_assigned_while_others_go_back() -> None:
+    broker = Loopback()
+    publisher = _filled(broker, 5)
+    worker = Worker(broker)
+    worker.finish(2)
+    broker.held[broker.place("/", "q")] = None
+    publisher.publish("q", b"5")
+    _wait(broker, 1000)
+    broker.held.clear()
+    broker.run()
+    worker.finish(3)
+    assert worker.read() == [(number, False) for number in range(6)]
+
+
+def test_next_single_active_consumer_begins_with_the_message_that_the_last_one_held() -> None:
+    broker = Loopback()
+    _filled(broker, 10, x_single_active_consumer=True)
+    first, second = Worker(broker), Worker(broker)
+    first.finish(2)
+    broker.lose(first.client)
+    second.finish(2)
+    assert second.read() == [(2, True), (3, False), (4, False)]
+
+
+def test_message_that_is_assigned_while_its_consumer_ends_is_not_redelivered() -> None:
+    broker = Loopback()
+    publisher = _filled(broker, 3)
+    first = Worker(broker)
+    first.finish(2)
+    broker.held[broker.place("/", "q")] = None
+    publisher.publish("q", b"3")
+    broker.lose(first.client)
+    broker.held.clear()
+    second = Worker(broker)
+    second.finish()
+    assert second.read() == [(2, True), (3, False)]
