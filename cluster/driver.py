@@ -50,6 +50,9 @@ class Core(Protocol):
     def has_news(self) -> bool:
         """Whether `flush` would do or tell anything."""
 
+    def take_output(self) -> list[Any]:
+        """What clients can be told at once, without any work of the groups."""
+
     def flush(self, now_ms: int) -> Turn:
         """Everything there is to do since the last turn."""
 
@@ -183,7 +186,16 @@ class Driver:
 
     def _turn(self) -> None:
         self._planned = False
-        self._guarded(self._take_turn)
+        if self._stopped:
+            return
+        try:
+            # Clients go first: a consumer works on its next message while the groups hear of its ack.
+            if outputs := self._core.take_output():
+                self._carry_out(outputs)
+            if self._core.has_news():
+                self._take_turn()
+        except Exception as error:  # noqa: BLE001 - the root of a task
+            self._fail(error)
 
     def _guarded(self, call: Callable[..., None], *args: object) -> None:
         if self._stopped:
@@ -192,13 +204,16 @@ class Driver:
             call(*args)
         except Senseless:  # the peer's fault: the core is sound
             raise
-        except Exception as error:
-            if self._on_failure is None:
-                raise
-            self.stop()
-            if not isinstance(error, NewerVersion):  # no fault of the core, and its text says everything
-                logger.exception("the core of this node failed")
-            self._on_failure(error)
+        except Exception as error:  # noqa: BLE001 - the root of a task
+            self._fail(error)
+
+    def _fail(self, error: Exception) -> None:
+        if self._on_failure is None:
+            raise error
+        self.stop()
+        if not isinstance(error, NewerVersion):  # no fault of the core, and its text says everything
+            logger.error("the core of this node failed", exc_info=error)
+        self._on_failure(error)
 
     def _take_turn(self) -> None:
         turn = self._core.flush(self._clock.now_ms())

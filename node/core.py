@@ -25,6 +25,7 @@ from node.broker.topology.news import QueueDeleted
 from node.broker.topology.records import OUTSIDE_METADATA, QueueRecord, Scope
 from node.reviews import Reviews
 from node.session.frontend import Frontend
+from node.session.ports import Output
 from node.session.rules import creation, follow
 from node.session.shared import SessionOptions
 
@@ -184,13 +185,14 @@ class NodeCore:
 
     def has_news(self) -> bool:
         """Whether `flush` would do or tell anything."""
-        return self.frontend.has_output or self.frontend.has_work or self.host.has_news()
+        return self.frontend.has_news() or self.host.has_news()
+
+    def take_output(self) -> list[Output]:
+        """What clients can be told at once, without any work of the groups."""
+        return self.frontend.take_output()
 
     def flush(self, now_ms: int) -> Turn:
         """Everything there is to do since the last turn."""
-        if not self.host.has_news():  # clients only have something to read
-            outputs = self.frontend.take_output()
-            return Turn(0, outputs=outputs, more=self.frontend.has_work or self.host.has_work())
         resets: list[int] = []
         # Twice: what the effects of the first pass lead to needs no envelope, write or turn of its own.
         for _ in range(2):

@@ -45,10 +45,9 @@ class ReceiveBuffer:
             self.size_bytes = len(rest)
 
     def put_back_incomplete(self, data: bytes, offset: int) -> None:
-        """Put back the bytes from `offset` on, which `scan` could not use yet."""
+        """Put back the bytes from `offset` on, which `scan` could not use yet. There is at least one."""
         self.put_back(data, offset)
-        if offset < len(data):
-            self._needed_bytes = _needed_bytes(self._parts[0])
+        self._needed_bytes = _needed_bytes(self._parts[0])
 
     def clear(self) -> None:
         """Forget everything."""

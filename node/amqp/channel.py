@@ -5,12 +5,13 @@ same however many messages it has.
 """
 
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Any, Final
 
 from node.amqp import states
 from node.amqp.confirms import Confirms
 from node.amqp.content import Assembly, AssemblyBudget, check_publish, parse_publish
-from node.amqp.events import ChannelClosing, Event, Publish, Request, Settle, Verdict
+from node.amqp.events import ACKED, ChannelClosing, Event, Publish, Request, Settle, Verdict
 from node.amqp.states import ChannelState
 from node.amqp.unacked import Deliveries, UnackedWindow, unknown_tag
 from node.errors import (
@@ -40,6 +41,7 @@ from node.wire.methods import (
 _BODY_LENGTH: Final = slice(4, 8)
 """Where a packed record says how long its body is."""
 _TICKET_BYTES: Final = 2
+_OPEN: Final = ChannelState.OPEN  # members of an enum are slow to look up
 RUNS_LOOKED_AT_MAX: Final = 1000
 """Of the unacknowledged deliveries, when somebody wants to know who holds them."""
 
@@ -68,9 +70,11 @@ class ChannelsShared:
         leaving: channels whose end waits for answers that are due, and when it comes at the latest.
         last_leaving: the one of them that left last, by number.
         now_ms: the time of this turn.
+        chunks: the output, in order.
+        confirming: confirms whose frames are made when the output is drained.
     """
 
-    __slots__ = ("_chunks", "_confirming", "budget", "channels", "last_leaving", "leaving", "now_ms")
+    __slots__ = ("budget", "channels", "chunks", "confirming", "last_leaving", "leaving", "now_ms")
 
     def __init__(self, message_size_bytes_max: int) -> None:
         self.channels: dict[int, Channel] = {}
@@ -78,30 +82,19 @@ class ChannelsShared:
         self.last_leaving: dict[int, Channel] = {}
         self.now_ms = 0
         self.budget = AssemblyBudget(message_size_bytes_max)
-        self._chunks: list[bytes] = []
-        self._confirming: list[Confirms] = []
+        self.chunks: list[bytes] = []
+        self.confirming: list[Confirms] = []
 
     def write(self, data: bytes) -> None:
         """Send bytes after all that was sent before."""
-        self._chunks.append(data)
-
-    def confirm_later(self, confirms: Confirms) -> None:
-        """Let the frames of `confirms` be made when the output is drained."""
-        self._confirming.append(confirms)
-
-    @property
-    def has_output(self) -> bool:
-        """Whether `drain` would return anything."""
-        return bool(self._chunks or self._confirming)
+        self.chunks.append(data)
 
     def drain(self) -> list[bytes]:
         """All output since the last call, confirms last: a basic.return goes before its confirm."""
-        for confirms in self._confirming:
-            frames = confirms.frames()
-            if frames:
-                self._chunks.append(frames)
-        self._confirming.clear()
-        chunks, self._chunks = self._chunks, []
+        if self.confirming:
+            self.chunks += [frames for confirms in self.confirming if (frames := confirms.frames())]
+            self.confirming.clear()
+        chunks, self.chunks = self.chunks, []
         return chunks
 
 
@@ -116,11 +109,20 @@ class Channel:
         state: see `states.ChannelState`.
         is_open: what is sent on it reaches the client.
         confirms: of a channel in confirm mode; None: it is not.
+        unacked: the deliveries that the client has not settled. The session records each delivery there.
         session: free for the session layer.
     """
 
     __slots__ = (
-        "_assembly", "_farewell", "_shared", "_unacked", "confirms", "is_open", "number", "session", "state",
+        "_assembly",
+        "_farewell",
+        "_shared",
+        "confirms",
+        "is_open",
+        "number",
+        "session",
+        "state",
+        "unacked",
     )  # fmt: skip
 
     def __init__(self, number: int, shared: ChannelsShared) -> None:
@@ -129,7 +131,7 @@ class Channel:
         self.is_open = True
         self.session: Any = None
         self._shared = shared
-        self._unacked = UnackedWindow()
+        self.unacked = UnackedWindow()
         self.confirms: Confirms | None = None
         self._assembly: Assembly | None = None
         self._farewell: Farewell | None = None
@@ -142,16 +144,11 @@ class Channel:
     @property
     def unacked_count(self) -> int:
         """Messages that the client has not settled."""
-        return self._unacked.count
-
-    @property
-    def oldest_tag(self) -> int:
-        """The first delivery tag that the client has not settled; the next one if there is none."""
-        return self._unacked.oldest_tag
+        return self.unacked.count
 
     def oldest_tags(self) -> dict[int, int]:
         """The same of each consumer that holds messages, except some if the client settles in no order."""
-        return self._unacked.oldest_tags(RUNS_LOOKED_AT_MAX)
+        return self.unacked.oldest_tags(RUNS_LOOKED_AT_MAX)
 
     def send(self, method: Method) -> None:
         """Send a method; nothing where the channel is not open any more."""
@@ -161,28 +158,7 @@ class Channel:
     def send_content(self, frames: bytes) -> None:
         """Send frames made by `wire.content_frames` for this channel; nothing once it is not open."""
         if self.is_open:
-            self._shared.write(frames)
-
-    @property
-    def next_tag(self) -> int:
-        """The delivery tag that `record_delivery` gives out next."""
-        return self._unacked.next_tag
-
-    def record_delivery(self, consumer: int, first_id: int, count: int, *, no_ack: bool) -> int:
-        """Take delivery tags for a run, and keep it as unacknowledged unless `no_ack`.
-
-        Args:
-            consumer: any number by which `events.Settle` shall name it.
-            first_id: the session's id of the first message; the others follow without gaps.
-            count: messages, at least 1.
-            no_ack: the client will not acknowledge them.
-
-        Returns:
-            The first delivery tag; the others follow.
-        """
-        if no_ack:
-            return self._unacked.skip(count)
-        return self._unacked.record(consumer, first_id, count)
+            self._shared.chunks.append(frames)
 
     def confirm(self, ranges: list[tuple[int, int]], *, ok: bool = True) -> None:
         """Confirm published messages, or refuse them; told when the output is drained. Each number comes
@@ -196,13 +172,13 @@ class Channel:
         if confirms is None or not self.is_open:
             return
         if confirms.gather(ranges, ok=ok):
-            self._shared.confirm_later(confirms)
+            self._shared.confirming.append(confirms)
 
     def take_all(self) -> Deliveries:
         """Take all unacknowledged deliveries as (consumer, first_id, last_id): for basic.recover and at the
         end.
         """
-        return self._unacked.take_all()
+        return self.unacked.take_all()
 
     def fail(self, error: AmqpError) -> None:
         """Close the channel with a soft error; no event tells of it. A hard one is for `Connection.fail`."""
@@ -253,14 +229,17 @@ class Channel:
             AmqpError: the client's fault, with the ids of the method at fault. What came before it in `item`
             was done.
         """
-        if self.state is not ChannelState.OPEN:
+        if self.state is not _OPEN:
             self._receive_closing(item)
         elif self._assembly is not None and item[0] not in (HEADER, BODY):
             raise _about(self._assembly.wrong_frame(), states.BASIC_PUBLISH)
         elif item[0] == PUBLISH:
             self._receive_publish(item[2], events)
         elif item[0] == ACK:
-            self._receive_ack(item[2], item[3], item[4], events)
+            try:
+                self._settle(ACKED, item[2], item[3], item[4], events)
+            except PreconditionFailed as error:
+                raise _about(error, states.BASIC_ACK) from None
         elif item[0] == METHOD:
             self._receive_method(item[2], item[3], events)
         else:
@@ -320,24 +299,18 @@ class Channel:
             self._release_assembly()
             self._published([run], 1, events)
 
-    def _receive_ack(self, first_tag: int, last_tag: int, multiple: bool, events: list[Event]) -> None:
-        try:
-            self._settle(Verdict.ACK, first_tag, last_tag, events, multiple=multiple)
-        except PreconditionFailed as error:
-            raise _about(error, states.BASIC_ACK) from None
-
     def _settle(
-        self, outcome: Verdict, first_tag: int, last_tag: int, events: list[Event], *, multiple: bool
+        self, outcome: Verdict, first_tag: int, last_tag: int, multiple: bool, events: list[Event]
     ) -> None:
         """Resolve tags. Raises 406 for an unknown one, after those before it were settled."""
         unknown: int | None = None
         if multiple:
-            deliveries = self._unacked.take_through(last_tag)
+            deliveries = self.unacked.take_through(last_tag)
         else:
-            deliveries, unknown = self._unacked.take(first_tag, last_tag)
+            deliveries, unknown = self.unacked.take(first_tag, last_tag)
         if deliveries:
             before = events[-1] if events else None
-            if isinstance(before, Settle) and before.channel is self and before.outcome is outcome:
+            if type(before) is Settle and before.channel is self and before.outcome is outcome:
                 before.deliveries += deliveries
             else:
                 events.append(Settle(self, outcome, deliveries))
@@ -347,7 +320,8 @@ class Channel:
     def _receive_method(self, method_id: int, args: bytes, events: list[Event]) -> None:
         try:
             if method_id in states.SESSION_METHODS:
-                events.append(Request(self, decode_method(method_id, args)))
+                decode = _decode_again if method_id == states.BASIC_GET else decode_method
+                events.append(Request(self, decode(method_id, args)))
             elif method_id == states.BASIC_PUBLISH:
                 args = args[_TICKET_BYTES:]
                 parse_publish(args)
@@ -373,15 +347,15 @@ class Channel:
     def _answer(self, method: Method, events: list[Event]) -> None:
         """Methods whose effect is here. What the client waits for is said by the session, in its turn."""
         if isinstance(method, BasicAck):
-            self._receive_ack(method.delivery_tag, method.delivery_tag, method.multiple, events)
+            self._settle(ACKED, method.delivery_tag, method.delivery_tag, method.multiple, events)
         elif isinstance(method, BasicReject):
             outcome = Verdict.REQUEUE if method.requeue else Verdict.REJECT
-            self._settle(outcome, method.delivery_tag, method.delivery_tag, events, multiple=False)
+            self._settle(outcome, method.delivery_tag, method.delivery_tag, False, events)
         elif isinstance(method, BasicNack):
             outcome = Verdict.REQUEUE if method.requeue else Verdict.REJECT
-            self._settle(outcome, method.delivery_tag, method.delivery_tag, events, multiple=method.multiple)
+            self._settle(outcome, method.delivery_tag, method.delivery_tag, method.multiple, events)
         elif isinstance(method, ConfirmSelect):
-            if self._unacked.is_transactional:
+            if self.unacked.is_transactional:
                 msg = "cannot switch from tx to confirm mode"
                 raise PreconditionFailed(msg)
             if self.confirms is None:
@@ -395,7 +369,7 @@ class Channel:
 
     def _transact(self, method_id: int) -> None:
         """What a transaction means for the window; what it publishes and settles is kept by the session."""
-        unacked = self._unacked
+        unacked = self.unacked
         if method_id == states.TX_SELECT:
             if self.confirms is not None:
                 msg = "cannot switch from confirm to tx mode"
@@ -435,6 +409,8 @@ class Channel:
                 self._shared.write(frames)
 
 
+_decode_again: Final = lru_cache(maxsize=256)(decode_method)
+"""For basic.get, which a client sends again and again with the same bytes."""
 _ANSWERED: Final = (
     states.BASIC_ACK,  # only where the codec found it malformed
     states.BASIC_REJECT,

@@ -56,6 +56,7 @@ from node.wire.methods import (
 )
 from node.wire.primitives import Table
 
+_RUNNING, _CLOSED = ConnectionState.RUNNING, ConnectionState.CLOSED  # members of an enum are slow to look up
 _STREAMING = (ConnectionState.RUNNING, ConnectionState.LEAVING, ConnectionState.CLOSING)
 _BEATING = (ConnectionState.OPENED, ConnectionState.RUNNING, ConnectionState.LEAVING)
 """The client waits for an answer, or may: heartbeats go out."""
@@ -114,7 +115,7 @@ class Connection:
     @property
     def closing(self) -> bool:
         """True: close the socket when the output has gone."""
-        return self.state is ConnectionState.CLOSED
+        return self.state is _CLOSED
 
     @property
     def due_ms(self) -> int:
@@ -135,13 +136,14 @@ class Connection:
     @property
     def has_output(self) -> bool:
         """Whether there is anything to send, or the socket is to be closed."""
-        return self._shared.has_output or self.closing
+        return bool(self._shared.chunks or self._shared.confirming) or self.state is _CLOSED
 
     @property
     def begun_bytes(self) -> int:
         """What the client has begun to send: the whole length of unfinished messages, or else part of a small one."""
         # The part of a frame that is in the buffer is nearly always part of those messages.
-        return max(self._buffer.size_bytes, self._shared.budget.begun_bytes)
+        buffered, begun = self._buffer.size_bytes, self._shared.budget.begun_bytes
+        return max(buffered, begun) if buffered else begun
 
     def receive_data(self, data: bytes, now_ms: int) -> list[Event]:
         """Take bytes from the client; what they mean, in its order.
@@ -153,12 +155,17 @@ class Connection:
             data: what the socket gave; may be empty.
             now_ms: a clock that never falls.
         """
-        self._advance(now_ms)
         events: list[Event] = []
+        shared, buffer = self._shared, self._buffer
+        shared.now_ms = now_ms
         if data:
             self._beats.heard_ms = now_ms
-            self._buffer.add(data)
-        self._read(events)
+        if buffer.size_bytes or self.state is not _RUNNING:
+            self._advance(now_ms)
+            buffer.add(data)
+            self._read(events)
+        else:  # as nearly always: the bytes need not go through the buffer
+            self._stream(data, events)
         return events
 
     def tick(self, now_ms: int) -> list[Event]:
@@ -261,10 +268,7 @@ class Connection:
             if self.state is ConnectionState.HANDSHAKE:
                 offset = self._read_header(data, events)
             elif self.state in _STREAMING:
-                items, offset = scan(data, self.frame_max, self._run_bytes_max)
-                for item in items:
-                    self._receive(item, events)
-                self._buffer.put_back_incomplete(data, offset)
+                self._stream(data, events)
                 return
             else:
                 # One frame at a time: what follows may have to wait, or may be larger than is allowed yet.
@@ -278,6 +282,14 @@ class Connection:
             self._leave_by_fault(
                 ChannelError(f"unexpected method in connection state {self.state.value}"), 0, events
             )
+
+    def _stream(self, data: bytes, events: list[Event]) -> None:
+        """Understand all whole frames, and keep the rest in the buffer."""
+        items, offset = scan(data, self.frame_max, self._run_bytes_max)
+        for item in items:
+            self._receive(item, events)
+        if offset < len(data):
+            self._buffer.put_back_incomplete(data, offset)
 
     def _read_header(self, data: bytes, events: list[Event]) -> int:
         """Take the protocol header; how many bytes it took, 0 where it is incomplete."""
@@ -299,7 +311,7 @@ class Connection:
                 raise AmqpError.by_reply_code[item[2]](item[3])
             if number == 0:
                 self._receive_control(item, events)
-            elif self.state is ConnectionState.RUNNING:
+            elif self.state is _RUNNING:
                 channel = self.channels.get(number)
                 if item[0] == HEARTBEAT:
                     raise unexpected(item)

@@ -151,7 +151,7 @@ class Settle:
         channel: the channel on which they were delivered.
         outcome: what the client has done with them. In a transaction, this takes effect with the commit.
         deliveries: (consumer, first_id, last_id), both ends included, in the order of their delivery tags. The session
-            gave these ids to `Channel.record_delivery`. Never empty.
+            gave these ids to `UnackedWindow.record`. Never empty.
     """
 
     channel: "Channel"

@@ -52,6 +52,7 @@ CHANNEL_CLOSE_OK: Final = 20 << 16 | 41
 
 ACCESS_REQUEST: Final = 30 << 16 | 10
 BASIC_PUBLISH: Final = 60 << 16 | 40
+BASIC_GET: Final = 60 << 16 | 70
 BASIC_ACK: Final = 60 << 16 | 80
 BASIC_REJECT: Final = 60 << 16 | 90
 BASIC_NACK: Final = 60 << 16 | 120

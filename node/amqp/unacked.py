@@ -119,6 +119,13 @@ class UnackedWindow:
         The client has acknowledged them one by one. So if a tag is unknown, the deliveries before it are taken all the
         same. The unknown tag is returned, too.
         """
+        if self.count and self._kept is None:
+            first, last, consumer, first_id = self._runs[-1]
+            if first == first_tag and last == last_tag and self.count == last - first + 1:
+                # The client settles all that it holds, as one with a prefetch of 1 does each time.
+                self._runs.clear()
+                self._head = self.count = 0
+                return [(consumer, first_id, first_id + last - first)], None
         taken: Deliveries = []
         tag = first_tag
         while tag <= last_tag:

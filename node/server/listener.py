@@ -134,6 +134,10 @@ class Listener:
     def carry_out(self, outputs: list[Output]) -> None:
         """Carry out what the frontend wants done with the sockets."""
         for output in outputs:
+            if isinstance(output, Write):
+                if (client := self._sockets.get(output.conn)) is not None:
+                    client.write(output.chunks)
+                continue
             if isinstance(output, CheckLogin):
                 self._check_login(output)
                 continue
@@ -144,8 +148,6 @@ class Listener:
             if client is None:
                 continue
             match output:
-                case Write():
-                    client.write(output.chunks)
                 case Close():
                     client.close()
                 case Cut(_, reason):

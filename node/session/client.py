@@ -184,13 +184,13 @@ class ClientSession(ABC):
         """Note that there may be output for the client."""
         self.shared.dirty[self.conn] = self
 
-    def sent(self, chunks: list[bytes]) -> None:
-        """Note that `chunks` go to the socket now.
+    def sent_unread(self, chunks: list[bytes]) -> None:
+        """Note that `chunks` go to a client that has too much to read already.
 
-        If the client has too much to read already, these are answers and returned messages. They then count as bytes
-        that the client has handed in. So if a client asks for more and more and reads nothing, its socket is not read.
+        These are answers and returned messages. They count as bytes that the client has handed in. So if a client asks
+        for more and more and reads nothing, its socket is not read.
         """
-        if not self.writable and not self.ended:
+        if not self.ended:
             size_bytes = sum([len(chunk) for chunk in chunks])
             self._asked_bytes += size_bytes
             self.charge(size_bytes)

@@ -128,6 +128,7 @@ class Frontend:
         """Do what is due. Call this a few times a second."""
         self._shared.tickets.expire()
         self._shared.consumers.tick()
+        self._shared.locator.tick()
         getting, self._shared.getting = self._shared.getting, []
         for ticket in getting:
             self._shared.tickets.answer(ticket, None)
@@ -175,10 +176,10 @@ class Frontend:
         """Whether deliveries are left over for the next turn. Then call `take_output` again soon."""
         return bool(self._shared.stalled)
 
-    @property
-    def has_output(self) -> bool:
-        """Whether `take_output` would return anything."""
-        return bool(self._shared.dirty or self._shared.outputs)
+    def has_news(self) -> bool:
+        """Whether `take_output` would do anything."""
+        shared = self._shared
+        return bool(shared.dirty or shared.outputs or shared.stalled)
 
     @property
     def connection_count(self) -> int:
@@ -282,14 +283,17 @@ class Frontend:
         shared = self._shared
         if shared.stalled:
             self._flush_stalled()
-        outputs: list[Output] = shared.outputs[:]
-        shared.outputs.clear()
+        outputs: list[Output] = []
+        if shared.outputs:
+            outputs += shared.outputs
+            shared.outputs.clear()
         dirty = shared.dirty
         if not dirty:
             return outputs
         room_bytes = shared.options.output_bytes_max
         shared.unread.sent()
-        for conn, session in list(dirty.items()):
+        shared.dirty = {}
+        for conn, session in dirty.items():
             core = session.core
             chunks = core.data_to_send()
             session.room_bytes = room_bytes
@@ -297,13 +301,13 @@ class Frontend:
                 continue
             if chunks:
                 outputs.append(Write(conn, chunks))
-                session.sent(chunks)
+                if not session.writable:
+                    session.sent_unread(chunks)
             if core.closing:
                 del self._sessions[conn]
                 shared.stalled.pop(conn, None)
                 session.lose()
                 outputs.append(Close(conn))
-        dirty.clear()
         return outputs
 
     def _flush_stalled(self) -> None:

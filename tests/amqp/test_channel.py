@@ -152,9 +152,9 @@ def test_acks_settle_runs() -> None:
     """Single acks that follow each other, and then one for the rest, are ranges of the session's ids."""
     pair = Pair().opened(1)
     channel = pair.channel(1)
-    assert channel.record_delivery(70, 501, 10, no_ack=False) == 1
-    assert channel.record_delivery(80, 1, 5, no_ack=True) == 11
-    assert channel.record_delivery(90, 1, 2, no_ack=False) == 16
+    assert channel.unacked.record(70, 501, 10) == 1
+    assert channel.unacked.skip(5) == 11
+    assert channel.unacked.record(90, 1, 2) == 16
     for tag in (1, 2, 3, 5):
         pair.client.ack(1, tag)
     assert pair.to_server() == [Settle(channel, Verdict.ACK, [(70, 501, 503), (70, 505, 505)])]
@@ -168,7 +168,7 @@ def test_acks_settle_runs() -> None:
 def test_reject_and_nack_say_what_becomes_of_the_message() -> None:
     pair = Pair().opened(1)
     channel = pair.channel(1)
-    channel.record_delivery(7, 1, 4, no_ack=False)
+    channel.unacked.record(7, 1, 4)
     pair.client.reject(1, 1)
     pair.client.reject(1, 2, requeue=False)
     pair.client.nack(1, 3, requeue=False)
@@ -183,7 +183,7 @@ def test_reject_and_nack_say_what_becomes_of_the_message() -> None:
 def test_unknown_tag_closes_the_channel_after_what_was_right() -> None:
     pair = Pair().opened(1)
     channel = pair.channel(1)
-    channel.record_delivery(7, 1, 2, no_ack=False)
+    channel.unacked.record(7, 1, 2)
     pair.client.ack(1, 2)
     pair.client.ack(1, 2)
     settle, closed = pair.to_server()
@@ -259,7 +259,7 @@ def test_settlements_on_either_side_of_a_commit_are_events_of_their_own() -> Non
     """What is committed is what came before tx.commit, also if all comes in one piece."""
     pair = Pair().opened(1)
     channel = pair.channel(1)
-    channel.record_delivery(7, 1, 3, no_ack=False)
+    channel.unacked.record(7, 1, 3)
     for method in (
         TxSelect(),
         BasicAck(1),

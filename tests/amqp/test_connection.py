@@ -266,7 +266,7 @@ def test_any_cut_of_the_bytes_makes_the_same_events(seed: int) -> None:
     rng = random.Random(seed)
     pair = Pair().opened(1, 2)
     client = pair.client
-    pair.channel(1).record_delivery(7, 1, 50, no_ack=False)
+    pair.channel(1).unacked.record(7, 1, 50)
     for at in range(50):
         client.publish(1 + at % 7 // 6, "e", f"k{at % 2}", bytes(rng.choice((0, 5, 3000, 70_000, 140_000))))
         if at % 5 == 0:
@@ -280,7 +280,7 @@ def test_any_cut_of_the_bytes_makes_the_same_events(seed: int) -> None:
         events += pair.server.receive_data(data[at : at + size], pair.now_ms)
         at += size
     whole = Pair().opened(1, 2)
-    whole.channel(1).record_delivery(7, 1, 50, no_ack=False)
+    whole.channel(1).unacked.record(7, 1, 50)
     expected = whole.server.receive_data(data, whole.now_ms)
     assert _messages(expected) == _messages(events)
     assert _settled(expected) == _settled(events)

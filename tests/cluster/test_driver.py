@@ -19,6 +19,7 @@ class RecordingCore:
         self.turns: list[Turn] = []
         self.fail_on = ""
         self.news = True
+        self.outputs: list[str] = []
         self.late: list[bool] = []
 
     def _record(self, call: str) -> None:
@@ -45,7 +46,11 @@ class RecordingCore:
         return self.late.pop(0)
 
     def has_news(self) -> bool:
-        return self.news
+        return self.news or bool(self.turns or self.outputs)
+
+    def take_output(self) -> list[str]:
+        outputs, self.outputs = self.outputs, []
+        return outputs
 
     def flush(self, now_ms: int) -> Turn:
         self._record("flush")
@@ -131,6 +136,22 @@ def test_turn_is_sent_before_it_is_written_and_answered() -> None:
         return shells.done
 
     assert asyncio.run(run()) == ["send [2]", "write 1 1", "carry out ['x']"]
+
+
+@pytest.mark.parametrize("turns", [0, 1])
+def test_clients_are_told_what_is_at_hand_before_the_groups_work(turns: int) -> None:
+    """If the groups have nothing to do, they are not asked at all."""
+
+    async def run() -> tuple[list[str], list[str]]:
+        core = RecordingCore()
+        core.news, core.outputs = False, ["x"]
+        core.turns = [Turn(1, [], {2: Envelope(1, 1, 1)})] * turns
+        shells = Shells(core)
+        shells.driver.notice()
+        await asyncio.sleep(0)
+        return shells.done, core.calls
+
+    assert asyncio.run(run()) == (["carry out ['x']", *["send [2]"] * turns], ["flush"] * turns)
 
 
 def test_commits_of_what_was_written_are_looked_after_until_they_came() -> None:

@@ -92,7 +92,7 @@ def answer(connection: Connection, event: object) -> None:
             connection.open_accepted()
         case ChannelOpened():
             event.channel.send(ChannelOpenOk())
-            event.channel.record_delivery(1, 1, 20, no_ack=False)
+            event.channel.unacked.record(1, 1, 20)
         case Publish():
             assert event.runs
             for _, count, packed in event.runs:
@@ -101,7 +101,10 @@ def answer(connection: Connection, event: object) -> None:
             if event.first_seq:
                 event.channel.confirm([(event.first_seq, event.first_seq + total - 1)], ok=total % 3 > 0)
             args = event.runs[0][0]
-            event.channel.record_delivery(1, event.first_seq, total, no_ack=parse_publish(args).mandatory)
+            if parse_publish(args).mandatory:
+                event.channel.unacked.skip(total)
+            else:
+                event.channel.unacked.record(1, event.first_seq, total)
         case Settle():
             assert event.deliveries
         case Request():

@@ -198,8 +198,7 @@ class ChannelSession(InOrder[ChannelEvent]):
     def write(self, consumer: "ClientConsumer", piece: "Slice") -> None:
         """Send messages by basic.deliver."""
         count = piece.count
-        self._write(consumer.group, piece, consumer.head, b"")
-        self._record(consumer.id, piece.first_id, count, no_ack=consumer.no_ack)
+        self._write(consumer.group, piece, consumer.head, b"", 0 if consumer.no_ack else consumer.id)
         counters = self.holders[consumer.id].traffic
         if consumer.no_ack:
             for traffic in counters:
@@ -213,8 +212,7 @@ class ChannelSession(InOrder[ChannelEvent]):
 
     def write_got(self, group: int, holder: int, got: "GetResult", *, no_ack: bool) -> None:
         """Send a message by basic.get-ok. Raises the same errors as `DeliveryWriter.write`."""
-        self._write(group, got.slice, _GET_OK, _MESSAGE_COUNT.pack(got.remaining))
-        self._record(holder, got.slice.first_id, 1, no_ack=no_ack)
+        self._write(group, got.slice, _GET_OK, _MESSAGE_COUNT.pack(got.remaining), 0 if no_ack else holder)
         for traffic in self.holders[holder].traffic:
             if no_ack:
                 traffic.get_no_ack += 1
@@ -222,12 +220,6 @@ class ChannelSession(InOrder[ChannelEvent]):
                 traffic.get += 1
             if got.slice.redelivered and got.slice.redelivered != CAME_BACK:
                 traffic.redeliver += 1
-
-    def _record(self, holder: int, first_id: int, count: int, *, no_ack: bool) -> None:
-        tag = self.amqp.record_delivery(holder, first_id, count, no_ack=no_ack)
-        now_ms = self.session.node.now_ms()
-        if now_ms >= self.sent_at.next_ms and not no_ack:
-            self.sent_at.note(tag, now_ms, self.amqp.oldest_tag)
 
     def cancelled(self, consumer: "ClientConsumer") -> None:
         """End a consumer whose queue is gone. The client is told if it can understand that."""
@@ -244,11 +236,13 @@ class ChannelSession(InOrder[ChannelEvent]):
             if self.reply_consumer is not None and self.reply_consumer.tag == consumer.tag:
                 self.reply_consumer = None
 
-    def _write(self, group: int, piece: "Slice", head: bytes, more: bytes) -> None:
+    def _write(self, group: int, piece: "Slice", head: bytes, more: bytes, holder: int) -> None:
+        """Args: holder: the id of who holds the messages until the client settles them; 0: they need no ack."""
         session, amqp = self.session, self.amqp
+        unacked = amqp.unacked
         try:
             frames = session.shared.locator.frames(
-                group, piece, amqp.number, head, amqp.next_tag, more, session.amqp.frame_max
+                group, piece, amqp.number, head, unacked.next_tag, more, session.amqp.frame_max
             )
         except LostEntry:
             raise
@@ -260,13 +254,20 @@ class ChannelSession(InOrder[ChannelEvent]):
             session.fail(error)
             return
         self._send_frames(frames)
+        if not holder:
+            unacked.skip(piece.count)
+            return
+        tag = unacked.record(holder, piece.first_id, piece.count)
+        now_ms = session.node.now_ms()
+        if now_ms >= self.sent_at.next_ms:
+            self.sent_at.note(tag, now_ms, unacked.oldest_tag)
 
     def _send_frames(self, frames: bytes) -> None:
         self.amqp.send_content(frames)
         session = self.session
         session.room_bytes -= len(frames)
         session.shared.unread.built_bytes += len(frames)
-        session.touch()
+        session.shared.dirty[session.conn] = session
 
     # Answers
 

@@ -55,7 +55,7 @@ def _channels(session: "AmqpSession") -> "Iterator[Row]":
             "prefetch_count": channel.prefetch,
             "global_prefetch_count": limit,
             "messages_unacknowledged": amqp.unacked_count,
-            **({"held_since_ms": channel.sent_at.of(amqp.oldest_tag)} if amqp.unacked_count else {}),
+            **({"held_since_ms": channel.sent_at.of(amqp.unacked.oldest_tag)} if amqp.unacked_count else {}),
             "messages_unconfirmed": confirms.open_count if confirms is not None else 0,
             "messages_uncommitted": channel.transaction.message_count if channel.transaction else 0,
             "acks_uncommitted": channel.transaction.ack_count if channel.transaction else 0,

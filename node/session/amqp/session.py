@@ -118,11 +118,11 @@ class AmqpSession(ClientSession):
                 if channel is None:
                     continue
                 if kind is Publish:
-                    self.charge(charged_bytes(event.runs))  # type: ignore[union-attr]
+                    self.shared.pressure.charge(self, charged_bytes(event.runs))  # type: ignore[union-attr]
                 channel.handle(event)  # type: ignore[arg-type]
             else:
                 self._control(event)
-        if self.amqp.has_output:
+        if self.conn not in self.shared.dirty and self.amqp.has_output:
             self.touch()
 
     def look(self, now_ms: int) -> None:

@@ -76,7 +76,7 @@ class Unread:
     def sent(self) -> None:
         """Note that the output of this turn goes out now."""
         self.built_bytes = 0
-        if self.size_bytes <= self._bytes_max:
+        if self._waiting and self.size_bytes <= self._bytes_max:
             self._go_on()
 
     def leave(self, session: "ClientSession") -> None:

@@ -29,7 +29,8 @@ class Getter:
     """
 
     __slots__ = (
-        "_consumers", "_pace", "_remaining", "_session", "_stock", "_taken_at_tick", "_taken_count", "group", "id", "uid",
+        "_consumers", "_pace", "_remaining", "_session", "_stock", "_taken_at_tick", "_taken_count", "group", "id",
+        "uid",
     )  # fmt: skip
 
     def __init__(self, consumers: "Consumers", group: int, uid: int, session: int) -> None:

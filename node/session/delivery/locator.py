@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from node.session.ports import NodePort
 
 _FLAG = (b"\x00", b"\x01", b"\x00")  # the bit `redelivered`, by `Slice.redelivered`
+_NO_ENTRY = (0, 0, b"")
 
 RUNS_MAX = 1024
 """The locator remembers the places of so many runs. It forgets the oldest first."""
@@ -24,12 +25,17 @@ RUNS_MAX = 1024
 class Locator:
     """See the module. All consumers of a node share one locator."""
 
-    __slots__ = ("_node", "_runs")
+    __slots__ = ("_entry", "_node", "_runs")
 
     def __init__(self, node: "NodePort") -> None:
         self._node = node
         # By run: the offset of record 0, and the number and offset of the record after the last slice.
         self._runs: dict[tuple[int, int, int], tuple[int, int, int]] = {}
+        self._entry = _NO_ENTRY  # group, index and data of the entry that was read last
+
+    def tick(self) -> None:
+        """Let go of the entry that was read last, which may be large."""
+        self._entry = _NO_ENTRY
 
     def frames(  # noqa: PLR0917 - called per slice: no object, no keywords
         self, group: int, piece: "Slice", channel: int, head: bytes, tag: int, more: bytes, frame_max: int
@@ -50,7 +56,10 @@ class Locator:
         """
         index, command_offset, record, count, _, redelivered, attempts = piece
         flags = _FLAG[redelivered]
-        data = self._node.entry_data(group, index)
+        read_group, read_index, data = self._entry
+        if index != read_index or group != read_group:
+            data = self._node.entry_data(group, index)
+            self._entry = (group, index, data)
         key = (group, index, command_offset)
         place = self._runs.get(key)
         if place is None:
