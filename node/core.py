@@ -64,7 +64,7 @@ class NodeCore:
         self.topology = TopologyMachine(options.node)
         self.shards = {GroupId(gid): QueueMachine(options.node) for gid in range(1, shards + 1)}
         self.queues: dict[int, QueueMachine] = dict(self.shards.items())
-        self.queues[memory_of(options.node)] = MemoryQueueMachine(options.node)
+        self.queues[memory_of(options.node)] = self._memory = MemoryQueueMachine(options.node)
         machines: dict[int, StateMachine] = {METADATA_GROUP: self.topology, **self.queues}
         self.host = Host(options, store, machines, draw, now_ms)
         self.frontend = Frontend(sessions, self)
@@ -115,6 +115,11 @@ class NodeCore:
         """Whether the replica here has the queue. The memory of another node hears of its queues from that node."""
         machine = self.queues.get(group)
         return machine is None or machine.has_queue(uid)
+
+    def idle_consumer(self, uid: int) -> tuple[int, int] | None:
+        """Who would get a plain message of a queue in this node's memory at once; see `NodePort`."""
+        group = self.host.memory
+        return self._memory.idle_consumer(uid) if group.applied == group.submitted else None
 
     def barrier(self, ticket: int) -> None:
         """`Frontend.on_barrier(ticket)` once the metadata is current here."""

@@ -61,6 +61,13 @@ class NodePort(Protocol):
         Only the number of commands depends on this. A node without a replica of a shard is never sure.
         """
 
+    def idle_consumer(self, uid: int) -> tuple[int, int] | None:
+        """The id and the next delivery id of the consumer that would get a plain message at once and for good.
+
+        There is such a consumer if all of this holds: the queue is in the memory of this node and has no ready message.
+        No rule of the queue concerns new messages. Its only consumer uses no acks. No command waits for its group.
+        """
+
     def barrier(self, ticket: int) -> None:
         """Ask for `Frontend.on_barrier(ticket)` once the metadata is current here.
 

@@ -4,6 +4,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
 
+from cluster.types import memory_of
 from node.limits import HANDED_IN_BYTES_MAX
 from node.session.bounds.pressure import Pressure
 from node.session.bounds.room import Room
@@ -58,13 +59,14 @@ class Shared:
 
     __slots__ = (
         "_lent", "_plans", "catch_up", "channel_counts", "consumers", "dirty", "ensured", "getting", "ledger",
-        "locator", "node", "options", "outputs", "pressure", "room", "sessions", "stalled", "throttles",
+        "locator", "node", "options", "outputs", "own_memory", "pressure", "room", "sessions", "stalled", "throttles",
         "tickets", "timers", "unread",
     )  # fmt: skip
 
     def __init__(self, options: SessionOptions, node: NodePort) -> None:
         self.options = options
         self.node = node
+        self.own_memory = (memory_of(node.node_id),)  # the groups of a plan that stays in this node's memory
         self.timers = Timers(node)
         self.ledger = Ledger(node.now_ms(), self._account)
         self.outputs: list[Output] = []

@@ -86,6 +86,11 @@ class Loopback:
         """Whether the group has the queue, as far as this node may know."""
         return group not in self.machines or self.machines[group].has_queue(uid)
 
+    def idle_consumer(self, uid: int) -> tuple[int, int] | None:
+        """Nobody, while commands wait for the memory of this node."""
+        machine: Any = self.machines[MEMORY_GROUP + NODE]
+        return None if MEMORY_GROUP + NODE in self._waiting else machine.idle_consumer(uid)
+
     def barrier(self, ticket: int) -> None:
         """Passed when all that was submitted before is applied."""
         self._barriers.append(ticket)

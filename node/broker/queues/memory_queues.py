@@ -19,6 +19,14 @@ class MemoryQueueMachine(QueueMachine):
         self._handlers[CommandKind.PROBE] = self._probe
         self._handlers[CommandKind.ANSWER] = self._answer
 
+    def idle_consumer(self, uid: int) -> tuple[int, int] | None:
+        """Who would get a plain message of a queue at once and for good; see `NodePort.idle_consumer`."""
+        queue = self._queues.get(uid)
+        if queue is None or queue.ready_count or not queue.takes_as_is or len(queue.consumers) != 1:
+            return None
+        (consumer,) = queue.consumers.values()
+        return (consumer.key[1], consumer.next_id) if consumer.no_ack and consumer.is_in_service else None
+
     def _probe(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
         ticket, uid = commands_read.decode_pair(data, body, end)
         if meta.origin == self._local_node:

@@ -39,6 +39,7 @@ ChannelEvent = Publish | Settle | Request | ChannelClosing | ChannelClosed
 
 _RETURN = struct.pack(">HHHB", 60, 50, 312, 8) + b"NO_ROUTE"
 _GET_OK = struct.pack(">HH", 60, 71)
+_NEW = b"\x00"  # the bit `redelivered`
 _MESSAGE_COUNT = struct.Struct(">I")
 
 
@@ -209,6 +210,14 @@ class ChannelSession(InOrder[ChannelEvent]):
         if piece.redelivered and piece.redelivered != CAME_BACK:
             for traffic in counters:
                 traffic.redeliver += count
+
+    def write_packed(self, consumer: "ClientConsumer", count: int, packed: bytes) -> None:
+        """Send messages that are in no entry and need no ack, by basic.deliver."""
+        number, tag, frame_max = self.amqp.number, self.amqp.unacked.skip(count), self.session.amqp.frame_max
+        frames, _ = codec.content_frames(packed, 0, count, number, consumer.head, tag, _NEW, b"", frame_max)
+        self._send_frames(frames)
+        for traffic in self.holders[consumer.id].traffic:
+            traffic.deliver_no_ack += count
 
     def write_got(self, group: int, holder: int, got: "GetResult", *, no_ack: bool) -> None:
         """Send a message by basic.get-ok. Raises the same errors as `DeliveryWriter.write`."""

@@ -64,6 +64,9 @@ class DeliveryWriter(Protocol):
             LostEntry: no node has the entry.
         """
 
+    def write_packed(self, consumer: "ClientConsumer", count: int, packed: bytes) -> None:
+        """Write messages that are in no entry and need no ack."""
+
     def cancelled(self, consumer: "ClientConsumer") -> None:
         """Tell the client that the queue of a consumer is gone."""
 
@@ -244,6 +247,27 @@ class ClientConsumer:
         elif session.stalled:
             session.stalled.pop(self.id, None)
         return has_sent
+
+    def pass_on(self, next_id: int, count: int, packed: bytes) -> bool:
+        """Write messages that pass their queue by. False: they must wait in the queue.
+
+        Args:
+            next_id: the next delivery id, as the group knows it. All earlier deliveries must be written first.
+        """
+        writer = self.writer
+        if writer is None or self.stock.next_id != next_id:
+            return False
+        session = writer.session
+        is_full = writer.limit is not None and writer.limit.room <= 0
+        if (
+            is_full
+            or session.room_bytes <= 0
+            or not session.writable
+            or not session.shared.unread.may_send(session)
+        ):
+            return False
+        writer.write_packed(self, count, packed)
+        return True
 
     # From the client to the group
 

@@ -36,6 +36,7 @@ class Plan:
         groups: each once. Empty: no queue takes the message.
         targets: for each group its queues, as enqueue takes them.
         uids: all the queues.
+        only: the uid of the queue, if there is just one and the messages ask nothing of it. Otherwise 0.
         may_refuse: one of them refuses messages when it is full.
         priority_max: the highest priority that one of them tells apart.
         lane: the same for plans between whose messages no order need be kept: they go to the same queues and differ
@@ -44,13 +45,15 @@ class Plan:
     """
 
     __slots__ = (
-        "_asking", "_is_by_priority", "groups", "lane", "may_refuse", "options", "priority_max", "targets", "uids",
+        "_asking", "_is_by_priority", "groups", "lane", "may_refuse", "only", "options", "priority_max", "targets",
+        "uids",
     )  # fmt: skip
 
     def __init__(self, way: Way, records: "Sequence[QueueRecord]" = ()) -> None:
         self.groups = tuple([group for group, _ in way])
         self.targets = tuple([commands.targets(uids) for _, uids in way])
         self.uids = frozenset([uid for _, uids in way for uid in uids])
+        self.only = min(self.uids) if len(self.uids) == 1 else 0
         settings = [record.settings for record in records]
         self.may_refuse = any(queue.can_refuse for queue in settings)
         priorities = [queue.priority_max for queue in settings]
@@ -77,7 +80,7 @@ class Plan:
             return self
         plan = copy(self)
         plan._asking = {}  # not that of this plan, where the new one stands: it would keep itself alive
-        plan.options = options
+        plan.options, plan.only = options, 0
         plan.lane = self._lane(options, has_dedup_ids=has_dedup_ids)
         return plan
 

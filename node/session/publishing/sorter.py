@@ -3,6 +3,9 @@
 Messages of a burst that go to the same queues and ask the same of them make one bundle, whatever came between them: a
 queue keeps the order in which it was sent messages, and two bundles of a burst never share a queue, unless the queue
 itself keeps them apart by their priorities.
+
+Replies mostly go to an empty exclusive queue whose consumer waits without acks. The queue would forget them at once, so
+they pass it by (ADR 42).
 """
 
 from typing import TYPE_CHECKING
@@ -49,6 +52,9 @@ class Sorter:
             size_bytes: what they count for in the bounds.
             dedup_ids: of each message, or empty.
         """
+        if not self._bundles and self._passes(plan, count, packed):
+            self._done(count, size_bytes)
+            return
         bundle = self._bundles.get(plan)
         if bundle is None or bundle.packed_bytes + len(packed) > RUN_BYTES_MAX_DEFAULT:
             bundle = self._begin(plan)
@@ -77,15 +83,32 @@ class Sorter:
                 traffic.drop_unroutable += part.count
         if part.plan is BACK:
             publisher.give_back(part.count, part.packed)
-        if self._next_seq:
-            publisher.confirm([(self._next_seq, self._next_seq + part.count - 1)])
-            self._next_seq += part.count
-        publisher.session.release(part.size_bytes)
+        self._done(part.count, part.size_bytes)
 
     def submit(self) -> None:
         """Send all on their way."""
         for receipt in self._receipts:
             receipt.submit()
+
+    def _passes(self, plan: "Plan", count: int, packed: bytes) -> bool:
+        """Write messages straight to their consumer, if their queue would do nothing else. Returns whether it did."""
+        publisher = self._publisher
+        shared = publisher.session.shared
+        if plan.groups != shared.own_memory or publisher.transaction is not None:
+            return False
+        idle = shared.node.idle_consumer(plan.only)
+        if idle is None:
+            return False
+        consumer_id, next_id = idle
+        consumer = shared.consumers.by_id.get(consumer_id)
+        return consumer is not None and consumer.pass_on(next_id, count, packed)
+
+    def _done(self, count: int, size_bytes: int) -> None:
+        """Confirm the next messages of the burst, which no group has to store."""
+        if self._next_seq:
+            self._publisher.confirm([(self._next_seq, self._next_seq + count - 1)])
+            self._next_seq += count
+        self._publisher.session.release(size_bytes)
 
     def _begin(self, plan: "Plan") -> "Bundle":
         if plan.lane is not None:
