@@ -16,8 +16,8 @@ FLAGS = ("-O2", "-std=gnu17", "-Wall", "-Wextra", "-pthread")
 Settings = dict[str, str | int | float]
 Figures = dict[str, float]
 """What one run of a job measured: rates in 1/s, times in ms, counts."""
-RATIOS = {"p99_growth": ("last_p99_ms", "first_p99_ms"), "idle_trips": ("idle_max_ms", "idle_p50_ms")}
-"""Figures that are made of two others: how latency develops, and the longest wait in usual ones."""
+RATIOS = {"p99_growth": ("last_p99_ms", "first_p99_ms"), "idle_trips": ("idle_max_ms", "trip_max_ms")}
+"""Figures that are made of two others: how latency develops, and the longest wait of a worker in round trips."""
 
 
 class LoadError(Exception):

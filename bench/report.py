@@ -50,18 +50,21 @@ OLDER = "**These figures are older.** What they show was not measured again sinc
 HEADLINE_GROWTH = ("backlog", "idle")
 FIGURES = {
     "rate": "rate",
+    "publish_rate": "published",
     "p50_ms": "p50",
     "p99_ms": "p99",
     "share": "consumed / published",
     "p99_growth": "p99 last / first",
     "over_best": "time / best possible",
-    "idle_trips": "longest / usual wait of an idle worker",
+    "idle_trips": "longest wait of an idle worker / longest round trip",
 }
 NOTES = {
     "caught_up_s": "caught up after {} s",
     "left": "{} still waited at the end",
     "over_best": "{} times the best possible time",
     "idle_max_ms": "a worker was idle for up to {} ms",
+    "idle_p99_ms": "99 of 100 times for at most {} ms",
+    "trip_p50_ms": "a usual round trip took {} ms",
 }
 """Figures that only some workloads have."""
 HEAD = [

@@ -71,7 +71,7 @@ FEW_AT_A_TIME: tuple[Workload, ...] = (
         "celery",
         "empty Celery tasks, 1 worker with default settings",
         {"count": 4000},
-        (at_least(1.1, beside=CLASSIC),),
+        (at_least(1.1, beside=CLASSIC), at_least(1.1, "publish_rate", CLASSIC)),
         job="celery",
         kinds=(CLASSIC,),
         quick={"count": 400},

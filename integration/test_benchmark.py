@@ -44,7 +44,7 @@ def test_jobs_take_about_as_long_as_if_no_worker_was_ever_idle(clients: Remote) 
     found = _measure(clients, "work", {"clients": 10})
     assert found["done"] == BACKLOG
     assert found["over_best"] > 1 / 1.9
-    assert found["idle_trips"] >= 1
+    assert found["idle_trips"] == found["idle_max_ms"] / found["trip_max_ms"]
 
 
 def test_consumers_catch_up_while_a_producer_goes_on(clients: Remote) -> None:

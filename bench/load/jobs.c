@@ -132,10 +132,12 @@ void tear_down(void) {
     hang_up(conn);
 }
 
+void purge_by(Conn *conn) { pipelined(conn, settings.queues, purge_one, QUEUE_PURGE_OK, "queue.purge"); }
+
 void purge(void) {
     if (is_transient()) return;
     Conn *conn = dial(0);
-    pipelined(conn, settings.queues, purge_one, QUEUE_PURGE_OK, "queue.purge");
+    purge_by(conn);
     hang_up(conn);
 }
 

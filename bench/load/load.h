@@ -134,6 +134,7 @@ void exchange_name(char *into);
 void binding_key(char *into, int number);
 void source_name(char *into, int number);
 void declare_queue(Conn *conn, const char *name, bool is_exclusive);
+void purge_by(Conn *conn);
 void declare_source(Conn *conn, int number);
 void start_consumer(Conn *conn, const char *queue, int prefetch, bool no_ack);
 void put_ack(Conn *conn, uint64_t tag, bool is_multiple);

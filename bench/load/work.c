@@ -12,7 +12,7 @@
 #include <string.h>
 
 static const double MS = 1e6;
-enum { JOB_MS_MIN = 1, JOB_MS_MAX = 500 };
+enum { JOB_MS_MIN = 1, JOB_MS_MAX = 500, TRIPS = 300, TRIP_GAP_MS = 5 };
 
 typedef struct {
     Conn *conn;
@@ -21,7 +21,7 @@ typedef struct {
 } Hand;
 
 static Hand *hands;
-static Histogram idle;
+static Histogram idle, trips;
 static int64_t last_start_ns;
 
 /* Most jobs are short, a few are long: half take at most 3 ms, one in ten more than 215 ms, the mean is 56 ms. */
@@ -76,6 +76,18 @@ static void wait_for_jobs(struct pollfd *polled, int64_t deadline_ns) {
     if (ppoll(polled, (nfds_t)settings.clients, &span, NULL) == -1 && errno != EINTR) fail("poll: %s", strerror(errno));
 }
 
+/* A round trip is a request that the group of the queue must commit. The workers purge the empty queue in turn, as
+ * often in a second as they ended jobs. */
+static void measure_trips(void) {
+    for (int i = 0; i < TRIPS; i++) {
+        Conn *conn = hands[i % settings.clients].conn;
+        sleep_s(TRIP_GAP_MS / 1e3);
+        int64_t began = now_ns();
+        purge_by(conn);
+        trips.count[bucket_of(now_ns() - began)]++;
+    }
+}
+
 void work_job(void) {
     char queue[NAME_BYTES_MAX];
     queue_name(queue, 0);
@@ -105,6 +117,8 @@ void work_job(void) {
     /* Who got no more jobs was idle while others waited to be begun. */
     for (int i = 0; i < settings.clients; i++)
         if (hands[i].since_ns < last_start_ns) idle.count[bucket_of(last_start_ns - hands[i].since_ns)]++;
+    measure_trips();
+    report_histogram("trip_latency", &trips);
     report_number("seconds", seconds);
     report_number("done", (double)done);
     report_number("rate", (double)done / seconds);
