@@ -274,22 +274,21 @@ class ClientConsumer:
     def ack(self, first_id: int, last_id: int) -> None:
         """Settle deliveries. The group hears of it at once only if the client would otherwise run out of messages.
 
-        There is time as long as half of the stock is still here, or as long as the group counts less than half of the
-        window as held.
+        There is time as long as half of the stock is still here. There is also time as long as the group could assign
+        as many messages again without these acks.
         """
         count = last_id - first_id + 1
         self._consumers.settling.add(self.group, self.id, first_id, last_id)
         self.unacked -= count
         self._settled_count += count
         self._owed += count
-        left = self.stock.count
-        if (
-            left - count <= self._low
-            and self.window
-            and (left + self.unacked + self._owed) * 2 >= self.window
-        ):
-            self._owed = 0
-            self._low = (left - count) // 2 if left > count else 0
+        left = self.stock.count - count
+        if left > self._low or not self.window:
+            return
+        held = self.stock.count + self.unacked + self._owed  # as the group counts them
+        # A client that has run dry has a right to what lies ahead of others, so its window alone counts.
+        if held * 2 >= self.window + (self._ahead if left >= 0 else 0):
+            self._owed, self._low = 0, max(left, 0) // 2
             self._consumers.tell(self.group, is_patient=False)
 
     def settled(self, count: int, *, is_returned: bool) -> None:

@@ -12,13 +12,13 @@ from node.broker.effects import CAME_BACK, Slice
 AHEAD_MS: Final = 100
 SPARE: Final = 2
 """So many more messages lie ahead, because some jobs end sooner than a round does."""
-SLOW_MS: Final = 200
+SLOW_MS = 200
 """Nothing lies ahead of a client that needs longer than this for a usual message."""
 TRUST: Final = 8
 """At most so many messages lie ahead for each one that the client has settled lately. One short job proves little."""
 MEMORY: Final = 8
 """The pace is a mean of about so many measurements."""
-AGE_MS_MAX: Final = 700
+AGE_MS_MAX = 700
 """When a message has lain ahead for so long, the stock goes back. This is well below `ahead.EXPIRY_MS_MIN`."""
 
 _new: Final = tuple.__new__  # makes a named tuple in a third of the time

@@ -70,6 +70,19 @@ def test_next_job_is_at_hand_after_one_long_job() -> None:
     assert len(worker.read()) == 5
 
 
+def test_idle_worker_has_the_job_ahead_of_a_busy_one_after_two_rounds() -> None:
+    """One entry tells that the worker is idle, and one brings the job back."""
+    broker = Loopback()
+    _filled(broker, 4)
+    idle, busy = Worker(broker), Worker(broker)
+    busy.finish()
+    assert ahead_count(broker) == 1
+    shard = broker.place("/", "q")
+    before = broker._indexes[shard]
+    idle.finish()
+    assert (idle.read(), broker._indexes[shard] - before) == ([(0, False), (3, False)], 2)
+
+
 def test_nothing_lies_ahead_of_a_worker_whose_jobs_are_all_long() -> None:
     broker = Loopback()
     _filled(broker, 100)
