@@ -175,6 +175,8 @@ class NodeCore:
         """About 50 ms have passed."""
         self.host.tick(now_ms)
         self.frontend.tick()
+        flows = {uid: flow for machine in self.queues.values() for uid, flow in machine.take_flows().items()}
+        self.frontend.lags.tick(flows, self.host.now_ms)
         self._do_what_is_due()
         self._review()
         self._ticks += 1
@@ -207,10 +209,11 @@ class NodeCore:
             if not self.host.has_work():
                 break
         self._carry_out_duties()
+        self.frontend.lags.release(now_ms)
         outputs = self.frontend.take_output()
         self.host.memory.forget_dead()
         turn = self.host.close_turn()
-        turn.resets, turn.outputs = resets, outputs
+        turn.resets, turn.outputs, turn.due_ms = resets, outputs, self.frontend.lags.due_ms
         turn.more = turn.more or self.frontend.has_work
         return turn
 

@@ -95,6 +95,18 @@ class QueueState(NamedTuple):
     consumers: int
 
 
+class QueueFlow(NamedTuple):
+    """How the consumers of a queue get on.
+
+    Args:
+        settled: number of messages that they have acknowledged since the node last asked.
+        waiting: number of messages that wait in the queue now.
+    """
+
+    settled: int
+    waiting: int
+
+
 class GetResult(NamedTuple):
     """A message for basic.get.
 

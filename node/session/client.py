@@ -71,6 +71,7 @@ class ClientSession(ABC):
         stalled: consumers with deliveries that are not written yet.
         traffic: the counters of the messages of its vhost.
         throttle: how fast it may publish; None: as fast as it can.
+        rests: number of rests that its socket is not read for; see `Pressure.rest`.
         connected_ms: when its socket was accepted.
         may_own: True: the client has asked for an exclusive queue, or counts for a limit of connections.
     """
@@ -78,7 +79,7 @@ class ClientSession(ABC):
     __slots__ = (
         "_asked_bytes", "begun_bytes", "came_bytes", "conn", "connected_ms", "core", "ended", "grant", "id",
         "is_loopback", "kept_bytes", "look_ms", "may_own", "node", "peer", "pending_bytes", "plans", "read_ms",
-        "room_bytes", "shared", "stalled", "throttle", "tickets", "traffic", "unread_bytes", "user", "vhost",
+        "rests", "room_bytes", "shared", "stalled", "throttle", "tickets", "traffic", "unread_bytes", "user", "vhost",
         "writable",
     )  # fmt: skip
 
@@ -103,6 +104,7 @@ class ClientSession(ABC):
         self.look_ms = NEVER_MS
         self.may_own = False
         self.throttle: Throttle | None = None
+        self.rests = 0
         self.pending_bytes = self.kept_bytes = 0
         self.begun_bytes = self.came_bytes = 0
         self.unread_bytes = self.read_ms = 0
@@ -153,6 +155,11 @@ class ClientSession(ABC):
     @abstractmethod
     def lose(self) -> None:
         """The client has gone. Do what it asked for before, answer nothing, and free everything."""
+
+    @property
+    @abstractmethod
+    def consumes(self) -> bool:
+        """Whether the client takes messages from queues."""
 
     @abstractmethod
     def is_known_to(self, group: int) -> bool:

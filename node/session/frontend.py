@@ -38,11 +38,12 @@ class Frontend:
         node: answers what the sessions ask of the node.
     """
 
-    __slots__ = ("_node", "_sessions", "_shared", "letters")
+    __slots__ = ("_node", "_sessions", "_shared", "lags", "letters")
 
     def __init__(self, options: SessionOptions, node: NodePort) -> None:
         self._node = node
         self._shared = Shared(options, node)
+        self.lags = self._shared.lags
         self.letters = Outlets(self._shared)
         self._sessions = self._shared.sessions
 

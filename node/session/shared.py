@@ -14,6 +14,7 @@ from node.session.delivery.consumer import Consumers
 from node.session.delivery.locator import Locator
 from node.session.opening import CatchUp
 from node.session.ports import NodePort, Output
+from node.session.publishing.lags import Lags
 from node.session.publishing.plans import EndingPlans, Plans
 from node.session.tickets import Tickets
 from node.session.timers import Timers
@@ -58,7 +59,7 @@ class Shared:
     """See the module. A node has one object of this class."""
 
     __slots__ = (
-        "_lent", "_plans", "catch_up", "channel_counts", "consumers", "dirty", "ensured", "getting", "ledger",
+        "_lent", "_plans", "catch_up", "channel_counts", "consumers", "dirty", "ensured", "getting", "lags", "ledger",
         "locator", "node", "options", "outputs", "own_memory", "pressure", "room", "sessions", "stalled", "throttles",
         "tickets", "timers", "unread",
     )  # fmt: skip
@@ -77,6 +78,7 @@ class Shared:
         self.catch_up = CatchUp(node, self.timers, self.sessions)
         self.channel_counts: dict[str, int] = {}  # open channels of each user
         self.room = Room(options.room_bytes_max, self.sessions, self.pressure, self.timers)
+        self.lags = Lags(node.now_ms())
         self.locator = Locator(node)
         self.consumers = Consumers(node)
         self.getting: list[

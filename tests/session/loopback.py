@@ -166,9 +166,20 @@ class Loopback:
         """Let time pass."""
         self._now_ms += time_ms
         self.frontend.tick()
+        flows = {
+            uid: flow for machine in self.machines.values() for uid, flow in machine.take_flows().items()
+        }
+        self.frontend.lags.tick(flows, self._now_ms)
+        self.frontend.lags.release(self._now_ms)
         for group, machine in self.machines.items():
             if 0 < machine.due_ts <= self._now_ms:
                 self.submit(group, commands.tick())
+        self.run()
+
+    def pass_time(self, time_ms: int) -> None:
+        """Let time pass between two ticks."""
+        self._now_ms += time_ms
+        self.frontend.lags.release(self._now_ms)
         self.run()
 
     def writable(self, client: Client, *, is_writable: bool) -> None:

@@ -27,6 +27,8 @@ import node.broker.queues.consumer
 import node.broker.queues.saving
 import node.session.delivery.consumer
 import node.session.delivery.locator
+import node.session.delivery.stock
+import node.session.publishing.lags
 import node.session.publishing.plans
 from cluster.raft.core import RaftOptions
 
@@ -69,6 +71,15 @@ COMPARISONS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
     (cluster.replicas.comparison, "PART_SIZE", (1, 5, 500)),
 )
 """How often, and in which parts, replicas compare their states. Never as in the product: no run is long enough."""
+
+PACES: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
+    (node.session.delivery.stock, "AGE_MS_MAX", (50, 700)),
+    (node.session.delivery.stock, "SLOW_MS", (200, 10_000)),
+    (node.session.publishing.lags, "FAST_PER_S", (1, 1, 1_000)),
+    (node.session.publishing.lags, "FREE_PER_S", (10, 4_000)),
+    (node.session.publishing.lags, "FLOOD_PER_S", (10, 20_000)),
+)
+"""What counts as fast. Simulated clients are so slow that the product's values would leave most rules unused."""
 
 RAFT: dict[str, tuple[int, ...]] = {
     "message_bytes_max": (1, 500, 1 << 20),
@@ -132,7 +143,9 @@ class Limits:
             limits.constants.append((module, name, own if rng.random() < 0.33 else rng.choice(values)))
         # By a chance of their own: which faults and features a seed has does not depend on them.
         apart = random.Random(str(rng.getstate()[1][:4]))
-        limits.constants += [(owner, name, apart.choice(values)) for owner, name, values in COMPARISONS]
+        limits.constants += [
+            (owner, name, apart.choice(values)) for owner, name, values in COMPARISONS + PACES
+        ]
         limits.raft = {name: rng.choice(values) for name, values in RAFT.items()}
         limits.faults = {
             name: weight * rng.choice((0, 1, 1, 3)) for name, weight in FAULTS.items() if rng.random() < 0.6

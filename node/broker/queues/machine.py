@@ -16,7 +16,7 @@ from collections.abc import Callable
 from itertools import chain
 
 from cluster.machine import Meta
-from node.broker.effects import AskedBack, QueueEffect, Refusal, Refused, Rewound
+from node.broker.effects import AskedBack, QueueEffect, QueueFlow, Refusal, Refused, Rewound
 from node.broker.queues import commands_read, gets, online, picking
 from node.broker.queues.ahead import needs_more
 from node.broker.queues.base import Duties
@@ -46,6 +46,7 @@ class QueueMachine(ConsumerCommands):
 
     def __init__(self, local_node: int) -> None:
         super().__init__(local_node)
+        self._settled: dict[int, int] = {}  # by uid, since `take_flows`; no part of the replicated state
         self._handlers: dict[int, Callable[[Meta, bytes, int, int, int], None]] = {
             CommandKind.ENQUEUE: self._enqueue,
             CommandKind.ENQUEUE_WITH: self._enqueue_with,
@@ -109,6 +110,19 @@ class QueueMachine(ConsumerCommands):
     def serves(self) -> bool:
         """Whether this node has a consumer here, or a basic.get that holds or awaits messages."""
         return self._local_sessions > 0
+
+    def take_flows(self) -> dict[int, QueueFlow]:
+        """Tell by uid of the queues whose consumers have acknowledged messages since the last call.
+
+        A queue is left out if a new message need not wait for all others: it has priorities, or a limit of length.
+        """
+        settled, self._settled = self._settled, {}
+        flows = {}
+        for uid, count in settled.items():
+            queue = self._queues.get(uid)
+            if queue is not None and not (queue.settings.priority_max or queue.is_limited):
+                flows[uid] = QueueFlow(count, queue.waiting_count)
+        return flows
 
     # --- messages ---
 
@@ -191,7 +205,9 @@ class QueueMachine(ConsumerCommands):
         consumer, queue = found
         if queue.ready_count and needs_more(consumer):
             self._late = consumer
+        held = consumer.unacked
         self._unrefer(queue, self._release(consumer, queue, ranges))
+        self._settled[queue.uid] = self._settled.get(queue.uid, 0) + held - consumer.unacked
         self._let_go(consumer, queue)
         self._follow_up(queue)
         self._late = None

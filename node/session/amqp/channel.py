@@ -53,8 +53,8 @@ class ChannelSession(InOrder[ChannelEvent]):
 
     __slots__ = (
         "_held_bytes", "_is_leaving", "_notices", "_successor", "amqp", "consumers", "getters", "gone", "groups",
-        "holders", "id", "last_queue", "limit", "method", "prefetch", "reply_consumer", "sent_at", "session",
-        "traffic", "transaction", "under_way",
+        "holders", "id", "last_queue", "limit", "method", "paid_us", "prefetch", "reply_consumer", "sent_at",
+        "session", "traffic", "transaction", "under_way",
     )  # fmt: skip
 
     session: "AmqpSession"
@@ -76,6 +76,7 @@ class ChannelSession(InOrder[ChannelEvent]):
         self.getters: dict[int, Getter] = {}  # by the uid of the queue
         self.groups: dict[int, None] = {}  # the groups that know this session
         self.under_way = 0  # number of answers of groups that are missing for publishes, or for the end
+        self.paid_us = 0
         self._held_bytes = 0  # bytes of the burst that waits for the topology
         self._is_leaving = False  # True: the channel ends when nothing is under way any more
         self._successor: ChannelSession | None = None  # a new channel that waits for the number of this one

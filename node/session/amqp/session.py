@@ -221,6 +221,11 @@ class AmqpSession(ClientSession):
                 self._beginning[0].answered(None)
                 self._beginning.popleft()
 
+    @property
+    def consumes(self) -> bool:
+        """Whether a channel has a consumer, or has used basic.get."""
+        return any(channel.consumers or channel.getters for channel in self.channels.values())
+
     def is_known_to(self, group: int) -> bool:
         """Whether a channel has a session in the group."""
         return any(group in channel.groups for channel in self.channels.values())

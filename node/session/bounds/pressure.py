@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 from node.session.ports import Output, PauseReading, ResumeReading
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
 
     from node.session.client import ClientSession
 
@@ -134,7 +134,7 @@ class Pressure:
     def is_over(self, session: "ClientSession") -> bool:
         """Whether a client must wait longer: it has handed in too much or too fast, or all clients have too much."""
         is_much = session.pending_bytes * 2 >= self._connection_bytes_max
-        is_early = session.throttle is not None and session.throttle.waits
+        is_early = session.rests > 0 or (session.throttle is not None and session.throttle.waits)
         is_short = self._is_short and self._short_of(session) != ""
         return self._full or is_short or is_much or is_early
 
@@ -144,6 +144,17 @@ class Pressure:
             self.paused[session.conn] = session
             session.core.reading_paused = True
             self._outputs.append(PauseReading(session.conn))
+
+    def rest(self, session: "ClientSession") -> "Callable[[], None]":
+        """Stop reading the socket of a client, until the returned function is called."""
+        session.rests += 1
+        self.stop(session)
+
+        def go_on() -> None:
+            session.rests -= 1
+            self.resume(session)
+
+        return go_on
 
     def resume(self, session: "ClientSession") -> None:
         """Read the socket of a client again, unless there is another reason not to."""

@@ -20,10 +20,12 @@ class Publisher(Protocol):
 
     Attributes:
         under_way: how often a group still has to answer for its messages.
+        paid_us: until when it had to wait for its last messages to a queue that lags; see `lags`.
         traffic: counts its messages.
     """
 
     under_way: int
+    paid_us: int
     traffic: "Traffic"
 
     @property

@@ -24,7 +24,17 @@ class Receipt:
         bundles: not submitted yet, in the order of their first message.
     """
 
-    __slots__ = ("_awaited", "bundles", "groups", "publisher", "ranges", "session", "size_bytes")
+    __slots__ = (
+        "_awaited",
+        "_count",
+        "_only",
+        "bundles",
+        "groups",
+        "publisher",
+        "ranges",
+        "session",
+        "size_bytes",
+    )
 
     def __init__(self, publisher: "Publisher", plan: "Plan") -> None:
         self.publisher = publisher
@@ -34,6 +44,8 @@ class Receipt:
         self.size_bytes = 0
         self.bundles: list[Bundle] = []
         self._awaited = len(self.groups)
+        self._count = 0  # messages that were submitted
+        self._only = plan.only  # as in a plan, but for all bundles
 
     def submit(self) -> None:
         """Send the bundles on their way."""
@@ -44,12 +56,19 @@ class Receipt:
             publisher.transaction.keep(bundles, self.size_bytes)
             return
         publisher.under_way += 1
+        for bundle in bundles:
+            self._count += bundle.count
+            if bundle.plan.only != self._only:
+                self._only = 0
+        is_patient = not self.ranges and session.shared.lags.make_way(publisher, self._only, self._count)
         submit, last = session.node.submit, bundles[-1]
         for position, group in enumerate(self.groups):
             # A group applies in order, so the answer to the last command is the answer to all.
             ticket = session.tickets.issue(self, group, has_deadline=False)
             for bundle in bundles:
-                submit(group, bundle.command(ticket if bundle is last else 0, position))
+                submit(
+                    group, bundle.command(ticket if bundle is last else 0, position), is_patient=is_patient
+                )
 
     def answered(self, value: object) -> None:
         """One group has them (or has deleted the queue, with what would have been in it), or has refused some."""
@@ -57,9 +76,13 @@ class Receipt:
             self._note(value)
         self._awaited -= 1
         if self._awaited == 0:
-            self._confirm()
             self.session.release(self.size_bytes)
-            self.publisher.one_done()
+            if self.ranges:
+                self.session.shared.lags.confirm_in_time(
+                    self.publisher, self._only, self._count, self._finish
+                )
+            else:
+                self._finish()
 
     def expired(self) -> None:
         """Messages have no deadline: a confirm comes late rather than wrongly."""
@@ -70,6 +93,10 @@ class Receipt:
         if self._awaited > 0:
             self._awaited = 0
             self.session.release(self.size_bytes)
+
+    def _finish(self) -> None:
+        self._confirm()
+        self.publisher.one_done()
 
     def _note(self, _refused: Refused) -> None:
         """A queue refuses messages, and this node has not heard yet that it may: nobody can say which ones.

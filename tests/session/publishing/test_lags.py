@@ -1,0 +1,148 @@
+"""Publishers make way for fast consumers of a queue that lags, and only for those."""
+
+import pytest
+
+from node.session.publishing import lags
+from node.wire import methods as m
+from tests.session.client import content
+from tests.session.loopback import Loopback
+from tests.session.ready import ready
+
+STEP_MS = 10
+STEPS_PER_S = 1000 // STEP_MS
+SCALE = 10
+"""All rates here are so many times lower than in the product, so that the tests are short."""
+
+
+@pytest.fixture(autouse=True)
+def _scaled(monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("FAST_PER_S", "FREE_PER_S", "FLOOD_PER_S"):
+        monkeypatch.setattr(lags, name, getattr(lags, name) // SCALE)
+
+
+class Scene:
+    """A publisher fills its window in each step, and a consumer settles messages at a fixed rate."""
+
+    def __init__(self, consumed_per_s: int, window: int = 50, *, confirms: bool = True) -> None:
+        self.broker = Loopback()
+        self.publisher, self.consumer = ready(self.broker), ready(self.broker)
+        self.consumed_per_s, self.window, self.confirms = consumed_per_s, window, confirms
+        self.published = self.confirmed = self.consumed = self._delivered = self._steps = 0
+        self.message = content(1, "q", b"")
+        if confirms:
+            self.publisher.call(m.ConfirmSelect(), m.ConfirmSelectOk)
+        self.consumer.call(m.BasicQos(prefetch_count=consumed_per_s // STEPS_PER_S + 1), m.BasicQosOk)
+        self.consumer.call(m.BasicConsume(queue="q"), m.BasicConsumeOk)
+
+    @property
+    def waiting(self) -> int:
+        return self.published - self.consumed
+
+    def second(self) -> int:
+        """Let a second pass. Returns how many messages were published in it."""
+        before = self.published
+        for _ in range(STEPS_PER_S):
+            self.step()
+        return self.published - before
+
+    def step(self) -> None:
+        for confirm in self.publisher.take_methods():
+            self.confirmed = confirm.delivery_tag
+        count = self.window - (self.published - self.confirmed) * self.confirms
+        if count and not self.publisher.paused:
+            self.publisher.write(self.message * count)
+            self.published += count
+        self._delivered += len(self.consumer.take())
+        self._steps += 1
+        done, before = (
+            steps * self.consumed_per_s // STEPS_PER_S for steps in (self._steps, self._steps - 1)
+        )
+        if count := min(done - before, self._delivered - self.consumed):
+            self.consumed += count
+            self.consumer.send(1, m.BasicAck(self.consumed, multiple=True))
+        (self.broker.pass_time if self._steps % 5 else self.broker.tick)(STEP_MS)
+
+
+@pytest.mark.parametrize(("consumed_per_s", "confirms"), [(1500, True), (3000, False)])
+def test_queue_catches_up_with_a_publisher_at_full_speed(consumed_per_s: int, confirms: bool) -> None:
+    """Left alone, the publisher would send 5,000 messages a second."""
+    scene = Scene(consumed_per_s, confirms=confirms)
+    scene.second()
+    scene.second()
+    assert scene.second() == pytest.approx(consumed_per_s, rel=0.1)
+    assert scene.waiting < consumed_per_s * lags.LONG_MS // 1000
+
+
+@pytest.mark.parametrize(
+    ("consumed_per_s", "window", "confirms", "published_per_s"),
+    [
+        pytest.param(0, 50, True, 5000, id="a consumer that stands still"),
+        pytest.param(50, 50, True, 5000, id="a slow consumer"),
+        pytest.param(200, 3, True, 300, id="a publisher below its free rate"),
+        pytest.param(200, 20, True, 400, id="a publisher keeps its free rate"),
+        pytest.param(200, 15, False, 1500, id="no flood"),
+        pytest.param(200, 50, False, 2000, id="a flood keeps its free rate"),
+        pytest.param(200, 300, True, 1500, id="a large window"),
+    ],
+)
+def test_queue_stays_a_buffer(consumed_per_s: int, window: int, confirms: bool, published_per_s: int) -> None:
+    scene = Scene(consumed_per_s, window, confirms=confirms)
+    scene.second()
+    assert scene.second() == pytest.approx(published_per_s, rel=0.05)
+
+
+def test_consumer_that_is_slow_only_beside_the_publisher_gets_room() -> None:
+    """In a step in which the node takes a burst, it has time for hardly any ack."""
+    scene = Scene(1500)
+    for _ in range(2 * STEPS_PER_S):
+        before = scene.published
+        scene.step()
+        scene.consumed_per_s = 50 if scene.published > before else 1500
+    assert scene.consumed > 1500
+
+
+def test_publisher_is_free_again_when_the_consumer_stops() -> None:
+    scene = Scene(1000)
+    scene.second()
+    scene.consumed_per_s = 0
+    scene.second()
+    assert scene.second() == 5000
+
+
+def test_queue_that_lags_does_not_delay_what_other_queues_get_too() -> None:
+    scene = Scene(1000)
+    scene.publisher.call(m.QueueDeclare(queue="r"), m.QueueDeclareOk)
+    for queue in "qr":
+        scene.publisher.call(m.QueueBind(queue=queue, exchange="amq.fanout"), m.QueueBindOk)
+    scene.message = content(1, "", b"", exchange="amq.fanout")
+    assert scene.second() == 5000
+
+
+def test_socket_that_brings_acks_is_always_read() -> None:
+    scene = Scene(1000, confirms=False)
+    scene.publisher.call(m.QueueDeclare(queue="r"), m.QueueDeclareOk)
+    scene.publisher.call(m.BasicConsume(queue="r"), m.BasicConsumeOk)
+    assert scene.second() == 5000
+
+
+def test_confirm_that_waits_comes_before_the_end_of_its_channel() -> None:
+    scene = Scene(1000)
+    scene.second()
+    scene.publisher.write(scene.message * 100)
+    scene.publisher.take()
+    scene.publisher.send(1, m.ChannelClose(200, "", 0, 0))
+    assert scene.publisher.take() == []
+    scene.broker.pass_time(lags.HOLD_MS_MAX)
+    assert scene.publisher.take_methods() == [
+        m.BasicAck(scene.published + 100, multiple=True),
+        m.ChannelCloseOk(),
+    ]
+
+
+@pytest.mark.parametrize(("window", "confirms", "patient"), [(5, False, 1), (5, True, 0), (1, False, 0)])
+def test_message_is_patient_only_if_nobody_waits_for_it(window: int, confirms: bool, patient: int) -> None:
+    scene = Scene(200, window, confirms=confirms)
+    scene.second()
+    before = scene.broker.patient
+    scene.publisher.write(scene.message)
+    assert scene.broker.patient - before == patient
