@@ -112,6 +112,7 @@ def test_expired_message_is_not_sent_to_a_worker_that_has_become_slow() -> None:
     _filled(broker, 1000, x_message_ttl=1500)
     worker = Worker(broker)
     worker.finish(200)
+    assert ahead_count(broker) > 100
     for _ in range(1500 // TICK_MS):
         worker.finish()
         broker.tick(TICK_MS)
