@@ -170,7 +170,6 @@ class Loopback:
             uid: flow for machine in self.machines.values() for uid, flow in machine.take_flows().items()
         }
         self.frontend.lags.tick(flows, self._now_ms)
-        self.frontend.lags.release(self._now_ms)
         for group, machine in self.machines.items():
             if 0 < machine.due_ts <= self._now_ms:
                 self.submit(group, commands.tick())

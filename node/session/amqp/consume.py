@@ -12,7 +12,7 @@ from node.errors import AmqpNotImplemented, NotAllowed, PreconditionFailed, Reso
 from node.session.amqp import reply_queue
 from node.session.amqp.holder import Holder
 from node.session.amqp.lookup import find_queue, made_name, queue_name, refused
-from node.session.amqp.settle import by_consumer, count_of, let_go
+from node.session.amqp.settle import by_consumer, go_on, let_go
 from node.session.delivery.consumer import ClientConsumer, window_of
 from node.session.delivery.getter import Getter
 from node.session.delivery.limit import SharedLimit
@@ -55,14 +55,14 @@ def recover(channel: "ChannelSession", method: methods.BasicRecover | methods.Ba
     if not method.requeue:
         raise AmqpNotImplemented("requeue=false")
     submit = channel.session.node.submit
-    returned = by_consumer(channel.amqp.take_all())
-    for consumer, ranges in returned.items():
+    returned = channel.amqp.take_all()
+    for consumer, ranges in by_consumer(returned).items():
         submit(channel.holders[consumer].group, commands.give_back(consumer, ranges, failed=True))
     if isinstance(method, methods.BasicRecover):
         channel.send(methods.BasicRecoverOk())
     # Not before the answer: the client takes all deliveries that come before it for returned messages.
-    for consumer, ranges in returned.items():
-        let_go(channel, consumer, count_of(ranges), Verdict.REQUEUE)
+    let_go(channel, returned, Verdict.REQUEUE)
+    go_on(channel, returned)
 
 
 def consume(channel: "ChannelSession", method: methods.BasicConsume) -> Script:

@@ -23,7 +23,8 @@ def settle(channel: "ChannelSession", event: "Settle") -> None:
         for consumer, ranges in by_consumer(event.deliveries).items():
             if (holder := channel.holders.get(consumer)) is not None:
                 channel.session.node.submit(holder.group, command(event.outcome, consumer, ranges))
-                let_go(channel, consumer, count_of(ranges), event.outcome)
+        let_go(channel, event.deliveries, event.outcome)
+        go_on(channel, event.deliveries)
 
 
 def _ack(channel: "ChannelSession", deliveries: list[Delivered]) -> None:
@@ -58,36 +59,31 @@ def command(outcome: Verdict, consumer: int, ranges: list[tuple[int, int]]) -> c
     return commands.give_back(consumer, ranges, failed=True)
 
 
-def let_go(channel: "ChannelSession", consumer_id: int, count: int, outcome: Verdict) -> None:
-    """Note that the client no longer holds some messages, and that their group was told so.
-
-    Args:
-        channel: the channel on which the messages were delivered.
-        consumer_id: the consumer or getter that held them.
-        count: how many messages.
-        outcome: what the client has done with them.
-    """
-    if outcome is Verdict.ACK and (holder := channel.holders.get(consumer_id)) is not None:
-        for traffic in holder.traffic:
-            traffic.ack += count
-    limit = channel.limit
-    if limit is not None:
-        limit.settled(consumer_id, count)
+def let_go(channel: "ChannelSession", deliveries: list[Delivered], outcome: Verdict) -> None:
+    """Note that the client no longer holds some messages, and that their groups were told so. Call `go_on` next."""
     consumers = channel.session.shared.consumers
-    consumer = consumers.by_id.get(consumer_id)
-    if consumer is not None:
-        consumer.settled(count, is_returned=outcome is Verdict.REQUEUE)
-        if consumer.stock.count and limit is None:
+    for consumer_id, first_id, last_id in deliveries:
+        count = last_id - first_id + 1
+        if outcome is Verdict.ACK and (holder := channel.holders.get(consumer_id)) is not None:
+            for traffic in holder.traffic:
+                traffic.ack += count
+        if channel.limit is not None:
+            channel.limit.settled(consumer_id, count)
+        if (consumer := consumers.by_id.get(consumer_id)) is not None:
+            consumer.settled(count, is_returned=outcome is Verdict.REQUEUE)
+        elif outcome is Verdict.REQUEUE and (getter := consumers.getters.get(consumer_id)) is not None:
+            getter.hand_back()  # the next basic.get finds what was returned
+
+
+def go_on(channel: "ChannelSession", deliveries: list[Delivered]) -> None:
+    """Send waiting messages into the room that these deliveries have left."""
+    if channel.limit is not None:
+        channel.limit.flush()
+        return
+    for consumer_id, _, _ in deliveries:
+        consumer = channel.session.shared.consumers.by_id.get(consumer_id)
+        if consumer is not None and consumer.stock.count:
             consumer.flush()
-    elif outcome is Verdict.REQUEUE and (getter := consumers.getters.get(consumer_id)) is not None:
-        getter.hand_back()  # the next basic.get finds what was returned
-    if limit is not None:
-        limit.flush()
-
-
-def count_of(ranges: list[tuple[int, int]]) -> int:
-    """How many deliveries these ranges of ids have."""
-    return sum([last - first + 1 for first, last in ranges])
 
 
 def by_consumer(deliveries: list[Delivered]) -> dict[int, list[tuple[int, int]]]:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from node.broker.effects import Refused
 from node.broker.queues import commands
 from node.errors import ContentTooLarge, PreconditionFailed
-from node.session.amqp.settle import by_consumer, command, count_of, let_go
+from node.session.amqp.settle import by_consumer, command, go_on, let_go
 from node.session.script import Script
 from node.wire import methods
 
@@ -103,8 +103,9 @@ class Transaction:
                 parts.extend(commands.fence(committed.ticket(group)))
             session.node.submit(group, tuple(parts))
         for event in settled:
-            for consumer, ranges in by_consumer(event.deliveries).items():
-                let_go(channel, consumer, count_of(ranges), event.outcome)
+            let_go(channel, event.deliveries, event.outcome)
+        for event in settled:
+            go_on(channel, event.deliveries)
         if not by_group:
             return None
         session.charge(size_bytes)

@@ -299,8 +299,8 @@ class ClientConsumer:
         """
         self.unacked -= count
         self._settled_count += count
-        if is_returned and not self.unacked:
-            # The client holds no message now. Its next one must be the returned one, and not one that lies ahead.
+        if is_returned and (self._ahead or self.stock.count or not self.unacked):
+            # The next message must be the returned one, and not one that lies ahead.
             self._submit(self._rewind(0))
 
     def rewound(self) -> None:

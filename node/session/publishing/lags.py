@@ -148,6 +148,7 @@ class Lags:
         for uid, flow in flows.items():
             if flow.waiting > flow.settled and uid not in self._by_uid:
                 self._by_uid[uid] = Lag(flow.waiting, now_ms)
+        self.release(now_ms)
 
     def confirm_in_time(
         self, publisher: "Publisher", uid: int, count: int, confirm: Callable[[], None]

@@ -13,15 +13,15 @@ TICK_MS = 50
 
 
 class Worker:
-    """A client that takes one message of the queue q at a time.
+    """A client that consumes from the queue q.
 
     Attributes:
         got: the number in each message that it was sent, and whether the message was marked as redelivered.
     """
 
-    def __init__(self, broker: Loopback, *, is_global: bool = False) -> None:
+    def __init__(self, broker: Loopback, prefetch: int = 1, *, is_global: bool = False) -> None:
         self.client = broker.connect().login().open()
-        self.client.call(m.BasicQos(prefetch_count=1, global_=is_global), m.BasicQosOk)
+        self.client.call(m.BasicQos(prefetch_count=prefetch, global_=is_global), m.BasicQosOk)
         self.client.send(1, m.BasicConsume(queue="q", no_wait=True))
         self.got: list[tuple[int, bool]] = []
 
@@ -181,3 +181,26 @@ def test_message_that_is_assigned_while_its_consumer_ends_is_not_redelivered() -
     second = Worker(broker)
     second.finish()
     assert second.read() == [(2, True), (3, False)]
+
+
+@pytest.mark.parametrize("is_global", [False, True])
+def test_returned_message_comes_next_although_the_client_holds_another(is_global: bool) -> None:
+    broker = Loopback()
+    _filled(broker, 100)
+    worker = Worker(broker, 2, is_global=is_global)
+    worker.finish(3)
+    worker.client.send(1, m.BasicNack(len(worker.read()), requeue=True))
+    assert worker.read()[-2:] == [(4, False), (4, True)]
+
+
+def test_recovered_messages_of_two_consumers_under_one_limit_come_next() -> None:
+    broker = Loopback()
+    _filled(broker, 200)
+    worker = Worker(broker, 2, is_global=True)
+    worker.client.send(1, m.BasicConsume(queue="q", no_wait=True))
+    for _ in range(6):
+        worker.client.send(1, m.BasicAck(len(worker.read()), multiple=True))
+    worker.read()
+    broker.held[broker.place("/", "q")] = None
+    worker.client.send(1, m.BasicRecover(requeue=True))
+    assert worker.client.take_methods() == [m.BasicRecoverOk()]

@@ -1,4 +1,4 @@
-"""Messages pass an exclusive queue by if it would forget them at once. No client can tell the difference."""
+"""Messages pass an exclusive queue by if it would forget them at once. Their consumer gets the same."""
 
 import random
 from typing import Any
