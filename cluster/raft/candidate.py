@@ -41,6 +41,7 @@ def can_campaign(raft: "Raft") -> bool:
     """Whether this member may campaign.
 
     - It is a voter, and not in doubt.
+    - It has not just stepped down for a damaged entry.
     - It has its state: it does not wait for a snapshot.
     - It has applied every committed membership change. So it counts votes by a configuration that is at most one change
       older than the newest one. If there were more changes between them, two majorities might have no member in common,
@@ -49,7 +50,7 @@ def can_campaign(raft: "Raft") -> bool:
     log = raft.log
     if raft.role is Role.LEADER or raft.in_doubt or not is_voter(raft.configuration, raft.id):
         return False
-    if log.pending_snapshot is not None or log.installing is not None:
+    if log.pending_snapshot is not None or log.installing is not None or raft.ticks < raft.aside_until:
         return False
     index = log.applied + 1
     while index <= log.commit:

@@ -80,6 +80,7 @@ class Raft:
     __slots__ = (
         "applying",
         "applying_bytes",
+        "aside_until",
         "campaign_in",
         "clock",
         "configuration",
@@ -126,6 +127,7 @@ class Raft:
         self.clock = clock
         self.time = LogTime(clock)
         self.ticks = 0
+        self.aside_until = 0  # this member does not campaign before this tick; see `damage.stand_aside`
         self.role = Role.FOLLOWER
         self.term, self.voted_for = self.stored.term, self.stored.vote
         self.in_doubt = self.stored.in_doubt

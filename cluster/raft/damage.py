@@ -21,6 +21,8 @@ if TYPE_CHECKING:
 
 STUCK_MS = 2_000
 """A leader that cannot read an entry steps down when it has committed nothing for this long."""
+ASIDE_TIMEOUTS = 4
+"""For so many election timeouts it then lets the others campaign. Each of them tries at least twice in that time."""
 
 
 def holds_up(raft: "Raft") -> bool:
@@ -29,6 +31,12 @@ def holds_up(raft: "Raft") -> bool:
     if lead is None or log.commit == log.last_index or now_ms - lead.moved_ms <= STUCK_MS:
         return False
     return bool(log.damaged) or now_ms <= lead.lacks_until_ms
+
+
+def stand_aside(raft: "Raft") -> None:
+    """Step down, and do not campaign for a while. This member has the longest log, so it would win again."""
+    raft.aside_until = raft.ticks + ASIDE_TIMEOUTS * raft.options.election_ticks
+    raft.become_follower(raft.term, 0)
 
 
 def lacked(raft: "Raft") -> None:

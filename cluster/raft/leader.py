@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING
 
 from cluster.ports import Awaited, Compacted
 from cluster.raft import doubt, membership
-from cluster.raft.damage import holds_up
+from cluster.raft.damage import holds_up, stand_aside
 from cluster.raft.log import size_bytes
 from cluster.raft.membership import LEAVE_JOINT, MembershipChange, MembershipRefused
 from cluster.raft.progress import Flow, Progress
@@ -172,7 +172,10 @@ def tick(raft: "Raft") -> None:
     raft.election_elapsed += 1
     if raft.election_elapsed >= raft.options.election_ticks:
         raft.election_elapsed = 0
-        if not _has_quorum(raft, lead) or holds_up(raft):
+        if holds_up(raft):
+            stand_aside(raft)
+            return
+        if not _has_quorum(raft, lead):
             raft.become_follower(raft.term, 0)
             return
     if lead.transferee:
