@@ -21,6 +21,8 @@ Check = Callable[[Any, Arguments], str | None]
 EXPIRY_MS_MAX = 315_360_000_000
 """The longest time that RabbitMQ takes: ten years."""
 PRIORITY_MAX = 255
+NEVER_REACHED_BYTES = 1 << 62
+"""The limit of a queue that only has to count its bytes."""
 
 
 # --- checks ------------------------------------------------------------------------------------------
@@ -215,6 +217,11 @@ class Settings:
     def is_limited(self) -> bool:
         """Whether the number of ready messages or bytes has a bound."""
         return self.length_max >= 0 or self.bytes_max >= 0
+
+    @cached_property
+    def is_plain_line(self) -> bool:
+        """Whether new messages leave the ready ones alone: none passes them by priority, and no limit counts them."""
+        return not (self.priority_max or self.length_max >= 0 or 0 <= self.bytes_max < NEVER_REACHED_BYTES)
 
     @cached_property
     def refuses(self) -> bool:

@@ -5,6 +5,7 @@ from collections.abc import Callable
 from typing import Any
 
 from cluster.origin import HEADER
+from node.broker.queue_arguments import NEVER_REACHED_BYTES
 from node.broker.queues import commands
 from node.broker.queues.commands import Deed, Facts, MessageOptions, Parts, Pick, QueueConfig
 from node.broker.queues.pausing import pause_queue
@@ -15,6 +16,7 @@ from node.wire.primitives import Table
 
 QUEUES: dict[int, Table] = {
     1: {},
+    9: {"x-max-length-bytes": NEVER_REACHED_BYTES},
     2: {"x-max-length": 5, "x-dead-letter-exchange": "dead"},
     3: {"x-max-length-bytes": 60, "x-overflow": "reject-publish"},
     4: {"x-message-ttl": 2_000, "x-dead-letter-exchange": "dead"},
@@ -24,7 +26,7 @@ QUEUES: dict[int, Table] = {
     8: {"x-dead-letter-exchange": "dead", "x-overflow": "reject-publish-dlx", "x-max-length": 3},
 }
 """The arguments of each queue, by uid."""
-OFTEN = (1, 2, 2, 2, 3, 4, 5, 5, 5, 6, 6, 7, 8)
+OFTEN = (1, 2, 2, 2, 3, 4, 5, 5, 5, 6, 6, 7, 8, 9, 9)
 """The queues that most commands go to: some rules need several messages or consumers to show."""
 REVISION_MAX = 2
 """So few that reviews meet the settings that they are for."""

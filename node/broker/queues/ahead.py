@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 from node.broker.queues.consumer import Consumer
 from node.broker.queues.runs import EXPIRES_AT, TRAITS
+from node.broker.version import Behaviour
 
 if TYPE_CHECKING:
     from node.broker.queues.queue import Queue
@@ -32,12 +33,15 @@ def needs_more(consumer: Consumer) -> bool:
     )
 
 
-def may_lie_ahead(queue: "Queue", now: int) -> bool:
-    """Whether the next message may leave the queue to lie ahead. It may not if a rule needs it in its place."""
+def allows_ahead(queue: "Queue", version: int) -> bool:
+    """Whether the rules of a queue let messages lie ahead."""
     # With priorities, a more important message may still come. A limit of length counts what is ready, and drops the
     # oldest of it: the group must know exactly what that is.
-    if queue.settings.priority_max or queue.is_limited:
-        return False
+    return queue.settings.is_plain_line and (not queue.is_limited or version >= Behaviour.WEIGHED_AHEAD)
+
+
+def may_lie_ahead(queue: "Queue", now: int) -> bool:
+    """Whether there is a next message, and it does not expire soon."""
     run = queue.base.next_run()
     return run is not None and not 0 < run[TRAITS][EXPIRES_AT] < now + EXPIRY_MS_MIN
 

@@ -21,7 +21,7 @@ from node.broker.effects import (
     Reply,
     Slice,
 )
-from node.broker.queues import gets, online, restoring, saving, sums
+from node.broker.queues import ahead, gets, online, restoring, saving, sums
 from node.broker.queues.assignment import assign
 from node.broker.queues.consumer import Consumer, ConsumerKey
 from node.broker.queues.looking import ConsumerInfo, Seen, Spot, State, attached, first_waiting, look
@@ -62,6 +62,8 @@ class QueueBase:
         has_duties: whether `duties` would name anything. It is stored, because each turn asks all groups for it.
         unreviewed: by uid, the first and last entry that the leader must read again; see `online`.
     """
+
+    version: int
 
     def __init__(self, local_node: int) -> None:
         self._local_node = local_node
@@ -368,11 +370,10 @@ class QueueBase:
         if queue.ready_count and (queue.service or queue.reserve):
             self._changes.touch(uid)
             if self._slices_left > 0:
+                may_fill = may_fill and bool(queue.reserve) and ahead.allows_ahead(queue, self.version)
                 self._slices_left -= assign(queue, self._slices_left, now, self._assigned, may_fill=may_fill)
-            if queue.ready_count and queue.service:
-                self._unfinished[uid] = None
-            else:
-                self._unfinished.pop(uid, None)
+        if queue.ready_count and queue.service:
+            self._unfinished[uid] = None
         else:
             self._unfinished.pop(uid, None)
         if queue.ready_count:
@@ -395,7 +396,7 @@ class QueueBase:
             if queue.pause is not None:
                 value = None
             elif queue.ready_count:
-                value = gets.take(queue, holder, 0, self._now)
+                value = gets.take(queue, holder, 0, self._now, self.version)
             elif any(other != key for other in queue.loaded):
                 break
             else:
@@ -416,17 +417,8 @@ class QueueBase:
         if slices is None:
             slices = self._deliveries[number] = []
             self._effects.append(Deliver(number, slices, consumer is self._late))
-        slices.append(
-            Slice(
-                run[LOG_INDEX],
-                run[OFFSET],
-                run[FIRST],
-                run[COUNT],
-                first_id,
-                said_again(run, is_back),
-                attempts,
-            )
-        )
+        again = said_again(run, is_back)
+        slices.append(Slice(run[LOG_INDEX], run[OFFSET], run[FIRST], run[COUNT], first_id, again, attempts))
 
     def _unrefer(self, queue: Queue, runs: list[Run]) -> None:
         """Note that a queue no longer needs these messages."""

@@ -18,7 +18,7 @@ from itertools import chain
 from cluster.machine import Meta
 from node.broker.effects import AskedBack, QueueEffect, QueueFlow, Refusal, Refused, Rewound
 from node.broker.queues import commands_read, gets, online, picking
-from node.broker.queues.ahead import needs_more
+from node.broker.queues.ahead import allows_ahead, needs_more
 from node.broker.queues.base import Duties
 from node.broker.queues.commands import (
     ALL_IDS,
@@ -120,7 +120,7 @@ class QueueMachine(ConsumerCommands):
         flows = {}
         for uid, count in settled.items():
             queue = self._queues.get(uid)
-            if queue is not None and not (queue.settings.priority_max or queue.is_limited):
+            if queue is not None and queue.settings.is_plain_line:
                 flows[uid] = QueueFlow(count, queue.waiting_count)
         return flows
 
@@ -203,7 +203,7 @@ class QueueMachine(ConsumerCommands):
         if found is None:
             return
         consumer, queue = found
-        if queue.ready_count and needs_more(consumer):
+        if queue.ready_count and needs_more(consumer) and allows_ahead(queue, self.version):
             self._late = consumer
         held = consumer.unacked
         self._unrefer(queue, self._release(consumer, queue, ranges))
@@ -289,7 +289,7 @@ class QueueMachine(ConsumerCommands):
             queue.consumers[key] = holder
             self._remember(holder, queue)
         if queue.ready_count:
-            found = gets.take(queue, holder, more, meta.ts)
+            found = gets.take(queue, holder, more, meta.ts, self.version)
             # Expired messages behind this one are next now. They go, and are not counted.
             self._follow_up(queue)
             remaining = queue.waiting_count - holder.ahead

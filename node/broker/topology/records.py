@@ -9,7 +9,7 @@ from enum import StrEnum
 from functools import lru_cache
 from typing import NamedTuple
 
-from node.broker.queue_arguments import Settings, settings_of
+from node.broker.queue_arguments import NEVER_REACHED_BYTES, Settings, settings_of
 from node.broker.topology.policies.definition import ALTERNATE, govern
 from node.broker.topology.policies.policy import Policy
 from node.broker.topology.policies.rules import Governed
@@ -17,8 +17,6 @@ from node.broker.values import EMPTY, KEPT_MAX, Arguments, decode_table, encode_
 
 OUTSIDE_METADATA = 1 << 63
 """If a uid has this bit, the metadata does not know the queue. Such a queue is for direct replies to one consumer."""
-
-NEVER_REACHED_BYTES = 1 << 62
 
 
 class Owner(NamedTuple):

@@ -4,6 +4,9 @@ from typing import Any
 
 import pytest
 
+from node.broker.topology import changes
+from node.broker.topology.records import Scope
+from node.broker.version import Behaviour
 from node.wire import methods as m
 from tests.session.client import Client
 from tests.session.delivery.test_ahead import ahead_count
@@ -57,6 +60,16 @@ def test_worker_goes_on_without_its_group(is_global: bool) -> None:
     broker.held[broker.place("/", "q")] = None
     worker.finish(3)
     assert worker.read() == [(number, False) for number in range(7)]
+
+
+@pytest.mark.parametrize("version", [Behaviour.ONE_KIND, Behaviour.WEIGHED_AHEAD])
+def test_limit_of_stored_bytes_lets_messages_lie_ahead_from_its_version_on(version: Behaviour) -> None:
+    broker = Loopback()
+    broker.machines[broker.place("/", "q")].version = version
+    broker.submit(0, changes.set_limits(0, Scope.VHOST, "/", {"max-stored-bytes": 1 << 30}))
+    _filled(broker, 100)
+    Worker(broker).finish(3)
+    assert (ahead_count(broker) > 0) == (version == Behaviour.WEIGHED_AHEAD)
 
 
 def test_next_job_is_at_hand_after_one_long_job() -> None:
