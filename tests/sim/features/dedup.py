@@ -27,6 +27,9 @@ class Insistent(FeaturePublisher):
         self.again: list[Message] = []
 
     def act(self) -> None:
+        if self.sent and self.client is not None and self.rng.random() < 0.3:
+            self.client.drop()  # faults alone seldom come between a commit and its confirm
+            return
         again, self.again = self.again, []
         for message in again:
             body = b"<%d:%d>" % message
