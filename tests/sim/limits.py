@@ -78,6 +78,7 @@ PACES: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
     (node.session.publishing.lags, "FAST_PER_S", (1, 1, 1_000)),
     (node.session.publishing.lags, "FREE_PER_S", (10, 4_000)),
     (node.session.publishing.lags, "FLOOD_PER_S", (10, 20_000)),
+    (node.broker.queues.ahead, "FAST_AHEAD", (1, 1, 32)),
 )
 """What counts as fast. Simulated clients are so slow that the product's values would leave most rules unused."""
 

@@ -20,6 +20,10 @@ if TYPE_CHECKING:
 
 AHEAD_MAX = 2000
 """The most messages that lie ahead of one consumer."""
+FAST_AHEAD = 32
+"""A consumer that wants so many messages ahead needs hardly longer for a message than the nodes need for a round."""
+SHORT_COUNT = 4
+"""A queue is short while it has at most so many ready messages for each other consumer."""
 EXPIRY_MS_MIN = 1000
 """A message that expires in less time than this stays in its queue. There it expires in time."""
 TIMEOUT_MS_MIN = 60_000
@@ -37,7 +41,21 @@ def allows_ahead(queue: "Queue", version: int) -> bool:
     """Whether the rules of a queue let messages lie ahead."""
     # With priorities, a more important message may still come. A limit of length counts what is ready, and drops the
     # oldest of it: the group must know exactly what that is.
-    return queue.settings.is_plain_line and (not queue.is_limited or version >= Behaviour.WEIGHED_AHEAD)
+    return queue.settings.is_plain_line and (not queue.is_limited or version >= Behaviour.FITTED_AHEAD)
+
+
+def is_worth_filling(queue: "Queue", version: int) -> bool:
+    """Whether a consumer in `reserve` should get messages ahead now.
+
+    In a short queue, a job is better off if it waits for whichever worker is free first. That costs the worker a round,
+    which matters only to a fast one.
+    """
+    if not (queue.reserve and allows_ahead(queue, version)):
+        return False
+    if version < Behaviour.FITTED_AHEAD or queue.settings.single_active:
+        return True
+    is_fast = queue.reserve[max(queue.reserve)][0].ahead >= FAST_AHEAD
+    return is_fast or queue.ready_count > SHORT_COUNT * (queue.attached_count - 1)
 
 
 def may_lie_ahead(queue: "Queue", now: int) -> bool:

@@ -370,7 +370,7 @@ class QueueBase:
         if queue.ready_count and (queue.service or queue.reserve):
             self._changes.touch(uid)
             if self._slices_left > 0:
-                may_fill = may_fill and bool(queue.reserve) and ahead.allows_ahead(queue, self.version)
+                may_fill = may_fill and ahead.is_worth_filling(queue, self.version)
                 self._slices_left -= assign(queue, self._slices_left, now, self._assigned, may_fill=may_fill)
         if queue.ready_count and queue.service:
             self._unfinished[uid] = None

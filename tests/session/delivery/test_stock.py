@@ -62,14 +62,14 @@ def test_worker_goes_on_without_its_group(is_global: bool) -> None:
     assert worker.read() == [(number, False) for number in range(7)]
 
 
-@pytest.mark.parametrize("version", [Behaviour.ONE_KIND, Behaviour.WEIGHED_AHEAD])
+@pytest.mark.parametrize("version", [Behaviour.ONE_KIND, Behaviour.FITTED_AHEAD])
 def test_limit_of_stored_bytes_lets_messages_lie_ahead_from_its_version_on(version: Behaviour) -> None:
     broker = Loopback()
     broker.machines[broker.place("/", "q")].version = version
     broker.submit(0, changes.set_limits(0, Scope.VHOST, "/", {"max-stored-bytes": 1 << 30}))
     _filled(broker, 100)
     Worker(broker).finish(3)
-    assert (ahead_count(broker) > 0) == (version == Behaviour.WEIGHED_AHEAD)
+    assert (ahead_count(broker) > 0) == (version == Behaviour.FITTED_AHEAD)
 
 
 def test_next_job_is_at_hand_after_one_long_job() -> None:
@@ -86,14 +86,22 @@ def test_next_job_is_at_hand_after_one_long_job() -> None:
 def test_idle_worker_has_the_job_ahead_of_a_busy_one_after_two_rounds() -> None:
     """One entry tells that the worker is idle, and one brings the job back."""
     broker = Loopback()
-    _filled(broker, 4)
+    _filled(broker, 9)
     idle, busy = Worker(broker), Worker(broker)
     busy.finish()
-    assert ahead_count(broker) == 1
+    assert ahead_count(broker) == 6
     shard = broker.place("/", "q")
     before = broker._indexes[shard]
     idle.finish()
     assert (idle.read(), broker._indexes[shard] - before) == ([(0, False), (3, False)], 2)
+
+
+def test_few_jobs_wait_in_their_queue_for_the_worker_that_is_free_first() -> None:
+    broker = Loopback()
+    _filled(broker, 6)
+    Worker(broker)
+    Worker(broker).finish()
+    assert ahead_count(broker) == 0
 
 
 def test_nothing_lies_ahead_of_a_worker_whose_jobs_are_all_long() -> None:
