@@ -78,38 +78,11 @@ class Raft:
     """
 
     __slots__ = (
-        "applying",
-        "applying_bytes",
-        "aside_until",
-        "campaign_in",
-        "clock",
-        "configuration",
-        "draw",
-        "election_elapsed",
-        "election_timeout",
-        "id",
-        "in_doubt",
-        "is_lazy",
-        "is_transfer",
-        "leader",
-        "leadership",
-        "log",
-        "messages",
-        "messages_after_persist",
-        "number",
-        "options",
-        "read_states",
-        "role",
-        "self_vote_number",
-        "snapshots_wanted",
-        "soft_state",
-        "stored",
-        "term",
-        "ticks",
-        "time",
-        "voted_for",
-        "votes",
-    )
+        "applying", "applying_bytes", "aside_until", "campaign_in", "clock", "configuration", "draw",
+        "election_elapsed", "election_timeout", "id", "in_doubt", "is_lazy", "is_transfer", "leader", "leadership",
+        "log", "messages", "messages_after_persist", "number", "options", "read_states", "role", "self_vote_number",
+        "snapshots_wanted", "soft_state", "stored", "term", "ticks", "time", "voted_for", "votes",
+    )  # fmt: skip
 
     def __init__(
         self,
