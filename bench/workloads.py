@@ -58,7 +58,6 @@ FEW_AT_A_TIME: tuple[Workload, ...] = (
         job="work",
         kinds=(QUORUM, CLASSIC),
         quick={"backlog": 500},
-        rounds_max=3,
     ),
     Workload(
         "catchup",
