@@ -46,7 +46,7 @@ SPREAD = (
     "The spread is (largest - smallest) / median of the rounds. "
     "A ratio stands with the smallest and largest of its rounds."
 )
-OLDER = "**These figures are older.** What they show was not measured again since."
+OLDER = "**These figures are from another run.** What they show was not measured again since."
 HEADLINE_GROWTH = ("backlog", "idle")
 FIGURES = {
     "rate": "rate",
