@@ -122,7 +122,7 @@ class UnackedWindow:
         if self.count and self._kept is None:
             first, last, consumer, first_id = self._runs[-1]
             if first == first_tag and last == last_tag and self.count == last - first + 1:
-                # The client settles all that it holds, as one with a prefetch of 1 does each time.
+                # The client settles all its messages. A client with a prefetch of 1 always does.
                 self._runs.clear()
                 self._head = self.count = 0
                 return [(consumer, first_id, first_id + last - first)], None

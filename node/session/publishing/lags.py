@@ -24,9 +24,9 @@ LONG_MS: Final = 100
 AIM_MS: Final = 40
 """Publishers go as fast as the consumers when messages wait so long, and faster when they wait less."""
 CORRECTION_MS: Final = 200
-"""A difference from the aim is made up in about this time."""
+"""The pace of publishers is set so that the wait in the queue comes back to AIM_MS in about this time."""
 PERCENT_MIN: Final = 75
-"""However long the queue is, its publishers together may send so much of what the consumers settle."""
+"""However long the queue is, its publishers together may go at this percentage of the consumers' pace."""
 CALM_MS: Final = 1_000
 """A queue lags no longer when hardly any message has waited for this time, or when its consumers have settled none."""
 FAST_PER_S = 1_000
