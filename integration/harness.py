@@ -140,6 +140,12 @@ class Node:
         with open(f"/proc/{self.pid}/statm", encoding="ascii") as file:
             return int(file.read().split()[1]) * os.sysconf("SC_PAGE_SIZE")
 
+    def take_peak_bytes(self) -> int:
+        """The most memory that the process has held since the last call."""
+        status = Path(f"/proc/{self.pid}/status").read_text(encoding="ascii")
+        Path(f"/proc/{self.pid}/clear_refs").write_text("5", encoding="ascii")
+        return int(status.partition("VmHWM:")[2].split()[0]) << 10
+
 
 class Cluster:
     """Nodes n1, n2 ... on this machine. Use as a context: whatever happens, no process is left."""

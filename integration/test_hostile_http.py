@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from integration.harness import HOST, Cluster, Node, wait_for
-from integration.neighbour import Neighbour, in_peace
+from integration.neighbour import GROWTH_BYTES_MAX, Neighbour, in_peace
 from integration.nothing_lost import connected
 
 PUBLISH = "/api/exchanges/%2F/amq.default/publish"
@@ -90,6 +90,8 @@ def test_garbage_does_not_fill_the_log(node: Node, peace: Neighbour) -> None:
 
 def test_slow_readers_of_long_answers(node: Node, peace: Neighbour) -> None:
     """A user asks for 16 MiB of messages, many times at once, and reads nothing: one answer at a time is made."""
+    node.take_peak_bytes()
+    before = node.rss_bytes()
     node.api("PUT", "queues/%2F/mine", {"durable": True})
     with connected(node) as channel:
         channel.confirm_delivery()
@@ -114,3 +116,4 @@ def test_slow_readers_of_long_answers(node: Node, peace: Neighbour) -> None:
         clients.remove(first)
         first.close()
         assert wait_for(answered, 30)
+    assert node.take_peak_bytes() - before < GROWTH_BYTES_MAX

@@ -7,7 +7,7 @@ and is gone when it has become text. Python would otherwise look for garbage amo
 import asyncio
 import json
 import math
-from collections.abc import Iterator, Sequence
+from collections.abc import AsyncIterator, Iterator, Sequence
 from itertools import islice
 from typing import Any, Final, TypeVar
 
@@ -30,6 +30,15 @@ def taken(rows: list[Row]) -> Iterator[Row]:
 async def encode_json(value: Any) -> bytes:
     """Make JSON. An iterator becomes a list; None in it stands for something that does not belong to the answer."""
     return await join(await _parts(value))
+
+
+async def stream_json(rows: Iterator[Any]) -> AsyncIterator[bytes]:
+    """Make a list in JSON, row by row. A row is made only when the one before it has gone to the reader."""
+    yield b"["
+    for number, row in enumerate(map(dump, rows)):
+        yield b"," + row if number else row
+        await rest()
+    yield b"]"
 
 
 async def join(parts: Sequence[bytes | memoryview]) -> bytes:

@@ -36,6 +36,15 @@ class Payload:
         self.body = body
 
 
+class LargeRows:
+    """The answer 200 that is a list in JSON. Args: rows: each can take megabytes, so they are sent one by one."""
+
+    __slots__ = ("rows",)
+
+    def __init__(self, rows: Iterator[Any]) -> None:
+        self.rows = rows
+
+
 class News:
     """The answer 200 that goes on for a while. Args: questions: whose answers are sent again and again."""
 
@@ -46,7 +55,7 @@ class News:
 
 
 Answer: TypeAlias = (
-    Listing[Any] | dict[str, Any] | list[Any] | Iterator[Any] | Payload | News | Created | Failed | None
+    Listing[Any] | dict[str, Any] | list[Any] | LargeRows | Payload | News | Created | Failed | None
 )
 """What a method may return. `Created` is 201, `Failed` 503, None 204, and all others are 200."""
 

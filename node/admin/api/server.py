@@ -21,9 +21,9 @@ from node.admin.api.bodies import (
     read_json,
 )
 from node.admin.api.call import NO_JSON, Call, ManagedNode, Tag
-from node.admin.api.encoding import encode_json
+from node.admin.api.encoding import encode_json, stream_json
 from node.admin.api.listing import Listing, columns_of
-from node.admin.api.resource import Answer, Created, Failed, News, Payload, Resource, find
+from node.admin.api.resource import Answer, Created, Failed, LargeRows, News, Payload, Resource, find
 from node.admin.api.sheet import make_csv
 from node.admin.api.telling import tell
 from node.admin.login import address_of, is_from_other_site, parse_login
@@ -200,6 +200,8 @@ async def _shape(answer: Answer, query: Mapping[str, str]) -> web.Response:
         return web.Response(status=201, headers=headers)
     if isinstance(answer, Payload):
         return web.Response(body=answer.body, headers={"Content-Disposition": "attachment"})
+    if isinstance(answer, LargeRows):
+        return web.Response(body=stream_json(answer.rows), content_type="application/json")
     if isinstance(answer, Failed):
         return web.json_response(answer.body, status=503)
     value: object = answer

@@ -1,7 +1,6 @@
 """`.../get` and `.../publish`: single messages over HTTP, for people who want to look or to try something out."""
 
 from base64 import b64decode, b64encode
-from collections.abc import Iterator
 from dataclasses import asdict
 from typing import Any
 
@@ -10,7 +9,7 @@ from node.admin.api.call import Call
 from node.admin.api.described import COUNT, OBJECT, TEXT, one_of, takes
 from node.admin.api.encoding import taken
 from node.admin.api.inner import Told
-from node.admin.api.resource import Resource
+from node.admin.api.resource import LargeRows, Resource
 from node.admin.api.resources.exchanges import exchange_name
 from node.admin.api.resources.queues import find_queue
 from node.admin.api.resources.ways import BINDINGS_MAX, way_of
@@ -30,7 +29,7 @@ class QueueGet(Resource, path="queues/{vhost}/{queue}/get", is_long=True):
         {"count": COUNT, "ackmode": one_of(*ACK_MODES), "encoding": one_of("auto", "base64")},
         {"truncate": COUNT},
     )
-    async def post(self, call: Call) -> Iterator[Any]:
+    async def post(self, call: Call) -> LargeRows:
         """Take messages, and give them back to the queue unless `ackmode` says otherwise."""
         count, mode, encoding = call.needed("count", "ackmode", "encoding")
         truncate = call.body().get("truncate")
@@ -54,7 +53,7 @@ class QueueGet(Resource, path="queues/{vhost}/{queue}/get", is_long=True):
                 is_kept = mode.endswith("true")
                 is_acked = mode == "ack_requeue_false"
                 client.tell(BasicAck(last, True) if is_acked else BasicNack(last, True, is_kept))
-        return (_show(told, encoding, truncate) for told in taken(got))
+        return LargeRows(_show(told, encoding, truncate) for told in taken(got))
 
 
 class ExchangePublish(Resource, path="exchanges/{vhost}/{exchange}/publish"):

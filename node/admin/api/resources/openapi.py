@@ -13,7 +13,7 @@ import node
 from node.admin.api.call import Call, Tag
 from node.admin.api.described import OBJECT, OBJECTS, TEXT, WHOLE, Schema, one_of, taken_by
 from node.admin.api.listing import FORMATS, PAGE_SIZE_MAX, Listing
-from node.admin.api.resource import METHODS, Created, Failed, News, Payload, Resource
+from node.admin.api.resource import METHODS, Created, Failed, LargeRows, News, Payload, Resource
 from node.admin.api.resources.health import UNIT_DAYS
 from node.pace import each
 
@@ -164,7 +164,7 @@ def _answers(kinds: list[Any]) -> Iterator[tuple[str, Any]]:
             yield "200", answer | {"content": answer["content"] | {"text/csv": {"schema": TEXT}}}
         elif kind is dict:
             yield "200", _json("An object.", OBJECT)
-        elif kind in (list, Iterator):
+        elif kind in (list, LargeRows):
             yield "200", _json("A list.", OBJECTS)
         elif kind is Payload:
             yield "200", {"description": "Bytes.", "content": {"application/octet-stream": {}}}
