@@ -112,7 +112,10 @@ def step_timeout_now(raft: "Raft", message: TimeoutNow) -> None:
 
     A pre-vote would fail, because the others still hear the leader.
     """
-    if message.source == raft.leader and candidate.can_campaign(raft):
+    if message.source != raft.leader:
+        return
+    raft.aside_until = 0  # the leader takes no proposals while it waits for this member
+    if candidate.can_campaign(raft):
         candidate.become_candidate(raft, transfer=True)
 
 

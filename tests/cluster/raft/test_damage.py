@@ -23,3 +23,13 @@ def test_member_that_stood_aside_leads_again_if_no_other_does() -> None:
     assert group.leaders == []
     group.tick((damage.ASIDE_TIMEOUTS + 2) * group[1].raft.options.election_ticks)
     assert group.leaders == [1]
+
+
+def test_member_that_stands_aside_takes_the_lead_if_it_is_offered() -> None:
+    """A leader takes no proposals while it waits for an answer to its offer."""
+    group = _after_step_down(3)
+    for member in (2, 3):
+        group[member].raft.become_follower(group[1].raft.term, 0)
+    group.elect(2).raft.transfer_leader(1)
+    group.settle()
+    assert group.leaders == [1]
