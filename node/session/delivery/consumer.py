@@ -299,7 +299,7 @@ class ClientConsumer:
         """
         self.unacked -= count
         self._settled_count += count
-        if is_returned and (self._ahead or self.stock.count or not self.unacked):
+        if is_returned and (self._ahead or not self.unacked):
             # The next message must be the returned one, and not one that lies ahead.
             self._submit(self._rewind(0))
 
@@ -325,6 +325,12 @@ class ClientConsumer:
         self._rewinds += 1
         return commands.rewind(self.id, self.stock.keep(kept))
 
+    def _with_rewind(self, change: commands.Parts, kept: int) -> commands.Parts:
+        """Make the commands that change the window and give back all but `kept` unsent messages."""
+        # With a new window, the group forgets what lies ahead. A basic.get that waits for it would find no message.
+        before = self._rewind(kept) if self._ahead else ()
+        return before + change + self._rewind(kept)
+
     def _submit(self, command: commands.Parts) -> None:
         """Submit a command. The group hears all acks first, so that it knows how much room the client has."""
         self._consumers.tell(self.group)
@@ -345,8 +351,8 @@ class ClientConsumer:
 
     def _tell_window(self, size: int) -> None:
         kept = max(size - self.unacked, 0)
-        rewind = self._rewind(kept) if self.stock.count > kept or self._ahead else ()
-        self._submit(commands.resize(self.id, size) + rewind)
+        resize = commands.resize(self.id, size)
+        self._submit(self._with_rewind(resize, kept) if self.stock.count > kept or self._ahead else resize)
 
     def _set_ahead(self, count: int) -> None:
         node = self._consumers.node
@@ -380,4 +386,4 @@ class ClientConsumer:
             # The consumer must not be assigned the same messages again. If it uses acks, it stays attached. So the next
             # single active consumer begins only when the messages that this client holds are back, too.
             stop = commands.detach(0, self.id) if self.no_ack else commands.resize(self.id, 0)
-            self._submit(stop + self._rewind(0))
+            self._submit(self._with_rewind(stop, 0))

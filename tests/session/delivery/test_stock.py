@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from node.broker.queues import base
 from node.broker.topology import changes
 from node.broker.topology.records import Scope
 from node.broker.version import Behaviour
@@ -225,3 +226,39 @@ def test_recovered_messages_of_two_consumers_under_one_limit_come_next() -> None
     broker.held[broker.place("/", "q")] = None
     worker.client.send(1, m.BasicRecover(requeue=True))
     assert worker.client.take_methods() == [m.BasicRecoverOk()]
+
+
+@pytest.mark.parametrize("count", [1, 2], ids=["one of two", "both"])
+def test_returned_message_does_not_push_others_over_the_limit_of_length(
+    count: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The others wait for a full socket, and they are more than one entry can assign again."""
+    monkeypatch.setattr(base, "ASSIGN_SLICES_MAX", 10)
+    broker = Loopback()
+    publisher = _filled(broker, 2, x_max_length=5)
+    worker = Worker(broker, 0)
+    broker.writable(worker.client, is_writable=False)
+    for number in range(2, 50):
+        publisher.publish("q", b"%d" % number)
+    worker.client.send(1, m.BasicNack(count, multiple=True, requeue=True))
+    broker.writable(worker.client, is_writable=True)
+    _wait(broker, 500)
+    assert sorted(number for number, _ in worker.read()[2:]) == [*range(count), *range(2, 50)]
+
+
+@pytest.mark.parametrize("ends", [True, False], ids=["it ends", "its window changes"])
+def test_basic_get_that_waits_for_messages_ahead_gets_one_whatever_their_consumer_does(ends: bool) -> None:
+    broker = Loopback()
+    client = _filled(broker, 30)
+    worker = Worker(broker, 10, is_global=True)
+    worker.client.send(1, m.BasicAck(10, multiple=True))
+    assert ahead_count(broker) == 10
+    broker.held[broker.place("/", "q")] = None
+    client.send(1, m.BasicGet(queue="q"))
+    if ends:
+        broker.lose(worker.client)
+    else:
+        worker.client.send(1, m.BasicQos(prefetch_count=11, global_=True))
+    broker.held.clear()
+    broker.run()
+    assert [type(method) for method in client.take_methods()] == [m.BasicGetOk]
