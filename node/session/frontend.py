@@ -170,6 +170,7 @@ class Frontend:
 
     def close_all(self, text: str) -> None:
         """Close every connection with 320, because the node stops."""
+        self.lags.release_all()  # without its confirm, a publisher would send a stored message again
         self._force(self._sessions.values(), text)
 
     @property

@@ -62,7 +62,7 @@ class Lag:
 
     __slots__ = (
         "_came", "_gap_ms", "_is_lagging", "_own", "_paid_us", "_passed_ms", "_per_s", "_published", "_settled",
-        "_trial_ms", "_waiting", "seen_ms", "wait_ms",
+        "_steady", "_trial_ms", "_waiting", "seen_ms", "wait_ms",
     )  # fmt: skip
 
     def __init__(self, waiting: int, now_ms: int) -> None:
@@ -73,6 +73,7 @@ class Lag:
         self._published = 0  # messages of this node's publishers since the last tick
         # Sums over the last ticks: time, settled messages, new messages, and new messages of this node's publishers.
         self._passed_ms = self._settled = self._came = self._own = 0
+        self._steady = 0  # as `_settled`, in thousandths, but one ack for many messages counts little
         self._trial_ms = self._gap_ms = 0  # when the last trial began, and the time from then to the next
         self._per_s = 0  # how many messages a second this node's publishers may send; 0: any number
         self._paid_us = 0  # until then, they have sent all that they may
@@ -82,6 +83,7 @@ class Lag:
         waiting = flow.waiting if flow.settled else self._waiting + self._published
         self._passed_ms = _faded(self._passed_ms) + passed_ms
         self._settled = _faded(self._settled) + flow.settled
+        self._steady = _faded(self._steady) + min(flow.settled * 1000, 3 * FAST_PER_S * passed_ms)
         self._came = _faded(self._came) + max(waiting - self._waiting + flow.settled, 0)
         self._own = _faded(self._own) + self._published
         self._waiting, self._published = waiting, 0
@@ -108,7 +110,7 @@ class Lag:
 
     def _allowed_per_s(self, now_ms: int) -> int:
         settled_per_s = self._settled * 1000 // self._passed_ms
-        if settled_per_s < FAST_PER_S:
+        if self._steady < FAST_PER_S * self._passed_ms:
             return FAST_PER_S if settled_per_s >= STARVED_PER_S and self._is_trial(now_ms) else 0
         self._trial_ms = self._gap_ms = 0
         percent = max(100 + (AIM_MS - self.wait_ms) * 100 // CORRECTION_MS, PERCENT_MIN)
@@ -176,6 +178,11 @@ class Lags:
         """Let the publishers go on whose time has come."""
         while self._held and self._held[0][0] <= now_ms:
             heappop(self._held)[2]()
+
+    def release_all(self) -> None:
+        """Let all publishers go on."""
+        while self._held:
+            self.release(self.due_ms)
 
     def _at(self, due_ms: int, go_on: Callable[[], None]) -> None:
         self._held_count += 1

@@ -146,3 +146,21 @@ def test_message_is_patient_only_if_nobody_waits_for_it(window: int, confirms: b
     before = scene.broker.patient
     scene.publisher.write(scene.message)
     assert scene.broker.patient - before == patient
+
+
+def test_slow_consumer_that_acks_many_at_once_sets_no_pace() -> None:
+    scene = Scene(2500)
+    for number in range(6 * STEPS_PER_S):
+        scene.consumed_per_s = 0 if number % 50 else 2500  # 25 messages, twice a second
+        scene.step()
+    assert scene.published > 6 * 5000 * 0.85  # two trials take the rest
+
+
+def test_confirm_that_waits_comes_before_the_node_stops() -> None:
+    scene = Scene(1000)
+    scene.second()
+    scene.publisher.write(scene.message * 100)
+    scene.broker.frontend.close_all("stop")
+    scene.broker.run()
+    *confirms, _close = scene.publisher.take_methods()
+    assert confirms[-1:] == [m.BasicAck(scene.published + 100, multiple=True)]
