@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from node.session.bounds.throttle import Throttle
     from node.session.delivery.consumer import ClientConsumer
     from node.session.grant import Grant, Identity
+    from node.session.publishing.lags import Streak
     from node.session.shared import SessionOptions, Shared
 
 
@@ -60,6 +61,7 @@ class ClientSession(ABC):
         id: the id of this session in the groups. It owns the exclusive queues of the client.
         grant: what the token of the client allows; None: it has none, and the metadata say what its user may do.
         ended: True: all further events of the client are ignored.
+        handed_bytes: all bytes that the client has ever handed in.
         pending_bytes: bytes that the client has handed in, and that the groups have not applied yet.
         kept_bytes: bytes that its transactions keep.
         begun_bytes: bytes that the client may take in `Room` for a message that it has begun to send.
@@ -72,15 +74,17 @@ class ClientSession(ABC):
         traffic: the counters of the messages of its vhost.
         throttle: how fast it may publish; None: as fast as it can.
         rests: number of rests that its socket is not read for; see `Pressure.rest`.
+        slowed_until_ms: until when operators are shown that the client goes at the pace of consumers.
+        streak: its last messages without confirms; None: the client has done something else since.
         connected_ms: when its socket was accepted.
         may_own: True: the client has asked for an exclusive queue, or counts for a limit of connections.
     """
 
     __slots__ = (
-        "_asked_bytes", "begun_bytes", "came_bytes", "conn", "connected_ms", "core", "ended", "grant", "id",
-        "is_loopback", "kept_bytes", "look_ms", "may_own", "node", "peer", "pending_bytes", "plans", "read_ms",
-        "rests", "room_bytes", "shared", "stalled", "throttle", "tickets", "traffic", "unread_bytes", "user", "vhost",
-        "writable",
+        "_asked_bytes", "begun_bytes", "came_bytes", "conn", "connected_ms", "core", "ended", "grant", "handed_bytes",
+        "id", "is_loopback", "kept_bytes", "look_ms", "may_own", "node", "peer", "pending_bytes", "plans", "read_ms",
+        "rests", "room_bytes", "shared", "slowed_until_ms", "stalled", "streak", "throttle", "tickets", "traffic",
+        "unread_bytes", "user", "vhost", "writable",
     )  # fmt: skip
 
     def __init__(
@@ -104,8 +108,9 @@ class ClientSession(ABC):
         self.look_ms = NEVER_MS
         self.may_own = False
         self.throttle: Throttle | None = None
-        self.rests = 0
-        self.pending_bytes = self.kept_bytes = 0
+        self.rests = self.slowed_until_ms = 0
+        self.streak: Streak | None = None
+        self.handed_bytes = self.pending_bytes = self.kept_bytes = 0
         self.begun_bytes = self.came_bytes = 0
         self.unread_bytes = self.read_ms = 0
         self._asked_bytes = 0  # bytes of answers that were sent while the client was not `writable`

@@ -18,10 +18,17 @@ if TYPE_CHECKING:
     from node.session.client import Kind, Row
 
 
+def _state(session: "AmqpSession") -> str:
+    if session.amqp.state is not ConnectionState.RUNNING:
+        return "closing"
+    if session.shared.pressure.is_blocked(session):
+        return "blocked"
+    return "flow" if session.node.now_ms() < session.slowed_until_ms else "running"
+
+
 def _connection(session: "AmqpSession") -> "Iterator[Row]":
     amqp = session.amqp
     name = amqp.client_properties.get("connection_name")
-    state = "running" if amqp.state is ConnectionState.RUNNING else "closing"
     # Bunny says that its name is nothing. Clients that await a text would refuse the whole list because of a null.
     said = {key: value for key, value in amqp.client_properties.items() if value is not None}
     yield {
@@ -29,7 +36,7 @@ def _connection(session: "AmqpSession") -> "Iterator[Row]":
         "vhost": session.vhost,
         "protocol": "AMQP 0-9-1",
         "auth_mechanism": amqp.mechanism,
-        "state": "blocked" if amqp.reading_paused and state == "running" else state,
+        "state": _state(session),
         "channels": len(session.channels),
         "channel_max": amqp.channel_max,
         "frame_max": amqp.frame_max,

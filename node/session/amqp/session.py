@@ -119,8 +119,11 @@ class AmqpSession(ClientSession):
                     continue
                 if kind is Publish:
                     self.shared.pressure.charge(self, charged_bytes(event.runs))  # type: ignore[union-attr]
+                else:
+                    self.streak = None
                 channel.handle(event)  # type: ignore[arg-type]
             else:
+                self.streak = None
                 self._control(event)
         if self.conn not in self.shared.dirty and self.amqp.has_output:
             self.touch()

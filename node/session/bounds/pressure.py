@@ -51,6 +51,7 @@ class Pressure:
 
     def charge(self, session: "ClientSession", size_bytes: int) -> None:
         """Count `size_bytes` that a client has handed in."""
+        session.handed_bytes += size_bytes
         session.pending_bytes += size_bytes
         self.pending_bytes += size_bytes
         if self.pending_bytes > self._node_bytes_max:
@@ -137,6 +138,10 @@ class Pressure:
         is_early = session.rests > 0 or (session.throttle is not None and session.throttle.waits)
         is_short = self._is_short and self._short_of(session) != ""
         return self._full or is_short or is_much or is_early
+
+    def is_blocked(self, session: "ClientSession") -> bool:
+        """Whether the socket of a client is not read, and not just for a rest."""
+        return session.conn in self.paused and not session.rests
 
     def stop(self, session: "ClientSession") -> None:
         """Stop reading the socket of a client."""

@@ -6,6 +6,7 @@ that the consumers need, and the queue would grow for ever. Three things prevent
 - Confirms come a little later, so that a publisher with a window goes at the pace of the consumers.
 - A publisher that floods the queue without confirms is read at that pace.
 - Other messages without confirms get no round between the nodes of their own. They would wait in the queue anyway.
+  If a client sends nothing but such messages, the node also reads many of them at once.
 
 A queue stays a buffer. Slow consumers set no pace, each publisher keeps a rate of its own, and none waits for long.
 """
@@ -17,6 +18,7 @@ from typing import TYPE_CHECKING, Final
 from node.broker.effects import QueueFlow
 
 if TYPE_CHECKING:
+    from node.session.client import ClientSession
     from node.session.publishing.publisher import Publisher
 
 LONG_MS: Final = 100
@@ -43,11 +45,18 @@ FLOOD_PER_S = 20_000
 HOLD_MS_MAX: Final = 200
 """No confirm and no socket waits for longer."""
 BURST_MS: Final = 20
-"""What a publisher has not sent in this time, it may send at once."""
+"""What the publishers of a queue have not sent in this time, they may send at once."""
 PATIENT_MS: Final = 50
 """A patient command waits for a tick at most. That delays no message which would wait longer in its queue."""
 PATIENT_BYTES_MAX: Final = 128 << 10
 """So many bytes of a client are worth a round between the nodes."""
+STREAK_MS: Final = 200
+STREAK_COUNT: Final = 100
+"""A streak is steady when it has had so many messages in STREAK_MS."""
+REST_MS_MAX: Final = 50
+"""The socket of a steady streak is read at least so often."""
+SHOWN_MS: Final = 1_000
+"""For so long after its last wait, operators are shown that a client is slowed down."""
 
 _NO_FLOW: Final = QueueFlow(0, 0)
 
@@ -103,8 +112,12 @@ class Lag:
         if not self._per_s:
             return 0
         now_ms = publisher.session.node.now_ms()
-        self._paid_us = min(_paid(self._paid_us, count, self._per_s, now_ms), (now_ms + HOLD_MS_MAX) * 1000)
-        publisher.paid_us = min(_paid(publisher.paid_us, count, free_per_s, now_ms), self._paid_us)
+        self._paid_us = min(
+            _paid(self._paid_us, count, self._per_s, now_ms - BURST_MS), (now_ms + HOLD_MS_MAX) * 1000
+        )
+        publisher.paid_us = min(
+            _paid(publisher.paid_us, count, free_per_s, now_ms - REST_MS_MAX), self._paid_us
+        )
         due_ms = publisher.paid_us // 1000
         return due_ms if due_ms > now_ms else 0
 
@@ -122,6 +135,28 @@ class Lag:
         if now_ms >= self._trial_ms + self._gap_ms:
             self._trial_ms, self._gap_ms = now_ms, min(max(2 * self._gap_ms, GAP_MS_MIN), GAP_MS_MAX)
         return now_ms < self._trial_ms + TRIAL_MS
+
+
+class Streak:
+    """Messages without confirms that a client sends to one queue, with nothing else between them."""
+
+    __slots__ = ("_count", "_handed_bytes", "_is_steady", "_since_ms", "_uid")
+
+    def __init__(self) -> None:
+        self._uid = self._handed_bytes = self._since_ms = self._count = 0
+        self._is_steady = False
+
+    def add(self, session: "ClientSession", uid: int, count: int, size_bytes: int) -> bool:
+        """Count messages of the client. Returns whether the streak is steady, so that more of the same will come."""
+        now_ms = session.node.now_ms()
+        goes_on = uid == self._uid and self._handed_bytes + size_bytes == session.handed_bytes
+        passed_ms = now_ms - self._since_ms
+        if passed_ms >= STREAK_MS or not goes_on:
+            self._is_steady = goes_on and self._count * STREAK_MS >= STREAK_COUNT * passed_ms
+            self._since_ms, self._count = now_ms, 0
+        self._uid, self._handed_bytes = uid, session.handed_bytes
+        self._count += count
+        return self._is_steady
 
 
 class Lags:
@@ -148,7 +183,7 @@ class Lags:
             if now_ms - lag.seen_ms >= CALM_MS:
                 del self._by_uid[uid]
         for uid, flow in flows.items():
-            if flow.waiting > flow.settled and uid not in self._by_uid:
+            if flow.waiting * 4 > flow.settled and uid not in self._by_uid:
                 self._by_uid[uid] = Lag(flow.waiting, now_ms)
         self.release(now_ms)
 
@@ -158,21 +193,31 @@ class Lags:
         """Call `confirm` for messages that a queue has taken: now, or when the pace of its consumers allows it."""
         lag = self._by_uid.get(uid)
         if lag is not None and (due_ms := lag.due_ms(publisher, count, FREE_PER_S)):
+            publisher.session.slowed_until_ms = due_ms + SHOWN_MS
             self._at(due_ms, confirm)
         else:
             confirm()
 
-    def make_way(self, publisher: "Publisher", uid: int, count: int) -> bool:
-        """Slow down a publisher without confirms if it floods a queue. Returns whether its messages can be patient."""
+    def make_way(self, publisher: "Publisher", uid: int, count: int, size_bytes: int) -> bool:
+        """Let the socket of a publisher without confirms rest, if that helps. Returns whether to be patient."""
+        session = publisher.session
+        streak = session.streak = session.streak or Streak()
+        is_steady = streak.add(session, uid, count, size_bytes)
         lag = self._by_uid.get(uid)
         if lag is None:
             return False
-        session = publisher.session
         due_ms = lag.due_ms(publisher, count, FLOOD_PER_S)
         if due_ms and not session.consumes:  # acks on the same socket would have to wait, too
+            session.slowed_until_ms = due_ms + SHOWN_MS
             self._at(due_ms, session.shared.pressure.rest(session))
             return False
-        return lag.wait_ms > PATIENT_MS and session.pending_bytes <= PATIENT_BYTES_MAX
+        if session.pending_bytes > PATIENT_BYTES_MAX:
+            return False
+        # The consumers must not run out of messages during the rest.
+        rest_ms = min(lag.wait_ms // 2, REST_MS_MAX)
+        if is_steady and rest_ms and not session.consumes:
+            self._at(session.node.now_ms() + rest_ms, session.shared.pressure.rest(session))
+        return lag.wait_ms > PATIENT_MS
 
     def release(self, now_ms: int) -> None:
         """Let the publishers go on whose time has come."""
@@ -194,6 +239,6 @@ def _faded(total: int) -> int:
     return total * 3 // 4
 
 
-def _paid(paid_us: int, count: int, per_s: int, now_ms: int) -> int:
-    """When `count` more messages are paid for by time, if the earlier ones are at `paid_us`."""
-    return max(paid_us, (now_ms - BURST_MS) * 1000) + count * 1_000_000 // per_s
+def _paid(paid_us: int, count: int, per_s: int, since_ms: int) -> int:
+    """When `count` more messages are paid for by time. Time before `paid_us` or before `since_ms` does not count."""
+    return max(paid_us, since_ms * 1000) + count * 1_000_000 // per_s

@@ -60,7 +60,9 @@ class Receipt:
             self._count += bundle.count
             if bundle.plan.only != self._only:
                 self._only = 0
-        is_patient = not self.ranges and session.shared.lags.make_way(publisher, self._only, self._count)
+        is_patient = not self.ranges and session.shared.lags.make_way(
+            publisher, self._only, self._count, self.size_bytes
+        )
         submit, last = session.node.submit, bundles[-1]
         for position, group in enumerate(self.groups):
             # A group applies in order, so the answer to the last command is the answer to all.

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from node.broker.queues import base
+from node.broker.queues import base, commands
 from node.broker.topology import changes
 from node.broker.topology.records import Scope
 from node.broker.version import Behaviour
@@ -242,7 +242,10 @@ def test_returned_message_does_not_push_others_over_the_limit_of_length(
         publisher.publish("q", b"%d" % number)
     worker.client.send(1, m.BasicNack(count, multiple=True, requeue=True))
     broker.writable(worker.client, is_writable=True)
-    _wait(broker, 500)
+    shard = broker.place("/", "q")
+    while broker.machines[shard].has_duties:
+        broker.submit(shard, commands.tick())  # as a leader does
+        broker.run()
     assert sorted(number for number, _ in worker.read()[2:]) == [*range(count), *range(2, 50)]
 
 

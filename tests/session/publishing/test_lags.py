@@ -10,6 +10,8 @@ from tests.session.ready import ready
 
 STEP_MS = 10
 STEPS_PER_S = 1000 // STEP_MS
+SOCKET_COUNT = 60
+"""So many messages can wait in a socket that is not read."""
 SCALE = 10
 """All rates here are so many times lower than in the product, so that the tests are short."""
 
@@ -27,7 +29,7 @@ class Scene:
         self.broker = Loopback()
         self.publisher, self.consumer = ready(self.broker), ready(self.broker)
         self.consumed_per_s, self.window, self.confirms = consumed_per_s, window, confirms
-        self.published = self.confirmed = self.consumed = self._delivered = self._steps = 0
+        self.published = self.confirmed = self.consumed = self._buffered = self._delivered = self._steps = 0
         self.message = content(1, "q", b"")
         if confirms:
             self.publisher.call(m.ConfirmSelect(), m.ConfirmSelectOk)
@@ -47,9 +49,13 @@ class Scene:
 
     def step(self) -> None:
         for confirm in self.publisher.take_methods():
-            self.confirmed = confirm.delivery_tag
+            if isinstance(confirm, m.BasicAck):
+                self.confirmed = confirm.delivery_tag
         count = self.window - (self.published - self.confirmed) * self.confirms
-        if count and not self.publisher.paused:
+        if self.publisher.paused:
+            self._buffered = min(self._buffered + count, SOCKET_COUNT)
+        elif count:
+            count, self._buffered = count + self._buffered, 0
             self.publisher.write(self.message * count)
             self.published += count
         self._delivered += len(self.consumer.take())
@@ -164,3 +170,44 @@ def test_confirm_that_waits_comes_before_the_node_stops() -> None:
     scene.broker.run()
     *confirms, _close = scene.publisher.take_methods()
     assert confirms[-1:] == [m.BasicAck(scene.published + 100, multiple=True)]
+
+
+def _reads_per_s(scene: Scene, between: bytes = b"") -> int:
+    """How often the node reads the publisher. Args: between: the publisher also sends this, ten times a second."""
+    reads = []
+    for number in range(2 * STEPS_PER_S):
+        reads.append(not scene.publisher.paused)
+        if between and number % 10 == 0:
+            scene.publisher.write(between)
+        scene.step()
+    return sum(reads[STEPS_PER_S:])
+
+
+@pytest.mark.parametrize(
+    ("consumed_per_s", "window", "between", "reads"),
+    [
+        pytest.param(200, 10, b"", 20, id="a steady streak"),
+        pytest.param(2000, 10, b"", 100, id="the consumer keeps up"),
+        pytest.param(200, 3, b"", 100, id="few messages"),
+        pytest.param(200, 10, content(1, "r", b""), 100, id="messages to another queue"),
+        pytest.param(200, 10, m.method_frame(1, m.BasicQos()), 100, id="questions"),
+    ],
+)
+def test_messages_are_read_together_only_if_that_delays_nothing(
+    consumed_per_s: int, window: int, between: bytes, reads: int
+) -> None:
+    scene = Scene(consumed_per_s, window, confirms=False)
+    scene.publisher.call(m.QueueDeclare(queue="r"), m.QueueDeclareOk)
+    assert _reads_per_s(scene, between) == reads
+
+
+@pytest.mark.parametrize(
+    ("window", "confirms", "state"), [(50, True, "flow"), (50, False, "flow"), (10, False, "running")]
+)
+def test_operators_see_that_a_publisher_is_slowed_down(window: int, confirms: bool, state: str) -> None:
+    scene = Scene(200, window, confirms=confirms)
+    session = scene.broker.frontend._sessions[scene.publisher.conn]
+    scene.second()
+    assert [row["state"] for row in session.rows("connections")] == [state]
+    scene.broker.tick(lags.HOLD_MS_MAX + lags.SHOWN_MS)
+    assert [row["state"] for row in session.rows("connections")] == ["running"]

@@ -4,7 +4,7 @@ export const connection = {
   client: "Client",
   vhost: "Virtual host",
   state: "State",
-  states: { running: "open", blocked: "waits, because the node is short of memory or disk", closing: "is being closed" } as Record<string, string>,
+  states: { running: "open", flow: "is slowed down, so that consumers keep up", blocked: "waits, because the node is short of memory or disk", closing: "is being closed" } as Record<string, string>,
   opened: "Opened",
   close: "Close connection",
   channels: "Channels",

@@ -6,7 +6,7 @@ export const connection: Texts["connection"] = {
   client: "클라이언트",
   vhost: "가상 호스트",
   state: "상태",
-  states: { running: "열림", blocked: "노드의 메모리나 디스크가 부족하여 대기 중", closing: "닫는 중" },
+  states: { running: "열림", flow: "소비자가 따라올 수 있도록 속도를 늦추는 중", blocked: "노드의 메모리나 디스크가 부족하여 대기 중", closing: "닫는 중" },
   opened: "연결 시각",
   close: "연결 닫기",
   channels: "채널",
