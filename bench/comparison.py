@@ -95,7 +95,7 @@ def compare(
         for measured, cluster, one in turns:
             with _errors_of(one):
                 prepare(measured, cluster)
-        for number in range(min(plan.rounds, workload.rounds_max)):
+        for number in range(plan.rounds):
             for measured, cluster, one in turns if number % 2 == 0 else turns[::-1]:
                 with _errors_of(one):
                     if one.error is None:

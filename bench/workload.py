@@ -47,7 +47,6 @@ class Workload:
         targets: may be empty.
         kinds: the queues of the other cluster that it is compared with.
         quick: settings that differ in a quick look.
-        rounds_max: where runs are long.
     """
 
     name: str
@@ -57,7 +56,6 @@ class Workload:
     job: str = "traffic"
     kinds: tuple[str, ...] = (QUORUM,)
     quick: Settings = field(default_factory=dict)
-    rounds_max: int = 100
 
     def with_queue(self, kind: str) -> Self:
         """The same with another kind of queue, which has a name of its own. Some settings need a certain kind."""

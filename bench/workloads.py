@@ -42,7 +42,6 @@ def _full(prefetch: int) -> Workload:
         {"prefetch": prefetch, "ack": max(1, prefetch // 10), "seconds": 60},
         (*keeps_up, at_most(0.3, "p99_ms"), at_most(1, "p99_growth", ITSELF)),
         quick={"seconds": 6, "drain": 1},
-        rounds_max=3,
     )
 
 
@@ -64,7 +63,6 @@ FEW_AT_A_TIME: tuple[Workload, ...] = (
         "256 B at full speed while 1,000,000 wait, prefetch 250",
         {"size": 256, "prefetch": 250, "ack": 25, "backlog": 1_000_000, "warmup": 0, "seconds": 120},
         quick={"backlog": 50_000, "seconds": 10},
-        rounds_max=2,
     ),
     Workload(
         "celery",
