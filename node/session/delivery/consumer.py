@@ -17,7 +17,7 @@ one. So a consumer can outlive its connection.
 from typing import TYPE_CHECKING, Protocol
 
 from cluster.ports import Awaited, LostEntry
-from node.broker.queues import ahead, commands
+from node.broker.queues import commands
 from node.broker.version import Behaviour
 from node.session.delivery.settling import Settling
 from node.session.delivery.stock import Pace, Stock
@@ -356,7 +356,6 @@ class ClientConsumer:
 
     def _set_ahead(self, count: int) -> None:
         node = self._consumers.node
-        count = min(count, ahead.AHEAD_MAX)
         if count == self._ahead or self.window == PARKED or not node.has_version(self.group, Behaviour.AHEAD):
             return
         if count:

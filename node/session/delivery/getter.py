@@ -7,7 +7,7 @@ between the nodes. Messages that the client does not take go back to the queue.
 from typing import TYPE_CHECKING
 
 from node.broker.effects import GetResult
-from node.broker.queues import ahead, commands
+from node.broker.queues import commands
 from node.broker.version import Behaviour
 from node.session.delivery.stock import Pace, Stock
 
@@ -54,7 +54,7 @@ class Getter:
         more = self._pace.ahead(self._taken_count, node.now_ms())
         who = (ticket, self._session, self.id, self.uid)
         if node.has_version(self.group, Behaviour.AHEAD):
-            node.submit(self.group, commands.get_some(*who, min(more, ahead.AHEAD_MAX)))
+            node.submit(self.group, commands.get_some(*who, more))
         else:
             node.submit(self.group, commands.get_one(*who))
 
@@ -76,13 +76,10 @@ class Getter:
     def hand_back(self, *, is_asked: bool = False, is_all: bool = True) -> None:  # noqa: ARG002 - it is always all
         """Give back the messages that the client has not taken; see `ClientConsumer.hand_back`."""
         self._consumers.getters.pop(self.id, None)
-        if count := self._stock.count:
-            first_id = self._stock.keep(0)
-            self._consumers.node.submit(
-                self.group, commands.unsent(self.id, [(first_id, first_id + count - 1)])
-            )
-        elif is_asked:
-            self._consumers.node.submit(self.group, commands.unsent(self.id, []))
+        count, first_id = self._stock.count, self._stock.keep(0)
+        if count or is_asked:
+            ids = [(first_id, first_id + count - 1)] if count else []
+            self._consumers.node.submit(self.group, commands.unsent(self.id, ids))
 
     def _next(self) -> GetResult:
         self._taken_count += 1

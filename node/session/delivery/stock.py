@@ -8,6 +8,7 @@ from collections import deque
 from typing import Final
 
 from node.broker.effects import CAME_BACK, Slice
+from node.broker.queues.ahead import AHEAD_MAX
 
 AHEAD_MS: Final = 100
 SPARE: Final = 2
@@ -47,7 +48,9 @@ class Pace:
         self.begin(count, now_ms)
         if self._passed_ms > self._settled * SLOW_MS:
             return 0
-        return min(self._settled * AHEAD_MS // max(self._passed_ms, 1) + SPARE, self._settled * TRUST)
+        return min(
+            self._settled * AHEAD_MS // max(self._passed_ms, 1) + SPARE, self._settled * TRUST, AHEAD_MAX
+        )
 
 
 class Stock:
