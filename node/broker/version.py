@@ -21,7 +21,7 @@ class Behaviour(IntEnum):
     WEIGHED = 9  # a vhost can have a limit of stored bytes, and its queues count them
     PAUSED = 10  # the consumers of a queue can be paused
     ONE_KIND = 11  # a second declaration may have another x-queue-type, because it means the same queue
-    FITTED_AHEAD = 12  # new rules for messages ahead; a limit of length drops nothing that consumers have room for
+    FITTED_AHEAD = 12  # messages lie ahead under a limit of stored bytes, but not in a short queue of jobs
 
 
 NEWEST = max(Behaviour)

@@ -29,7 +29,6 @@ from node.broker.queues.online import Review
 from node.broker.queues.pausing import Pause
 from node.broker.queues.queue import Letter, Queue
 from node.broker.queues.runs import COUNT, FIRST, LOG_INDEX, OFFSET, Run, said_again, size_of
-from node.broker.version import Behaviour
 
 ASSIGN_SLICES_MAX = 8192
 """Most slices assigned in one `apply`, some 20 ms of work. The rest waits for the next entry (`Duties.unfinished`)."""
@@ -378,8 +377,7 @@ class QueueBase:
         else:
             self._unfinished.pop(uid, None)
         if queue.ready_count:
-            # If consumers still have room, the next entry goes on assigning. Their messages must not be dropped.
-            if queue.is_limited and not (queue.service and self.version >= Behaviour.FITTED_AHEAD):
+            if queue.is_limited:
                 queue.shorten(now)
             if queue.is_timed:
                 queue.expire(now, is_served=True)

@@ -31,6 +31,9 @@ if TYPE_CHECKING:
 
 UNLIMITED = 1 << 62
 """The room of a client without any limit."""
+RETURN_STOCK_MAX = 4_000
+"""A larger stock waits for a full socket, and does not go back with a returned message. The group might not assign
+it all again in one entry, and a limit of length would drop the rest."""
 PARKED = -1
 """The window of a parked consumer, which gets no more messages. No other consumer has this value."""
 
@@ -299,7 +302,7 @@ class ClientConsumer:
         """
         self.unacked -= count
         self._settled_count += count
-        if is_returned and (self._ahead or not self.unacked):
+        if is_returned and (self._ahead or not self.unacked) and self.stock.count <= RETURN_STOCK_MAX:
             # The next message must be the returned one, and not one that lies ahead.
             self._submit(self._rewind(0))
 

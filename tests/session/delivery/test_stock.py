@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from node.broker.queues import base, commands
+from node.broker.queues import base
 from node.broker.topology import changes
 from node.broker.topology.records import Scope
 from node.broker.version import Behaviour
@@ -229,24 +229,18 @@ def test_recovered_messages_of_two_consumers_under_one_limit_come_next() -> None
 
 
 @pytest.mark.parametrize("count", [1, 2], ids=["one of two", "both"])
-def test_returned_message_does_not_push_others_over_the_limit_of_length(
-    count: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_returned_message_does_not_push_others_over_the_limit_of_length(count: int) -> None:
     """The others wait for a full socket, and they are more than one entry can assign again."""
-    monkeypatch.setattr(base, "ASSIGN_SLICES_MAX", 10)
+    end = base.ASSIGN_SLICES_MAX + 50
     broker = Loopback()
     publisher = _filled(broker, 2, x_max_length=5)
     worker = Worker(broker, 0)
     broker.writable(worker.client, is_writable=False)
-    for number in range(2, 50):
+    for number in range(2, end):
         publisher.publish("q", b"%d" % number)
     worker.client.send(1, m.BasicNack(count, multiple=True, requeue=True))
     broker.writable(worker.client, is_writable=True)
-    shard = broker.place("/", "q")
-    while broker.machines[shard].has_duties:
-        broker.submit(shard, commands.tick())  # as a leader does
-        broker.run()
-    assert sorted(number for number, _ in worker.read()[2:]) == [*range(count), *range(2, 50)]
+    assert sorted(number for number, _ in worker.read()[2:]) == [*range(count), *range(2, end)]
 
 
 @pytest.mark.parametrize("ends", [True, False], ids=["it ends", "its window changes"])
