@@ -165,7 +165,8 @@ class Frontend:
         self._shared.ledger.churn.queue_deleted += 1
 
     def close(self, conn: int, text: str) -> None:
-        """Close a connection with 320."""
+        """Close a connection with 320. Confirms that wait are sent first."""
+        self.lags.release_all()
         self._force([self._sessions[conn]] if conn in self._sessions else [], text)
 
     def close_all(self, text: str) -> None:

@@ -162,11 +162,15 @@ def test_slow_consumer_that_acks_many_at_once_sets_no_pace() -> None:
     assert scene.published > 6 * 5000 * 0.85  # two trials take the rest
 
 
-def test_confirm_that_waits_comes_before_the_node_stops() -> None:
+@pytest.mark.parametrize("stops", [True, False], ids=["the node stops", "an operator closes"])
+def test_confirm_that_waits_comes_before_the_end_of_its_connection(stops: bool) -> None:
     scene = Scene(1000)
     scene.second()
     scene.publisher.write(scene.message * 100)
-    scene.broker.frontend.close_all("stop")
+    if stops:
+        scene.broker.frontend.close_all("stop")
+    else:
+        scene.broker.frontend.close(scene.publisher.conn, "stop")
     scene.broker.run()
     *confirms, _close = scene.publisher.take_methods()
     assert confirms[-1:] == [m.BasicAck(scene.published + 100, multiple=True)]
