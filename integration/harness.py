@@ -141,7 +141,7 @@ class Node:
             return int(file.read().split()[1]) * os.sysconf("SC_PAGE_SIZE")
 
     def take_peak_bytes(self) -> int:
-        """The most memory that the process has held since the last call."""
+        """Return the peak memory of the node, and begin to measure a new peak."""
         status = Path(f"/proc/{self.pid}/status").read_text(encoding="ascii")
         Path(f"/proc/{self.pid}/clear_refs").write_text("5", encoding="ascii")
         return int(status.partition("VmHWM:")[2].split()[0]) << 10

@@ -32,8 +32,10 @@ if TYPE_CHECKING:
 UNLIMITED = 1 << 62
 """The room of a client without any limit."""
 RETURN_STOCK_MAX = 4_000
-"""A larger stock waits for a full socket, and does not go back with a returned message. The group might not assign
-it all again in one entry, and a limit of length would drop the rest."""
+"""The largest stock that goes back to the queue when the client returns a message.
+
+The group might need several entries to assign a larger stock again. Meanwhile, a limit of length would drop messages.
+"""
 PARKED = -1
 """The window of a parked consumer, which gets no more messages. No other consumer has this value."""
 
@@ -330,7 +332,8 @@ class ClientConsumer:
 
     def _with_rewind(self, change: commands.Parts, kept: int) -> commands.Parts:
         """Make the commands that change the window and give back all but `kept` unsent messages."""
-        # With a new window, the group forgets what lies ahead. A basic.get that waits for it would find no message.
+        # When the window changes, the group forgets that messages lie ahead. So give these messages back first.
+        # Otherwise the group would tell a waiting basic.get that the queue is empty.
         before = self._rewind(kept) if self._ahead else ()
         return before + change + self._rewind(kept)
 

@@ -1,12 +1,12 @@
 """Publishers make way for the consumers of a queue that lags: one in which messages wait although consumers work.
 
 A node takes a burst of 500 messages as fast as it answers a few acks. So a publisher at full speed would take the time
-that the consumers need, and the queue would grow for ever. Three things prevent that (ADR 43):
+that the consumers need, and the queue would grow for ever. Four things prevent that (ADR 43):
 
 - Confirms come a little later, so that a publisher with a window goes at the pace of the consumers.
 - A publisher that floods the queue without confirms is read at that pace.
 - Other messages without confirms get no round between the nodes of their own. They would wait in the queue anyway.
-  If a client sends nothing but such messages, the node also reads many of them at once.
+- If a client only publishes to one queue, without confirms, the node reads its messages in batches.
 
 A queue stays a buffer. Slow consumers set no pace, each publisher keeps a rate of its own, and none waits for long.
 """
@@ -33,6 +33,10 @@ CALM_MS: Final = 1_000
 """A queue lags no longer when hardly any message has waited for this time, or when its consumers have settled none."""
 FAST_PER_S = 1_000
 """Consumers that settle fewer messages a second take little of a node's time. They set no publisher's pace."""
+TICK_CAP: Final = 3
+"""A tick counts for at most TICK_CAP times FAST_PER_S. So one large ack does not make slow consumers look fast."""
+WATCHED_RATIO: Final = 4
+"""The node begins to watch a queue when, in one tick, it has fewer settled messages than this per waiting message."""
 STARVED_PER_S: Final = 20
 """Consumers that settle so many may be slow only because publishers keep their node busy. A trial finds that out."""
 TRIAL_MS: Final = 300
@@ -45,18 +49,18 @@ FLOOD_PER_S = 20_000
 HOLD_MS_MAX: Final = 200
 """No confirm and no socket waits for longer."""
 BURST_MS: Final = 20
-"""What the publishers of a queue have not sent in this time, they may send at once."""
+"""After a pause, the publishers of a queue may send the messages of BURST_MS at once."""
 PATIENT_MS: Final = 50
 """A patient command waits for a tick at most. That delays no message which would wait longer in its queue."""
 PATIENT_BYTES_MAX: Final = 128 << 10
 """So many bytes of a client are worth a round between the nodes."""
 STREAK_MS: Final = 200
 STREAK_COUNT: Final = 100
-"""A streak is steady when it has had so many messages in STREAK_MS."""
+"""A streak is steady if the client has sent at least STREAK_COUNT messages in STREAK_MS."""
 REST_MS_MAX: Final = 50
-"""The socket of a steady streak is read at least so often."""
+"""The longest time between two reads of a client that sends a steady streak."""
 SHOWN_MS: Final = 1_000
-"""For so long after its last wait, operators are shown that a client is slowed down."""
+"""How long a connection keeps the state `flow` after its last wait."""
 
 _NO_FLOW: Final = QueueFlow(0, 0)
 
@@ -70,8 +74,8 @@ class Lag:
     """
 
     __slots__ = (
-        "_came", "_gap_ms", "_is_lagging", "_own", "_paid_us", "_passed_ms", "_per_s", "_published", "_settled",
-        "_steady", "_trial_ms", "_waiting", "seen_ms", "wait_ms",
+        "_came", "_capped", "_gap_ms", "_is_lagging", "_own", "_paid_us", "_passed_ms", "_per_s", "_published",
+        "_settled", "_trial_ms", "_waiting", "seen_ms", "wait_ms",
     )  # fmt: skip
 
     def __init__(self, waiting: int, now_ms: int) -> None:
@@ -82,7 +86,7 @@ class Lag:
         self._published = 0  # messages of this node's publishers since the last tick
         # Sums over the last ticks: time, settled messages, new messages, and new messages of this node's publishers.
         self._passed_ms = self._settled = self._came = self._own = 0
-        self._steady = 0  # as `_settled`, in thousandths, but one ack for many messages counts little
+        self._capped = 0  # the sum of settled messages times 1,000; TICK_CAP limits what each tick adds
         self._trial_ms = self._gap_ms = 0  # when the last trial began, and the time from then to the next
         self._per_s = 0  # how many messages a second this node's publishers may send; 0: any number
         self._paid_us = 0  # until then, they have sent all that they may
@@ -92,7 +96,7 @@ class Lag:
         waiting = flow.waiting if flow.settled else self._waiting + self._published
         self._passed_ms = _faded(self._passed_ms) + passed_ms
         self._settled = _faded(self._settled) + flow.settled
-        self._steady = _faded(self._steady) + min(flow.settled * 1000, 3 * FAST_PER_S * passed_ms)
+        self._capped = _faded(self._capped) + min(flow.settled * 1000, TICK_CAP * FAST_PER_S * passed_ms)
         self._came = _faded(self._came) + max(waiting - self._waiting + flow.settled, 0)
         self._own = _faded(self._own) + self._published
         self._waiting, self._published = waiting, 0
@@ -123,7 +127,7 @@ class Lag:
 
     def _allowed_per_s(self, now_ms: int) -> int:
         settled_per_s = self._settled * 1000 // self._passed_ms
-        if self._steady < FAST_PER_S * self._passed_ms:
+        if self._capped < FAST_PER_S * self._passed_ms:
             return FAST_PER_S if settled_per_s >= STARVED_PER_S and self._is_trial(now_ms) else 0
         self._trial_ms = self._gap_ms = 0
         percent = max(100 + (AIM_MS - self.wait_ms) * 100 // CORRECTION_MS, PERCENT_MIN)
@@ -147,7 +151,7 @@ class Streak:
         self._is_steady = False
 
     def add(self, session: "ClientSession", uid: int, count: int, size_bytes: int) -> bool:
-        """Count messages of the client. Returns whether the streak is steady, so that more of the same will come."""
+        """Add new messages to the streak. Returns whether the streak is steady."""
         now_ms = session.node.now_ms()
         goes_on = uid == self._uid and self._handed_bytes + size_bytes == session.handed_bytes
         passed_ms = now_ms - self._since_ms
@@ -183,7 +187,7 @@ class Lags:
             if now_ms - lag.seen_ms >= CALM_MS:
                 del self._by_uid[uid]
         for uid, flow in flows.items():
-            if flow.waiting * 4 > flow.settled and uid not in self._by_uid:
+            if flow.waiting * WATCHED_RATIO > flow.settled and uid not in self._by_uid:
                 self._by_uid[uid] = Lag(flow.waiting, now_ms)
         self.release(now_ms)
 
@@ -199,7 +203,7 @@ class Lags:
             confirm()
 
     def make_way(self, publisher: "Publisher", uid: int, count: int, size_bytes: int) -> bool:
-        """Let the socket of a publisher without confirms rest, if that helps. Returns whether to be patient."""
+        """Read a publisher without confirms later if its queue is long. Returns whether its messages are patient."""
         session = publisher.session
         streak = session.streak = session.streak or Streak()
         is_steady = streak.add(session, uid, count, size_bytes)

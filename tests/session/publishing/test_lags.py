@@ -177,7 +177,11 @@ def test_confirm_that_waits_comes_before_the_end_of_its_connection(stops: bool) 
 
 
 def _reads_per_s(scene: Scene, between: bytes = b"") -> int:
-    """How often the node reads the publisher. Args: between: the publisher also sends this, ten times a second."""
+    """Count how often in a second the node reads the socket of the publisher.
+
+    Args:
+        between: other frames that the publisher sends ten times a second.
+    """
     reads = []
     for number in range(2 * STEPS_PER_S):
         reads.append(not scene.publisher.paused)
