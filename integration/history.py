@@ -5,14 +5,15 @@ All clients of a run live in one event loop, so the facts of all connections sta
 1. every confirmed message is consumed;
 2. nothing is consumed that was not published, and nothing is returned as unroutable;
 3. a message is delivered as new (not redelivered) at most once;
-4. the new messages that one consumer gets from one channel come in the order of publishing. Of several consumers
-   nothing more can be said: what travels on two connections has no order;
+4. the only consumer of a queue gets the new messages of one channel in the order of publishing. One of several
+   consumers may take over older messages that lay ahead of another one; these are counted;
 5. a message whose ack is known to be applied is never delivered again. It is known once a synchronous request
    (a passive declaration) that was sent after the ack on the same channel has been answered.
 
 A node that was stopped (SIGSTOP) and goes on may still send what it had ready for its socket before it learns that
 its sessions have ended. That is no second delivery by the cluster if the connection then dies: rule 5 excuses
 deliveries from a connection that was opened before its node's pause and did not outlive it by much.
+A client that has left such a node is not the only consumer under rule 4: its old consumer may still be there.
 """
 
 from dataclasses import dataclass, field
@@ -24,11 +25,18 @@ PAUSE_ECHO_S = 10.0
 
 @dataclass(slots=True, eq=False)
 class Link:
-    """One connection of a consumer."""
+    """One connection of a consumer.
+
+    Attributes:
+        is_shared: other clients consume from the same queue.
+        before: the connection that the client had before this one.
+    """
 
     node: str
     opened_at: float
     closed_at: float = float("inf")
+    is_shared: bool = False
+    before: "Link | None" = None
     last_new: dict[tuple[str, int], int] = field(default_factory=dict)
 
 
@@ -48,6 +56,7 @@ class History:
     errors: list[str] = field(default_factory=list)
     pauses: list[tuple[str, float, float]] = field(default_factory=list)  # node, from, to
     suspects: list[tuple[tuple[str, int, int], Link, float]] = field(default_factory=list)
+    late: list[tuple[tuple[str, int, int], Link]] = field(default_factory=list)  # new, but after later ones
     published: int = 0
     confirmed: int = 0
     consumed: int = 0
@@ -93,10 +102,10 @@ class History:
         if fate.new > 1:
             self.errors.append(f"{message} was delivered as new {fate.new} times")
         publisher, session, number = message
-        last = link.last_new.get((publisher, session), -1)
-        if number <= last:
-            self.errors.append(f"{message} came after number {last} on one connection to {link.node}")
-        link.last_new[publisher, session] = number
+        if number > link.last_new.get((publisher, session), -1):
+            link.last_new[publisher, session] = number
+        else:
+            self.late.append((message, link))
 
     def settle(self, messages: list[tuple[str, int, int]]) -> None:
         """Their acks are applied."""
@@ -127,8 +136,14 @@ class History:
                 self.excused += 1
             else:
                 found.append(f"{message} was delivered by {link.node} after its ack was applied")
+        for message, link in self.late:
+            if not link.is_shared and not self._has_left_a_pause(link):
+                found.append(f"{message} came after a later message on one connection to {link.node}")
         found += [f"{message} was confirmed and is lost" for message in self.lost]
         return found
+
+    def _has_left_a_pause(self, link: Link) -> bool:
+        return link.before is not None and self._is_echo(link.before, link.opened_at)
 
     def _is_echo(self, link: Link, at: float) -> bool:
         return any(
@@ -145,6 +160,7 @@ class History:
             "confirmed": self.confirmed,
             "consumed": self.consumed,
             "duplicates": self.duplicates,
+            "taken_over": len(self.late),
             "lost": len(self.lost),
             "longest_gap_s": round(self.longest_gap_s, 2),
         }

@@ -155,10 +155,13 @@ class Run:
             publisher = Publisher(f"p{i}", queue, nodes, i, self.history, size=options.size, rate=rate)
             publisher.enough = self._is_enough_under_way
             self._publishers.append(publisher)
-        for i in range(options.consumers):
+        queues = [self._queues[i % len(self._queues)] for i in range(options.consumers)]
+        for i, queue in enumerate(queues):
             # Shifted, so that a queue is published on one node and consumed on others.
-            queue = self._queues[i % len(self._queues)]
-            self._consumers.append(Consumer(queue, nodes, i + 1, self.history, options.prefetch))
+            consumer = Consumer(
+                queue, nodes, i + 1, self.history, options.prefetch, is_shared=queues.count(queue) > 1
+            )
+            self._consumers.append(consumer)
         for client in [*self._publishers, *self._consumers]:
             client.start()
 

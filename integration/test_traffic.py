@@ -5,10 +5,11 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
+import pytest
 from pika.spec import Basic
 
 from integration.harness import Node
-from integration.history import History
+from integration.history import History, Link
 from integration.traffic import Publisher
 
 
@@ -52,3 +53,22 @@ async def _confirm_late(node: Node) -> None:
     assert history.confirmed == 0
     second.confirm(frame)
     assert history.confirmed == 3
+
+
+@pytest.mark.parametrize(
+    ("link", "error_count"),
+    [
+        (Link("n2", 7.0), 2),
+        (Link("n2", 7.0, before=Link("n3", 0.0, 6.0)), 2),
+        (Link("n2", 7.0, before=Link("n1", 0.0, 6.0)), 0),
+        (Link("n2", 7.0, is_shared=True), 0),
+    ],
+    ids=["alone", "after a dead node", "after a paused node", "one of several"],
+)
+def test_only_consumer_must_get_new_messages_in_order(link: Link, error_count: int) -> None:
+    history = History()
+    history.pause("n1", 1.0, 9.0)
+    for number in (3, 1, 2):
+        history.publish(("p", 1, number))
+        history.deliver(("p", 1, number), link, 10.0, redelivered=False)
+    assert len(history.check()) == error_count

@@ -229,12 +229,19 @@ class Consumer(Client):
     """Consumes one queue and acks; probes which acks were applied."""
 
     def __init__(
-        self, queue: str, nodes: Sequence[Node], first: int, history: History, prefetch: int = PREFETCH
+        self,
+        queue: str,
+        nodes: Sequence[Node],
+        first: int,
+        history: History,
+        prefetch: int,
+        *,
+        is_shared: bool,
     ) -> None:
         super().__init__(nodes, first)
         self.queue = queue
         self.history = history
-        self.link = Link("", 0.0)
+        self.link = Link("", 0.0, is_shared=is_shared)
         self._prefetch = prefetch
         self._unacked: list[tuple[str, int, int]] = []
         self._acked: list[tuple[str, int, int]] = []
@@ -242,7 +249,7 @@ class Consumer(Client):
         self._probed_at = 0.0
 
     def opened(self) -> None:
-        self.link = Link(self.node.name, time.monotonic())
+        self.link = Link(self.node.name, time.monotonic(), is_shared=self.link.is_shared, before=self.link)
         self._unacked, self._acked, self._last_tag = [], [], 0
         self.channel.basic_qos(prefetch_count=self._prefetch)
         self.channel.basic_consume(self.queue, self._on_message)

@@ -29,10 +29,6 @@ class Refused(NamedTuple):
     ranges: tuple[tuple[int, int], ...]
 
 
-CAME_BACK = 2
-"""A value of `Slice.redelivered`: the messages were assigned before, but never sent."""
-
-
 class Slice(NamedTuple):
     """Consecutive messages of one run, delivered to one consumer.
 
@@ -43,7 +39,7 @@ class Slice(NamedTuple):
         first_record: number of the first message within the command, from 0.
         count: number of messages, at least 1.
         first_id: delivery id of the first message. The others follow without gaps.
-        redelivered: whether the messages were sent to a consumer before. Or `CAME_BACK`.
+        redelivered: whether the messages were sent to a consumer before.
         attempts: how often their delivery has failed before (x-delivery-count). 0 if the queue does not tell it.
     """
 
@@ -52,7 +48,7 @@ class Slice(NamedTuple):
     first_record: int
     count: int  # type: ignore[assignment]  # as above
     first_id: int
-    redelivered: int
+    redelivered: bool
     attempts: int = 0
 
     @property

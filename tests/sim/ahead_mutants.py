@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from node.broker.effects import GetResult
-from node.broker.queues import base, commands
+from node.broker.queues import commands
 from node.broker.queues.queue import Queue
 from node.session.delivery.getter import Getter
 from node.session.delivery.settling import Settling
@@ -55,9 +55,17 @@ def basic_get_takes_a_message_twice(patch: Patch) -> None:
     patch.setattr(Getter, "take", take)
 
 
-def a_broken_order_is_not_marked(patch: Patch) -> None:
-    """A consumer gets a message that has come back after later ones, as if it were new."""
-    patch.setattr(base, "said_again", lambda run, _is_back: int(run[4] > 0))
+def a_stock_sends_its_newest_first(patch: Patch) -> None:
+    """The messages of one assignment change places. Their delivery ids stay in order."""
+    original = Stock.add
+
+    def add(stock: Stock, slices: Any) -> None:
+        first_id = slices[0].first_id
+        for piece in reversed(slices):
+            original(stock, [piece._replace(first_id=first_id)])
+            first_id += piece.count
+
+    patch.setattr(Stock, "add", add)
 
 
 def only_one_consumer_is_heard(patch: Patch) -> None:
@@ -72,7 +80,7 @@ MUTANTS = [
     (a_rewind_takes_back_what_was_sent, 1),
     (what_comes_back_stands_at_the_end, 1),
     (basic_get_takes_a_message_twice, 5),
-    (a_broken_order_is_not_marked, 1),
+    (a_stock_sends_its_newest_first, 1),
     (only_one_consumer_is_heard, 1),
 ]
 """Each with a seed that notices it."""

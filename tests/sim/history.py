@@ -47,6 +47,7 @@ class History:
         self.rejected: dict[tuple[str, Message], None] = {}  # without requeue, known to be applied
         self.returns: dict[tuple[str, Message], int] = {}  # rejects with requeue that are known to be applied
         self.is_known: Callable[[str, Message], bool] = lambda queue, message: True
+        self.is_taken_over: Callable[[str, Message], bool] = lambda queue, message: False
         self._channels = 0
         self._last: dict[tuple[int, str, int], int] = {}  # (consumer, queue, channel): number
 
@@ -107,13 +108,10 @@ class History:
             require(key not in self.first, "duplicate without redelivered", f"{message} of {queue}")
             self.first[key] = None
             place = (consumer, queue, message[0])
-            is_ordered = queue not in self.unordered and queue == home
-            require(
-                not is_ordered or self._last.get(place, 0) < message[1],
-                "out of order",
-                f"{message} of {queue}",
-            )
-            self._last[place] = message[1]
+            if self._last.get(place, 0) < message[1]:
+                self._last[place] = message[1]
+            elif queue not in self.unordered and queue == home:
+                require(self.is_taken_over(queue, message), "out of order", f"{message} of {queue}")
         if key in self.settled and is_current and queue not in self.takes_back:
             raise Violation("delivered again after its ack was applied", f"{message} of {queue}")
         return message

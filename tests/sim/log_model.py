@@ -26,6 +26,8 @@ _OPTIONS = struct.Struct(
 _LENGTH = struct.Struct(">I")
 _BODY = re.compile(rb"<(\d+):(\d+)>")
 
+Place = tuple[int, int, int]
+"""Where a message is in a log: index of the entry, offset of the command, number of the record."""
 Streams = tuple[tuple[int, int, int], ...]
 """(node, epoch, next seq) of each origin; seq 0: the epoch has ended."""
 
@@ -61,7 +63,7 @@ class GroupModel:
     origins: dict[int, tuple[int, int]] = field(default_factory=dict)
     streams: list[Streams] = field(default_factory=lambda: [()])  # by index: after that entry
     ts: int = 0  # of the newest entry
-    messages: dict[Message, int] = field(default_factory=dict)  # index of the newest entry that holds it
+    messages: dict[Message, list[Place]] = field(default_factory=dict)  # the newest place is the last one
     arrivals: dict[Message, Arrival] = field(default_factory=dict)
     last: dict[tuple[int, int, int], int] = field(
         default_factory=dict
@@ -71,6 +73,10 @@ class GroupModel:
     def commit(self) -> int:
         """Highest index known to be committed."""
         return len(self.terms) - 1
+
+    def index_of(self, message: Message) -> int:
+        """The index of the newest entry that holds a message; 0: there is none."""
+        return self.messages[message][-1][0] if message in self.messages else 0
 
     def committed_before(self, term: int) -> int:
         """The highest index known to have been committed in an earlier term."""
@@ -95,10 +101,10 @@ class GroupModel:
         self.streams.append(tuple(sorted((node, *stream) for node, stream in self.origins.items())))
 
     def _hold(self, group: int, entry: Entry) -> None:
-        for uids, options, records in _enqueued(entry.data):
-            for found in _BODY.findall(records):
+        for offset, uids, options, records in _enqueued(entry.data):
+            for record, found in enumerate(_BODY.findall(records)):
                 message = channel, number = int(found[0]), int(found[1])
-                self.messages[message] = entry.index
+                self.messages.setdefault(message, []).append((entry.index, offset, record))
                 if options.is_letter:
                     continue
                 self.arrivals.setdefault(message, Arrival(entry.ts, len(self.arrivals)))
@@ -115,8 +121,8 @@ class GroupModel:
                     self.last[channel, uid, options.priority] = number
 
 
-def _enqueued(data: bytes) -> Iterator[tuple[tuple[int, ...], Options, bytes]]:
-    """The queues, the options and the records of each enqueue command of a batch."""
+def _enqueued(data: bytes) -> Iterator[tuple[int, tuple[int, ...], Options, bytes]]:
+    """The offset, the queues, the options and the records of each enqueue command of a batch."""
     offset = _HEADER.size
     while offset < len(data):
         kind, size = _COMMAND.unpack_from(data, offset)
@@ -131,7 +137,12 @@ def _enqueued(data: bytes) -> Iterator[tuple[tuple[int, ...], Options, bytes]]:
                 found = _OPTIONS.unpack_from(body, end + _LENGTH.size)
                 options = Options(found[0], found[4] != 0, found[7] != 0)
                 at += _LENGTH.size + length
-            yield struct.unpack(f">{count}Q", body[_QUEUES.size : end]), options, body[at:]
+            yield (
+                offset - _COMMAND.size,
+                struct.unpack(f">{count}Q", body[_QUEUES.size : end]),
+                options,
+                body[at:],
+            )
         offset += size
 
 
@@ -162,8 +173,8 @@ class LogModel:
 
     def has_message(self, group: int, message: Message) -> bool:
         """Whether a committed entry, durable on a majority, holds the message."""
-        index = self.groups[group].messages.get(message)
-        return index is not None and self.is_durable(group, index)
+        index = self.groups[group].index_of(message)
+        return index > 0 and self.is_durable(group, index)
 
     def is_current(self, group: int, node: int, epoch: int) -> bool:
         """Whether the node's stream into the group is in this epoch and has not ended."""

@@ -22,6 +22,7 @@ from tests.sim.limits import Limits
 from tests.sim.log_model import LogModel
 from tests.sim.queue_checks import QueueChecks, audit
 from tests.sim.raft_checks import RaftChecks
+from tests.sim.takeovers import Takeovers
 from tests.sim.trace import Line
 from tests.sim.world import SimNode
 
@@ -74,6 +75,8 @@ class Run:
         self.shards = rng.choice((1, 2, 3))
         self.history = History()
         self.groups: dict[str, int] = {}  # group of each durable queue
+        self.takeovers = Takeovers()
+        self._shared_uids: dict[str, int] = {}  # of durable queues whose consumers may work side by side
         self.replies: dict[str, str] = {}  # exclusive queues in use, by owner
         self.actors: list[Actor] = []
         self.given_up: dict[int, None] = {}
@@ -87,7 +90,7 @@ class Run:
     def execute(self) -> Report:
         """Run; a violation, or an exception of the broker, ends up in the report."""
         report = Report(self.seed, self.events)
-        with self.limits.in_force():
+        with self.limits.in_force(), self.takeovers.watching():
             self.cluster = SimCluster(
                 self.seed,
                 self.node_count,
@@ -144,6 +147,7 @@ class Run:
         self.raft_checks = RaftChecks(self.world, self.model)
         self.queue_checks = QueueChecks(self.model)
         self.history.is_known = lambda queue, message: self.model.has_message(self.groups[queue], message)
+        self.history.is_taken_over = self._is_taken_over
         world = self.world
         world.on_step.append(self._check_touched)
         world.on_send.append(self.raft_checks.sent)
@@ -153,6 +157,12 @@ class Run:
         world.on_turn.insert(0, lambda sim, turn: self._check_node(sim))
         world.on_turn.insert(0, self._count_installs)
         world.on_turn.insert(0, self._hear_replicas)
+
+    def _is_taken_over(self, queue: str, message: Message) -> bool:
+        uid = self._shared_uids.get(queue)
+        return uid is not None and self.takeovers.has(
+            uid, self.model.groups[self.groups[queue]].messages[message]
+        )
 
     def _note_given_up(self, node: int) -> None:
         """Owners of exclusive queues that a node took for dead: it drops and confirms what is for them."""
@@ -224,10 +234,12 @@ class Run:
         cores = self.cluster.cores
         known = self.model.groups[0]
         self._until(lambda: all(c.host.groups[0].applied == known.commit for c in cores.values()), "all know")
-        for name in queues:
+        for name, arguments in queues.items():
             record = cores[1].topology.queue("/", name)
             assert record is not None
             self.groups[name] = record.group
+            if not arguments.get("x-single-active-consumer"):
+                self._shared_uids[name] = record.uid
 
     def routes(self) -> list[tuple[str, str, tuple[str, ...]]]:
         """(exchange, routing key, queues) of what publishers may use."""

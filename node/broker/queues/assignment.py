@@ -12,9 +12,9 @@ from node.broker.queues.consumer import Consumer
 from node.broker.queues.queue import Queue
 from node.broker.queues.runs import COUNT, FAILURES, Run
 
-Assigned = Callable[[Consumer, Run, int, int, bool], None]
-"""Called for each assignment with: the consumer, the run, its first delivery id, the number of failed deliveries that
-the consumer is told, and whether the run was assigned before."""
+Assigned = Callable[[Consumer, Run, int, int], None]
+"""Called for each assignment with: the consumer, the run, its first delivery id, and the number of failed deliveries
+that the consumer is told."""
 
 
 def assign(queue: Queue, slices_max: int, now: int, assigned: Assigned, *, may_fill: bool) -> int:
@@ -37,7 +37,7 @@ def assign(queue: Queue, slices_max: int, now: int, assigned: Assigned, *, may_f
         lines = reserve if is_ahead else service
         priority = next(iter(lines)) if len(lines) == 1 else max(lines)
         line = lines[priority]
-        is_back, left = queue.first()
+        left = queue.next_count()
         share = -(-left // len(line))
         while left and line:
             consumer = line[0]
@@ -51,7 +51,7 @@ def assign(queue: Queue, slices_max: int, now: int, assigned: Assigned, *, may_f
             first_id = consumer.hold(run)
             if consumer.timeout_ms:
                 consumer.mark(first_id, now)
-            assigned(consumer, run, first_id, run[FAILURES] if counts_attempts else 0, is_back)
+            assigned(consumer, run, first_id, run[FAILURES] if counts_attempts else 0)
             queue.dirty_consumers[consumer.key] = None
             given += 1
             if count < room:

@@ -28,7 +28,7 @@ from node.broker.queues.looking import ConsumerInfo, Seen, Spot, State, attached
 from node.broker.queues.online import Review
 from node.broker.queues.pausing import Pause
 from node.broker.queues.queue import Letter, Queue
-from node.broker.queues.runs import COUNT, FIRST, LOG_INDEX, OFFSET, Run, said_again, size_of
+from node.broker.queues.runs import COUNT, FIRST, LOG_INDEX, OFFSET, RETURNS, Run, size_of
 
 ASSIGN_SLICES_MAX = 8192
 """Most slices assigned in one `apply`, some 20 ms of work. The rest waits for the next entry (`Duties.unfinished`)."""
@@ -409,7 +409,7 @@ class QueueBase:
             if not holder.unacked:
                 self._forget(holder, queue)
 
-    def _assigned(self, consumer: Consumer, run: Run, first_id: int, attempts: int, is_back: bool) -> None:
+    def _assigned(self, consumer: Consumer, run: Run, first_id: int, attempts: int) -> None:
         origin, number = consumer.key
         if origin != self._local_node:
             return
@@ -417,7 +417,7 @@ class QueueBase:
         if slices is None:
             slices = self._deliveries[number] = []
             self._effects.append(Deliver(number, slices, consumer is self._late))
-        again = said_again(run, is_back)
+        again = run[RETURNS] > 0
         slices.append(Slice(run[LOG_INDEX], run[OFFSET], run[FIRST], run[COUNT], first_id, again, attempts))
 
     def _unrefer(self, queue: Queue, runs: list[Run]) -> None:

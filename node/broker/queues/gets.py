@@ -4,7 +4,7 @@ from node.broker.effects import GetResult, Slice
 from node.broker.queues.ahead import allows_ahead, may_lie_ahead
 from node.broker.queues.consumer import Consumer
 from node.broker.queues.queue import Queue
-from node.broker.queues.runs import COUNT, FAILURES, FIRST, LOG_INDEX, OFFSET, said_again
+from node.broker.queues.runs import COUNT, FAILURES, FIRST, LOG_INDEX, OFFSET, RETURNS
 
 
 def take(queue: Queue, holder: Consumer, more: int, now: int, version: int) -> GetResult:
@@ -23,11 +23,8 @@ def take(queue: Queue, holder: Consumer, more: int, now: int, version: int) -> G
 
 
 def _take_slice(queue: Queue, holder: Consumer, count_max: int) -> Slice:
-    is_back, _ = queue.first()
     run = queue.take(count_max)
     queue.unacked_count += run[COUNT]
     first_id = holder.hold(run)
     attempts = run[FAILURES] if queue.settings.counts_attempts else 0
-    return Slice(
-        run[LOG_INDEX], run[OFFSET], run[FIRST], run[COUNT], first_id, said_again(run, is_back), attempts
-    )
+    return Slice(run[LOG_INDEX], run[OFFSET], run[FIRST], run[COUNT], first_id, run[RETURNS] > 0, attempts)

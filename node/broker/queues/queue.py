@@ -168,12 +168,11 @@ class Queue:
                 return lane
         raise AssertionError(self.uid)
 
-    def first(self) -> tuple[bool, int]:
-        """Return whether the next run was assigned before, and its number of messages. The queue must not be empty."""
-        lane = self.top()
-        run = lane.next_run()
+    def next_count(self) -> int:
+        """Return the number of messages in the next run. The queue must not be empty."""
+        run = self.top().next_run()
         assert run is not None
-        return bool(lane.returned), run[COUNT]
+        return run[COUNT]
 
     def take(self, limit: int) -> Run:
         """Remove and return the next run, or its first `limit` (>= 1) messages. The queue must not be empty."""

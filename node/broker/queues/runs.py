@@ -7,8 +7,6 @@ messages. If both parts come back to the queue, they are joined again.
 from collections.abc import Iterable
 from typing import Final
 
-from node.broker.effects import CAME_BACK
-
 Traits = tuple[int, int, int]
 """Priority, time of expiry (ms since 1970, 0: never), bytes of each body (0 if the queue does not count them)."""
 Run = tuple[int, int, int, int, int, int, Traits]
@@ -30,16 +28,6 @@ SIZE: Final = 2
 PLAIN: Traits = (0, 0, 0)
 ATTEMPTS_MAX = 0xFFFF
 """The highest count of returns and of failures. A row has 16 bits for each."""
-
-
-def said_again(run: Run, is_back: bool) -> int:
-    """Return whether the consumer of a run is told that it was delivered before; see `Slice.redelivered`.
-
-    Args:
-        run: the run that is assigned now.
-        is_back: the run was assigned before.
-    """
-    return 1 if run[RETURNS] else CAME_BACK if is_back else 0
 
 
 def size_of(runs: Iterable[Run]) -> int:

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING
 from cluster.ports import LostEntry
 from cluster.types import METADATA_GROUP
 from node.amqp.events import ChannelClosed, ChannelClosing, Publish, Request, Settle
-from node.broker.effects import CAME_BACK
 from node.errors import AmqpError, HardError, InternalError, NotFound
 from node.session.amqp.requests import start, subject_of
 from node.session.amqp.settle import settle
@@ -208,7 +207,7 @@ class ChannelSession(InOrder[ChannelEvent]):
         else:
             for traffic in counters:
                 traffic.deliver += count
-        if piece.redelivered and piece.redelivered != CAME_BACK:
+        if piece.redelivered:
             for traffic in counters:
                 traffic.redeliver += count
 
@@ -228,7 +227,7 @@ class ChannelSession(InOrder[ChannelEvent]):
                 traffic.get_no_ack += 1
             else:
                 traffic.get += 1
-            if got.slice.redelivered and got.slice.redelivered != CAME_BACK:
+            if got.slice.redelivered:
                 traffic.redeliver += 1
 
     def cancelled(self, consumer: "ClientConsumer") -> None:

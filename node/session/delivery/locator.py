@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from node.broker.effects import Slice
     from node.session.ports import NodePort
 
-_FLAG = (b"\x00", b"\x01", b"\x00")  # the bit `redelivered`, by `Slice.redelivered`
+_FLAG = (b"\x00", b"\x01")  # the bit `redelivered`, by `Slice.redelivered`
 _NO_ENTRY = (0, 0, b"")
 
 RUNS_MAX = 1024

@@ -7,7 +7,7 @@ hears of many acks at once. A client that usually works long on a message has no
 from collections import deque
 from typing import Final
 
-from node.broker.effects import CAME_BACK, Slice
+from node.broker.effects import Slice
 from node.broker.queues.ahead import AHEAD_MAX
 
 AHEAD_MS: Final = 100
@@ -60,14 +60,13 @@ class Stock:
         count: number of these messages.
     """
 
-    __slots__ = ("_arrivals", "_end_id", "_newest", "_slices", "count")
+    __slots__ = ("_arrivals", "_end_id", "_slices", "count")
 
     def __init__(self) -> None:
         self.count = 0
         self._slices: deque[Slice] = deque()
         self._end_id = 1  # the delivery id after the last one that came
         self._arrivals: list[tuple[int, int]] = []  # (id, ms): all lower ids had come by this time
-        self._newest: tuple[int, ...] = ()  # of all slices that were taken, the one that was published last
 
     @property
     def next_id(self) -> int:
@@ -101,11 +100,6 @@ class Stock:
         else:
             self._slices.popleft()
         self.count -= count
-        if piece > self._newest:
-            self._newest = piece
-        elif redelivered == CAME_BACK and piece[:3] < self._newest[:3]:
-            # The message was never sent. But the client must know that the order is broken (AMQP 0-9-1, 4.7).
-            return piece._replace(redelivered=True)
         return piece
 
     def put_back(self, piece: Slice) -> None:

@@ -9,7 +9,7 @@ import hypothesis.strategies as st
 from hypothesis import settings
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 
-from node.broker.effects import CAME_BACK, Cancelled, Deliver, GetResult, Refusal, Reply
+from node.broker.effects import Cancelled, Deliver, GetResult, Refusal, Reply
 from node.broker.queues import base, commands, consumer, saving
 from node.broker.queues.ahead import lying_ahead
 from node.broker.queues.commands import Parts, QueueConfig
@@ -21,6 +21,8 @@ from tests.broker.queues.driver import HEADER_BYTES, NODES, TICKET, Driver, enqu
 Message = tuple[int, int, int]  # log index, command offset, record
 UIDS = (1, 2, 3)
 CONSUMERS = range(1, 6)
+SENT, UNSENT = 1, 2
+"""Whether a client has had a message that came back."""
 
 
 @dataclass
@@ -57,19 +59,19 @@ class Model:
         assert first_id == taker.next_id
         for message in messages:
             self.ready[taker.uid].remove(message)  # no loss, no duplicate: it must have been ready
-            assert redelivered == self.returned.get((taker.uid, message), 0)
+            assert redelivered == (self.returned.get((taker.uid, message)) == SENT)
             taker.held[taker.next_id] = message
             taker.next_id += 1
 
     def release(self, key: tuple[int, int], ids: list[int], *, back: int) -> None:
-        """Args: back: what who gets them next is told of their past; 0: they do not come back."""
+        """Args: back: SENT or UNSENT; 0: the messages do not come back."""
         taker = self.takers.get(key)
         for number in ids:
             message = taker.held.pop(number, None) if taker else None
             if taker and message and back:
                 self.ready[taker.uid].append(message)
                 known = self.returned.get((taker.uid, message), 0)
-                self.returned[taker.uid, message] = 1 if known == 1 else back
+                self.returned[taker.uid, message] = SENT if known == SENT else back
         self.forget(key)
 
     def forget(self, key: tuple[int, int]) -> None:
@@ -80,7 +82,7 @@ class Model:
     def end(self, keys: list[tuple[int, int]], auto_delete: set[int]) -> None:
         for key in keys:
             self.takers[key].attached = False
-            self.release(key, list(self.takers[key].held), back=1)
+            self.release(key, list(self.takers[key].held), back=SENT)
             self.forget(key)
         for uid in auto_delete:
             if uid in self.ready and not self.attached(uid):
@@ -224,7 +226,7 @@ class QueueRules(RuleBasedStateMachine):
             "unsent": lambda: commands.unsent(consumer, pairs),
         }[kind]()
         ids = [number for first, last in pairs for number in range(first, last + 1)]
-        back = {"give_back": 1, "failed": 1, "unsent": CAME_BACK}.get(kind, 0)
+        back = {"give_back": SENT, "failed": SENT, "unsent": UNSENT}.get(kind, 0)
         self.model.release((origin, consumer), ids, back=back)
         self.send(command, origin=origin)
 

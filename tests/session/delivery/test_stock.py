@@ -97,6 +97,28 @@ def test_idle_worker_has_the_job_ahead_of_a_busy_one_after_two_rounds() -> None:
     assert (idle.read(), broker._indexes[shard] - before) == ([(0, False), (3, False)], 2)
 
 
+def test_job_that_an_idle_worker_takes_over_is_not_redelivered() -> None:
+    """The idle worker has had later jobs. Some frameworks refuse a job that is marked as redelivered."""
+    broker = Loopback()
+    _filled(broker, 30)
+    idle, busy = Worker(broker), Worker(broker)
+    busy.finish()
+    idle.finish(27)
+    assert idle.read() != sorted(idle.read())
+    assert sorted(idle.read() + busy.read()) == [(number, False) for number in range(30)]
+
+
+def test_job_that_basic_get_takes_over_is_not_redelivered() -> None:
+    broker = Loopback()
+    client = _filled(broker, 30)
+    Worker(broker).finish()
+    for _ in range(28):
+        client.send(1, m.BasicGet(queue="q"))
+    got = [(int(item.body), item.method.redelivered) for item in client.take() if item.body]
+    assert got != sorted(got)
+    assert sorted(got) == [(number, False) for number in range(2, 30)]
+
+
 def test_few_jobs_wait_in_their_queue_for_the_worker_that_is_free_first() -> None:
     broker = Loopback()
     _filled(broker, 6)

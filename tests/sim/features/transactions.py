@@ -61,7 +61,7 @@ class Transactions(Plain):
                 self.run.violate("half a commit", f"{gone} settled without {move.put}")
 
     def _require_whole(self, commit: list[Message]) -> None:
-        entries = [self.model.messages.get(message, 0) for message in commit]
+        entries = [self.model.index_of(message) for message in commit]
         if len(set(entries)) > 1:
             self.run.violate("half a commit", f"{commit} in entries {entries}")
 
