@@ -22,6 +22,7 @@ class Behaviour(IntEnum):
     PAUSED = 10  # the consumers of a queue can be paused
     ONE_KIND = 11  # a second declaration may have another x-queue-type, because it means the same queue
     FITTED_AHEAD = 12  # messages lie ahead under a limit of stored bytes, but not in a short queue of jobs
+    IN_TURN = 13  # the next single active consumer waits for all messages that the last one was not sent
 
 
 NEWEST = max(Behaviour)

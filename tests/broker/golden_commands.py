@@ -68,6 +68,17 @@ def _enqueue_with(rng: random.Random) -> Parts:
     return commands.enqueue_with(1, commands.targets(uids), count, [_records(rng, count)], options)
 
 
+def _take_turns(rng: random.Random) -> Parts:
+    """A single active consumer is cancelled while it holds a message, and another one waits."""
+    first = rng.randint(100, 10_000)
+    both = [
+        commands.attach(1, 4, consumer, 5, prefetch=1, no_ack=False, exclusive=False, priority=0)
+        for consumer in (first, first + 1)
+    ]
+    fill = commands.enqueue(1, commands.targets([5]), 2, [_records(rng, 2)])
+    return both[0] + both[1] + fill + commands.detach(1, first) + commands.close_session(1, 4)
+
+
 def _attach(rng: random.Random) -> Parts:
     flags: Any = {"no_ack": rng.random() < 0.2, "exclusive": rng.random() < 0.1}
     queue, prefetch, priority = rng.choice(OFTEN), rng.choice((0, 1, 4)), rng.choice((0, 0, 3))
@@ -155,6 +166,7 @@ COMMANDS: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
     ),
     (2, lambda rng: commands.letters_done(rng.choice((2, 4, 8)), rng.randint(1, 30))),
     (1, lambda rng: commands.forget_source(rng.choice((2, 4)))),
+    (2, _take_turns),
     (6, _change_queue),
     (9, _review),
     (5, _pick),

@@ -78,7 +78,7 @@ MUTANTS = [
     (what_was_never_sent_is_settled, 3),
     (what_is_given_back_is_sent_all_the_same, 6),
     (a_rewind_takes_back_what_was_sent, 1),
-    (what_comes_back_stands_at_the_end, 1),
+    (what_comes_back_stands_at_the_end, 6),
     (basic_get_takes_a_message_twice, 5),
     (a_stock_sends_its_newest_first, 1),
     (only_one_consumer_is_heard, 1),

@@ -8,6 +8,7 @@ from node.broker.queues.commands import UNLIMITED_WINDOW
 from node.broker.queues.consumer import Consumer, ConsumerKey
 from node.broker.queues.queue import Queue
 from node.broker.queues.runs import COUNT, Run
+from node.broker.version import Behaviour
 
 
 class ConsumerCommands(QueueBase):
@@ -69,6 +70,8 @@ class ConsumerCommands(QueueBase):
         consumer, queue = self._consumers.get((meta.origin, number), (None, None))
         if consumer is not None and queue is not None and consumer.attached:
             queue.detach(consumer)
+            if self.version < Behaviour.IN_TURN and consumer.key not in queue.loaded:
+                queue.end_turn(consumer)
             self._changes.touch(queue.uid)
             if not self._ends_unused(queue):
                 self._let_go(consumer, queue)

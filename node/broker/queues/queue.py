@@ -390,17 +390,16 @@ class Queue:
     def detach(self, consumer: Consumer) -> None:
         """Give an attached consumer no more messages.
 
-        The single active consumer stays active until the messages ahead of it have come back. So the next one gets the
-        messages in their order.
+        The single active consumer stays active until its node has given back the unsent messages, or until it holds
+        none. So the next one gets the messages in their order.
         """
         consumer.attached = False
         self.attached_count -= 1
         self.dirty_consumers[consumer.key] = None
         self.leave_line(consumer)
-        if consumer.key not in self.loaded:
-            self._end_turn(consumer)
 
-    def _end_turn(self, consumer: Consumer) -> None:
+    def end_turn(self, consumer: Consumer) -> None:
+        """Let another consumer become the single active one."""
         if self.active is consumer:
             self.active = None
 
@@ -421,7 +420,7 @@ class Queue:
         self.dirty_consumers[consumer.key] = None
         self.loaded.pop(consumer.key, None)
         if not consumer.attached:
-            self._end_turn(consumer)
+            self.end_turn(consumer)
         self._leave_reserve(consumer)
 
     def note_load(self, consumer: Consumer) -> None:
@@ -434,7 +433,7 @@ class Queue:
     def forget(self, consumer: Consumer) -> None:
         """Forget a consumer that is not attached and holds nothing."""
         del self.consumers[consumer.key]
-        self._end_turn(consumer)
+        self.end_turn(consumer)
         self.loaded.pop(consumer.key, None)
         self.getting.pop(consumer.key, None)
         self.dirty_consumers[consumer.key] = None

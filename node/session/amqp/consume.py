@@ -113,10 +113,9 @@ def consume(channel: "ChannelSession", method: methods.BasicConsume) -> Script:
 
 def cancel(channel: "ChannelSession", method: methods.BasicCancel) -> Script:
     """basic.cancel. If there is no such consumer, the answer is the same."""
-    session = channel.session
     consumer = channel.consumers.get(method.consumer_tag)
     if consumer is not None:
-        session.node.submit(consumer.group, commands.detach(channel.ask(consumer.group), consumer.id))
+        consumer.detach(channel.ask(consumer.group))
         yield
         channel.forget(consumer)
         consumer.leave()

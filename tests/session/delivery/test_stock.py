@@ -26,7 +26,7 @@ class Worker:
     def __init__(self, broker: Loopback, prefetch: int = 1, *, is_global: bool = False) -> None:
         self.client = broker.connect().login().open()
         self.client.call(m.BasicQos(prefetch_count=prefetch, global_=is_global), m.BasicQosOk)
-        self.client.send(1, m.BasicConsume(queue="q", no_wait=True))
+        self.client.send(1, m.BasicConsume(queue="q", consumer_tag="worker", no_wait=True))
         self.got: list[tuple[int, bool]] = []
 
     def read(self) -> list[tuple[int, bool]]:
@@ -211,6 +211,60 @@ def test_next_single_active_consumer_begins_with_the_message_that_the_last_one_h
     broker.lose(first.client)
     second.finish(2)
     assert second.read() == [(2, True), (3, False), (4, False)]
+
+
+@pytest.mark.parametrize("no_ack", [False, True])
+@pytest.mark.parametrize(
+    "ending", [m.BasicCancel("first"), m.ChannelClose(200, "", 0, 0)], ids=["cancel", "close"]
+)
+def test_next_single_active_consumer_begins_with_what_waited_for_a_full_socket(
+    ending: Any, no_ack: bool
+) -> None:
+    broker = Loopback()
+    publisher = _filled(broker, 0, x_single_active_consumer=True)
+    first = broker.connect().login().open()
+    first.call(m.BasicQos(prefetch_count=2), m.BasicQosOk)
+    first.call(m.BasicConsume(queue="q", consumer_tag="first", no_ack=no_ack), m.BasicConsumeOk)
+    second = Worker(broker, 3)
+    broker.writable(first, is_writable=False)
+    publisher.publish("q", *[b"%d" % number for number in range(10_000)])
+    first.send(1, ending)
+    assert second.read() == [(0, False), (1, False), (2, False)]
+
+
+def test_single_active_consumer_that_is_being_cancelled_gives_back_all_or_nothing() -> None:
+    """Its stock becomes stale before the group has answered. The client has room for two of these messages."""
+    broker = Loopback()
+    _filled(broker, 100, x_single_active_consumer=True)
+    first, second = Worker(broker, 2), Worker(broker)
+    first.client.send(1, m.BasicAck(2, multiple=True))
+    broker.writable(first.client, is_writable=False)
+    first.client.send(1, m.BasicAck(4, multiple=True))
+    broker.held[broker.place("/", "q")] = None
+    first.client.send(1, m.BasicCancel("worker"))
+    _wait(broker, 1000)
+    broker.held.clear()
+    _wait(broker, 100)
+    assert second.read() == [(4, False)]
+
+
+def test_next_single_active_consumer_does_not_wait_for_the_acks_of_a_cancelled_one() -> None:
+    broker = Loopback()
+    _filled(broker, 3, x_single_active_consumer=True)
+    first, second = Worker(broker), Worker(broker)
+    first.client.send(1, m.BasicCancel("worker"))
+    assert second.read() == [(1, False)]
+
+
+def test_first_message_that_is_assigned_while_its_consumer_ends_is_not_redelivered() -> None:
+    broker = Loopback()
+    publisher = _filled(broker, 0)
+    first = Worker(broker)
+    broker.held[broker.place("/", "q")] = None
+    publisher.publish("q", b"0")
+    broker.lose(first.client)
+    broker.held.clear()
+    assert Worker(broker).read() == [(0, False)]
 
 
 def test_message_that_is_assigned_while_its_consumer_ends_is_not_redelivered() -> None:
