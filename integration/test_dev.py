@@ -143,6 +143,12 @@ def test_the_example_of_the_page_on_tls_works(tmp_path: Path) -> None:
             dev.end(signal.SIGTERM)
 
 
+def test_each_node_is_a_session_of_its_own(dev: Dev) -> None:
+    """Otherwise Linux may give all nodes and their clients together as much processor time as one other program."""
+    pids = [dev.pid(name) for name in ("n1", "n2", "n3")]
+    assert [os.getsid(pid) for pid in pids] == pids
+
+
 def test_a_dead_node_stays_dead_until_it_is_asked_for(dev: Dev) -> None:
     victim = dev.pid("n2")
     os.kill(victim, signal.SIGKILL)
