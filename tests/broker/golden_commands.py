@@ -69,14 +69,14 @@ def _enqueue_with(rng: random.Random) -> Parts:
 
 
 def _take_turns(rng: random.Random) -> Parts:
-    """A single active consumer is cancelled while it holds a message, and another one waits."""
-    first = rng.randint(100, 10_000)
-    both = [
-        commands.attach(1, 4, consumer, 5, prefetch=1, no_ack=False, exclusive=False, priority=0)
-        for consumer in (first, first + 1)
-    ]
-    fill = commands.enqueue(1, commands.targets([5]), 2, [_records(rng, 2)])
-    return both[0] + both[1] + fill + commands.detach(1, first) + commands.close_session(1, 4)
+    """In a new queue, a single active consumer is detached while it holds a message. Another consumer waits."""
+    uid = rng.randrange(100, 10_000, 2)
+    made = commands.create_queue(1, uid, QueueConfig(arguments=encode_table(QUEUES[5])).encode())
+    for consumer in (uid, uid + 1):
+        made += commands.attach(1, 1, consumer, uid, prefetch=1, no_ack=False, exclusive=False, priority=0)
+    return (
+        made + commands.enqueue(1, commands.targets([uid]), 2, [_records(rng, 2)]) + commands.detach(1, uid)
+    )
 
 
 def _attach(rng: random.Random) -> Parts:

@@ -107,6 +107,8 @@ def consume(channel: "ChannelSession", method: methods.BasicConsume) -> Script:
     traffic = (channel.traffic, of_queue, session.traffic)
     channel.holders[consumer.id] = Holder(group, name, traffic, method)
     session.shared.consumers.by_id[consumer.id] = consumer
+    if channel.gone:  # without acks, messages that are written to nobody would be lost
+        consumer.pause()
     if not method.no_wait:
         channel.send(methods.BasicConsumeOk(consumer_tag=tag))
 
@@ -115,10 +117,13 @@ def cancel(channel: "ChannelSession", method: methods.BasicCancel) -> Script:
     """basic.cancel. If there is no such consumer, the answer is the same."""
     consumer = channel.consumers.get(method.consumer_tag)
     if consumer is not None:
-        consumer.detach(channel.ask(consumer.group))
+        submit, group = channel.session.node.submit, consumer.group
+        # As in RabbitMQ, the client still gets the messages that came to the queue before its cancel.
+        submit(group, commands.fence(channel.ask(group)))
         yield
         channel.forget(consumer)
-        consumer.leave()
+        submit(group, consumer.detaching(channel.ask(group)))
+        yield
         channel.forget_holders()
     if not method.no_wait:
         channel.send(methods.BasicCancelOk(consumer_tag=method.consumer_tag))

@@ -198,9 +198,10 @@ class AmqpSession(ClientSession):
         if channel.limit is not None:
             self.shared.timers.drop(channel.limit)
             channel.limit = None
+        leaving: dict[int, list[bytes]] = {}  # by group
         for consumer in channel.consumers.values():
             consumer.forget()
-            consumer.leave()
+            leaving.setdefault(consumer.group, []).extend(consumer.leaving())
         channel.consumers.clear()
         channel.hand_back()
         for group in channel.groups:
@@ -210,7 +211,7 @@ class AmqpSession(ClientSession):
                 channel.under_way += 1
                 freeing = Freeing(self, channel.one_done)
                 ticket = self.tickets.issue(freeing, group, has_deadline=False)
-            self.node.submit(group, commands.close_session(ticket, channel.id))
+            self.node.submit(group, (*leaving.get(group, ()), *commands.close_session(ticket, channel.id)))
         channel.groups.clear()
 
     def begin(self, channel: ChannelSession) -> None:

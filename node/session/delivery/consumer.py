@@ -146,8 +146,8 @@ class ClientConsumer:
     """
 
     __slots__ = (
-        "_ahead", "_consumers", "_is_detached", "_low", "_owed", "_pace", "_rewinds", "_settled_count", "group",
-        "head", "id", "no_ack", "prefetch", "stock", "tag", "unacked", "window", "writer",
+        "_ahead", "_consumers", "_low", "_owed", "_pace", "_rewinds", "_settled_count", "group", "head",
+        "id", "no_ack", "prefetch", "stock", "tag", "unacked", "window", "writer",
     )  # fmt: skip
 
     def __init__(  # noqa: PLR0917 - what it is, then how it behaves
@@ -179,7 +179,6 @@ class ClientConsumer:
         self._owed = 0  # number of acks that the group may not have heard of
         self._rewinds = 0  # number of `commands.rewind` that the group has not carried out yet
         self._settled_count = 0
-        self._is_detached = False
         self._pace = Pace(consumers.node.now_ms())
 
     # From the group to the client
@@ -329,8 +328,7 @@ class ClientConsumer:
         """Make the command that gives back all but `kept` unsent messages, and all that are on their way here."""
         self._ahead = self._low = 0
         self._rewinds += 1
-        # The first rewind of a detached consumer lets the next single active consumer begin. So it must give back all.
-        return commands.rewind(self.id, self.stock.keep(0 if self._is_detached else kept))
+        return commands.rewind(self.id, self.stock.keep(kept))
 
     def _with_rewind(self, change: commands.Parts, kept: int) -> commands.Parts:
         """Make the commands that change the window and give back all but `kept` unsent messages."""
@@ -375,11 +373,6 @@ class ClientConsumer:
 
     # The end
 
-    def detach(self, ticket: int) -> None:
-        """Ask the group to assign no more messages. Until the group replies, the client still gets assigned ones."""
-        self._is_detached = True
-        self._consumers.node.submit(self.group, commands.detach(ticket, self.id))
-
     def forget(self) -> None:
         """Send no more messages to this consumer. The group still knows which messages it holds."""
         self._consumers.by_id.pop(self.id, None)
@@ -392,12 +385,15 @@ class ClientConsumer:
             self.writer.session.stalled.pop(self.id, None)
             self.writer = None
 
-    def leave(self) -> None:
-        """Give back all unsent messages for good. The client never saw them, so they do not count as failed.
+    def detaching(self, ticket: int) -> commands.Parts:
+        """Make the commands that end the consumer and give back its unsent messages, also those on their way here.
 
-        Call this also if the stock is empty. Messages may be on their way, and the next single active consumer waits.
+        The commands must be in one entry. Between them, no single active consumer could take a new message.
         """
+        return commands.detach(ticket, self.id) + self._rewind(0)
+
+    def leaving(self) -> commands.Parts:
+        """Make the commands that precede the end of the session, so that unsent messages do not count as failed."""
         # The consumer must not be assigned the same messages again. If it uses acks, it stays attached. So the next
         # single active consumer begins only when the messages that this client holds are back, too.
-        stop = commands.detach(0, self.id) if self.no_ack else commands.resize(self.id, 0)
-        self._submit(self._with_rewind(stop, 0))
+        return self.detaching(0) if self.no_ack else self._with_rewind(commands.resize(self.id, 0), 0)

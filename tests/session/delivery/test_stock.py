@@ -232,7 +232,7 @@ def test_next_single_active_consumer_begins_with_what_waited_for_a_full_socket(
     assert second.read() == [(0, False), (1, False), (2, False)]
 
 
-def test_single_active_consumer_that_is_being_cancelled_gives_back_all_or_nothing() -> None:
+def test_single_active_consumer_that_is_cancelled_slowly_leaves_its_messages_in_order() -> None:
     """Its stock becomes stale before the group has answered. The client has room for two of these messages."""
     broker = Loopback()
     _filled(broker, 100, x_single_active_consumer=True)
@@ -254,6 +254,55 @@ def test_next_single_active_consumer_does_not_wait_for_the_acks_of_a_cancelled_o
     first, second = Worker(broker), Worker(broker)
     first.client.send(1, m.BasicCancel("worker"))
     assert second.read() == [(1, False)]
+
+
+@pytest.mark.parametrize("arguments", [{"x_message_ttl": 0}, {"x_max_length": 2}])
+def test_no_message_is_dropped_between_two_single_active_consumers(arguments: dict[str, int]) -> None:
+    broker = Loopback()
+    publisher = _filled(broker, 0, x_single_active_consumer=True, **arguments)
+    first, second = Worker(broker, 100), Worker(broker, 100)
+    publisher.publish("q", b"0")
+    broker.held[broker.place("/", "q")] = None
+    first.client.send(1, m.BasicCancel("worker"))
+    publisher.publish("q", *[b"%d" % number for number in range(1, 10)])
+    broker.held.clear()
+    broker.run()
+    assert first.read() + second.read() == [(number, False) for number in range(10)]
+
+
+def test_unsent_messages_are_back_with_the_entry_that_detaches_their_consumer(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Otherwise a new consumer could be the only one, and still get later messages first."""
+    broker = Loopback()
+    _filled(broker, 30)
+    worker = Worker(broker)
+    worker.finish(2)
+    machine = broker.machines[broker.place("/", "q")]
+    (queue,) = machine._queues.values()
+    original, held_counts = machine.apply, set()
+
+    def apply(*arguments: Any) -> Any:
+        effects = original(*arguments)
+        if not queue.attached_count:
+            held_counts.add(queue.unacked_count)
+        return effects
+
+    monkeypatch.setattr(machine, "apply", apply)
+    worker.client.send(1, m.BasicCancel("worker"))
+    assert held_counts == {1}
+
+
+def test_consumer_without_acks_takes_nothing_if_its_client_is_gone_before_it_begins() -> None:
+    broker = Loopback()
+    other = _filled(broker, 30)
+    client = broker.connect().login().open()
+    broker.held[broker.place("/", "q")] = None
+    client.send(1, m.BasicConsume(queue="q", consumer_tag="gone", no_ack=True), m.BasicCancel("gone"))
+    broker.lose(client)
+    broker.held.clear()
+    _wait(broker, 200)
+    assert other.call(m.QueueDeclare(queue="q", passive=True), m.QueueDeclareOk).message_count == 30
 
 
 def test_first_message_that_is_assigned_while_its_consumer_ends_is_not_redelivered() -> None:
