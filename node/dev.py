@@ -252,8 +252,8 @@ def _start(child: Child) -> None:
             stdout=log,
             stderr=log,
             env={key: value for key, value in os.environ.items() if key not in hidden},
-            # Ctrl-C must reach the parent alone, which then ends the nodes in order. And Linux may divide processor
-            # time by session: a node must not share its part with the clients that the same terminal has started.
+            # Each node gets its own session. So Ctrl-C reaches only the parent, which ends the nodes in order.
+            # Linux may also give each session equal processor time. A node must not share that time with clients.
             start_new_session=True,
             # The parent has one thread, so running code between fork and exec is safe.
             preexec_fn=lambda: _end_with(parent),  # noqa: PLW1509

@@ -122,7 +122,7 @@ class GroupModel:
 
 
 def _enqueued(data: bytes) -> Iterator[tuple[int, tuple[int, ...], Options, bytes]]:
-    """The offset, the queues, the options and the records of each enqueue command of a batch."""
+    """For each enqueue command in a batch, yield its offset, queues, options and records."""
     offset = _HEADER.size
     while offset < len(data):
         kind, size = _COMMAND.unpack_from(data, offset)

@@ -399,7 +399,7 @@ class Queue:
         self.leave_line(consumer)
 
     def end_turn(self, consumer: Consumer) -> None:
-        """Let another consumer become the single active one."""
+        """If this consumer is the single active consumer, make it inactive. `serve_next` chooses the next one."""
         if self.active is consumer:
             self.active = None
 

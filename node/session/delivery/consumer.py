@@ -388,7 +388,7 @@ class ClientConsumer:
     def detaching(self, ticket: int) -> commands.Parts:
         """Make the commands that end the consumer and give back its unsent messages, also those on their way here.
 
-        The commands must be in one entry. Between them, no single active consumer could take a new message.
+        The commands must be in one entry. Otherwise a new message could come while no consumer is active.
         """
         return commands.detach(ticket, self.id) + self._rewind(0)
 

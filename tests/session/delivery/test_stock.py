@@ -98,7 +98,7 @@ def test_idle_worker_has_the_job_ahead_of_a_busy_one_after_two_rounds() -> None:
 
 
 def test_job_that_an_idle_worker_takes_over_is_not_redelivered() -> None:
-    """The idle worker has had later jobs. Some frameworks refuse a job that is marked as redelivered."""
+    """The idle worker gets an older job after newer jobs. Some frameworks refuse jobs marked as redelivered."""
     broker = Loopback()
     _filled(broker, 30)
     idle, busy = Worker(broker), Worker(broker)
