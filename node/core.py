@@ -175,8 +175,7 @@ class NodeCore:
         """About 50 ms have passed."""
         self.host.tick(now_ms)
         self.frontend.tick()
-        flows = {uid: flow for machine in self.queues.values() for uid, flow in machine.take_flows().items()}
-        self.frontend.lags.tick(flows, self.host.now_ms)
+        self._watch_lags()
         self._do_what_is_due()
         self._review()
         self._ticks += 1
@@ -209,13 +208,27 @@ class NodeCore:
             if not self.host.has_work():
                 break
         self._carry_out_duties()
-        self.frontend.lags.release(now_ms)
+        if self.frontend.lags.levelled:
+            self._tell_flows()
         outputs = self.frontend.take_output()
         self.host.memory.forget_dead()
         turn = self.host.close_turn()
-        turn.resets, turn.outputs, turn.due_ms = resets, outputs, self.frontend.lags.due_ms
+        turn.resets, turn.outputs = resets, outputs
         turn.more = turn.more or self.frontend.has_work
         return turn
+
+    def _watch_lags(self) -> None:
+        """Decide which publishers make way. They wait for acks, so their shards need new entries here at once."""
+        lags = self.frontend.lags
+        self._tell_flows()
+        lags.tick(self.host.now_ms)
+        for machine in self.queues.values():
+            machine.is_needed = any(map(machine.has_queue, lags.levelled))
+
+    def _tell_flows(self) -> None:
+        """Tell the sessions which queues have had acks, and how long these queues are now."""
+        for machine in self.queues.values():
+            self.frontend.lags.learn(machine.take_flows())
 
     def _hand_out(self, turn: Turn) -> None:
         """What the groups have come to goes to the sessions."""

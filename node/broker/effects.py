@@ -97,10 +97,12 @@ class QueueFlow(NamedTuple):
     Args:
         settled: number of messages that they have acknowledged since the node last asked.
         waiting: number of messages that wait in the queue now.
+        is_dry: a client has room for a message, and the queue has none that is ready.
     """
 
     settled: int
     waiting: int
+    is_dry: bool
 
 
 class GetResult(NamedTuple):

@@ -166,10 +166,8 @@ class Loopback:
         """Let time pass."""
         self._now_ms += time_ms
         self.frontend.tick()
-        flows = {
-            uid: flow for machine in self.machines.values() for uid, flow in machine.take_flows().items()
-        }
-        self.frontend.lags.tick(flows, self._now_ms)
+        self._tell_flows()
+        self.frontend.lags.tick(self._now_ms)
         for group, machine in self.machines.items():
             if 0 < machine.due_ts <= self._now_ms:
                 self.submit(group, commands.tick())
@@ -178,7 +176,6 @@ class Loopback:
     def pass_time(self, time_ms: int) -> None:
         """Let time pass between two ticks."""
         self._now_ms += time_ms
-        self.frontend.lags.release(self._now_ms)
         self.run()
 
     def writable(self, client: Client, *, is_writable: bool) -> None:
@@ -224,7 +221,13 @@ class Loopback:
                     del self.entries[group, dead]
                 if index not in machine.live():
                     self.entries.pop((group, index), None)
+        if self.frontend.lags.levelled:
+            self._tell_flows()
         return bool(groups)
+
+    def _tell_flows(self) -> None:
+        for machine in self.machines.values():
+            self.frontend.lags.learn(machine.take_flows())
 
     def _tell(self, group: int, effects: Sequence[object]) -> None:
         self.frontend.on_effects(group, effects)

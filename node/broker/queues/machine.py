@@ -47,6 +47,7 @@ class QueueMachine(ConsumerCommands):
     def __init__(self, local_node: int) -> None:
         super().__init__(local_node)
         self._settled: dict[int, int] = {}  # by uid, since `take_flows`; no part of the replicated state
+        self.is_needed = False  # whether publishers of this node wait for acks here; not replicated
         self._handlers: dict[int, Callable[[Meta, bytes, int, int, int], None]] = {
             CommandKind.ENQUEUE: self._enqueue,
             CommandKind.ENQUEUE_WITH: self._enqueue_with,
@@ -108,8 +109,8 @@ class QueueMachine(ConsumerCommands):
         return self._end()
 
     def serves(self) -> bool:
-        """Whether this node has a consumer here, or a basic.get that holds or awaits messages."""
-        return self._local_sessions > 0
+        """Whether a client of this node waits for entries: a consumer, a basic.get, or a publisher that makes way."""
+        return self._local_sessions > 0 or self.is_needed
 
     def take_flows(self) -> dict[int, QueueFlow]:
         """Tell by uid of the queues whose consumers have acknowledged messages since the last call.
@@ -121,7 +122,7 @@ class QueueMachine(ConsumerCommands):
         for uid, count in settled.items():
             queue = self._queues.get(uid)
             if queue is not None and queue.settings.is_plain_line:
-                flows[uid] = QueueFlow(count, queue.waiting_count)
+                flows[uid] = QueueFlow(count, queue.waiting_count, bool(queue.service))
         return flows
 
     # --- messages ---

@@ -1,21 +1,27 @@
 """Publishers make way for the consumers of a queue that lags: one in which messages wait although consumers work.
 
 A node takes a burst of 500 messages as fast as it answers a few acks. So a publisher at full speed would take the time
-that the consumers need, and the queue would grow for ever. Four things prevent that (ADR 43):
+that the consumers need, and the queue would grow for ever. To prevent that, a queue that lags gets a level: a number of
+waiting messages. Publishers may fill the queue up to its level. Then they wait until acks have made room (ADR 43):
 
-- Confirms come a little later, so that a publisher with a window goes at the pace of the consumers.
-- A publisher that floods the queue without confirms is read at that pace.
+- A publisher with confirms gets them later.
+- A publisher that floods the queue without confirms is read later.
 - Other messages without confirms get no round between the nodes of their own. They would wait in the queue anyway.
 - If a client only publishes to one queue, without confirms, the node reads its messages in batches.
 
-A queue stays a buffer. Slow consumers set no pace, each publisher keeps a rate of its own, and none waits for long.
+A queue stays a buffer. With slow consumers it has no level, each publisher keeps a rate of its own, and no publisher
+waits for long.
+
+Publishers go on only when acks come or with a tick, so many confirms leave together. A timer for each confirm would cut
+the window of a publisher into ever smaller pieces, and each piece costs a round between the nodes.
 """
 
 from collections.abc import Callable, Mapping
 from heapq import heappop, heappush
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from node.broker.effects import QueueFlow
+from node.limits import NEVER_MS
 
 if TYPE_CHECKING:
     from node.session.client import ClientSession
@@ -23,16 +29,17 @@ if TYPE_CHECKING:
 
 LONG_MS: Final = 100
 """A queue begins to lag when its consumers need longer than this for the messages that wait."""
-AIM_MS: Final = 40
-"""Publishers go as fast as the consumers when messages wait so long, and faster when they wait less."""
-CORRECTION_MS: Final = 200
-"""The pace of publishers is set so that the wait in the queue comes back to AIM_MS in about this time."""
-PERCENT_MIN: Final = 75
-"""However long the queue is, its publishers together may go at this percentage of the consumers' pace."""
+AIM_MS_MIN: Final = 20
+AIM_MS_MAX: Final = 200
+"""The aim is how long messages should wait in a queue that lags. The level falls until they wait only so long."""
+AIM_STEP_MS: Final = 10
+"""The aim rises by this much when a consumer runs dry while publishers wait. It falls by 1 ms with each tick."""
+FALL_RATIO: Final = 4
+"""The level falls by one for every FALL_RATIO settled messages. So publishers keep 3/4 of the consumers' pace."""
 CALM_MS: Final = 1_000
 """A queue lags no longer when hardly any message has waited for this time, or when its consumers have settled none."""
 FAST_PER_S = 1_000
-"""Consumers that settle fewer messages a second take little of a node's time. They set no publisher's pace."""
+"""Consumers that settle fewer messages a second take little of a node's time. Publishers do not wait for them."""
 TICK_CAP: Final = 3
 """A tick counts for at most TICK_CAP times FAST_PER_S. So one large ack does not make slow consumers look fast."""
 WATCHED_RATIO: Final = 4
@@ -46,10 +53,10 @@ FREE_PER_S = 4_000
 """Each publisher gets so many confirms a second without delay."""
 FLOOD_PER_S = 20_000
 """A publisher without confirms is read without delay up to so many messages a second."""
-HOLD_MS_MAX: Final = 200
-"""No confirm and no socket waits for longer."""
-BURST_MS: Final = 20
-"""After a pause, the publishers of a queue may send the messages of BURST_MS at once."""
+BURST_MS: Final = 100
+"""A publisher may use its free rate of the last BURST_MS at once. So it loses nothing while it waits for a tick."""
+HOLD_MS_MAX: Final = 150
+"""After this time, a publisher goes on with the next tick. So no confirm and no socket waits for more than 200 ms."""
 PATIENT_MS: Final = 50
 """A patient command waits for a tick at most. That delays no message which would wait longer in its queue."""
 PATIENT_BYTES_MAX: Final = 128 << 10
@@ -57,82 +64,125 @@ PATIENT_BYTES_MAX: Final = 128 << 10
 STREAK_MS: Final = 200
 STREAK_COUNT: Final = 100
 """A streak is steady if the client has sent at least STREAK_COUNT messages in STREAK_MS."""
-REST_MS_MAX: Final = 50
-"""The longest time between two reads of a client that sends a steady streak."""
 SHOWN_MS: Final = 1_000
 """How long a connection keeps the state `flow` after its last wait."""
 
-_NO_FLOW: Final = QueueFlow(0, 0)
+_NO_FLOW: Final = QueueFlow(0, 0, is_dry=False)
+
+
+class Hold(NamedTuple):
+    """A publisher that waits for room in a queue.
+
+    Args:
+        due_ms: from this time on, the next tick ends the wait, also if there is no room.
+        number: rises with each hold, so that holds with the same time keep their order.
+        message_count: the publisher has sent so many messages, and will probably send as many again.
+        go_on: sends the confirms, or reads the socket again.
+    """
+
+    due_ms: int
+    number: int
+    message_count: int
+    go_on: Callable[[], None]
 
 
 class Lag:
-    """How the consumers of one queue keep up.
+    """How the consumers of one queue keep up, and which publishers of this node wait for them.
 
     Attributes:
-        wait_ms: how long they need for the messages that wait.
-        seen_ms: when they last settled messages while many others waited.
+        wait_ms: how long the consumers need for the messages that wait.
+        seen_ms: when the consumers last settled messages while many others waited.
+        level: publishers wait while the queue has more waiting messages than this. 0: the queue has no level.
     """
 
     __slots__ = (
-        "_came", "_capped", "_gap_ms", "_is_lagging", "_own", "_paid_us", "_passed_ms", "_per_s", "_published",
-        "_settled", "_trial_ms", "_waiting", "seen_ms", "wait_ms",
+        "_aim_ms", "_capped", "_gap_ms", "_hold_count", "_holds", "_is_lagging", "_own", "_passed_ms",
+        "_settled", "_trial_ms", "_waiting", "level", "seen_ms", "wait_ms",
     )  # fmt: skip
 
     def __init__(self, waiting: int, now_ms: int) -> None:
-        self.wait_ms = 0
+        self.wait_ms = self.level = 0
         self.seen_ms = now_ms
-        self._waiting = waiting
+        self._waiting = waiting  # as in the last flow, plus what the publishers of this node have sent since
         self._is_lagging = False
-        self._published = 0  # messages of this node's publishers since the last tick
-        # Sums over the last ticks: time, settled messages, new messages, and new messages of this node's publishers.
-        self._passed_ms = self._settled = self._came = self._own = 0
+        self._aim_ms = AIM_MS_MIN
+        # Sums over the last ticks: time, settled messages, and new messages of this node's publishers.
+        self._passed_ms = self._settled = self._own = 0
         self._capped = 0  # the sum of settled messages times 1,000; TICK_CAP limits what each tick adds
         self._trial_ms = self._gap_ms = 0  # when the last trial began, and the time from then to the next
-        self._per_s = 0  # how many messages a second this node's publishers may send; 0: any number
-        self._paid_us = 0  # until then, they have sent all that they may
+        self._holds: list[Hold] = []  # a heap
+        self._hold_count = 0
 
-    def tick(self, flow: QueueFlow, passed_ms: int, now_ms: int) -> None:
-        """Work out how fast this node's publishers may go until the next tick."""
-        waiting = flow.waiting if flow.settled else self._waiting + self._published
+    def learn(self, flow: QueueFlow) -> None:
+        """Lower the level for new acks, and let as many publishers go on as the queue has room for."""
+        self._waiting = flow.waiting
+        if not self.level:
+            return
+        if flow.is_dry and self._holds:
+            self._aim_ms = min(self._aim_ms + AIM_STEP_MS, AIM_MS_MAX)
+        aim = self._settled_in(self._aim_ms)
+        # The level stays near the length of the queue. So publishers cannot save up room for a burst, and they do not
+        # wait long for a burst of others.
+        highest, lowest = flow.waiting + flow.settled + aim, flow.waiting - self._settled_in(HOLD_MS_MAX)
+        self.level = max(min(self.level - flow.settled // FALL_RATIO, highest), lowest, aim)
+        room = self.level - flow.waiting
+        while self._holds and room > 0:
+            hold = heappop(self._holds)
+            room -= hold.message_count
+            hold.go_on()
+
+    def tick(self, settled: int, passed_ms: int, now_ms: int) -> None:
+        """Measure the pace of the consumers, and decide whether the queue has a level until the next tick."""
         self._passed_ms = _faded(self._passed_ms) + passed_ms
-        self._settled = _faded(self._settled) + flow.settled
-        self._capped = _faded(self._capped) + min(flow.settled * 1000, TICK_CAP * FAST_PER_S * passed_ms)
-        self._came = _faded(self._came) + max(waiting - self._waiting + flow.settled, 0)
-        self._own = _faded(self._own) + self._published
-        self._waiting, self._published = waiting, 0
-        self.wait_ms = waiting * self._passed_ms // self._settled if self._settled else 0
-        if flow.settled and self.wait_ms * 2 > AIM_MS:
+        self._settled = _faded(self._settled) + settled
+        self._capped = _faded(self._capped) + min(settled * 1000, TICK_CAP * FAST_PER_S * passed_ms)
+        self.wait_ms = self._waiting * self._passed_ms // self._settled if self._settled else 0
+        if settled and self.wait_ms * 2 > AIM_MS_MIN:
             self.seen_ms = now_ms
             self._is_lagging = self._is_lagging or self.wait_ms > LONG_MS
-        self._per_s = self._allowed_per_s(now_ms) if self._is_lagging and self._own else 0
+        if self._is_lagging and self._own and self._is_worth_waiting(now_ms):
+            self.level = self.level or self._waiting
+        else:
+            self.level = 0
+        self._own = _faded(self._own)
+        self._aim_ms = max(self._aim_ms - 1, AIM_MS_MIN)
 
     def due_ms(self, publisher: "Publisher", count: int, free_per_s: int) -> int:
-        """Count new messages. Returns until when their publisher must wait; 0: not at all.
+        """Count new messages. Returns until when their publisher waits if the queue gets no room; 0: not at all.
 
         Args:
             free_per_s: the publisher may send so many messages a second, however slow the consumers are.
         """
-        self._published += count
-        if not self._per_s:
+        self._waiting += count
+        self._own += count
+        if not 0 < self.level < self._waiting:
             return 0
         now_ms = publisher.session.node.now_ms()
-        self._paid_us = min(
-            _paid(self._paid_us, count, self._per_s, now_ms - BURST_MS), (now_ms + HOLD_MS_MAX) * 1000
-        )
-        publisher.paid_us = min(
-            _paid(publisher.paid_us, count, free_per_s, now_ms - REST_MS_MAX), self._paid_us
-        )
+        paid_us = max(publisher.paid_us, (now_ms - BURST_MS) * 1000) + count * 1_000_000 // free_per_s
+        publisher.paid_us = min(paid_us, (now_ms + HOLD_MS_MAX) * 1000)
         due_ms = publisher.paid_us // 1000
         return due_ms if due_ms > now_ms else 0
 
-    def _allowed_per_s(self, now_ms: int) -> int:
-        settled_per_s = self._settled * 1000 // self._passed_ms
+    def hold(self, due_ms: int, count: int, go_on: Callable[[], None]) -> None:
+        """Let a publisher of `count` messages wait; see `Hold`."""
+        self._hold_count += 1
+        heappush(self._holds, Hold(due_ms, self._hold_count, count, go_on))
+
+    def release(self, until_ms: int) -> None:
+        """Let the publishers go on that are due by this time."""
+        while self._holds and self._holds[0].due_ms <= until_ms:
+            heappop(self._holds).go_on()
+
+    def _settled_in(self, time_ms: int) -> int:
+        """How many messages the consumers settle in this time; at least one."""
+        return max(self._settled * time_ms // self._passed_ms, 1)
+
+    def _is_worth_waiting(self, now_ms: int) -> bool:
+        """Whether the consumers are fast, or have a trial."""
         if self._capped < FAST_PER_S * self._passed_ms:
-            return FAST_PER_S if settled_per_s >= STARVED_PER_S and self._is_trial(now_ms) else 0
+            return self._settled * 1000 >= STARVED_PER_S * self._passed_ms and self._is_trial(now_ms)
         self._trial_ms = self._gap_ms = 0
-        percent = max(100 + (AIM_MS - self.wait_ms) * 100 // CORRECTION_MS, PERCENT_MIN)
-        # Publishers on other nodes send the rest, and their nodes come to the same percent.
-        return max(settled_per_s * percent * self._own // (100 * max(self._came, self._own)), 1)
+        return True
 
     def _is_trial(self, now_ms: int) -> bool:
         """Whether slow consumers get room now, to show how fast they are. The gap between two trials doubles."""
@@ -164,41 +214,50 @@ class Streak:
 
 
 class Lags:
-    """See the module. A node has one object of this class."""
+    """See the module. A node has one object of this class.
 
-    __slots__ = ("_by_uid", "_held", "_held_count", "_tick_ms")
+    Attributes:
+        levelled: uids of the queues that have a level. Their publishers wait for acks, so call `learn` in each turn.
+    """
+
+    __slots__ = ("_by_uid", "_flows", "_tick_ms", "levelled")
 
     def __init__(self, now_ms: int) -> None:
+        self.levelled: list[int] = []
         self._by_uid: dict[int, Lag] = {}
-        self._held: list[tuple[int, int, Callable[[], None]]] = []  # a heap of (due in ms, number, deed)
-        self._held_count = 0
+        self._flows: dict[int, QueueFlow] = {}  # by uid, since the last tick
         self._tick_ms = now_ms
 
-    @property
-    def due_ms(self) -> int:
-        """When to call `release` next. 0: no publisher waits."""
-        return self._held[0][0] if self._held else 0
+    def learn(self, flows: Mapping[int, QueueFlow]) -> None:
+        """Take the news of queues whose consumers have settled messages since the last call, by uid."""
+        for uid, flow in flows.items():
+            self._flows[uid] = flow._replace(settled=self._flows.get(uid, _NO_FLOW).settled + flow.settled)
+            if lag := self._by_uid.get(uid):
+                lag.learn(flow)
 
-    def tick(self, flows: Mapping[int, QueueFlow], now_ms: int) -> None:
-        """Take the news of all queues whose consumers have settled messages since the last tick, by uid."""
+    def tick(self, now_ms: int) -> None:
+        """Decide which queues have a level, and let publishers go on that are due. Call `learn` first."""
         passed_ms, self._tick_ms = max(now_ms - self._tick_ms, 1), now_ms
+        flows, self._flows = self._flows, {}
         for uid, lag in list(self._by_uid.items()):
-            lag.tick(flows.get(uid, _NO_FLOW), passed_ms, now_ms)
-            if now_ms - lag.seen_ms >= CALM_MS:
-                del self._by_uid[uid]
+            lag.tick(flows.get(uid, _NO_FLOW).settled, passed_ms, now_ms)
+            if now_ms - lag.seen_ms < CALM_MS:
+                lag.release(now_ms)
+            else:
+                self._by_uid.pop(uid).release(NEVER_MS)
         for uid, flow in flows.items():
             if flow.waiting * WATCHED_RATIO > flow.settled and uid not in self._by_uid:
                 self._by_uid[uid] = Lag(flow.waiting, now_ms)
-        self.release(now_ms)
+        self.levelled = [uid for uid, lag in self._by_uid.items() if lag.level]
 
     def confirm_in_time(
         self, publisher: "Publisher", uid: int, count: int, confirm: Callable[[], None]
     ) -> None:
-        """Call `confirm` for messages that a queue has taken: now, or when the pace of its consumers allows it."""
+        """Call `confirm` for messages that a queue has taken: now, or when the queue has room for the next ones."""
         lag = self._by_uid.get(uid)
         if lag is not None and (due_ms := lag.due_ms(publisher, count, FREE_PER_S)):
             publisher.session.slowed_until_ms = due_ms + SHOWN_MS
-            self._at(due_ms, confirm)
+            lag.hold(due_ms, count, confirm)
         else:
             confirm()
 
@@ -213,36 +272,21 @@ class Lags:
         due_ms = lag.due_ms(publisher, count, FLOOD_PER_S)
         if due_ms and not session.consumes:  # acks on the same socket would have to wait, too
             session.slowed_until_ms = due_ms + SHOWN_MS
-            self._at(due_ms, session.shared.pressure.rest(session))
+            lag.hold(due_ms, count, session.shared.pressure.rest(session))
             return False
         if session.pending_bytes > PATIENT_BYTES_MAX:
             return False
-        # The consumers must not run out of messages during the rest.
-        rest_ms = min(lag.wait_ms // 2, REST_MS_MAX)
-        if is_steady and rest_ms and not session.consumes:
-            self._at(session.node.now_ms() + rest_ms, session.shared.pressure.rest(session))
+        # The consumers must not run out of messages before the next tick.
+        if is_steady and lag.wait_ms > LONG_MS and not session.consumes:
+            lag.hold(session.node.now_ms(), count, session.shared.pressure.rest(session))
         return lag.wait_ms > PATIENT_MS
-
-    def release(self, now_ms: int) -> None:
-        """Let the publishers go on whose time has come."""
-        while self._held and self._held[0][0] <= now_ms:
-            heappop(self._held)[2]()
 
     def release_all(self) -> None:
         """Let all publishers go on."""
-        while self._held:
-            self.release(self.due_ms)
-
-    def _at(self, due_ms: int, go_on: Callable[[], None]) -> None:
-        self._held_count += 1
-        heappush(self._held, (due_ms, self._held_count, go_on))
+        for lag in self._by_uid.values():
+            lag.release(NEVER_MS)
 
 
 def _faded(total: int) -> int:
     """What is left of a sum after a tick. So a sum is about the last four ticks."""
     return total * 3 // 4
-
-
-def _paid(paid_us: int, count: int, per_s: int, since_ms: int) -> int:
-    """When `count` more messages are paid for by time. Time before `paid_us` or before `since_ms` does not count."""
-    return max(paid_us, since_ms * 1000) + count * 1_000_000 // per_s

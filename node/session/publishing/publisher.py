@@ -20,7 +20,7 @@ class Publisher(Protocol):
 
     Attributes:
         under_way: how often a group still has to answer for its messages.
-        paid_us: until when it had to wait for its last messages to a queue that lags; see `lags`.
+        paid_us: until when it has used up its free rate for queues that lag; see `lags`.
         traffic: counts its messages.
     """
 

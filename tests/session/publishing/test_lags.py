@@ -88,13 +88,46 @@ def test_queue_catches_up_with_a_publisher_at_full_speed(consumed_per_s: int, co
         pytest.param(200, 20, True, 400, id="a publisher keeps its free rate"),
         pytest.param(200, 15, False, 1500, id="no flood"),
         pytest.param(200, 50, False, 2000, id="a flood keeps its free rate"),
-        pytest.param(200, 300, True, 1500, id="a large window"),
+        pytest.param(200, 300, True, 2000, id="a large window"),
     ],
 )
 def test_queue_stays_a_buffer(consumed_per_s: int, window: int, confirms: bool, published_per_s: int) -> None:
     scene = Scene(consumed_per_s, window, confirms=confirms)
     scene.second()
     assert scene.second() == pytest.approx(published_per_s, rel=0.05)
+
+
+def test_window_of_a_publisher_that_waits_does_not_stay_in_small_pieces() -> None:
+    """Each piece costs a round between the nodes. With ever more pieces, the consumer got slower for minutes."""
+    scene = Scene(200, window=0)
+    pieces = []
+    for _ in range(3 * STEPS_PER_S):
+        scene.window = min(scene.window + 1, 50)  # so the first messages come one by one
+        before = scene.published
+        scene.step()
+        pieces.append(scene.published - before)
+    last_second = [count for count in pieces[-STEPS_PER_S:] if count]
+    assert sum(last_second) == pytest.approx(lags.FREE_PER_S, rel=0.1)
+    assert len(last_second) <= 20  # one for each tick
+
+
+def test_publisher_does_not_wait_long_for_a_burst_of_others() -> None:
+    """The queue is long again, so the publisher keeps three quarters of the consumer's pace."""
+    scene = Scene(1500)
+    scene.second()
+    scene.second()
+    ready(scene.broker).write(scene.message * 3000)
+    scene.second()
+    assert scene.second() == pytest.approx(1500 * 3 / 4, rel=0.1)
+
+
+def test_publisher_saves_up_no_room_for_a_burst() -> None:
+    """It has hardly published for a second, while the consumer worked on a long queue."""
+    scene = Scene(1500, window=1)
+    ready(scene.broker).write(scene.message * 5000)
+    scene.second()
+    scene.window = 50
+    assert scene.second() == pytest.approx(1500 * 3 / 4, rel=0.1)
 
 
 def test_consumer_that_is_slow_only_beside_the_publisher_gets_room() -> None:
@@ -138,7 +171,7 @@ def test_confirm_that_waits_comes_before_the_end_of_its_channel() -> None:
     scene.publisher.take()
     scene.publisher.send(1, m.ChannelClose(200, "", 0, 0))
     assert scene.publisher.take() == []
-    scene.broker.pass_time(lags.HOLD_MS_MAX)
+    scene.broker.tick(lags.HOLD_MS_MAX)
     assert scene.publisher.take_methods() == [
         m.BasicAck(scene.published + 100, multiple=True),
         m.ChannelCloseOk(),
