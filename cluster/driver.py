@@ -121,8 +121,6 @@ class Driver:
         self._planned = False
         self._ticking: asyncio.TimerHandle | None = None
         self._looking: asyncio.TimerHandle | None = None
-        self._due: asyncio.TimerHandle | None = None
-        self._due_ms = 0  # for which time `_due` is set; 0: it is not set
         self._stopped = False
 
     def start(self) -> None:
@@ -133,7 +131,7 @@ class Driver:
     def stop(self) -> None:
         """No more turns."""
         self._stopped = True
-        for timer in (self._ticking, self._looking, self._due):
+        for timer in (self._ticking, self._looking):
             if timer is not None:
                 timer.cancel()
 
@@ -218,8 +216,7 @@ class Driver:
         self._on_failure(error)
 
     def _take_turn(self) -> None:
-        now_ms = self._clock.now_ms()
-        turn = self._core.flush(now_ms)
+        turn = self._core.flush(self._clock.now_ms())
         # Envelopes go first: the peers need more time for them than the disk here needs for its write.
         if turn.envelopes:
             self._send(turn.envelopes)
@@ -244,14 +241,3 @@ class Driver:
             )
         if turn.more:
             self.wake()
-        if turn.due_ms and turn.due_ms != self._due_ms:
-            self._plan_turn(turn.due_ms, now_ms)
-
-    def _plan_turn(self, due_ms: int, now_ms: int) -> None:
-        if self._due is not None:
-            self._due.cancel()
-        self._due, self._due_ms = self._loop.call_later((due_ms - now_ms) / 1000, self._take_due_turn), due_ms
-
-    def _take_due_turn(self) -> None:
-        self._due, self._due_ms = None, 0
-        self._guarded(self._take_turn)

@@ -56,7 +56,6 @@ class Turn:
         disagreements: replicas that turned out to differ.
         begin_anew: why this node must give up its store and begin anew now. Empty: it need not.
         more: there is more to do, and nothing to wait for.
-        due_ms: there is more to do at this time, which may be before the next tick. 0: there is not.
     """
 
     number: int
@@ -71,4 +70,3 @@ class Turn:
     begin_anew: str = ""
     outputs: list[Any] = field(default_factory=list)
     more: bool = False
-    due_ms: int = 0

@@ -154,19 +154,6 @@ def test_clients_are_told_what_is_at_hand_before_the_groups_work(turns: int) -> 
     assert asyncio.run(run()) == (["carry out ['x']", *["send [2]"] * turns], ["flush"] * turns)
 
 
-def test_turn_is_taken_when_it_is_due_although_nothing_came_in() -> None:
-    async def run() -> list[str]:
-        core = RecordingCore()
-        core.news = False
-        core.turns = [Turn(1, due_ms=ProcessClock().now_ms() + 2)]
-        Shells(core).driver.wake()
-        await asyncio.sleep(0)
-        await asyncio.sleep(0.02)
-        return core.calls
-
-    assert asyncio.run(run()) == ["flush", "flush"]
-
-
 def test_commits_of_what_was_written_are_looked_after_until_they_came() -> None:
     async def run() -> list[str]:
         core = RecordingCore()
