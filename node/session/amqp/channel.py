@@ -51,9 +51,9 @@ class ChannelSession(InOrder[ChannelEvent]):
     """
 
     __slots__ = (
-        "_held_bytes", "_is_leaving", "_notices", "_successor", "amqp", "consumers", "getters", "gone", "groups",
-        "holders", "id", "last_queue", "limit", "method", "paid_us", "prefetch", "reply_consumer", "sent_at",
-        "session", "traffic", "transaction", "under_way",
+        "_held_bytes", "_is_leaving", "_notices", "_successor", "amqp", "attaching", "consumers", "getters",
+        "gone", "groups", "holders", "id", "last_queue", "limit", "method", "paid_us", "prefetch",
+        "reply_consumer", "sent_at", "session", "traffic", "transaction", "under_way",
     )  # fmt: skip
 
     session: "AmqpSession"
@@ -71,6 +71,7 @@ class ChannelSession(InOrder[ChannelEvent]):
         self.transaction: Transaction | None = None
         self.reply_consumer: ReplyConsumer | None = None
         self.consumers: dict[str, ClientConsumer] = {}
+        self.attaching: ClientConsumer | None = None  # a new consumer whose group has not answered yet
         self.holders: dict[int, Holder] = {}  # by the id of the consumer or getter that holds messages
         self.getters: dict[int, Getter] = {}  # by the uid of the queue
         self.groups: dict[int, None] = {}  # the groups that know this session

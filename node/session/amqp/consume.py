@@ -98,7 +98,9 @@ def consume(channel: "ChannelSession", method: methods.BasicConsume) -> Script:
         timeout_ms=timeout_ms,
     )
     session.node.submit(group, command)
+    channel.attaching = consumer
     value = yield
+    channel.attaching = None
     if isinstance(value, Refusal):
         raise refused(session, value, name)
     # The first delivery comes after the reply of the group. So none of them was missed.
@@ -146,7 +148,7 @@ def get(channel: "ChannelSession", method: methods.BasicGet) -> Script:
         getter = Getter(session.shared.consumers, record.group, record.uid, channel.id)
         channel.getters[record.uid] = getter
         traffic = (channel.traffic, session.shared.ledger.queue(record.uid), session.traffic)
-        channel.holders[getter.id] = Holder(record.group, name, traffic)
+        channel.holders[getter.id] = Holder(record.group, name, traffic, getter=getter)
     channel.groups[record.group] = None
     while True:
         got = getter.take()
@@ -162,24 +164,25 @@ def get(channel: "ChannelSession", method: methods.BasicGet) -> Script:
                 return
             got = getter.keep(value)
         try:
-            yield from _write_got(channel, record.group, getter.id, got, no_ack=method.no_ack)
+            yield from _write_got(channel, getter, got, no_ack=method.no_ack)
         except LostEntry:
             session.node.submit(record.group, commands.settle(getter.id, [got.slice.ids]))
             continue
-        if method.no_ack and not channel.gone:
-            session.shared.consumers.settling.add(record.group, getter.id, *got.slice.ids)
         return
 
 
-def _write_got(channel: "ChannelSession", group: int, holder: int, got: GetResult, *, no_ack: bool) -> Script:
+def _write_got(channel: "ChannelSession", getter: Getter, got: GetResult, *, no_ack: bool) -> Script:
     """Write the message as soon as its entry can be read. Raises LostEntry if it never can."""
     while not channel.gone:
         try:
-            channel.write_got(group, holder, got, no_ack=no_ack)
-            return
+            channel.write_got(getter.group, getter.id, got, no_ack=no_ack)
         except Awaited:
-            channel.session.shared.getting.append(channel.ask(group, has_deadline=False))
+            channel.session.shared.getting.append(channel.ask(getter.group, has_deadline=False))
             yield
+        else:
+            if not channel.gone:  # a write that fails ends the connection
+                getter.sent(got, no_ack=no_ack)
+            return
 
 
 def _consumer(

@@ -3,6 +3,7 @@
 from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
+    from node.session.delivery.getter import Getter
     from node.session.traffic import Traffic
     from node.wire.methods import BasicConsume
 
@@ -15,9 +16,11 @@ class Holder(NamedTuple):
         queue: its name.
         traffic: of the channel, the queue and the vhost.
         wish: what the client asked for; None: it takes single messages.
+        getter: takes these single messages; None: the holder is a consumer.
     """
 
     group: int
     queue: str
     traffic: "tuple[Traffic, Traffic, Traffic]"
     wish: "BasicConsume | None" = None
+    getter: "Getter | None" = None

@@ -203,7 +203,10 @@ class AmqpSession(ClientSession):
             consumer.forget()
             leaving.setdefault(consumer.group, []).extend(consumer.leaving())
         channel.consumers.clear()
-        channel.hand_back()
+        # These come last, because a request that has no answer yet may get messages that the consumers give back.
+        for taker in (*channel.getters.values(), channel.attaching):
+            if taker is not None:
+                leaving.setdefault(taker.group, []).extend(taker.leaving())
         for group in channel.groups:
             self.shared.consumers.tell(group)
             ticket = 0

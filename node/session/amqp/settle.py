@@ -40,6 +40,8 @@ def _ack(channel: "ChannelSession", deliveries: list[Delivered]) -> None:
         consumer = consumers.by_id.get(consumer_id)
         if consumer is None:
             consumers.settling.add(holder.group, consumer_id, first_id, last_id)
+            if holder.getter is not None:
+                holder.getter.unacked -= count
         else:
             consumer.ack(first_id, last_id)
         if limit is not None:
@@ -64,15 +66,18 @@ def let_go(channel: "ChannelSession", deliveries: list[Delivered], outcome: Verd
     consumers = channel.session.shared.consumers
     for consumer_id, first_id, last_id in deliveries:
         count = last_id - first_id + 1
-        if outcome is Verdict.ACK and (holder := channel.holders.get(consumer_id)) is not None:
+        holder = channel.holders.get(consumer_id)
+        if outcome is Verdict.ACK and holder is not None:
             for traffic in holder.traffic:
                 traffic.ack += count
         if channel.limit is not None:
             channel.limit.settled(consumer_id, count)
         if (consumer := consumers.by_id.get(consumer_id)) is not None:
             consumer.settled(count, is_returned=outcome is Verdict.REQUEUE)
-        elif outcome is Verdict.REQUEUE and (getter := consumers.getters.get(consumer_id)) is not None:
-            getter.hand_back()  # the next basic.get finds what was returned
+        elif holder is not None and holder.getter is not None:
+            holder.getter.unacked -= count
+            if outcome is Verdict.REQUEUE:
+                holder.getter.hand_back()  # the next basic.get finds what was returned
 
 
 def go_on(channel: "ChannelSession", deliveries: list[Delivered]) -> None:

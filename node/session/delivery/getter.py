@@ -26,11 +26,12 @@ class Getter:
 
     Attributes:
         id: the id by which the group knows this getter.
+        unacked: number of messages that were sent to the client and that it has not settled.
     """
 
     __slots__ = (
-        "_consumers", "_pace", "_remaining", "_session", "_stock", "_taken_at_tick", "_taken_count", "group", "id",
-        "uid",
+        "_consumers", "_pace", "_remaining", "_sent_id", "_session", "_stock", "_taken_at_tick", "_taken_count",
+        "group", "id", "uid", "unacked",
     )  # fmt: skip
 
     def __init__(self, consumers: "Consumers", group: int, uid: int, session: int) -> None:
@@ -40,6 +41,8 @@ class Getter:
         self._remaining = 0  # number of messages in the queue, as the group has last said
         self._pace = Pace(consumers.node.now_ms())
         self._taken_count = self._taken_at_tick = 0  # messages that the client has taken since the beginning
+        self._sent_id = 0  # the delivery id of the last message that was sent to the client
+        self.unacked = 0
         self.id = consumers.node.next_id()
         self.group = group
         self.uid = uid
@@ -67,6 +70,14 @@ class Getter:
             self._consumers.getters[self.id] = self
         return self._next()
 
+    def sent(self, got: GetResult, *, no_ack: bool) -> None:
+        """Note that a message was written to the client."""
+        self._sent_id = got.slice.first_id
+        if no_ack:
+            self._consumers.settling.add(self.group, self.id, *got.slice.ids)
+        else:
+            self.unacked += 1
+
     def tick(self, now_ms: int) -> None:
         """Give back the messages ahead if the client has stopped asking, or if they have waited for too long."""
         if self._taken_count == self._taken_at_tick or self._stock.is_stale(now_ms):
@@ -80,6 +91,15 @@ class Getter:
         if count or is_asked:
             ids = [(first_id, first_id + count - 1)] if count else []
             self._consumers.node.submit(self.group, commands.unsent(self.id, ids))
+
+    def leaving(self) -> commands.Parts:
+        """Make the command that precedes the end of the session, so that unsent messages do not count as failed.
+
+        The command also covers an answer that is on its way here. The group must hear all acks first.
+        """
+        self._consumers.getters.pop(self.id, None)
+        # The group forgets a getter that holds nothing. Then the delivery ids begin anew.
+        return commands.rewind(self.id, self._sent_id + 1 if self.unacked else 1)
 
     def _next(self) -> GetResult:
         self._taken_count += 1
