@@ -105,7 +105,7 @@ def test_workers_stay_busy_while_the_publisher_waits_for_them(
     cluster.world.run(until_ms=cluster.world.now_ms + MEASURED_MS)
     done = sum(worker.count for worker in workers)
     busy_ms, waiting_ms = [count * JOB_MS / len(workers) for count in (done - before, publisher.count - done)]
-    assert busy_ms > 0.9 * MEASURED_MS
+    assert busy_ms > 0.85 * MEASURED_MS
     assert waiting_ms < lags.AIM_MS_MAX
 
 

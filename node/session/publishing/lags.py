@@ -32,12 +32,12 @@ LONG_MS: Final = 100
 AIM_MS_MIN: Final = 20
 AIM_MS_MAX: Final = 200
 """The aim is how long messages should wait in a queue that lags. The level falls until they wait only so long."""
-AIM_STEP_MS: Final = 10
+AIM_STEP_MS: Final = 5
 """The aim rises by this much when a consumer runs dry while publishers wait. It falls by 1 ms with each tick."""
 FALL_RATIO: Final = 4
 """The level falls by one for every FALL_RATIO settled messages. So publishers keep 3/4 of the consumers' pace."""
 CALM_MS: Final = 1_000
-"""A queue lags no longer when hardly any message has waited for this time, or when its consumers have settled none."""
+"""A queue lags no longer when its consumers have kept up by themselves for this time, or have settled nothing."""
 FAST_PER_S = 1_000
 """Consumers that settle fewer messages a second take little of a node's time. Publishers do not wait for them."""
 TICK_CAP: Final = 3
@@ -91,13 +91,13 @@ class Lag:
 
     Attributes:
         wait_ms: how long the consumers need for the messages that wait.
-        seen_ms: when the consumers last settled messages while many others waited.
+        seen_ms: when the consumers last settled messages while many messages waited, or while publishers did.
         level: publishers wait while the queue has more waiting messages than this. 0: the queue has no level.
     """
 
     __slots__ = (
-        "_aim_ms", "_capped", "_gap_ms", "_hold_count", "_holds", "_is_lagging", "_own", "_passed_ms",
-        "_settled", "_trial_ms", "_waiting", "level", "seen_ms", "wait_ms",
+        "_aim_ms", "_capped", "_gap_ms", "_has_helped", "_hold_count", "_holds", "_is_lagging", "_own",
+        "_passed_ms", "_remainder", "_settled", "_trial_ms", "_waiting", "level", "seen_ms", "wait_ms",
     )  # fmt: skip
 
     def __init__(self, waiting: int, now_ms: int) -> None:
@@ -105,7 +105,9 @@ class Lag:
         self.seen_ms = now_ms
         self._waiting = waiting  # as in the last flow, plus what the publishers of this node have sent since
         self._is_lagging = False
+        self._has_helped = False  # since the last tick, publishers have waited while the consumers had work
         self._aim_ms = AIM_MS_MIN
+        self._remainder = 0  # settled messages that were too few to lower the level
         # Sums over the last ticks: time, settled messages, and new messages of this node's publishers.
         self._passed_ms = self._settled = self._own = 0
         self._capped = 0  # the sum of settled messages times 1,000; TICK_CAP limits what each tick adds
@@ -118,27 +120,31 @@ class Lag:
         self._waiting = flow.waiting
         if not self.level:
             return
-        if flow.is_dry and self._holds:
+        if self._holds and flow.is_dry:
             self._aim_ms = min(self._aim_ms + AIM_STEP_MS, AIM_MS_MAX)
+        elif self._holds:
+            self._has_helped = True
         aim = self._settled_in(self._aim_ms)
         # The level stays near the length of the queue. So publishers cannot save up room for a burst, and they do not
         # wait long for a burst of others.
         highest, lowest = flow.waiting + flow.settled + aim, flow.waiting - self._settled_in(HOLD_MS_MAX)
-        self.level = max(min(self.level - flow.settled // FALL_RATIO, highest), lowest, aim)
+        fall, self._remainder = divmod(self._remainder + flow.settled, FALL_RATIO)
+        self.level = max(min(self.level - fall, highest), lowest, aim)
         room = self.level - flow.waiting
         while self._holds and room > 0:
             hold = heappop(self._holds)
             room -= hold.message_count
             hold.go_on()
 
-    def tick(self, settled: int, passed_ms: int, now_ms: int) -> None:
+    def tick(self, flow: QueueFlow, passed_ms: int, now_ms: int) -> None:
         """Measure the pace of the consumers, and decide whether the queue has a level until the next tick."""
+        settled, waiting = flow.settled, flow.waiting if flow.settled else self._waiting
         self._passed_ms = _faded(self._passed_ms) + passed_ms
         self._settled = _faded(self._settled) + settled
         self._capped = _faded(self._capped) + min(settled * 1000, TICK_CAP * FAST_PER_S * passed_ms)
-        self.wait_ms = self._waiting * self._passed_ms // self._settled if self._settled else 0
-        if settled and self.wait_ms * 2 > AIM_MS_MIN:
-            self.seen_ms = now_ms
+        self.wait_ms = waiting * self._passed_ms // self._settled if self._settled else 0
+        if self._has_helped or (settled and self.wait_ms * 2 > AIM_MS_MIN):
+            self.seen_ms, self._has_helped = now_ms, False
             self._is_lagging = self._is_lagging or self.wait_ms > LONG_MS
         if self._is_lagging and self._own and self._is_worth_waiting(now_ms):
             self.level = self.level or self._waiting
@@ -240,7 +246,7 @@ class Lags:
         passed_ms, self._tick_ms = max(now_ms - self._tick_ms, 1), now_ms
         flows, self._flows = self._flows, {}
         for uid, lag in list(self._by_uid.items()):
-            lag.tick(flows.get(uid, _NO_FLOW).settled, passed_ms, now_ms)
+            lag.tick(flows.get(uid, _NO_FLOW), passed_ms, now_ms)
             if now_ms - lag.seen_ms < CALM_MS:
                 lag.release(now_ms)
             else:

@@ -1,12 +1,18 @@
 """Publishers make way for fast consumers of a queue that lags, and only for those."""
 
+from typing import TYPE_CHECKING, cast
+
 import pytest
 
+from node.broker.effects import QueueFlow
 from node.session.publishing import lags
 from node.wire import methods as m
 from tests.session.client import content
 from tests.session.loopback import Loopback
 from tests.session.ready import ready
+
+if TYPE_CHECKING:
+    from node.session.publishing.publisher import Publisher
 
 STEP_MS = 10
 STEPS_PER_S = 1000 // STEP_MS
@@ -128,6 +134,43 @@ def test_publisher_saves_up_no_room_for_a_burst() -> None:
     scene.second()
     scene.window = 50
     assert scene.second() == pytest.approx(1500 * 3 / 4, rel=0.1)
+
+
+def _lag_with_level() -> lags.Lag:
+    lag = lags.Lag(1000, 0)
+    lag.due_ms(cast("Publisher", None), 1, lags.FREE_PER_S)
+    lag.tick(QueueFlow(100, 1000, is_dry=False), 50, 50)
+    return lag
+
+
+def test_level_falls_with_acks_that_come_one_by_one() -> None:
+    lag = _lag_with_level()
+    before = lag.level
+    for waiting in range(999, 959, -1):
+        lag.learn(QueueFlow(1, waiting, is_dry=False))
+    assert before - lag.level == 40 // lags.FALL_RATIO
+
+
+def test_queue_lags_on_while_it_is_short_only_because_publishers_wait() -> None:
+    """Otherwise the publishers would be free after a second, and would make the queue long again."""
+    lag = _lag_with_level()
+    flow = QueueFlow(100, 5, is_dry=False)
+    lag.hold(200, 50, lambda: None)
+    lag.learn(flow)
+    lag.tick(flow, 50, 100)
+    assert lag.seen_ms == 100
+
+
+def test_queue_has_no_level_any_more_when_its_consumer_keeps_up() -> None:
+    """Messages that go to the consumer at once must not count as waiting."""
+    scene = Scene(100_000)  # with a prefetch of 1,001
+    scene.consumed_per_s = 1500
+    scene.second()
+    assert scene.broker.frontend.lags.levelled
+    scene.consumed_per_s = 100_000
+    scene.second()
+    scene.second()
+    assert not scene.broker.frontend.lags.levelled
 
 
 def test_consumer_that_is_slow_only_beside_the_publisher_gets_room() -> None:
