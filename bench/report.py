@@ -67,6 +67,7 @@ NOTES = {
     "trip_p50_ms": "a usual round trip took {} ms",
 }
 """Figures that only some workloads have."""
+SIXTHS = ("first", "second", "third", "fourth", "fifth", "last")
 HEAD = [
     "workload",
     "",
@@ -74,8 +75,8 @@ HEAD = [
     "spread",
     "p50 ms",
     "p99 ms",
-    "p50 first, last",
-    "p99 first, last",
+    "p50 in each sixth",
+    "p99 in each sixth",
     "published /s",
     "consumed / published",
 ]
@@ -147,9 +148,9 @@ def _notes(series: Series) -> list[str]:
 
 
 def _development(series: Series, percentile: str) -> str:
-    """A latency in the first and in the last sixth of a run."""
-    first, last = (series.median(f"{part}_{percentile}") for part in ("first", "last"))
-    return "-" if first is None and last is None else f"{number(first)}, {number(last)}"
+    """A latency in each sixth of a run. With all six, a reader can tell a rise from chance."""
+    figures = [series.median(f"{part}_{percentile}") for part in SIXTHS]
+    return ", ".join(map(number, figures)) if any(figures) else "-"
 
 
 def _usual_and_least(shares: Sequence[float]) -> str:

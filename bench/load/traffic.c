@@ -16,7 +16,7 @@
 #include <sys/timerfd.h>
 #include <unistd.h>
 
-enum { TEMPLATE_BYTES = 262144, EVENTS_MAX = 64, IDLE_MS = 20 };
+enum { TEMPLATE_BYTES = 262144, EVENTS_MAX = 64, IDLE_MS = 20, PARTS = 6 };
 
 typedef struct {
     Conn *conn;
@@ -51,8 +51,8 @@ typedef struct {
 static Producer *producers;
 static Consumer *consumers;
 static Histogram latency, confirm_latency;
-static Histogram first_latency, last_latency; /* of the first and of the last sixth of the measured time */
-static Histogram *volatile edge_latency;      /* that of the two whose time is now, or NULL */
+static Histogram part_latencies[PARTS];  /* of each sixth of the measured time */
+static Histogram *volatile part_latency; /* the one whose time is now, or NULL */
 static volatile bool is_measuring, is_stopping, is_over;
 static uint32_t run_id;
 static pthread_barrier_t ready;
@@ -298,9 +298,9 @@ static void take_stamp(Consumer *self, const uint8_t *at, int64_t now) {
     uint32_t producer = get32(at + STAMP_PRODUCER);
     uint64_t seq = get64(at + STAMP_SEQUENCE);
     unsigned bucket = bucket_of(now - (int64_t)get64(at + STAMP_TIME));
-    Histogram *edge = edge_latency;
+    Histogram *part = part_latency;
     if (is_measuring) latency.count[bucket]++;
-    if (edge != NULL) edge->count[bucket]++;
+    if (part != NULL) part->count[bucket]++;
     if (producer >= (uint32_t)settings.producers || settings.consumers > settings.queues) return;
     if (seq <= self->last[producer]) self->disorder++;
     else self->last[producer] = seq;
@@ -413,15 +413,13 @@ static void start(Worker *workers) {
     pthread_barrier_wait(&ready);
 }
 
-/* The time that is measured, with its first and last sixth apart: a queue that grows shows in the last. */
+/* The time that is measured, in equal parts: a queue that grows shows as a rise from part to part. */
 static void measure_for(double seconds) {
-    edge_latency = &first_latency;
-    sleep_s(seconds / 6);
-    edge_latency = NULL;
-    sleep_s(seconds * 4 / 6);
-    edge_latency = &last_latency;
-    sleep_s(seconds / 6);
-    edge_latency = NULL;
+    for (int i = 0; i < PARTS; i++) {
+        part_latency = &part_latencies[i];
+        sleep_s(seconds / PARTS);
+    }
+    part_latency = NULL;
 }
 
 /* Until no more messages wait than may be under way to the consumers and from the producers, or for `seconds`. */
@@ -454,8 +452,8 @@ static void report(Totals before, Totals after, Totals end, double seconds) {
     int64_t due = expected(after) - expected(before);
     if (settings.producers > 0 && due > 0) report_number("share", (double)(after.consumed - before.consumed) / (double)due);
     report_histogram("latency", &latency);
-    report_histogram("first_latency", &first_latency);
-    report_histogram("last_latency", &last_latency);
+    const char *keys[PARTS] = {"first_latency", "second_latency", "third_latency", "fourth_latency", "fifth_latency", "last_latency"};
+    for (int i = 0; i < PARTS; i++) report_histogram(keys[i], &part_latencies[i]);
     report_histogram("confirm_latency", &confirm_latency);
 }
 

@@ -89,7 +89,7 @@ def test_a_run_in_which_consumers_fell_behind_is_shown() -> None:
         for share, last in ((1, 5), (0.6, 900), (1, 6))
     ]
     (_, row) = report.rows([FAST], {"fast": {"warren": Series(runs)}})
-    assert row[-4:-1] == ["5.00, 6.00", "-", "1.00, least 0.60"]
+    assert row[-4:-1] == ["5.00, -, -, -, -, 6.00", "-", "1.00, least 0.60"]
 
 
 def test_what_is_saved_can_be_read_again() -> None:
