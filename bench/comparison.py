@@ -5,7 +5,7 @@ import statistics
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 
-from bench import generator, tasks
+from bench import generator, machine, tasks
 from bench.clusters import Cluster, cpu_s
 from bench.generator import Figures, LoadError, Settings
 from bench.workload import CLASSIC, ITSELF, QUORUM, Plan, Target, Workload
@@ -159,10 +159,13 @@ def measure(workload: Workload, cluster: Cluster, plan: Plan) -> Figures:
         settings.setdefault("warmup", plan.warmup)
         _refill(cluster, topology(workload.settings, workload.name), settings)
     before = sum(cpu_s(pid) for pid in cluster.pids())
+    stolen_before, ticks_before = machine.processor_ticks()
     if workload.job == "celery":
         figures = tasks.run(cluster.hosts, settings)
     else:
         figures = generator.run(workload.job, cluster.hosts, settings)
+    stolen, ticks = machine.processor_ticks()
+    figures["stolen_percent"] = 100 * (stolen - stolen_before) / max(ticks - ticks_before, 1)
     used_s = sum(cpu_s(pid) for pid in cluster.pids()) - before
     done = figures.get("consumed") or figures.get("done", 0.0)
     if used_s > 0 and done:

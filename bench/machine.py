@@ -42,3 +42,9 @@ def _processor() -> str:
         return platform.processor()
     names = [line.partition(":")[2].strip() for line in lines if line.startswith("model name")]
     return names[0] if names else platform.machine()
+
+
+def processor_ticks(stat: Path = Path("/proc/stat")) -> tuple[int, int]:
+    """The processor time since the boot: how much of it the host has taken from this virtual machine, and all."""
+    ticks = [int(field) for field in stat.read_text().split()[1:9]]
+    return ticks[-1], sum(ticks)

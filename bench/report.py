@@ -65,6 +65,7 @@ NOTES = {
     "idle_max_ms": "a worker was idle for up to {} ms",
     "idle_p99_ms": "99 of 100 times for at most {} ms",
     "trip_p50_ms": "a usual round trip took {} ms",
+    "stolen_percent": "the host took {} % of the processor time",
 }
 """Figures that only some workloads have."""
 SIXTHS = ("first", "second", "third", "fourth", "fifth", "last")
