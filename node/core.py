@@ -218,7 +218,7 @@ class NodeCore:
         return turn
 
     def _watch_lags(self) -> None:
-        """Decide which publishers make way. They wait for acks, so their shards need new entries here at once."""
+        """Decide which publishers wait for acks. This node must get new entries of their shards without delay."""
         lags = self.frontend.lags
         self._tell_flows()
         lags.tick(self.host.now_ms)

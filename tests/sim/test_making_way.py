@@ -53,7 +53,7 @@ class Publisher:
 
 
 class Worker:
-    """Works on one message after the other."""
+    """A consumer that works on one message at a time."""
 
     def __init__(self, client: SimClient) -> None:
         self.client = client

@@ -54,7 +54,7 @@ FREE_PER_S = 4_000
 FLOOD_PER_S = 20_000
 """A publisher without confirms is read without delay up to so many messages a second."""
 BURST_MS: Final = 100
-"""A publisher may use its free rate of the last BURST_MS at once. So it loses nothing while it waits for a tick."""
+"""A publisher may save up its free rate for this long. So waiting for a tick does not lower that rate."""
 HOLD_MS_MAX: Final = 150
 """After this time, a publisher goes on with the next tick. So no confirm and no socket waits for more than 200 ms."""
 PATIENT_MS: Final = 50
@@ -116,7 +116,7 @@ class Lag:
         self._hold_count = 0
 
     def learn(self, flow: QueueFlow) -> None:
-        """Lower the level for new acks, and let as many publishers go on as the queue has room for."""
+        """Lower the level, because consumers have settled messages. Let publishers go on while the queue has room."""
         self._waiting = flow.waiting
         if not self.level:
             return
@@ -175,7 +175,7 @@ class Lag:
         heappush(self._holds, Hold(due_ms, self._hold_count, count, go_on))
 
     def release(self, until_ms: int) -> None:
-        """Let the publishers go on that are due by this time."""
+        """End each hold that is due at `until_ms` or earlier."""
         while self._holds and self._holds[0].due_ms <= until_ms:
             heappop(self._holds).go_on()
 

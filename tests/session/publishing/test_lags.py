@@ -152,7 +152,7 @@ def test_level_falls_with_acks_that_come_one_by_one() -> None:
 
 
 def test_queue_lags_on_while_it_is_short_only_because_publishers_wait() -> None:
-    """Otherwise the publishers would be free after a second, and would make the queue long again."""
+    """If the lag ended, the publishers would go at full speed and make the queue long again."""
     lag = _lag_with_level()
     flow = QueueFlow(100, 5, is_dry=False)
     lag.hold(200, 50, lambda: None)
