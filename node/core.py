@@ -103,6 +103,11 @@ class NodeCore:
         kept = group if group in self.host.groups else METADATA_GROUP
         return self.host.groups[kept].machine.version >= version
 
+    def round_ms(self, group: int) -> int:
+        """How long a group has last needed for a command of this node. Rounds of memory groups are not measured."""
+        replica = self.host.groups.get(group)
+        return 0 if replica is None else replica.latencies.answers.last_ms
+
     def ask_queue(self, group: int, uid: int, ticket: int) -> None:
         """Ask a group for one of its queues. Each node has a replica of each shard: it answers once it is current."""
         if group in self.shards:

@@ -47,6 +47,9 @@ class NodePort(Protocol):
         come.
         """
 
+    def round_ms(self, group: int) -> int:
+        """How long the last measured command of this node took until a group had carried it out. 0: not measured."""
+
     def ask_queue(self, group: int, uid: int, ticket: int) -> None:
         """Ask a group for one of its queues: `Frontend.on_effects` brings the `Reply` with this ticket.
 

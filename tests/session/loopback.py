@@ -75,6 +75,10 @@ class Loopback:
         """Whether the local replica has come so far."""
         return self.topology.version >= version
 
+    def round_ms(self, group: int) -> int:
+        """Rounds take no time here."""
+        return 0
+
     def ask_queue(self, group: int, uid: int, ticket: int) -> None:
         """Answered when all that was submitted before is applied."""
         if group <= SHARDS:

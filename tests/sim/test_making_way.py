@@ -22,7 +22,8 @@ def _scaled(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(lags, "FREE_PER_S", 100)
 
 
-def _client(cluster: SimCluster, node: int) -> SimClient:
+def connected(cluster: SimCluster, node: int) -> SimClient:
+    """A client of this node that has declared the queue q."""
     client = SimClient(cluster, node)
     step(cluster, client)
     client.amqp.open_channel(1)
@@ -84,8 +85,8 @@ def _working(
     cluster = ready_cluster()
     for rules in cluster.world.rules.values():
         rules.delay_ms = (delay_ms, delay_ms)
-    _client(cluster, 1)  # node 1 leads the queue, because its client declares the queue first
-    client, *others = [_client(cluster, node) for node in (publish_at, *work_at)]
+    connected(cluster, 1)  # node 1 leads the queue, because its client declares the queue first
+    client, *others = [connected(cluster, node) for node in (publish_at, *work_at)]
     workers = [Worker(other) for other in others]
     publisher = Publisher(client)
     step(cluster, client, 6000)

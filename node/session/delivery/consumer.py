@@ -198,11 +198,11 @@ class ClientConsumer:
         self._low = stock.count // 2
         if self.no_ack:
             return
-        now_ms = self._consumers.node.now_ms()
+        node = self._consumers.node
         if is_late:
-            self._set_ahead(self._pace.ahead(self._settled_count, now_ms))
+            self._set_ahead(self._pace.ahead(self._settled_count, node.now_ms(), node.round_ms(self.group)))
         else:  # the client may have been idle, so this time says nothing about its pace
-            self._pace.begin(self._settled_count, now_ms)
+            self._pace.begin(self._settled_count, node.now_ms())
         if stock.count:
             self._consumers.waiting[self] = None
 

@@ -54,7 +54,7 @@ class Getter:
     def ask(self, ticket: int) -> None:
         """Ask the group for the next message, and for some ahead if the client is fast."""
         node = self._consumers.node
-        more = self._pace.ahead(self._taken_count, node.now_ms())
+        more = self._pace.ahead(self._taken_count, node.now_ms(), node.round_ms(self.group))
         who = (ticket, self._session, self.id, self.uid)
         if node.has_version(self.group, Behaviour.AHEAD):
             node.submit(self.group, commands.get_some(*who, more))

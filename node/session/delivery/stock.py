@@ -1,7 +1,9 @@
 """The stock of a consumer: the messages that lie ahead of it. There are about as many as its client settles in 100 ms.
 
-A round between the nodes takes less than that, on a busy machine too. So the next message is always here, and the group
-hears of many acks at once. A client that usually works long on a message has no stock: a round hardly delays it.
+A round between the nodes usually takes much less time. So the next message is always here, and the group hears of many
+acks at once. If a slow network or a slow disk makes the rounds long, the stock grows with them.
+
+A client that usually works long on a message has no stock: a round hardly delays it.
 """
 
 from collections import deque
@@ -10,7 +12,11 @@ from typing import Final
 from node.broker.effects import Slice
 from node.broker.queues.ahead import AHEAD_MAX
 
-AHEAD_MS: Final = 100
+AHEAD_MS_MIN: Final = 100
+AHEAD_MS_MAX: Final = 500
+"""A stock lasts for ROUNDS rounds, within these bounds. The upper bound is below AGE_MS_MAX."""
+ROUNDS: Final = 4
+"""The group hears of acks when half of the stock is gone. These acks may wait for one round before their own begins."""
 SPARE: Final = 2
 """So many more messages lie ahead, because some jobs end sooner than a round does."""
 SLOW_MS = 200
@@ -38,8 +44,13 @@ class Pace:
         """Begin the next measurement. The client has settled `count` messages so far."""
         self._count, self._since_ms = count, now_ms
 
-    def ahead(self, count: int, now_ms: int) -> int:
-        """End a measurement and begin the next one. Returns how many messages should lie ahead of the client."""
+    def ahead(self, count: int, now_ms: int, round_ms: int) -> int:
+        """End a measurement and begin the next one. Returns how many messages should lie ahead of the client.
+
+        Args:
+            count: the client has settled so many messages so far.
+            round_ms: how long the group of the queue needs to carry out a command of this node.
+        """
         settled = count - self._count
         # One long pause must not hide for long that the client is fast again.
         passed_ms = min(now_ms - self._since_ms, AGE_MS_MAX * max(settled, 1))
@@ -48,9 +59,9 @@ class Pace:
         self.begin(count, now_ms)
         if self._passed_ms > self._settled * SLOW_MS:
             return 0
-        return min(
-            self._settled * AHEAD_MS // max(self._passed_ms, 1) + SPARE, self._settled * TRUST, AHEAD_MAX
-        )
+        ahead_ms = min(max(ROUNDS * round_ms, AHEAD_MS_MIN), AHEAD_MS_MAX)
+        needed = self._settled * ahead_ms // max(self._passed_ms, 1) + SPARE
+        return min(needed, self._settled * TRUST, AHEAD_MAX)
 
 
 class Stock:
