@@ -23,13 +23,19 @@ def _scaled(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def connected(cluster: SimCluster, node: int) -> SimClient:
-    """A client of this node that has declared the queue q."""
+    """Connect a client to a node, and let the client declare the queue q."""
     client = SimClient(cluster, node)
     step(cluster, client)
     client.amqp.open_channel(1)
     client.amqp.declare(1, "q", durable=True)
     step(cluster, client)
     return client
+
+
+def set_delay(cluster: SimCluster, delay_ms: int) -> None:
+    """Let each envelope between two nodes take exactly `delay_ms`."""
+    for rules in cluster.world.rules.values():
+        rules.delay_ms = (delay_ms, delay_ms)
 
 
 class Publisher:
@@ -83,8 +89,7 @@ def _working(
 ) -> tuple[SimCluster, Publisher, list[Worker]]:
     """A cluster in which a publisher and workers have been busy for some seconds."""
     cluster = ready_cluster()
-    for rules in cluster.world.rules.values():
-        rules.delay_ms = (delay_ms, delay_ms)
+    set_delay(cluster, delay_ms)
     connected(cluster, 1)  # node 1 leads the queue, because its client declares the queue first
     client, *others = [connected(cluster, node) for node in (publish_at, *work_at)]
     workers = [Worker(other) for other in others]
