@@ -104,7 +104,7 @@ class NodeCore:
         return self.host.groups[kept].machine.version >= version
 
     def round_ms(self, group: int) -> int:
-        """How long a group has last needed for a command of this node. Rounds of memory groups are not measured."""
+        """Return the time of the last measured round of a group; see `NodePort`."""
         replica = self.host.groups.get(group)
         return 0 if replica is None else replica.latencies.answers.last_ms
 
@@ -223,7 +223,7 @@ class NodeCore:
         return turn
 
     def _watch_lags(self) -> None:
-        """Decide which publishers wait for acks. This node must get new entries of their shards without delay."""
+        """Decide which queues have a level. For the shards of these queues, this node must not be a spare member."""
         lags = self.frontend.lags
         self._tell_flows()
         lags.tick(self.host.now_ms)

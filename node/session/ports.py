@@ -48,7 +48,10 @@ class NodePort(Protocol):
         """
 
     def round_ms(self, group: int) -> int:
-        """How long the last measured command of this node took until a group had carried it out. 0: not measured."""
+        """Return the time of the last measured round: from a command of this node until this node has applied it.
+
+        Returns 0 for a memory group, and before the first measurement.
+        """
 
     def ask_queue(self, group: int, uid: int, ticket: int) -> None:
         """Ask a group for one of its queues: `Frontend.on_effects` brings the `Reply` with this ticket.

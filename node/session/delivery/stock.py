@@ -1,7 +1,7 @@
 """The stock of a consumer: the messages that lie ahead of it. There are about as many as its client settles in 100 ms.
 
 A round between the nodes usually takes much less time. So the next message is always here, and the group hears of many
-acks at once. If a slow network or a slow disk makes the rounds long, the stock grows with them.
+acks at once. If a slow network or a slow disk makes the rounds long, the stock is larger.
 
 A client that usually works long on a message has no stock: a round hardly delays it.
 """
@@ -14,9 +14,9 @@ from node.broker.queues.ahead import AHEAD_MAX
 
 AHEAD_MS_MIN: Final = 100
 AHEAD_MS_MAX: Final = 500
-"""A stock lasts for ROUNDS rounds, within these bounds. The upper bound is below AGE_MS_MAX."""
+"""A stock holds work for AHEAD_MS_MIN to AHEAD_MS_MAX. So the client uses it up before AGE_MS_MAX."""
 ROUNDS: Final = 4
-"""The group hears of acks when half of the stock is gone. These acks may wait for one round before their own begins."""
+"""A stock holds work for so many rounds. The node asks for more when half is left, and that can take two rounds."""
 SPARE: Final = 2
 """So many more messages lie ahead, because some jobs end sooner than a round does."""
 SLOW_MS = 200
@@ -45,7 +45,7 @@ class Pace:
         self._count, self._since_ms = count, now_ms
 
     def ahead(self, count: int, now_ms: int, round_ms: int) -> int:
-        """End a measurement and begin the next one. Returns how many messages should lie ahead of the client.
+        """Measure the pace of the client since the last call. Returns how many messages its stock should hold.
 
         Args:
             count: the client has settled so many messages so far.

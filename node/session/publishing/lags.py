@@ -54,7 +54,7 @@ FREE_PER_S = 4_000
 FLOOD_PER_S = 20_000
 """A publisher without confirms is read without delay up to so many messages a second."""
 BURST_MS: Final = 100
-"""A publisher may save up its free rate for this long. So waiting for a tick does not lower that rate."""
+"""After a wait, a publisher may catch up on this much time. So it still reaches FREE_PER_S or FLOOD_PER_S."""
 HOLD_MS_MAX: Final = 150
 """After this time, a publisher goes on with the next tick. So no confirm and no socket waits for more than 200 ms."""
 PATIENT_MS: Final = 50
