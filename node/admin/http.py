@@ -97,13 +97,17 @@ class AdminServer:
 
 
 class _Connection(asyncio.Protocol):
-    """A connection of aiohttp that stands in a list, from the oldest to the newest, as long as it is open."""
+    """A connection of aiohttp that stands in a list, from the oldest to the newest, as long as it is open.
+
+    This class also keeps aiohttp from leaving garbage. An error holds the frames that it passed, and some frames of
+    aiohttp hold their error. Such frames would stay in memory for good, with their request and its answer, because a
+    node hardly ever looks for garbage among old objects (node/memory.py).
+    """
 
     def __init__(self, handler: web.RequestHandler, opened: "dict[_Connection, float]") -> None:
         self._handler = handler
         self._opened = opened
-        self.data_received = handler.data_received  # type: ignore[method-assign]  # all but begin and end is its own
-        self.eof_received = handler.eof_received  # type: ignore[method-assign]
+        self.eof_received = handler.eof_received  # type: ignore[method-assign]  # aiohttp gets these directly
         self.pause_writing = handler.pause_writing  # type: ignore[method-assign]
         self.resume_writing = handler.resume_writing  # type: ignore[method-assign]
 
@@ -111,9 +115,17 @@ class _Connection(asyncio.Protocol):
         self._opened[self] = asyncio.get_running_loop().time()
         self._handler.connection_made(transport)
 
-    def connection_lost(self, exc: Exception | None) -> None:
+    def data_received(self, data: bytes) -> None:
+        self._handler.data_received(data)
+        # In place of a request that is no HTTP, aiohttp keeps the error. There is no public way to this error.
+        for request, _ in self._handler._messages:
+            if error := getattr(request, "exc", None):
+                error.__traceback__ = None
+
+    def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002
         self._opened.pop(self, None)
-        self._handler.connection_lost(exc)
+        # With `exc`, aiohttp would raise an error in a frame that holds this error. With None, the next write fails.
+        self._handler.connection_lost(None)
 
     def cut(self) -> None:
         """Close at once."""

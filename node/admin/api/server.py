@@ -170,6 +170,10 @@ async def _content_of(request: web.Request, values_max: int) -> Any:
         raw = await request.read()
     except web.HTTPRequestEntityTooLarge as error:
         raise refusals.RequestRefused(413, "bad_request", str(error.text)) from None
+    except ConnectionError as error:
+        # The request holds this error. So the error must not hold the request, or both would stay in memory.
+        error.__traceback__ = None
+        raise refusals.bad_request("the connection ended before the body did") from None
     try:
         return await read_json(raw, values_max) if raw.strip() else None
     except ValueError:
