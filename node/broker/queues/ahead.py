@@ -28,6 +28,8 @@ EXPIRY_MS_MIN = 1000
 """A message that expires in less time than this stays in its queue. There it expires in time."""
 TIMEOUT_MS_MIN = 60_000
 """Nothing lies ahead of a consumer with a shorter timeout, because the timeout counts from the assignment."""
+NEAR_TIMEOUT_MS = 2000
+"""So long before its timeout, a consumer gets no more messages ahead. Its node has this time to give back the rest."""
 
 
 def needs_more(consumer: Consumer) -> bool:
@@ -35,6 +37,11 @@ def needs_more(consumer: Consumer) -> bool:
     return (
         consumer.unacked >= consumer.window + consumer.ahead and not 0 < consumer.timeout_ms < TIMEOUT_MS_MIN
     )
+
+
+def is_near_timeout(consumer: Consumer, now: int) -> bool:
+    """Whether a consumer will time out soon. A timeout marks all its messages as redelivered, also those ahead."""
+    return consumer.timeout_ms > 0 and consumer.deadline() <= now + NEAR_TIMEOUT_MS
 
 
 def allows_ahead(queue: "Queue", version: int) -> bool:

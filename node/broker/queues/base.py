@@ -416,7 +416,10 @@ class QueueBase:
         slices = self._deliveries.get(number)
         if slices is None:
             slices = self._deliveries[number] = []
-            self._effects.append(Deliver(number, slices, consumer is self._late))
+            is_ending = ahead.is_near_timeout(consumer, self._now)
+            self._effects.append(Deliver(number, slices, consumer is self._late and not is_ending))
+            if is_ending and consumer.ahead:
+                self._effects.append(AskedBack(number, is_asked=True))
         again = run[RETURNS] > 0
         slices.append(Slice(run[LOG_INDEX], run[OFFSET], run[FIRST], run[COUNT], first_id, again, attempts))
 

@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 
 from node.broker.queues import base
+from node.broker.queues.ahead import TIMEOUT_MS_MIN
 from node.broker.topology import changes
 from node.broker.topology.records import Scope
 from node.broker.version import Behaviour
@@ -187,6 +188,21 @@ def test_timeout_does_not_cancel_a_worker_that_finishes_each_job_in_time() -> No
         broker.tick(TICK_MS)
         worker.finish()
     assert broker.frontend.consumer_count == 1
+
+
+def test_timeout_marks_only_the_messages_that_the_worker_was_sent() -> None:
+    """One job hangs. Beside it, the worker finishes short jobs until its time is over."""
+    broker = Loopback()
+    _filled(broker, 2000, x_consumer_timeout=TIMEOUT_MS_MIN)
+    worker = Worker(broker, 2)
+    ahead_counts = []
+    while broker.frontend.consumer_count:
+        worker.finish()
+        ahead_counts.append(ahead_count(broker))
+        broker.tick(TICK_MS)
+    assert min(ahead_counts[10:-50]) > 0
+    marked = {number for number, is_marked in Worker(broker, 100).read() if is_marked}
+    assert {0} <= marked <= {number for number, _ in worker.read()}
 
 
 def test_only_consumer_keeps_the_order_when_messages_are_assigned_while_others_go_back() -> None:
