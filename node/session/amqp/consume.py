@@ -76,10 +76,12 @@ def consume(channel: "ChannelSession", method: methods.BasicConsume) -> Script:
         group, uid = reply_queue.open_queue(channel, method, tag)
         priority = 0
         timeout_ms = 0
+        is_single_active = False
     else:
         check_access(session, "read", "queue", name)
         record = yield from find_queue(channel, name)
-        if method.exclusive and record.settings.single_active:
+        is_single_active = record.settings.single_active
+        if method.exclusive and is_single_active:
             raise refused(session, Refusal.EXCLUSIVE_USE, name)
         group, uid = record.group, record.uid
         priority = _checked(channel, method, name, "x-priority")
@@ -107,7 +109,7 @@ def consume(channel: "ChannelSession", method: methods.BasicConsume) -> Script:
     channel.consumers[tag] = consumer
     of_queue = Traffic(session.node.now_ms()) if name == REPLY_QUEUE else session.shared.ledger.queue(uid)
     traffic = (channel.traffic, of_queue, session.traffic)
-    channel.holders[consumer.id] = Holder(group, name, traffic, method)
+    channel.holders[consumer.id] = Holder(group, name, traffic, method, is_single_active=is_single_active)
     session.shared.consumers.by_id[consumer.id] = consumer
     if channel.gone:  # without acks, messages that are written to nobody would be lost
         consumer.pause()
@@ -121,7 +123,9 @@ def cancel(channel: "ChannelSession", method: methods.BasicCancel) -> Script:
     if consumer is not None:
         submit, group = channel.session.node.submit, consumer.group
         # As in RabbitMQ, the client still gets the messages that came to the queue before its cancel.
-        submit(group, commands.fence(channel.ask(group)))
+        # New messages go to other consumers. A single active consumer has no other one that could take them yet.
+        closing = () if channel.holders[consumer.id].is_single_active else consumer.closing()
+        submit(group, closing + commands.fence(channel.ask(group)))
         yield
         channel.forget(consumer)
         submit(group, consumer.detaching(channel.ask(group)))

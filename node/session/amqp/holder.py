@@ -17,6 +17,7 @@ class Holder(NamedTuple):
         traffic: of the channel, the queue and the vhost.
         wish: what the client asked for; None: it takes single messages.
         getter: takes these single messages; None: the holder is a consumer.
+        is_single_active: the queue serves one consumer at a time.
     """
 
     group: int
@@ -24,3 +25,4 @@ class Holder(NamedTuple):
     traffic: "tuple[Traffic, Traffic, Traffic]"
     wish: "BasicConsume | None" = None
     getter: "Getter | None" = None
+    is_single_active: bool = False

@@ -385,6 +385,14 @@ class ClientConsumer:
             self.writer.session.stalled.pop(self.id, None)
             self.writer = None
 
+    def closing(self) -> commands.Parts:
+        """Make the command that closes the window before the consumer ends.
+
+        Otherwise the group assigns messages that only come back again, and that may expire on the way. The window stays
+        open while messages may lie ahead, because the group would forget that they do.
+        """
+        return () if self._ahead else commands.resize(self.id, 0)
+
     def detaching(self, ticket: int) -> commands.Parts:
         """Make the commands that end the consumer and give back its unsent messages, also those on their way here.
 

@@ -286,6 +286,27 @@ def test_no_message_is_dropped_between_two_single_active_consumers(arguments: di
     assert first.read() + second.read() == [(number, False) for number in range(10)]
 
 
+def test_no_message_expires_because_another_consumer_is_cancelled(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A message with a time to live of 0 would not survive the way to the cancelled consumer and back."""
+    broker = Loopback()
+    publisher = _filled(broker, 0, x_message_ttl=0)
+    staying, leaving = Worker(broker, 100), Worker(broker, 100)
+    shard = broker.place("/", "q")
+    original = broker.machines[shard].apply
+
+    def apply_slowly(*arguments: Any) -> Any:
+        broker._now_ms += 1
+        return original(*arguments)
+
+    monkeypatch.setattr(broker.machines[shard], "apply", apply_slowly)
+    broker.held[shard] = None
+    leaving.client.send(1, m.BasicCancel("worker"))
+    publisher.publish("q", *[b"%d" % number for number in range(10)])
+    broker.held.clear()
+    broker.run()
+    assert staying.read() == [(number, False) for number in range(10)]
+
+
 def test_unsent_messages_are_back_with_the_entry_that_detaches_their_consumer(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
