@@ -5,7 +5,7 @@ from typing import Any
 
 from cluster.group import Group
 from node.broker.queues import ahead
-from node.broker.queues.consumer import Consumer
+from node.broker.queues.consumer import ConsumerKey
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.queue import Queue
 from node.broker.queues.runs import size_of
@@ -26,7 +26,7 @@ class QueueChecks:
         self._states: dict[tuple[int, int], int] = {}  # (group, applied): state
         self._applied: dict[tuple[int, int], tuple[int, int]] = {}  # (node, group): boot, applied
         self._changes: dict[tuple[int, int], int] = {}
-        self._windows: dict[tuple[int, int], dict[Consumer, int]] = {}  # by (node, group)
+        self._open_windows: dict[tuple[int, ConsumerKey, int], int] = {}  # by queue, consumer and its number
 
     def check(self, sim: SimNode, core: NodeCore, group: Group) -> None:
         """Compare a replica with the others at the same index, and with the rows on its disk."""
@@ -48,22 +48,19 @@ class QueueChecks:
         self._bodies(sim, group)
         if isinstance(machine, QueueMachine):
             count = self._changes[key] = self._changes.get(key, 0) + 1
-            self._prefetch(key, machine)
+            self._prefetch(f"n{sim.id} g{group.id}", machine)
             if count % AUDIT_EVERY == 0:
                 audit(f"n{sim.id} g{group.id}", machine)
 
-    def _prefetch(self, key: tuple[int, int], machine: QueueMachine) -> None:
-        """No consumer holds more than its window. A cancel closes the window; then the last open window counts."""
-        before = self._windows.get(key, {})
-        windows = self._windows[key] = {
-            consumer: consumer.window or before.get(consumer, consumer.unacked)
-            for consumer, _ in machine._consumers.values()
-            if consumer.attached
-        }
-        for consumer, window in windows.items():
+    def _prefetch(self, who: str, machine: QueueMachine) -> None:
+        """Check that no consumer holds more than its window. During a cancel, the window before the cancel counts."""
+        for consumer, queue in machine._consumers.values():
+            key = (queue.uid, consumer.key, consumer.number)
+            if consumer.window:
+                self._open_windows[key] = consumer.window
             # Messages may still lie ahead that were assigned before fewer were to.
-            if consumer.unacked > window + ahead.AHEAD_MAX:
-                raise Violation("prefetch", f"n{key[0]} g{key[1]} {consumer.key} holds {consumer.unacked}")
+            if consumer.attached and consumer.unacked > self._open_windows.get(key, 0) + ahead.AHEAD_MAX:
+                raise Violation("prefetch", f"{who} {consumer.key} holds {consumer.unacked}")
 
     def _is_damaged_and_dead(self, group: Group, index: int) -> bool:
         world = self.model.world
