@@ -13,6 +13,15 @@ REPLY_TEXT_BYTES_MAX = 255
 _CUT = "..."
 
 
+def forget_frames(error: BaseException) -> None:
+    """Drop the traceback of an error. Call this when the error is caught and not raised again.
+
+    The traceback holds the frames of Python's stack, and such a frame may hold the error. Only the garbage collector
+    would find this circle, and until then all that the client has sent would stay in memory.
+    """
+    error.__traceback__ = error.__context__ = error.__cause__ = None
+
+
 class AmqpError(Exception):
     """An error that is answered with channel.close or connection.close.
 
@@ -44,12 +53,8 @@ class AmqpError(Exception):
             AmqpError.by_reply_code[reply_code] = cls
 
     def forget_frames(self) -> None:
-        """Drop the traceback. Call this when the error is caught and not raised again.
-
-        The traceback holds the frames of Python's stack, and such a frame may hold the error. Only the garbage
-        collector would find this circle, and until then all that the client has sent would stay in memory.
-        """
-        self.__traceback__ = self.__context__ = self.__cause__ = None
+        """See the function `forget_frames`."""
+        forget_frames(self)
 
     @property
     def reply_text(self) -> str:

@@ -25,8 +25,8 @@ _TRIM_THRESHOLD, _MMAP_THRESHOLD = -1, -3  # malloc.h
 def look_for_garbage() -> None:
     """Have Python look for objects that only need each other, without holding up the event loop for long.
 
-    There are hardly any: a connection that ends leaves none. What was made before this call stays for good, so nobody
-    looks at it again.
+    There are hardly any: a client's connection leaves none, and a broken link to another node leaves a few. What was
+    made before this call stays for good, so nobody looks at it again.
     """
     gc.freeze()
     gc.set_threshold(YOUNG_MAX, YOUNG_SEARCHES, FULL_SEARCH // (YOUNG_MAX * YOUNG_SEARCHES))

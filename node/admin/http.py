@@ -22,6 +22,7 @@ from node.admin.page import Page
 from node.admin.ports import StatusSource
 from node.admin.scrapes import Scrapes
 from node.callers import RefusedLogins
+from node.errors import forget_frames
 from node.pace import each
 from node.tls.layer import Protect
 
@@ -97,11 +98,10 @@ class AdminServer:
 
 
 class _Connection(asyncio.Protocol):
-    """A connection of aiohttp that stands in a list, from the oldest to the newest, as long as it is open.
+    """One HTTP connection. While it is open, it is in `opened`, which has the oldest connection first.
 
-    This class also keeps aiohttp from leaving garbage. An error holds the frames that it passed, and some frames of
-    aiohttp hold their error. Such frames would stay in memory for good, with their request and its answer, because a
-    node hardly ever looks for garbage among old objects (node/memory.py).
+    When a client disconnects or sends invalid HTTP, aiohttp makes an error that refers to itself through its traceback.
+    Such an error would keep the request and its answer in memory. This class prevents that; see `forget_frames`.
     """
 
     def __init__(self, handler: web.RequestHandler, opened: "dict[_Connection, float]") -> None:
@@ -117,14 +117,14 @@ class _Connection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         self._handler.data_received(data)
-        # In place of a request that is no HTTP, aiohttp keeps the error. There is no public way to this error.
+        # If a request is not valid HTTP, aiohttp keeps an error in a private list. No public function returns it.
         for request, _ in self._handler._messages:
             if error := getattr(request, "exc", None):
-                error.__traceback__ = None
+                forget_frames(error)
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002
         self._opened.pop(self, None)
-        # With `exc`, aiohttp would raise an error in a frame that holds this error. With None, the next write fails.
+        # Do not pass `exc` on: aiohttp would then keep the answer in memory. Its next write fails anyway.
         self._handler.connection_lost(None)
 
     def cut(self) -> None:

@@ -29,7 +29,7 @@ from node.admin.api.telling import tell
 from node.admin.login import address_of, is_from_other_site, parse_login
 from node.admin.ports import UnansweredError
 from node.callers import RefusedLogins
-from node.errors import AccessRefused, AmqpError, NotAllowed, NotFound
+from node.errors import AccessRefused, AmqpError, NotAllowed, NotFound, forget_frames
 from node.session.ports import FROM_AFAR
 
 REALM: Final = {"WWW-Authenticate": 'Basic realm="RabbitMQ Management"'}
@@ -171,8 +171,7 @@ async def _content_of(request: web.Request, values_max: int) -> Any:
     except web.HTTPRequestEntityTooLarge as error:
         raise refusals.RequestRefused(413, "bad_request", str(error.text)) from None
     except ConnectionError as error:
-        # The request holds this error. So the error must not hold the request, or both would stay in memory.
-        error.__traceback__ = None
+        forget_frames(error)
         raise refusals.bad_request("the connection ended before the body did") from None
     try:
         return await read_json(raw, values_max) if raw.strip() else None

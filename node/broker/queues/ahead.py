@@ -29,7 +29,7 @@ EXPIRY_MS_MIN = 1000
 TIMEOUT_MS_MIN = 60_000
 """Nothing lies ahead of a consumer with a shorter timeout, because the timeout counts from the assignment."""
 NEAR_TIMEOUT_MS = 2000
-"""So long before its timeout, a consumer gets no more messages ahead. Its node has this time to give back the rest."""
+"""When its timeout is at most this far away, a consumer gives back its messages ahead and gets no new ones."""
 
 
 def needs_more(consumer: Consumer) -> bool:

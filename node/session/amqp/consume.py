@@ -123,7 +123,8 @@ def cancel(channel: "ChannelSession", method: methods.BasicCancel) -> Script:
     if consumer is not None:
         submit, group = channel.session.node.submit, consumer.group
         # As in RabbitMQ, the client still gets the messages that came to the queue before its cancel.
-        # New messages go to other consumers. A single active consumer has no other one that could take them yet.
+        # Close the window, so that new messages go to other consumers.
+        # The window of a single active consumer stays open, because the next consumer is not active yet.
         closing = () if channel.holders[consumer.id].is_single_active else consumer.closing()
         submit(group, closing + commands.fence(channel.ask(group)))
         yield

@@ -388,8 +388,9 @@ class ClientConsumer:
     def closing(self) -> commands.Parts:
         """Make the command that closes the window before the consumer ends.
 
-        Otherwise the group assigns messages that only come back again, and that may expire on the way. The window stays
-        open while messages may lie ahead, because the group would forget that they do.
+        With an open window, the group assigns messages that the node must give back. These messages may expire
+        meanwhile. But the window stays open if the consumer has asked for messages ahead: when a window changes, the
+        group forgets which messages lie ahead.
         """
         return () if self._ahead else commands.resize(self.id, 0)
 

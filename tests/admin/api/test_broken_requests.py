@@ -1,7 +1,6 @@
-"""A client that breaks off, or sends what is no HTTP, leaves nothing in the memory of the node and no traceback.
+"""A client disconnects too early, or sends invalid HTTP. The node must free the request, and must log no traceback.
 
-An error holds the frames that it passed. If one of these frames holds the error, both stay until Python looks for
-garbage among old objects. A node hardly ever does that (node/memory.py).
+`node.errors.forget_frames` says how an error can keep a request in memory.
 """
 
 import asyncio
@@ -25,11 +24,11 @@ PUBLISH = "POST /api/exchanges/%2F/amq.default/publish HTTP/1.1\r\nHost: here\r\
 BODIES = [bytes(100_000)] * 100
 """Together, these messages are more than the sockets can hold."""
 PASSES = 1000
-"""In so many passes of its loop, the node does all that it can do without its client."""
+"""After this many passes of the event loop, the node has done its work and waits for the client."""
 
 
 class Client:
-    """A client with a plain socket, in the loop of the node."""
+    """An HTTP client that uses a raw socket. It runs in the same event loop as the node."""
 
     def __init__(self, port: int) -> None:
         self._socket = socket.create_connection(("127.0.0.1", port))
@@ -77,6 +76,11 @@ async def sends_a_wrong_header(client: Client) -> None:
     assert await client.status() == 400
 
 
+async def sends_a_wrong_url(client: Client) -> None:
+    await client.send("GET http://here:99999/ HTTP/1.1\r\nHost: here\r\n\r\n")
+    assert await client.status() == 400
+
+
 async def speaks_amqp(client: Client) -> None:
     await client.send("AMQP\0\0\t\1")
     assert await client.status() == 400
@@ -95,6 +99,7 @@ async def sends_garbage_after_a_request(client: Client) -> None:
         sends_half_a_body,
         sends_a_wrong_chunk,
         sends_a_wrong_header,
+        sends_a_wrong_url,
         speaks_amqp,
         sends_garbage_after_a_request,
     ],

@@ -191,7 +191,7 @@ def test_timeout_does_not_cancel_a_worker_that_finishes_each_job_in_time() -> No
 
 
 def test_timeout_marks_only_the_messages_that_the_worker_was_sent() -> None:
-    """One job hangs. Beside it, the worker finishes short jobs until its time is over."""
+    """The worker never finishes its first job. It finishes other jobs until the consumer timeout cancels it."""
     broker = Loopback()
     _filled(broker, 2000, x_consumer_timeout=TIMEOUT_MS_MIN)
     worker = Worker(broker, 2)
