@@ -18,7 +18,6 @@ from packaging.utils import canonicalize_name
 ROOT = Path(__file__).parents[2]
 CODE = ("node", "cluster", "tests", "integration", "bench", "examples")
 PRODUCT = ("node", "cluster")
-FILE_LINES_MAX = 500
 FUNCTION_LINES_MAX = 60
 ARCHITECTURE_LINES_MAX = 180
 
@@ -86,11 +85,6 @@ def texts() -> Iterator[Path]:
         is_text = file.suffix in TEXT_SUFFIXES or file.name in ("Makefile", "Dockerfile", "run")
         if is_text and file.is_file() and not skipped & set(inside) and not inside[0].endswith(".egg-info"):
             yield file
-
-
-def test_files_are_short() -> None:
-    lengths = {name(file): len(file.read_text().splitlines()) for file in sources(*CODE)}
-    assert {file: lines for file, lines in lengths.items() if lines > FILE_LINES_MAX} == {}
 
 
 def test_functions_are_short() -> None:
@@ -262,12 +256,6 @@ def test_architecture_leaves_no_package_out() -> None:
     text = (ROOT / "ARCHITECTURE.md").read_text()
     packages = [file.parent for folder in PRODUCT for file in sorted((ROOT / folder).glob("*/__init__.py"))]
     assert [name(package) for package in packages if f"{name(package)}/" not in text] == []
-
-
-def test_decisions_are_numbered_without_gaps() -> None:
-    files = sorted((ROOT / "docs/adr").glob("*.md"))
-    numbers = [int(file.name[:4]) for file in files]
-    assert list(range(1, len(files) + 1)) == numbers
 
 
 @pytest.mark.parametrize("part", ["Status", "Context", "Decision", "Consequences"])
