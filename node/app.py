@@ -10,19 +10,16 @@ import gc
 import logging
 import signal
 import socket
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 
 import uvloop
 
-from cluster.balance import Peer
 from cluster.driver import Driver, ProcessClock
 from cluster.envelope import Envelope
-from cluster.founding import Standing
-from cluster.placement import first_configuration
 from cluster.ports import GroupWrite
-from cluster.transport.hello import PeerIdentity, TransportError
+from cluster.transport.hello import TransportError
 from cluster.transport.link import LinkEvents
 from cluster.transport.network import Network
 from cluster.version import NewerVersion
@@ -31,15 +28,14 @@ from node.admin.api.call import ManagedNode, OpenPort
 from node.admin.http import AdminServer, build, build_metrics
 from node.administration import Administration
 from node.assembly import TICK_MS, make_core
-from node.broker.version import NEWEST
+from node.bootstrap import Bootstrap
 from node.config import Config, ConfigError
 from node.default_user import DefaultUser
 from node.facts.everywhere import Everywhere, answer_peer
 from node.facts.here import Here
 from node.facts.process import Process
 from node.facts.recording import record
-from node.healing import Healing, begin_anew
-from node.joining import Joining, Neighbour, Place
+from node.healing import begin_anew
 from node.loading import DefinitionsFile, load, read_definitions
 from node.logins import Logins
 from node.memory import Slack, look_for_garbage, return_large, trim, usable_bytes
@@ -50,17 +46,14 @@ from node.server.listener import Listener
 from node.session.grant import Identity
 from node.session.ports import CheckLogin, Output
 from node.shortage import give_room_back
-from node.startup import DataDirectory, StartupError, claim, listen
+from node.sockets import listen
+from node.startup import DataDirectory, StartupError, claim
 from node.status import CoreStatus
 from node.store.environment import Environment
 from node.store.errors import DamagedStore, StoreError
-from node.store.folder import pass_over
-from node.store.log_store import LmdbStore
-from node.store.relations import Relations
 from node.store.writer import Writer
 from node.tls.certificates import CertificateError
 from node.tls.guard import TlsGuard
-from node.waiting import WaitingStatus
 from node.watch import Watch
 from node.wire import codec
 
@@ -159,12 +152,6 @@ def _with_members(config: Config, names: list[str]) -> Config:
     return config.with_members(names)
 
 
-def _formation(config: Config) -> str:
-    """What all nodes must agree on; nodes that do not refuse each other and show both texts."""
-    names = ",".join(member.name for member in config.members)
-    return f"{config.cluster_name} of {names}, {config.shards} shards, {config.replicas} replicas"
-
-
 class Node:
     """One running node."""
 
@@ -175,9 +162,6 @@ class Node:
         self._failure: Exception | None = None
         self._stop = asyncio.Event()
         self._disk_text: str | None = None
-        self._known: Mapping[int, Peer] = {}  # what this node knows of the others
-        self._is_new = False  # the cluster was founded by this start
-        self._reached: Callable[[], int] = lambda: 0  # highest version that a group has come to
         self._watching: asyncio.TimerHandle | None = None
         self._comparing: asyncio.Task[None] | None = None
         self._slack = Slack(trim)
@@ -190,10 +174,11 @@ class Node:
             logger.warning("the compiled codec is missing: the slower reference codec is used")
         for number in (signal.SIGTERM, signal.SIGINT):
             asyncio.get_running_loop().add_signal_handler(number, self._end, number)
-        place = await self._find_place()
-        if place is None:
+        claimed = self._claimed
+        self._bootstrap = Bootstrap(self._config, claimed.directory, claimed.tls, self._clock.now_ms())
+        if not await self._bootstrap.join(claimed.http, claimed.https, self._stop):
             return 0
-        self._build(place)
+        self._build()
         try:
             await self._serve()
             if self._failure is None:
@@ -211,94 +196,15 @@ class Node:
         logger.info("node %s stops: %s", self._config.name, number.name)
         self._stop.set()
 
-    async def _find_place(self) -> Place | None:
-        """Open the store, and learn from the other nodes what it is worth; None: told to stop before."""
-        config = self._config
-        self._environment = Environment(
-            config.data / "store",
-            cluster=config.cluster_name,
-            node=config.name,
-            map_bytes=config.store_size_bytes_max,
-            now_ms=self._clock.now_ms(),
-        )
-        self._store = LmdbStore(self._environment, config.cache_bytes_max)
-        self._relations = Relations(self._environment)
-        self._known = {node: Peer(mark=mark) for node, mark in self._relations.marks().items()}
-        waiting = WaitingStatus(config)
-        admin = AdminServer(build(waiting))
-        claimed = self._claimed
-        await admin.start(
-            [each.dup() for each in claimed.http],
-            [each.dup() for each in claimed.https],
-            claimed.tls.for_http,
-        )
-        try:
-            joining = Joining(self._identity(), self._listen, self._peers, waiting.tell, self._stop)
-            return await joining.find()
-        finally:
-            await admin.close()
-
-    def _identity(self) -> PeerIdentity:
-        return PeerIdentity(
-            _formation(self._config),
-            self._config.node_id,
-            self._environment.boot,
-            lambda: self._store.mark,
-            self._standing,
-            NEWEST,
-            self._reached,
-            self._claimed.tls.for_peers,
-            secret=self._config.cluster_secret.encode(),
-        )
-
-    def _standing(self, node: int) -> Standing:
-        """What this node tells another one that asks."""
-        known = self._known.get(node, Peer())
-        return Standing(self._environment.uuid, self._relations.founding, known.mark, known.boot)
-
-    @property
-    def _listen(self) -> tuple[str, int]:
-        return self._config.cluster.host, self._config.cluster.port
-
-    @property
-    def _peers(self) -> dict[int, Neighbour]:
-        """The other nodes."""
-        members = enumerate(self._config.members, start=1)
-        return {
-            node: Neighbour(member.name, (member.address.host, member.address.port))
-            for node, member in members
-            if node != self._config.node_id
-        }
-
-    def _take_place(self, place: Place) -> None:
-        """Go on above what other nodes remember of this one, and create the groups that the store lacks."""
-        config, environment = self._config, self._environment
-        environment.begin_above(place.boot)
-        is_founder = place.founding.is_founder(config.node_id, environment.uuid)
-        if self._relations.founding is None:
-            pass_over(environment, place.mark)
-            self._relations.found(place.founding)
-            self._claimed.directory.keep_identity()
-            self._is_new = is_founder
-            if not is_founder:
-                logger.warning(
-                    "the store is empty, but the cluster is not new: the other nodes give their state to this one"
-                )
-        nodes = tuple(range(1, len(config.members) + 1))
-        for group in range(config.shards + 1):
-            configuration = first_configuration(group, nodes, config.replicas)
-            self._store.form(group, configuration, in_doubt=not is_founder)
-
-    def _build(self, place: Place) -> None:
+    def _build(self) -> None:
         """Wire the parts; nothing runs yet."""
-        self._take_place(place)
         config, loop = self._config, asyncio.get_running_loop()
-        environment, store = self._environment, self._store
-        marks = {node: peer.mark for node, peer in self._known.items()}
+        bootstrap = self._bootstrap
+        environment = self._environment = bootstrap.environment
+        store = self._store = bootstrap.store
+        marks = {node: peer.mark for node, peer in bootstrap.known.items()}
         core = self._core = make_core(config, store, environment.boot, marks, self._clock.now_ms())
-        self._known = core.host.peers
-        self._reached = lambda: core.host.upgrade.reached
-        self._healing = Healing(core.host.groups, config.data / "store", self._relations, self._known)
+        self._healing = bootstrap.attach(core.host)
         self._logins = Logins(lambda: core.topology, self._claimed.tokens)
         names = {index: member.name for index, member in enumerate(config.members, start=1)}
         self._watch = Watch(core.host.groups, names)
@@ -317,10 +223,10 @@ class Node:
         self._writer = Writer(store, loop, driver.persisted, self._failed)
         here = self._make_here()
         events = LinkEvents(driver.peer_up, driver.peer_down, self._refused)
-        addresses = {node: peer.address for node, peer in self._peers.items()}
+        addresses = {node: peer.address for node, peer in bootstrap.peers.items()}
         self._network = Network(
-            self._identity(),
-            self._listen,
+            bootstrap.identity(),
+            bootstrap.endpoint,
             addresses,
             driver.receive,
             events,
@@ -337,7 +243,7 @@ class Node:
             flushes_ms=self._writer.flushes_ms,
         )
         self._administration = Administration(core, driver.wake)
-        self._facts = Everywhere(here, {node: names[node] for node in self._peers}, self._network.ask)
+        self._facts = Everywhere(here, {node: names[node] for node in bootstrap.peers}, self._network.ask)
         managed = ManagedNode(
             core,
             self._status,
@@ -377,7 +283,7 @@ class Node:
         config = self._config
         await self._network.start()
         self._driver.start()
-        if self._is_new:
+        if self._bootstrap.is_new:
             await self._default_user.found()
         claimed = self._claimed
         await self._admin.start(claimed.http, claimed.https, claimed.tls.for_http)
@@ -388,7 +294,7 @@ class Node:
         self._look_around()
         self._recording = asyncio.create_task(record(self._core, self._facts))
         self._recording.add_done_callback(_raise_again)
-        if not self._is_new:
+        if not self._bootstrap.is_new:
             self._comparing = asyncio.create_task(self._default_user.compare())
             self._comparing.add_done_callback(_raise_again)
         if self._claimed.definitions is not None:

@@ -1,4 +1,4 @@
-"""What a node claims before it serves: its data directory and its ports, with one clear line where it cannot.
+"""What a node claims before it serves: its data directory, with one clear line where it cannot.
 
 The directory holds `warren.lock` (locked while a process uses it), `warren.pid` and `identity.json`, which
 says to which node of which cluster the data belongs. A shell; it knows neither AMQP nor Raft.
@@ -9,12 +9,10 @@ import errno
 import fcntl
 import json
 import os
-import socket
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
-from typing import Any, Self
+from typing import Self
 
-from node.addresses import Address
 from node.config import Config
 
 FORMAT = 1
@@ -197,54 +195,6 @@ def write_file(file: Path, text: str, *, mode: int = 0o666) -> None:
         os.fsync(directory)
     finally:
         os.close(directory)
-
-
-def listen(address: Address, purpose: str) -> list[socket.socket]:
-    """Take a port for a server that will listen on it later. Claiming all ports first keeps a node from half starting.
-
-    There is a socket for each address of the host: `localhost` leads some clients to ::1 first. Until the server
-    listens, callers are refused: a client then tries another node instead of waiting for this one.
-
-    Args:
-        address: where.
-        purpose: `amqp`, `http` ...: the setting that the message names.
-
-    Raises:
-        StartupError: the port is in use, or the host is not ours.
-    """
-    sockets: list[socket.socket] = []
-    missing: OSError | None = None
-    try:
-        found = socket.getaddrinfo(
-            address.host, address.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
-        )
-        for family, _, _, _, target in dict.fromkeys(found):
-            try:
-                sockets.append(_bound(family, target))
-            except OSError as error:
-                # A name may have an IPv6 address on a machine that has none.
-                if error.errno not in (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT):
-                    raise
-                missing = error
-        if not sockets and missing is not None:
-            raise missing
-    except OSError as error:
-        for opened in sockets:
-            opened.close()
-        raise StartupError(f"cannot listen on {address} ({purpose}): {describe(error)}") from error
-    return sockets
-
-
-def _bound(family: int, target: tuple[Any, ...]) -> socket.socket:
-    server = socket.socket(family, socket.SOCK_STREAM)
-    try:
-        server.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        server.bind(target)
-    except OSError:
-        server.close()
-        raise
-    server.setblocking(False)
-    return server
 
 
 def describe(error: OSError) -> str:

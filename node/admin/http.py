@@ -58,7 +58,7 @@ class AdminServer:
         protected: Sequence[socket.socket] = (),
         protect: Protect | None = None,
     ) -> None:
-        """Begin to serve; the sockets come from `node.startup.listen` and are the server's from now on.
+        """Begin to serve; the sockets come from `node.sockets.listen` and are the server's from now on.
 
         Args:
             protected: those with TLS.

@@ -19,7 +19,7 @@ from node.admin.http import AdminServer, build, build_metrics
 from node.admin.login import parse_login
 from node.commands.request import RequestError
 from node.show import fetch, render
-from node.startup import listen
+from node.sockets import listen
 from tests.admin.source import MadeUp
 from tests.leftovers import nothing_left_of
 

@@ -8,7 +8,8 @@ import pytest
 
 from node.addresses import Address
 from node.config import Config, load
-from node.startup import StartupError, claim, is_running, listen, read_pid
+from node.sockets import listen
+from node.startup import StartupError, claim, is_running, read_pid
 
 
 def config(path: Path, **flags: str) -> Config:

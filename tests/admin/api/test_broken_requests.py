@@ -15,7 +15,7 @@ import uvloop
 
 from node.addresses import Address
 from node.admin.http import AdminServer, build
-from node.startup import listen
+from node.sockets import listen
 from tests.admin.api.asking import Asking
 from tests.leftovers import nothing_left_of
 

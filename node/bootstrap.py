@@ -1,0 +1,131 @@
+"""Bootstrap: opens a node's store, and founds the cluster or finds the node's place in it, before anybody is served."""
+
+import asyncio
+import logging
+import socket
+from collections.abc import Callable, Mapping
+
+from cluster.balance import Peer
+from cluster.founding import Standing
+from cluster.host import Host
+from cluster.placement import first_configuration
+from cluster.transport.hello import PeerIdentity
+from node.admin.http import AdminServer, build
+from node.broker.version import NEWEST
+from node.config import Config
+from node.healing import Healing
+from node.joining import Joining, Neighbour, Place
+from node.startup import DataDirectory
+from node.store.environment import Environment
+from node.store.folder import pass_over
+from node.store.log_store import LmdbStore
+from node.store.relations import Relations
+from node.tls.guard import TlsGuard
+from node.waiting import WaitingStatus
+
+logger = logging.getLogger(__name__)
+
+
+class Bootstrap:
+    """The open store of a node, and what the node tells its peers about itself.
+
+    Attributes:
+        known: what this node knows of the others.
+        is_new: the cluster was founded by this start.
+    """
+
+    def __init__(self, config: Config, directory: DataDirectory, tls: TlsGuard, now_ms: int) -> None:
+        self._config = config
+        self._directory = directory
+        self._tls = tls
+        self.environment = Environment(
+            config.data / "store",
+            cluster=config.cluster_name,
+            node=config.name,
+            map_bytes=config.store_size_bytes_max,
+            now_ms=now_ms,
+        )
+        self.store = LmdbStore(self.environment, config.cache_bytes_max)
+        self._relations = Relations(self.environment)
+        marks = self._relations.marks()
+        self.known: Mapping[int, Peer] = {node: Peer(mark=mark) for node, mark in marks.items()}
+        self.is_new = False
+        self._reached: Callable[[], int] = lambda: 0  # highest version that a group has come to
+
+    async def join(self, http: list[socket.socket], https: list[socket.socket], stop: asyncio.Event) -> bool:
+        """Learn from the other nodes what the store is worth, and answer probes meanwhile; False: told to stop."""
+        waiting = WaitingStatus(self._config)
+        admin = AdminServer(build(waiting))
+        await admin.start([each.dup() for each in http], [each.dup() for each in https], self._tls.for_http)
+        try:
+            place = await Joining(self.identity(), self.endpoint, self.peers, waiting.tell, stop).find()
+        finally:
+            await admin.close()
+        if place is not None:
+            self._take_place(place)
+        return place is not None
+
+    def attach(self, host: Host) -> Healing:
+        """From now on the running host knows the peers and the versions. Returns what watches the store's repair."""
+        self.known = host.peers
+        self._reached = lambda: host.upgrade.reached
+        return Healing(host.groups, self._config.data / "store", self._relations, self.known)
+
+    def identity(self) -> PeerIdentity:
+        """This process, as its peers get to know it."""
+        return PeerIdentity(
+            _formation(self._config),
+            self._config.node_id,
+            self.environment.boot,
+            lambda: self.store.mark,
+            self._standing,
+            NEWEST,
+            self._reached,
+            self._tls.for_peers,
+            secret=self._config.cluster_secret.encode(),
+        )
+
+    def _standing(self, node: int) -> Standing:
+        """What this node tells another one that asks."""
+        known = self.known.get(node, Peer())
+        return Standing(self.environment.uuid, self._relations.founding, known.mark, known.boot)
+
+    @property
+    def endpoint(self) -> tuple[str, int]:
+        """Where the other nodes call this one."""
+        return self._config.cluster.host, self._config.cluster.port
+
+    @property
+    def peers(self) -> dict[int, Neighbour]:
+        """The other nodes."""
+        members = enumerate(self._config.members, start=1)
+        return {
+            node: Neighbour(member.name, (member.address.host, member.address.port))
+            for node, member in members
+            if node != self._config.node_id
+        }
+
+    def _take_place(self, place: Place) -> None:
+        """Go on above what other nodes remember of this one, and create the groups that the store lacks."""
+        config, environment = self._config, self.environment
+        environment.begin_above(place.boot)
+        is_founder = place.founding.is_founder(config.node_id, environment.uuid)
+        if self._relations.founding is None:
+            pass_over(environment, place.mark)
+            self._relations.found(place.founding)
+            self._directory.keep_identity()
+            self.is_new = is_founder
+            if not is_founder:
+                logger.warning(
+                    "the store is empty, but the cluster is not new: the other nodes give their state to this one"
+                )
+        nodes = tuple(range(1, len(config.members) + 1))
+        for group in range(config.shards + 1):
+            configuration = first_configuration(group, nodes, config.replicas)
+            self.store.form(group, configuration, in_doubt=not is_founder)
+
+
+def _formation(config: Config) -> str:
+    """What all nodes must agree on; nodes that do not refuse each other and show both texts."""
+    names = ",".join(member.name for member in config.members)
+    return f"{config.cluster_name} of {names}, {config.shards} shards, {config.replicas} replicas"
