@@ -336,6 +336,16 @@ class CoreStatus:
             return None
         return "; ".join([f"node {self._names[node]} {why}" for node, why in refusals.items()])
 
+    def unstoppable_reason(self) -> str | None:
+        """None if the others keep a majority without this node, or if it gives them none."""
+        peers = self._core.host.peers
+        for group in self._core.host.groups.values():
+            voters = group.raft.configuration.voters
+            away = [self._names[voter] for voter in voters if voter in peers and not peers[voter].up]
+            if away and self._core.node_id in voters and len(voters) - len(away) == len(voters) // 2 + 1:
+                return f"without this node there is no majority until {', '.join(away)} is back"
+        return None
+
     def metrics(self) -> list[Metric]:
         """Counters and gauges of the node's parts."""
         groups = self._core.host.groups

@@ -131,6 +131,9 @@ class StatusSource(Protocol):
         to talk to it and it has no majority without them.
         """
 
+    def unstoppable_reason(self) -> str | None:
+        """None if this node may stop: the others keep a majority without it, or it gives them none."""
+
     def metrics(self) -> list[Metric]:
         """Counters and gauges of the node's parts."""
 
