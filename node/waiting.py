@@ -57,6 +57,9 @@ class WaitingStatus:
         """Whom the node waits for."""
         return self._text
 
+    def unstoppable_reason(self) -> None:
+        """A node without a place gives nobody a majority."""
+
     def metrics(self) -> list[Metric]:
         """None yet."""
         return []
