@@ -1,4 +1,4 @@
-"""The HTTP server of a node: the management page, `/status`, `/health/live`, `/health/ready`, `/metrics` and `/api`.
+"""The HTTP server of a node: the management page, `/status`, the probes under `/health`, `/metrics` and `/api`.
 
 The page has no data of its own (page.py). guard.py says who needs a login for the rest. A shell: it asks a
 `StatusSource` and formats.
@@ -26,7 +26,7 @@ from node.errors import forget_frames
 from node.pace import each
 from node.tls.layer import Protect
 
-PROBED: Final = frozenset({"/health/live", "/health/ready"})
+PROBED: Final = frozenset({"/health/live", "/health/ready", "/health/stoppable"})
 QUEUES_USUAL: Final = 1000
 QUEUES_MAX: Final = 10_000
 SHUTDOWN_S: Final = 1.0
@@ -151,6 +151,7 @@ def build(source: StatusSource, managed: ManagedNode | None = None) -> web.Appli
     app.router.add_get("/status", resources.status)
     app.router.add_get("/health/live", resources.live)
     app.router.add_get("/health/ready", resources.ready)
+    app.router.add_get("/health/stoppable", resources.stoppable)
     Scrapes(source, managed).add_to(app)
     page.add_to(app)
     api = resources.too_early if managed is None else Api(managed, refused_logins).answer
@@ -193,12 +194,19 @@ class _Resources:
         return web.Response(text="live\n")
 
     async def ready(self, _request: web.Request) -> web.Response:
-        reason = self._source.unready_reason()
-        return (
-            web.Response(text="ready\n") if reason is None else web.Response(status=503, text=f"{reason}\n")
-        )
+        return _verdict("ready", self._source.unready_reason())
+
+    async def stoppable(self, _request: web.Request) -> web.Response:
+        return _verdict("stoppable", self._source.unstoppable_reason())
 
     async def too_early(self, _request: web.Request) -> web.Response:
         """No 404: whoever changes a queue would believe that there is none."""
         reason = f"this node {self._source.unready_reason()}"
         return web.json_response({"error": "unanswered", "reason": reason}, status=503)
+
+
+def _verdict(word: str, objection: str | None) -> web.Response:
+    """The answer to a probe: 200 with the word, or 503 with the objection."""
+    if objection is None:
+        return web.Response(text=f"{word}\n")
+    return web.Response(status=503, text=f"{objection}\n")

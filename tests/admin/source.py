@@ -44,6 +44,7 @@ class MadeUp:
     """A StatusSource; the password of everybody is `right`."""
 
     reason: str | None = None
+    unstoppable: str | None = None
     asked: list[str] = field(default_factory=list)
 
     def status(self) -> NodeStatus:
@@ -54,6 +55,9 @@ class MadeUp:
 
     def unready_reason(self) -> str | None:
         return self.reason
+
+    def unstoppable_reason(self) -> str | None:
+        return self.unstoppable
 
     def metrics(self) -> list[Metric]:
         return [Metric("messages_published", "Messages.", "counter", [({"vhost": "/"}, 12.0)])]

@@ -78,6 +78,12 @@ def test_ready_says_why_not() -> None:
     assert get(MadeUp(reason="store is opening"), "/health/ready") == (503, "store is opening\n")
 
 
+@pytest.mark.usefixtures("from_afar")
+def test_stoppable_says_why_not_without_a_login() -> None:
+    assert get(MadeUp(), "/health/stoppable") == (200, "stoppable\n")
+    assert get(MadeUp(unstoppable="n2 is down"), "/health/stoppable") == (503, "n2 is down\n")
+
+
 def test_wrong_request_leaves_nothing_when_it_is_answered() -> None:
     """Whoever asks for what is not there, again and again, must not fill the memory."""
 
