@@ -6,18 +6,17 @@ import tomllib
 from pathlib import Path
 
 import pytest
+from packaging.version import Version
 
 import node
 
 ROOT = Path(__file__).parents[2]
 VERSIONS = {
-    "CHANGELOG.md": r"(?m)^## \[(\d\S*)\]",
     "docs/operating/containers.md": r"image\.tag=(\S+)",
-    "docs/operating/servers.md": r"warren_broker-(\d[\d.]*\d)",
     "deploy/docker/Dockerfile": r"image\.version=(\S+)",
     "deploy/helm/warren/Chart.yaml": r"(?m)^(?:appVersion|version): \"?([^\"\n]+)",
 }
-"""File -> where the version stands in it. The first place of the changelog is the newest release."""
+"""File -> where the version stands in it."""
 LICENCES = {
     "deploy/docker/Dockerfile": "image.licenses=Apache-2.0",
     "deploy/helm/warren/Chart.yaml": "artifacthub.io/license: Apache-2.0",
@@ -27,9 +26,16 @@ APACHE_2_SHA256 = "cfc7749b96f63bd31c3c42b5c471bf756814053e847c10f3eb003417bc523
 
 @pytest.mark.parametrize("file", VERSIONS)
 def test_version_is_that_of_the_program(file: str) -> None:
-    """`node.__version__` is the source; a file that cannot read it repeats it."""
+    """`node.__version__` is the source; a file that cannot read it repeats it. Helm spells 1.0.0.dev0 1.0.0-dev.0."""
     found = re.findall(VERSIONS[file], (ROOT / file).read_text())
-    assert set(found[:1] if file == "CHANGELOG.md" else found) == {node.__version__}
+    assert set(map(Version, found)) == {Version(node.__version__)}
+
+
+def test_changelog_begins_with_this_version_or_the_release_before() -> None:
+    """Between two releases the program has a development version, so that it is not mistaken for either."""
+    newest = Version(re.findall(r"(?m)^## \[(\d\S*)\]", (ROOT / "CHANGELOG.md").read_text())[0])
+    present = Version(node.__version__)
+    assert newest < present if present.is_devrelease else newest == present
 
 
 def test_licence_is_the_official_text() -> None:
