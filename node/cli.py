@@ -14,7 +14,7 @@ import node
 from node.commands.all import add_commands
 from node.commands.output import printable
 from node.commands.request import RequestError
-from node.config import ENV_PREFIX, SECRETS, Config, ConfigError, load, setting_names
+from node.config import ENV_PREFIX, RETIRED, SECRETS, Config, ConfigError, load, setting_names
 from node.show import run_status
 from node.startup import StartupError, describe
 
@@ -142,6 +142,8 @@ def _add_serve(parser: argparse.ArgumentParser) -> None:
         _add_setting(parser, name, text)
     for name in SECRETS:
         _add_setting(parser, f"{name}_file", f"file that holds {name}")
+    for name, reason in RETIRED.items():
+        _add_setting(parser, name, f"has no effect any more: {reason}")
     parser.set_defaults(run=_serve)
 
 

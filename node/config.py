@@ -5,16 +5,27 @@ or its default. The class below is the only list of them: flags, variables and t
 all made from it. A secret may stand in a file of its own, which the setting with `_file` behind its name tells.
 Units stand last in the names; sizes also take `64MiB`. Nothing on a message's path reads this module:
 `node.app` fills the small options of each part from it.
+
+What a release has accepted stays accepted (tests/compatibility). If it has no effect, or not the one that it seems
+to have, `Config.notes` says so.
 """
 
 import os
 import re
 import tomllib
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from pathlib import Path
 from typing import Annotated, Literal, TypeVar
 
-from pydantic import BeforeValidator, Field, ValidationError, ValidationInfo, field_validator, model_validator
+from pydantic import (
+    BeforeValidator,
+    Field,
+    PrivateAttr,
+    ValidationError,
+    ValidationInfo,
+    field_validator,
+    model_validator,
+)
 from pydantic_settings import (
     BaseSettings,
     NoDecode,
@@ -24,14 +35,16 @@ from pydantic_settings import (
 )
 
 from node.addresses import NAME, Address, Member, parse_address, parse_peers
-from node.sizes import parse_size
+from node.sizes import parse_loose_size, parse_size
 
 ENV_PREFIX = "WARREN_"
 # Kubernetes sets these in every pod beside a service whose name begins with "warren": WARREN_PORT_5672_TCP_ADDR
-# and, as a URL, WARREN_PORT. A WARREN_PORT that is a number was meant as a setting.
+# and, as a URL, WARREN_PORT.
 _SERVICE_LINK = re.compile(
     r"\w+_(SERVICE_HOST=.*|SERVICE_PORT(_\w+)?=.*|PORT_\d+_(TCP|UDP|SCTP)(_\w+)?=.*|PORT=\w+://.*)", re.DOTALL
 )
+# With another value, such as WARREN_PORT=5672, the name of a service link may have been meant as a setting.
+_LIKE_SERVICE_LINK = re.compile(r".*_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT|PORT_\d+_TCP(_\w+)?)")
 # These are read by deploy/compose/docker-compose.yml and by commands such as `warren queues`, and stand in the same
 # shell as `warren serve`.
 _FOR_OTHERS = re.compile(r"WARREN_(URL|IMAGE|PORT_(AMQP|HTTP)_\d)")
@@ -41,6 +54,8 @@ SECRETS = ("cluster_secret", "default_password")
 """Settings that no error text repeats. Each can also be read from a file: `cluster_secret_file` names it."""
 SECRET_CHARACTERS_MIN = 16
 """Whoever sees one proof of the cluster's secret can try guesses at home, so it must not be a word."""
+RETIRED = {"rejoin": "a node that has lost its disk gets its data back by itself"}
+"""Settings of earlier releases that are accepted with any value and have no effect, each with the reason."""
 
 
 class ConfigError(Exception):
@@ -63,7 +78,7 @@ OptionalAddressField = Annotated[Address | None, NoDecode, BeforeValidator(_pars
 FileField = Annotated[Path | None, BeforeValidator(lambda value: value or None)]
 PeersField = Annotated[tuple[Member, ...], NoDecode, BeforeValidator(parse_peers)]
 NamesField = Annotated[tuple[str, ...], NoDecode, BeforeValidator(_split)]
-SizeField = Annotated[int, BeforeValidator(parse_size)]
+SizeField = Annotated[int, BeforeValidator(parse_loose_size)]
 
 
 class Config(BaseSettings):
@@ -227,6 +242,8 @@ class Config(BaseSettings):
         "text", description="json: each line of the log is a JSON object, for programs that collect logs"
     )
 
+    _notes: tuple[str, ...] = PrivateAttr(())
+
     @field_validator("name", "cluster_name")
     @classmethod
     def _check_name(cls, value: str) -> str:
@@ -237,10 +254,12 @@ class Config(BaseSettings):
     @field_validator("*", mode="before")
     @classmethod
     def _refuse_truth_as_number(cls, value: object, info: ValidationInfo) -> object:
-        """Python takes `true` for 1: a file with `shards = true` would form a cluster of one shard."""
-        if isinstance(value, bool) and cls.model_fields[info.field_name or ""].annotation is int:
+        """Python takes `true` for 1: a file with `shards = true` would form a cluster of one shard. `false` is 0."""
+        if not isinstance(value, bool) or cls.model_fields[info.field_name or ""].annotation is not int:
+            return value
+        if value:
             raise ValueError(f"{value!r} is not a number")
-        return value
+        return 0
 
     @field_validator("cluster_secret")
     @classmethod
@@ -257,10 +276,6 @@ class Config(BaseSettings):
             )
         if self.election_timeout_ms < 3 * self.raft_heartbeat_ms:
             raise ValueError("election_timeout_ms: must be at least 3 times raft_heartbeat_ms")
-        if self.disk_free_bytes_min >= self.store_size_bytes_max:
-            raise ValueError(
-                "disk_free_bytes_min: must be less than store_size_bytes_max, otherwise publishers wait for ever"
-            )
         self._check_tls()
         self._check_oauth()
         if len(self.peers) > 1 and not self.cluster_secret:
@@ -294,6 +309,11 @@ class Config(BaseSettings):
             raise ValueError("oauth_keys_url: must begin with https://")
 
     @property
+    def notes(self) -> tuple[str, ...]:
+        """A line for the log about each setting that is not used as it was written."""
+        return self._notes
+
+    @property
     def members(self) -> tuple[Member, ...]:
         """All nodes in the order of their ids (1, 2, ...): by name. A node without peers is alone."""
         return self.peers or (Member(self.name, self.cluster),)
@@ -322,7 +342,7 @@ class Config(BaseSettings):
 
 def setting_names() -> list[str]:
     """Every name that a flag, a variable or a line of the file can have."""
-    return [*Config.model_fields, *[f"{name}{_FILE}" for name in SECRETS]]
+    return [*Config.model_fields, *[f"{name}{_FILE}" for name in SECRETS], *RETIRED]
 
 
 def load(file: Path | None, flags: Mapping[str, str]) -> Config:
@@ -337,8 +357,35 @@ def load(file: Path | None, flags: Mapping[str, str]) -> Config:
     """
     stored = _read(file) if file else {}
     _refuse_unknown(file, stored)
-    stored = _with_secrets(stored, lambda name: f"{file}: {name}")
-    flags = _with_secrets(flags, lambda name: f"--{name.replace('_', '-')}")
+    config = _build(file, stored, flags)
+    notes = [*_notes_on_values(file, stored, flags), *_notes_on_variables()]
+    if config.disk_free_bytes_min >= config.store_size_bytes_max:
+        # The store could never have so much free space, and publishers would wait for ever.
+        config = config.model_copy(update={"disk_free_bytes_min": config.store_size_bytes_max // 2})
+        notes.append(
+            "disk_free_bytes_min is not less than store_size_bytes_max, so half of the store is kept free instead: "
+            f"{config.disk_free_bytes_min >> 20} MiB"
+        )
+    config._notes = tuple(notes)
+    return config
+
+
+def read_secret(path: Path, origin: str) -> str:
+    """Read a secret that stands in a file of its own. Args: origin: names the setting in a ConfigError."""
+    try:
+        text = path.read_text(encoding="utf-8").rstrip("\r\n")
+    except OSError as error:
+        raise ConfigError(f"{origin}: cannot read {path}: {error.strerror or error}") from None
+    except UnicodeDecodeError:
+        raise ConfigError(f"{origin}: {path} is not a text in UTF-8") from None
+    if not text:
+        raise ConfigError(f"{origin}: {path} is empty")
+    return text
+
+
+def _build(file: Path | None, stored: Mapping[str, object], flags: Mapping[str, str]) -> Config:
+    stored = _with_secrets(_without_retired(stored), lambda name: f"{file}: {name}")
+    flags = _with_secrets(_without_retired(flags), _flag)
     from_files = _secrets_of_variables()
     # Flags go before variables, and so does a secret's file: what they set must not be seen in the environment.
     hidden = {
@@ -356,21 +403,47 @@ def load(file: Path | None, flags: Mapping[str, str]) -> Config:
         os.environ.update(hidden)
 
 
-def read_secret(path: Path, origin: str) -> str:
-    """Read a secret that stands in a file of its own. Args: origin: names the setting in a ConfigError."""
-    try:
-        text = path.read_text(encoding="utf-8").rstrip("\r\n")
-    except OSError as error:
-        raise ConfigError(f"{origin}: cannot read {path}: {error.strerror or error}") from None
-    except UnicodeDecodeError:
-        raise ConfigError(f"{origin}: {path} is not a text in UTF-8") from None
-    if not text:
-        raise ConfigError(f"{origin}: {path} is empty")
-    return text
-
-
 def _variable(name: str) -> str:
     return f"{ENV_PREFIX}{name.upper()}"
+
+
+def _flag(name: str) -> str:
+    return f"--{name.replace('_', '-')}"
+
+
+def _origin(name: str, file: Path | None, stored: Mapping[str, object], flags: Mapping[str, str]) -> str:
+    """A setting as it is written in the place that counts."""
+    if name in flags:
+        return _flag(name)
+    if _variable(name) in os.environ:
+        return _variable(name)
+    return f"{file}: {name}" if name in stored else name
+
+
+def _without_retired(given: Mapping[str, _Value]) -> dict[str, _Value]:
+    return {name: value for name, value in given.items() if name not in RETIRED}
+
+
+def _notes_on_values(
+    file: Path | None, stored: Mapping[str, object], flags: Mapping[str, str]
+) -> Iterator[str]:
+    variables = {
+        name: os.environ[_variable(name)] for name in setting_names() if _variable(name) in os.environ
+    }
+    for name, value in {**stored, **variables, **flags}.items():
+        origin = _origin(name, file, stored, flags)
+        if name in RETIRED:
+            yield f"{origin} has no effect any more, and can be removed: {RETIRED[name]}"
+        elif "_bytes_" in name and value is not False:
+            try:
+                parse_size(value)
+            except ValueError:
+                yield f"{origin}: {value!r} is read as {parse_loose_size(value)} bytes; write sizes such as 64MiB"
+
+
+def _notes_on_variables() -> Iterator[str]:
+    for variable in filter(_LIKE_SERVICE_LINK.fullmatch, _unknown_variables()):
+        yield f"{variable} is no setting, and has no effect: a port is part of an address, such as {_variable('amqp')}"
 
 
 def _with_secrets(given: Mapping[str, _Value], spell: Callable[[str], str]) -> dict[str, _Value | str]:
@@ -402,14 +475,22 @@ def _refuse_unknown(file: Path | None, stored: Mapping[str, object]) -> None:
     for name in stored:
         if name not in setting_names():
             raise ConfigError(f"{file}: there is no setting {name!r} (see warren serve --help)")
-    known = [_variable(name) for name in setting_names()]
-    for variable in sorted(os.environ):
-        if not variable.startswith(ENV_PREFIX) or variable in known or variable == f"{ENV_PREFIX}CONFIG":
-            continue
-        if not _FOR_OTHERS.fullmatch(variable) and not _SERVICE_LINK.fullmatch(
-            f"{variable}={os.environ[variable]}"
-        ):
+    for variable in _unknown_variables():
+        if not _LIKE_SERVICE_LINK.fullmatch(variable):
             raise ConfigError(f"{variable}: there is no such setting (see warren serve --help)")
+
+
+def _unknown_variables() -> list[str]:
+    """Those with our prefix that are neither a setting nor meant for another program."""
+    known = [_variable(name) for name in (*setting_names(), "config")]
+    return [
+        variable
+        for variable, value in sorted(os.environ.items())
+        if variable.startswith(ENV_PREFIX)
+        and variable not in known
+        and not _FOR_OTHERS.fullmatch(variable)
+        and not _SERVICE_LINK.fullmatch(f"{variable}={value}")
+    ]
 
 
 def _read(file: Path) -> dict[str, object]:
@@ -431,12 +512,7 @@ def _explain(
     if not first["loc"]:
         return reason
     name = str(first["loc"][0])
-    if name in flags:
-        origin = f"--{name.replace('_', '-')}"
-    elif _variable(name) in os.environ:
-        origin = _variable(name)
-    else:
-        origin = f"{file}: {name}" if name in stored else name
+    origin = _origin(name, file, stored, flags)
     # Our own reasons name the value where it helps. pydantic says only what should have been there.
     if name in SECRETS or first["type"] == "value_error":
         return f"{origin}: {reason}"

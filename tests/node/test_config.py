@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from node.addresses import Address, parse_address
-from node.config import SECRETS, Config, ConfigError, load
+from node.config import RETIRED, SECRETS, Config, ConfigError, load
 
 SECRET = "c2VjcmV0IG9mIGEgdGVzdA"
 
@@ -88,11 +88,37 @@ def test_size_as_a_template_writes_it_is_read(monkeypatch: pytest.MonkeyPatch) -
     assert load(None, {}).disk_free_bytes_min == 1 << 30
 
 
-def test_free_space_that_the_store_can_never_have_is_refused() -> None:
-    flags = {"store_size_bytes_max": "100MiB", "disk_free_bytes_min": "100MiB"}
-    assert complaint(None, flags) == (
-        "disk_free_bytes_min: must be less than store_size_bytes_max, otherwise publishers wait for ever"
+@pytest.mark.parametrize("given", [{}, {"disk_free_bytes_min": "128MiB"}])
+def test_free_space_that_the_store_can_never_have_is_lowered(given: dict[str, str]) -> None:
+    """Publishers would wait for ever."""
+    config = load(None, {"store_size_bytes_max": "128MiB", **given})
+    assert config.disk_free_bytes_min == 64 << 20
+    assert config.notes == (
+        "disk_free_bytes_min is not less than store_size_bytes_max, so half of the store is kept free instead: 64 MiB",
     )
+
+
+def test_unusual_size_is_read_with_a_note() -> None:
+    config = load(None, {"cache_bytes_max": "80 Mbit"})
+    assert config.cache_bytes_max == 10**7
+    assert config.notes == (
+        "--cache-bytes-max: '80 Mbit' is read as 10000000 bytes; write sizes such as 64MiB",
+    )
+
+
+def test_false_is_zero(tmp_path: Path) -> None:
+    config = load(write(tmp_path, "heartbeat_s = false\ndisk_free_bytes_min = false"), {})
+    assert (config.heartbeat_s, config.disk_free_bytes_min, config.notes) == (0, 0, ())
+
+
+def test_retired_setting_has_one_note(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The note names the place that counts, however many places have the setting."""
+    file = write(tmp_path, "rejoin = true")
+    rest = "has no effect any more, and can be removed: a node that has lost its disk gets its data back by itself"
+    assert load(file, {}).notes == (f"{file}: rejoin {rest}",)
+    monkeypatch.setenv("WARREN_REJOIN", "yes")
+    assert load(file, {}).notes == (f"WARREN_REJOIN {rest}",)
+    assert load(file, {"rejoin": "yes"}).notes == (f"--rejoin {rest}",)
 
 
 def test_empty_variable_is_an_empty_list(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -172,7 +198,17 @@ SERVICE_LINKS = {
 def test_variables_of_service_links_are_no_settings(monkeypatch: pytest.MonkeyPatch) -> None:
     for name, value in SERVICE_LINKS.items():
         monkeypatch.setenv(name, value)
-    load(None, {})
+    assert load(None, {}).notes == ()
+
+
+@pytest.mark.parametrize("name", ["WARREN_PORT", "WARREN_AMQP_PORT"])
+def test_port_that_is_no_service_link_has_a_note(monkeypatch: pytest.MonkeyPatch, name: str) -> None:
+    monkeypatch.setenv(name, "5673")
+    config = load(None, {})
+    assert config.amqp.port == 5672
+    assert config.notes == (
+        f"{name} is no setting, and has no effect: a port is part of an address, such as WARREN_AMQP",
+    )
 
 
 def test_variables_of_the_compose_file_are_no_settings(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -184,7 +220,7 @@ def test_variables_of_the_compose_file_are_no_settings(monkeypatch: pytest.Monke
     load(None, {})
 
 
-@pytest.mark.parametrize("name", ["WARREN_HARTBEAT_S", "WARREN_PORT", "WARREN_AMQP_PORT", "WARREN_IMAGES"])
+@pytest.mark.parametrize("name", ["WARREN_HARTBEAT_S", "WARREN_PORTS", "WARREN_IMAGES"])
 def test_unknown_variable_is_named(monkeypatch: pytest.MonkeyPatch, name: str) -> None:
     monkeypatch.setenv(name, "5673")
     assert complaint(None, {}) == f"{name}: there is no such setting (see warren serve --help)"
@@ -262,7 +298,7 @@ def test_chart_takes_every_setting_that_it_does_not_set_itself() -> None:
     chart = ROOT / "deploy/helm/warren"
     taken = json.loads((chart / "values.schema.json").read_text())["properties"]["settings"]["properties"]
     own = re.findall(r"name: WARREN_(\w+)", (chart / "templates/statefulset.yaml").read_text())
-    assert sorted(Config.model_fields) == sorted([*taken, *map(str.lower, own)])
+    assert {*taken, *map(str.lower, own)} - RETIRED.keys() == set(Config.model_fields)
 
 
 def test_every_setting_has_a_help_text() -> None:
