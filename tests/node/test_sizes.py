@@ -38,7 +38,7 @@ def test_size_is_refused(value: object) -> None:
 
 @pytest.mark.parametrize(
     ("value", "size"),
-    [("+5", 5), ("1_000", 1000), (".5GB", 5 * 10**8), (1048576.5, 1 << 20), ("1PiB", 1 << 50), ("1E", 10**18),
+    [("+5", 5), ("1_000", 1000), (".5GB", 5 * 10**8), ("1048576.5", 1 << 20), ("1PiB", 1 << 50), ("1E", 10**18),
      ("8 kbit", 1000), ("1 GB free", 10**9), ("64MiB # of the cache", 64 << 20), ("8Gi", 8 << 30), ("1e9", 10**9)],
 )  # fmt: skip
 def test_loose_size_is_read(value: object, size: int) -> None:
