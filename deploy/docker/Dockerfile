@@ -56,7 +56,7 @@ HEALTHCHECK --interval=5s --timeout=3s --start-period=20s --retries=3 CMD ["warr
 STOPSIGNAL SIGTERM
 LABEL org.opencontainers.image.title=Warren \
     org.opencontainers.image.description="A clustered AMQP 0-9-1 broker" \
-    org.opencontainers.image.version=0.2.0 \
+    org.opencontainers.image.version=0.4.0.dev0 \
     org.opencontainers.image.licenses=Apache-2.0
 ENTRYPOINT ["warren"]
 CMD ["serve"]

@@ -5,10 +5,10 @@ kind: NetworkPolicy
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-0.2.0
+    helm.sh/chart: warren-0.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 spec:
@@ -50,10 +50,10 @@ kind: PodDisruptionBudget
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-0.2.0
+    helm.sh/chart: warren-0.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 spec:
@@ -69,10 +69,10 @@ kind: ServiceAccount
 metadata:
   name: broker
   labels:
-    helm.sh/chart: warren-0.2.0
+    helm.sh/chart: warren-0.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 automountServiceAccountToken: false
@@ -83,10 +83,10 @@ kind: ConfigMap
 metadata:
   name: shop-warren-formation
   labels:
-    helm.sh/chart: warren-0.2.0
+    helm.sh/chart: warren-0.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 data:
@@ -103,10 +103,10 @@ kind: Service
 metadata:
   name: shop-warren-nodes
   labels:
-    helm.sh/chart: warren-0.2.0
+    helm.sh/chart: warren-0.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 spec:
@@ -142,10 +142,10 @@ kind: Service
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-0.2.0
+    helm.sh/chart: warren-0.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 spec:
@@ -173,10 +173,10 @@ kind: StatefulSet
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-0.2.0
+    helm.sh/chart: warren-0.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 spec:
@@ -200,10 +200,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: warren-0.2.0
+        helm.sh/chart: warren-0.4.0-dev.0
         app.kubernetes.io/name: warren
         app.kubernetes.io/instance: shop
-        app.kubernetes.io/version: "0.2.0"
+        app.kubernetes.io/version: "0.4.0.dev0"
         app.kubernetes.io/managed-by: Helm
         team: mq
       annotations:
@@ -226,7 +226,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: warren
-          image: "warren:0.2.0"
+          image: "warren:0.4.0.dev0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -418,10 +418,10 @@ kind: Certificate
 metadata:
   name: shop-warren-tls
   labels:
-    helm.sh/chart: warren-0.2.0
+    helm.sh/chart: warren-0.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 spec:
@@ -450,10 +450,10 @@ kind: PrometheusRule
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-0.2.0
+    helm.sh/chart: warren-0.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
     release: prometheus
@@ -519,10 +519,10 @@ kind: ServiceMonitor
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-0.2.0
+    helm.sh/chart: warren-0.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
     release: prometheus
@@ -560,7 +560,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: message
-      image: "warren:0.2.0"
+      image: "warren:0.4.0.dev0"
       imagePullPolicy: IfNotPresent
       securityContext:
         allowPrivilegeEscalation: false

@@ -5,10 +5,10 @@ kind: ServiceAccount
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-0.2.0
+    helm.sh/chart: warren-0.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
 automountServiceAccountToken: false
 ---
@@ -19,10 +19,10 @@ kind: Secret
 metadata:
   name: shop-warren-cluster
   labels:
-    helm.sh/chart: warren-0.2.0
+    helm.sh/chart: warren-0.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
 type: Opaque
 # Nodes with different secrets refuse each other: a second one is an error of the upgrade, and not of the cluster.
@@ -36,10 +36,10 @@ kind: Secret
 metadata:
   name: shop-warren-auth
   labels:
-    helm.sh/chart: warren-0.2.0
+    helm.sh/chart: warren-0.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
   # Without it, a new installation would make a password that the data on the old volumes does not know.
   annotations:
@@ -55,10 +55,10 @@ kind: ConfigMap
 metadata:
   name: shop-warren-formation
   labels:
-    helm.sh/chart: warren-0.2.0
+    helm.sh/chart: warren-0.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
   annotations:
     helm.sh/resource-policy: keep
@@ -76,10 +76,10 @@ kind: Service
 metadata:
   name: shop-warren-nodes
   labels:
-    helm.sh/chart: warren-0.2.0
+    helm.sh/chart: warren-0.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
 spec:
   clusterIP: None
@@ -108,10 +108,10 @@ kind: Service
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-0.2.0
+    helm.sh/chart: warren-0.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
 spec:
   type: ClusterIP
@@ -132,10 +132,10 @@ kind: StatefulSet
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-0.2.0
+    helm.sh/chart: warren-0.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
 spec:
   serviceName: shop-warren-nodes
@@ -158,10 +158,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: warren-0.2.0
+        helm.sh/chart: warren-0.4.0-dev.0
         app.kubernetes.io/name: warren
         app.kubernetes.io/instance: shop
-        app.kubernetes.io/version: "0.2.0"
+        app.kubernetes.io/version: "0.4.0.dev0"
         app.kubernetes.io/managed-by: Helm
       annotations:
         prometheus.io/path: /metrics
@@ -183,7 +183,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: warren
-          image: "warren:0.2.0"
+          image: "warren:0.4.0.dev0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -319,7 +319,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: message
-      image: "warren:0.2.0"
+      image: "warren:0.4.0.dev0"
       imagePullPolicy: IfNotPresent
       securityContext:
         allowPrivilegeEscalation: false
