@@ -9,7 +9,7 @@ from functools import lru_cache
 from typing import Any
 
 from node.errors import AmqpError, PreconditionFailed
-from node.wire import primitives
+from node.wire import codec, primitives
 
 EMPTY = b"\x00\x00\x00\x00"
 """The bytes of an empty table."""
@@ -27,7 +27,7 @@ def encode_table(table: Arguments | None) -> bytes:
     if not table:
         return EMPTY
     try:
-        encoded = primitives.encode_table(_in_order(table))
+        encoded = codec.write_table(_in_order(table))
         # Every replica must be able to decode the table. If it cannot be decoded, the client must hear it now.
         decode_table(encoded)
     except (ValueError, KeyError, TypeError, RecursionError, AmqpError) as error:
@@ -37,12 +37,16 @@ def encode_table(table: Arguments | None) -> bytes:
 
 def decode_table(data: bytes) -> Arguments:
     """The table that `encode_table` has encoded, with its keys in order. Callers share the object: do not change it."""
-    return _decode_kept(data) if len(data) <= KEPT_BYTES_MAX else primitives.decode_table(data)
+    return _decode_kept(data) if len(data) <= KEPT_BYTES_MAX else _decode(data)
 
 
-@lru_cache(KEPT_MAX)
-def _decode_kept(data: bytes) -> Arguments:
-    return primitives.decode_table(data)
+def _decode(data: bytes) -> Arguments:
+    table, end = codec.read_table(data, 0, "strict")
+    primitives.Reader(data, end).finish()
+    return table
+
+
+_decode_kept = lru_cache(KEPT_MAX)(_decode)
 
 
 def _in_order(table: Arguments) -> dict[str, Any]:

@@ -1,7 +1,7 @@
 """The codec for messages: the compiled one if it was built, else the one in `reference.py`. Both do the same.
 
-`scan` makes runs and frames of bytes, and `content_frames` makes frames of packed messages. `reference.py` says what
-each function takes, returns and raises.
+`scan` makes runs and frames of bytes, and `content_frames` makes frames of packed messages. `read_table` and
+`write_table` decode and encode field tables. `reference.py` says what each function takes, returns and raises.
 """
 
 from __future__ import annotations
@@ -9,11 +9,29 @@ from __future__ import annotations
 from node.wire.items import ACK, BODY, ERROR, HEADER, HEARTBEAT, METHOD, PUBLISH, Item, PublishedRun
 
 try:
-    from node.wire._codec import are_records, check_header, content_frames, is_special, scan, skip
+    from node.wire._codec import (
+        are_records,
+        check_header,
+        content_frames,
+        is_special,
+        read_table,
+        scan,
+        skip,
+        write_table,
+    )
 
     COMPILED = True
 except ImportError:  # there was no compiler; the reference is slower and does the same
-    from node.wire.reference import are_records, check_header, content_frames, is_special, scan, skip
+    from node.wire.reference import (
+        are_records,
+        check_header,
+        content_frames,
+        is_special,
+        read_table,
+        scan,
+        skip,
+        write_table,
+    )
 
     COMPILED = False
 
@@ -32,6 +50,8 @@ __all__ = [
     "check_header",
     "content_frames",
     "is_special",
+    "read_table",
     "scan",
     "skip",
+    "write_table",
 ]

@@ -14,7 +14,7 @@ from inspect import get_annotations
 from typing import ClassVar, Final, TypeAlias, TypeVar, dataclass_transform
 
 from node.errors import AmqpError, CommandInvalid
-from node.wire import primitives
+from node.wire import codec, primitives
 from node.wire.primitives import FRAME_END, Reader
 
 Octet: TypeAlias = int
@@ -73,7 +73,7 @@ _ENCODERS: Final[dict[str, Callable[..., bytes]]] = {
     "Longlong": primitives.encode_longlong,
     "Shortstr": primitives.encode_shortstr,
     "Longstr": primitives.encode_longstr,
-    "Table": primitives.encode_table,
+    "Table": codec.write_table,
 }
 _DECODERS: Final[dict[str, Callable[[Reader], object]]] = {
     "Octet": Reader.octet,
@@ -82,7 +82,6 @@ _DECODERS: Final[dict[str, Callable[[Reader], object]]] = {
     "Longlong": Reader.longlong,
     "Shortstr": Reader.shortstr,
     "Longstr": Reader.longstr,
-    "Table": Reader.table,
 }
 
 M = TypeVar("M", bound=Method)
@@ -153,7 +152,11 @@ def _decode_fields(layout: tuple[tuple[str, str], ...], args: bytes) -> list[obj
     bit = bits = 0
     for _, kind in layout:
         if kind != "Bit":
-            values.append(_DECODERS[kind](reader))
+            if kind == "Table":
+                table, reader.offset = codec.read_table(args, reader.offset, "strict")
+                values.append(table)
+            else:
+                values.append(_DECODERS[kind](reader))
             bit = 0
             continue
         if bit % 8 == 0:

@@ -12,11 +12,13 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from node.wire import primitives
-from node.wire.content_header import ASKING_HEADERS, check_header, skip_value
+from node.wire.codec import check_header, read_table, write_table
+from node.wire.content_header import ASKING_HEADERS
 from node.wire.primitives import Reader, Table
 
 _HEADER_BYTES_MIN: Final = 14
 _HEADERS_FLAG: Final = 0x2000
+_ASKING_NAMES: Final = tuple(sorted(name.decode() for name in ASKING_HEADERS))
 
 
 @dataclass(slots=True)
@@ -53,7 +55,7 @@ _Decoder = Callable[[Reader], object]
 _Encoder = Callable[..., bytes]
 
 _KINDS: Final[dict[str, tuple[_Decoder, _Encoder]]] = {
-    "headers": (Reader.table, primitives.encode_table),
+    "headers": (Reader.table, write_table),
     "delivery_mode": (Reader.octet, _encode_octet),
     "priority": (Reader.octet, _encode_octet),
     "timestamp": (Reader.longlong, primitives.encode_longlong),
@@ -78,7 +80,9 @@ def decode_header(payload: bytes) -> tuple[int, BasicProperties]:
     reader = Reader(payload, _HEADER_BYTES_MIN, text_errors="surrogateescape")
     properties = BasicProperties()
     for flag, name, decode, _ in _PROPERTIES:
-        if flags & flag:
+        if flags & flag == _HEADERS_FLAG:
+            properties.headers, reader.offset = read_table(payload, reader.offset, "surrogateescape")
+        elif flags & flag:
             setattr(properties, name, decode(reader))
     return body_size, properties
 
@@ -92,7 +96,7 @@ def decode_only_headers(payload: bytes) -> Table:
     for flag in (0x8000, 0x4000):  # content_type and content_encoding stand before it
         if payload[12] << 8 & flag:
             reader.take(reader.octet())
-    return reader.table()
+    return read_table(payload, reader.offset, "surrogateescape")[0]
 
 
 class AskingProperties(NamedTuple):
@@ -146,20 +150,8 @@ def _text(data: bytes, pos: int) -> tuple[str, int]:
 
 
 def _asking_headers(data: bytes, pos: int) -> tuple[Table, int]:
-    headers: Table = {}
-    end = pos + 4 + int.from_bytes(data[pos : pos + 4], "big")
-    pos += 4
-    while pos < end:
-        start = pos + 1
-        pos = start + data[pos]
-        name = data[start:pos]
-        if name in ASKING_HEADERS:
-            reader = Reader(data, pos, text_errors="surrogateescape")
-            headers[name.decode("ascii")] = reader.value()
-            pos = reader.offset
-        else:
-            pos = skip_value(data, pos, end, 1)
-    return headers, end
+    headers, end = read_table(data, pos, "surrogateescape")
+    return {name: headers[name] for name in _ASKING_NAMES if name in headers}, end
 
 
 def encode_header(body_size: int, properties: BasicProperties) -> bytes:

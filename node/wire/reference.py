@@ -1,7 +1,8 @@
 """The codec in plain Python: it makes runs of the frames of clients, and frames of runs (AMQP 4.2.3, 4.2.6).
 
 Each message passes here when it comes and when it leaves. `_codec.pyx` does the same in compiled code, and tests
-compare both. `codec.py` chooses one of the two. Nothing here raises on bytes of a client, except for `check_header`.
+compare both. `codec.py` chooses one of the two. Nothing here raises on bytes of a client, except for `check_header`
+and `read_table`.
 
 A packed record is `u32 head length | u32 body length | head | body`. Its head is `exchange | routing key | content
 header payload`. Exchange and routing key are shortstrs, as in basic.publish and basic.deliver.
@@ -10,6 +11,7 @@ header payload`. Exchange and routing key are shortstrs, as in basic.publish and
 from __future__ import annotations
 
 import struct
+from collections.abc import Mapping
 from typing import Final, Literal
 
 from node.errors import AmqpError, FrameError
@@ -28,9 +30,9 @@ from node.wire.items import (
     Item,
     publish_args,
 )
-from node.wire.primitives import FRAME_END, FRAME_OVERHEAD_BYTES
+from node.wire.primitives import FRAME_END, FRAME_OVERHEAD_BYTES, FieldValue, Reader, Table, encode_table
 
-__all__ = ["check_header", "content_frames", "is_special", "scan", "skip"]
+__all__ = ["check_header", "content_frames", "is_special", "read_table", "scan", "skip", "write_table"]
 
 _FRAME_METHOD: Final = 1
 _FRAME_HEADER: Final = 2
@@ -176,6 +178,17 @@ def are_records(data: bytes, offset: int, count: int, end: int) -> bool:
     except (ValueError, AmqpError):
         return False
     return offset == end
+
+
+def read_table(data: bytes, offset: int, text_errors: str) -> tuple[Table, int]:
+    """The field table at `offset`, and the offset after it. Raises 501 or 502. Args: text_errors: see `Reader`."""
+    reader = Reader(data, offset, text_errors=text_errors)
+    return reader.table(), reader.offset
+
+
+def write_table(table: Mapping[str, FieldValue]) -> bytes:
+    """Encode a field table with its length, in the order of the dict. Raises ValueError if AMQP has no such value."""
+    return encode_table(table)
 
 
 def _frame_at(data: bytes, pos: int, frame_max: int) -> _Frame | str | None:

@@ -64,7 +64,7 @@ def test_asking_properties_are_those_of_the_whole_decode(properties: BasicProper
         assert getattr(asking, name) == getattr(whole, name)
     headers = whole.headers
     expected = None if headers is None else {key: headers[key] for key in headers if key in ASKING_NAMES}
-    assert str(asking.headers) == str(expected)
+    assert str(asking.headers) == str(expected and dict(sorted(expected.items())))
 
 
 def test_property_that_is_not_utf_8_survives() -> None:
