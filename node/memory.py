@@ -1,11 +1,18 @@
-"""The memory of this process: how much it may use, and that the kernel gets back what is not used any more."""
+"""The memory of this process: how much it may use, and that the kernel gets back what is not used any more.
+
+`MemoryAlarm` says when too little is left. The node then blocks publishers and refuses declarations.
+"""
 
 import contextlib
 import ctypes
 import gc
 import os
+import re
+import resource
+import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import NamedTuple
 
 SLACK_BYTES = 32 << 20
 """So much must have been in use at once for the trouble to be worth it: it takes 10 to 100 ms."""
@@ -20,6 +27,154 @@ FULL_SEARCH = 500_000_000
 LARGE_BYTES = 16 << 20
 """A password check takes a little more than this at once; a message does only where the settings allow it."""
 _TRIM_THRESHOLD, _MMAP_THRESHOLD = -1, -3  # malloc.h
+
+ALARM_SHARE = 0.8
+"""The alarm begins when this share of a limit is in use. The rest is for consumers, checkpoints and snapshots."""
+CLEAR_SHARE = 0.75
+"""The alarm ends below this share."""
+KEPT_SHARE = 0.1
+"""Free memory that Python keeps counts as free up to this share of a limit, because only small objects can reuse it."""
+RECLAIM_INTERVAL_S = 2.0
+"""Least time between two searches for free memory in the allocators. One takes some milliseconds."""
+_PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
+
+
+class Usage(NamedTuple):
+    """The memory of a process in bytes, in the three ways in which the kernel limits it.
+
+    Args:
+        resident: without the pages of files such as LMDB's, which the kernel can drop at any time.
+        data: all private writable mappings, used or not. RLIMIT_DATA limits it.
+        address_space: all mappings. RLIMIT_AS limits it.
+    """
+
+    resident: int
+    data: int
+    address_space: int
+
+
+class Reusable(NamedTuple):
+    """Bytes that are free inside the allocators, and that the kernel still counts.
+
+    Args:
+        heap: of the C library. They are mapped, but not resident.
+        objects: of Python's allocator for small objects. They are resident.
+    """
+
+    heap: int = 0
+    objects: int = 0
+
+
+def usage() -> Usage:
+    """Read what this process takes now."""
+    size, resident, shared, _, _, data, _ = map(int, Path("/proc/self/statm").read_bytes().split())
+    return Usage((resident - shared) * _PAGE_BYTES, data * _PAGE_BYTES, size * _PAGE_BYTES)
+
+
+def reclaim() -> Reusable:
+    """Give free pages back to the kernel, and return what the allocators keep all the same."""
+    trim()
+    return Reusable(_free_heap_bytes(), _free_object_bytes())
+
+
+def process_limit(kind: int) -> int:
+    """Return the soft limit of a resource of this process, 0 if there is none."""
+    soft = resource.getrlimit(kind)[0]
+    return 0 if soft == resource.RLIM_INFINITY else soft
+
+
+class MemoryAlarm:
+    """Says when the process is about to run out of memory, whatever has taken it.
+
+    Args:
+        limit_bytes: the resident memory that the node may count on. RLIMIT_DATA and RLIMIT_AS count in any case.
+        usage, reclaim, process_limit, clock: how it learns of the process and of the time.
+    """
+
+    def __init__(
+        self,
+        limit_bytes: int,
+        *,
+        usage: Callable[[], Usage] = usage,
+        reclaim: Callable[[], Reusable] = reclaim,
+        process_limit: Callable[[int], int] = process_limit,
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
+        self._limit_bytes = limit_bytes
+        self._usage = usage
+        self._reclaim = reclaim
+        self._process_limit = process_limit
+        self._clock = clock
+        self._reclaim_at_s = 0.0
+        self._reusable = Reusable()
+        self._text: str | None = None
+
+    def poll(self) -> str | None:
+        """Return the text of the alarm, or None if there is enough memory. Call it a few times a second."""
+        share = ALARM_SHARE if self._text is None else CLEAR_SHARE
+        try:
+            if self._excess(share, Reusable()) is None:
+                self._text = None
+                return None
+            if self._clock() >= self._reclaim_at_s:
+                self._reusable = self._reclaim()
+                self._reclaim_at_s = self._clock() + RECLAIM_INTERVAL_S
+            self._text = self._excess(share, self._reusable)
+        except OSError:
+            pass  # no descriptor is left to read /proc with: the last answer stands
+        return self._text
+
+    def _excess(self, share: float, reusable: Reusable) -> str | None:
+        """Describe the first limit of which more than `share` is in use."""
+        used = self._usage()
+        data_max, space_max = map(self._process_limit, (resource.RLIMIT_DATA, resource.RLIMIT_AS))
+        # Nearly all of the address space is LMDB's map of its file. The share is of the rest.
+        mapped = used.address_space - used.data
+        gauges = (
+            ("that the node may use (memory_bytes_max)", used.resident, self._limit_bytes),
+            ("that RLIMIT_DATA allows", used.data - reusable.heap, data_max),
+            ("that RLIMIT_AS leaves", used.data - reusable.heap, space_max and max(space_max - mapped, 1)),
+        )
+        for name, taken, limit in gauges:
+            in_use = taken - min(reusable.objects, int(limit * KEPT_SHARE))
+            if limit and in_use > limit * share:
+                return (
+                    f"{in_use >> 20} MiB of memory are in use, of the {limit >> 20} MiB {name}; "
+                    "consume or purge messages, delete queues or bindings, or give the node more memory"
+                )
+        return None
+
+
+class _HeapInfo(ctypes.Structure):
+    """`struct mallinfo2` of malloc.h."""
+
+    _fields_ = (("before", ctypes.c_size_t * 8), ("fordblks", ctypes.c_size_t), ("keepcost", ctypes.c_size_t))
+
+
+def _free_heap_bytes() -> int:
+    with contextlib.suppress(AttributeError):  # only glibc has it, since 2.33
+        mallinfo2 = ctypes.CDLL(None).mallinfo2
+        mallinfo2.restype = _HeapInfo
+        return int(mallinfo2().fordblks)
+    return 0
+
+
+def _free_object_bytes() -> int:
+    """Read CPython's statistics of its arenas: one small object that lives keeps a whole arena of 1 MiB."""
+    with contextlib.suppress(AttributeError):  # the module sys has these statistics too, but only for stderr
+        write_statistics = ctypes.pythonapi._PyObject_DebugMallocStats
+        library = ctypes.CDLL(None)
+        library.fmemopen.restype = ctypes.c_void_p
+        text = ctypes.create_string_buffer(16 << 10)
+        stream = ctypes.c_void_p(library.fmemopen(text, ctypes.c_size_t(len(text) - 1), b"w"))
+        if stream.value:
+            write_statistics(stream)
+            library.fclose(stream)
+        free = re.findall(
+            rb"(?:bytes in available blocks|unused pools \* \d+ bytes) *= *([\d,]+)", text.value
+        )
+        return sum([int(number.replace(b",", b"")) for number in free])
+    return 0
 
 
 def look_for_garbage() -> None:
@@ -71,13 +226,16 @@ def trim() -> None:
 
 
 def usable_bytes(root: Path = Path("/")) -> int:
-    """How much there is for this process and those beside it: the machine's memory, or what a control group allows.
+    """How much there is for this process and those beside it: the least of all limits.
+
+    These are the machine's memory, what a control group allows, RLIMIT_DATA and RLIMIT_AS.
 
     Args:
         root: where /proc and /sys are found.
     """
-    machine = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
-    return min([machine, *_limits(root)])
+    machine = _PAGE_BYTES * os.sysconf("SC_PHYS_PAGES")
+    of_process = filter(None, map(process_limit, (resource.RLIMIT_DATA, resource.RLIMIT_AS)))
+    return min([machine, *of_process, *_limits(root)])
 
 
 def _limits(root: Path) -> Iterator[int]:
