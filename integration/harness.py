@@ -157,7 +157,7 @@ class Cluster:
         settings: Mapping[str, object] | None = None,
         name: str = "test",
     ) -> None:
-        """Args: directory: for data, files and logs; settings: more lines for every node's file."""
+        """Args: directory: for data, files and logs; settings: more lines for every node's file, None for none."""
         self.directory = directory
         self._lock, base = claim_ports(nodes)
         self.nodes = [
@@ -181,7 +181,9 @@ class Cluster:
         }
         node.home.mkdir(parents=True, exist_ok=True)
         # JSON writes texts and numbers as TOML does.
-        node.file.write_text("".join(f"{key} = {json.dumps(value)}\n" for key, value in lines.items()))
+        node.file.write_text(
+            "".join(f"{key} = {json.dumps(value)}\n" for key, value in lines.items() if value is not None)
+        )
 
     def __enter__(self) -> Self:
         try:

@@ -1,0 +1,55 @@
+"""The real programs of earlier releases, taken from the history of this repository.
+
+A release runs from its sources with the packages of the present environment. Nothing is compiled, so it uses its
+reference codec, which makes the same bytes.
+"""
+
+import os
+import subprocess
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).parents[2]
+RELEASES = {
+    "0.1.0": "2e7c351aecb10ef4cbed6d60375203351477ee8f",
+    "0.3.0": "b6f3c69abf0faedb6c8d7ce078fedab0b79178f8",
+}
+"""The commit of each release, oldest first."""
+NEWEST = list(RELEASES)[-1]
+
+
+class NoHistory(Exception):
+    """This copy of the repository lacks the commit of a release."""
+
+
+def check_out(release: str, directory: Path) -> Path:
+    """Write the packages of a release into a directory, and return it. Raises NoHistory."""
+    command = ["git", "-C", str(ROOT), "archive", RELEASES[release], "node", "cluster"]
+    try:
+        archive = subprocess.run(command, capture_output=True, check=True).stdout
+    except (FileNotFoundError, subprocess.CalledProcessError) as error:
+        raise NoHistory(
+            f"the commit of release {release} is not in this clone: run `git fetch --unshallow`"
+        ) from error
+    directory.mkdir(parents=True, exist_ok=True)
+    subprocess.run(["tar", "-x", "-C", directory], input=archive, check=True)
+    return directory
+
+
+def check_out_or_skip(release: str, directory: Path) -> Path:
+    """For a test. Without the history it is skipped; it fails if TEST_HISTORY=required, as in `make test-long`."""
+    try:
+        return check_out(release, directory)
+    except NoHistory as error:
+        if os.environ.get("TEST_HISTORY") == "required":
+            raise
+        pytest.skip(str(error))
+
+
+def program(sources: Path) -> tuple[str, ...]:
+    """The arguments with which Python runs the command `warren` of these sources."""
+    return (
+        "-c",
+        f"import sys; sys.path.insert(0, {str(sources)!r}); from node.cli import main; sys.exit(main())",
+    )

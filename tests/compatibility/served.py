@@ -1,0 +1,170 @@
+"""What a running node serves over HTTP: routes, their parameters, the fields of their answers, and metrics.
+
+The node gets one thing of each kind first, so that no list is empty.
+"""
+
+import contextlib
+import json
+import re
+import urllib.error
+import urllib.parse
+import urllib.request
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pika
+from prometheus_client.parser import text_string_to_metric_families
+
+from integration.harness import HOST, Cluster, Node, wait_for
+from integration.nothing_lost import connected
+from tests.compatibility.releases import program
+
+PATHS = ("/status", "/health/live", "/health/ready", "/health/stoppable")
+SCRAPES = (
+    *("/metrics", "/metrics/queues", "/metrics/per-object"),
+    "/metrics/detailed?family=queue_coarse_metrics&family=queue_consumer_count",
+)
+"""Outside /api, which describes itself. A release need not have all of them."""
+NAMES = {
+    "vhost": "/", "queue": "q", "exchange": "x", "user": "guest", "node": "n1", "policy": "p", "name": "g",
+    "kind": "q", "destination": "q", "properties_key": "k", "protocol": "amqp", "within": "1", "unit": "days",
+}  # fmt: skip
+"""What stands for the parts of a route."""
+THINGS = {
+    "policies/%2F/p": {"pattern": "^q$", "definition": {"max-length": 100}},
+    "operator-policies/%2F/p": {"pattern": "^q$", "definition": {"max-length-bytes": 10_000}},
+    "vhost-limits/%2F/max-queues": {"value": 100},
+    "user-limits/guest/max-channels": {"value": 100},
+    "topic-permissions/%2F/guest": {"exchange": "x", "write": ".*", "read": ".*"},
+    "global-parameters/g": {"value": "text"},
+    "users/nobody": {"password": "secret", "tags": ""},
+}
+QUESTIONS = {
+    "/api/exchanges/{vhost}/{exchange}/route": {"routing_key": "k"},
+    "/api/exchanges/{vhost}/{exchange}/publish": {
+        "routing_key": "k", "payload": "text", "payload_encoding": "string", "properties": {},
+    },
+    "/api/queues/{vhost}/{queue}/get": {"count": 1, "ackmode": "ack_requeue_true", "encoding": "auto"},
+}  # fmt: skip
+"""Routes that answer a POST with fields, each with a body."""
+ENDLESS = "/api/news"
+TYPES = {bool: "boolean", int: "number", float: "number", str: "text", list: "list", dict: "object"}
+WAIT_S_MAX = 60.0
+
+
+class Served:
+    """Two nodes of one program, each alone. The second one has an alarm."""
+
+    def __init__(self, node: Node, alarmed: Node) -> None:
+        self._node = node
+        self._alarmed = alarmed
+        self._routes: dict[str, Any] = json.loads(_ask(node, "/api/openapi.json") or "{}").get("paths", {})
+
+    def furnish(self) -> None:
+        """Make what only the API can make."""
+        for path, body in THINGS.items() if self._routes else ():
+            self._node.api("PUT", path, body)
+
+    def lines(self) -> set[str]:
+        """All that is seen at this moment."""
+        found = {*self._described(), *self._answered()}
+        for node in (self._node, self._alarmed):
+            found.update(_outside_the_api(node))
+        return found
+
+    def _described(self) -> Iterator[str]:
+        for route, methods in self._routes.items():
+            for method, operation in methods.items():
+                if not isinstance(operation, dict):
+                    continue
+                name = f"{method.upper()} /api{route}"
+                yield f"route {name}"
+                yield from (f"parameter {name} {each['name']}" for each in operation["parameters"])
+                for content in operation.get("requestBody", {}).get("content", {}).values():
+                    yield from (f"body {name} {key}" for key in content["schema"].get("properties", ()))
+
+    def _answered(self) -> Iterator[str]:
+        if not self._routes:
+            return
+        names = NAMES | {"port": str(self._node.amqp)}
+        for kind in ("connection", "channel"):
+            names[kind] = next((row["name"] for row in self._node.api("GET", f"{kind}s")), "-")
+        asked = {f"/api{route}": None for route, methods in self._routes.items() if "get" in methods}
+        for route, body in (asked | QUESTIONS | {"/api/queues?page=1": None}).items():
+            if route not in (ENDLESS, "/api/openapi.json"):
+                path = re.sub(
+                    r"{(\w+)}", lambda part: urllib.parse.quote(names.get(part[1], "-"), safe=""), route
+                )
+                yield from _fields(f"{'POST' if body else 'GET'} {route}", _ask(self._node, path, body))
+
+
+@contextlib.contextmanager
+def serving(sources: Path, directory: Path) -> Iterator[Served]:
+    """Run the program of these sources, with a client that has published and consumes."""
+    alone = {"cluster_secret": None, "shards": 1}
+    short = {"store_size_bytes_max": 1 << 30, "disk_free_bytes_min": (1 << 30) - 1}
+    usual, alarmed = Cluster(directory / "usual", 1, alone), Cluster(directory / "alarmed", 1, alone | short)
+    usual["n1"].program = alarmed["n1"].program = program(sources)
+    with contextlib.closing(alarmed), usual, alarmed, connected(usual["n1"]) as channel:
+        channel.confirm_delivery()
+        channel.exchange_declare("x", "topic", durable=True)
+        channel.queue_declare("q", durable=True)
+        channel.queue_bind("q", "x", "k")
+        served = Served(usual["n1"], alarmed["n1"])
+        served.furnish()
+        channel.basic_qos(prefetch_count=1)
+        channel.basic_consume("q", lambda *_: None)
+        for _ in range(10):
+            channel.basic_publish("x", "k", b"text", pika.BasicProperties(delivery_mode=2))
+        assert wait_for(lambda: alarmed["n1"].status()["alarms"], WAIT_S_MAX)
+        yield served
+
+
+def _outside_the_api(node: Node) -> Iterator[str]:
+    for path in (*PATHS, *SCRAPES):
+        answer = _ask(node, path)
+        if answer is None:
+            continue
+        route = path.partition("?")[0]
+        yield f"route GET {route}"
+        yield from _metrics(route, answer) if path in SCRAPES else _fields(f"GET {route}", answer)
+
+
+def _metrics(route: str, text: str) -> Iterator[str]:
+    for family in text_string_to_metric_families(text):
+        yield f"metric {route} {family.name} {family.type}"
+        for sample in family.samples:
+            yield from (f"label {route} {sample.name} {label}" for label in sample.labels)
+
+
+def _fields(route: str, answer: str | None) -> Iterator[str]:
+    with contextlib.suppress(json.JSONDecodeError):
+        yield from (f"field {route} {field}" for field in _walk("", json.loads(answer or "")))
+
+
+def _walk(path: str, value: object) -> Iterator[str]:
+    """Each field twice: by itself, and with its type unless it is null."""
+    if path:
+        yield path
+        if value is not None:
+            yield f"{path} {TYPES[type(value)]}"
+    if isinstance(value, dict):
+        for key, item in value.items():
+            yield from _walk(f"{path}.{key}", item)
+    elif isinstance(value, list):
+        for item in value:
+            yield from _walk(f"{path}[]", item)
+
+
+def _ask(node: Node, path: str, body: object = None) -> str | None:
+    """The answer; None if the node refuses."""
+    data = None if body is None else json.dumps(body).encode()
+    login = {"Authorization": "Basic Z3Vlc3Q6Z3Vlc3Q="}  # guest:guest
+    request = urllib.request.Request(f"http://{HOST}:{node.http}{path}", data, login)
+    try:
+        with urllib.request.urlopen(request, timeout=WAIT_S_MAX) as answer:
+            return str(answer.read().decode())
+    except urllib.error.HTTPError as error:
+        error.close()
+        return None

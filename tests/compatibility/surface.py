@@ -1,0 +1,55 @@
+"""The surface of a release: all that programs can rely on, one promise a line.
+
+    python -m tests.compatibility.surface RELEASE
+
+records it from the real release, which `releases.RELEASES` must name. A recorded file never loses a line.
+"""
+
+import argparse
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+from integration.harness import temporary_directory
+from tests.compatibility.releases import RELEASES, check_out
+from tests.compatibility.served import serving
+
+HERE = Path(__file__).parent
+LOOKS = 3
+"""What is not seen each time, a second apart, depends on the moment and is no promise."""
+
+
+def recorded(release: str) -> set[str]:
+    return set(_file(release).read_text().splitlines())
+
+
+def declared(sources: Path) -> set[str]:
+    command = [sys.executable, "-P", HERE / "declared.py", sources]
+    return set(subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True).stdout.splitlines())
+
+
+def record(release: str) -> None:
+    with temporary_directory() as directory:
+        sources = check_out(release, directory / "sources")
+        with serving(sources, directory) as served:
+            seen = served.lines()
+            for _ in range(LOOKS - 1):
+                time.sleep(1)
+                seen &= served.lines()
+        typed = {line.rpartition(" ")[0] for line in seen if line.startswith("field ")}
+        lines = (seen - typed) | declared(sources)
+    if _file(release).exists():
+        lines |= recorded(release)
+    _file(release).write_text("".join(f"{line}\n" for line in sorted(lines)))
+    print(f"{_file(release)}: {len(lines)} lines")
+
+
+def _file(release: str) -> Path:
+    return HERE / "surfaces" / f"{release}.txt"
+
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser(description="Record what programs can rely on in a release.")
+    parser.add_argument("release", choices=RELEASES)
+    record(parser.parse_args().release)
