@@ -16,8 +16,8 @@ from cluster.balance import Peer
 from cluster.group import Group
 from node.config import Config
 from node.startup import StartupError
-from node.store.aside import place_aside, remove_set_aside, set_aside
 from node.store.errors import DamagedStore
+from node.store.quarantine import place_aside, remove_set_aside, set_aside
 from node.store.relations import Relations
 
 logger = logging.getLogger(__name__)

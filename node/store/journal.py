@@ -23,9 +23,9 @@ from typing import NamedTuple
 from cluster.ports import GroupWrite
 from node.store import blocks, record
 from node.store.aio import AsyncWrite, PageMemory
-from node.store.aside import sync_folder
 from node.store.blocks import BLOCK_BYTES, DATA_BYTES, Stamps
 from node.store.errors import DamagedStore, StoreError, damaged
+from node.store.quarantine import sync_folder
 from node.store.record import Body, Journaled, Spot
 from node.store.scan import FoundRecord, Scan
 

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from node.store.aside import place_aside, remove_set_aside, set_aside
 from node.store.errors import StoreError
+from node.store.quarantine import place_aside, remove_set_aside, set_aside
 
 
 def made(path: Path, content: str) -> Path:
