@@ -1,12 +1,14 @@
 """Carries the content of the journal into LMDB: at the start, and on the folder's thread, but never in the loop."""
 
 from collections import deque
-from typing import Any
+from collections.abc import Callable
+from itertools import islice
+from typing import Any, Protocol
 
 from node.store import keys
 from node.store.checksum import Buffer
-from node.store.delta import Delta, GroupDelta
-from node.store.environment import Environment
+from node.store.delta import Delta, GroupDelta, Unfolded
+from node.store.record import Spot
 
 TRIMS_MAX = 512
 """Rows deleted in one transaction; the others wait for the next one. LMDB lists the pages that a transaction has freed.
@@ -16,15 +18,36 @@ TRANSACTION_BYTES_MAX = 1 << 20
 5 to 7 ms, on a disk that writes 1 GiB a second."""
 
 
+class FoldTarget(Protocol):
+    """The LMDB of a data directory, of the present format (environment.py) or an earlier one (former.py)."""
+
+    lmdb: Any
+    tables: dict[bytes, Any]
+
+    @property
+    def is_carrying(self) -> bool:
+        """Whether LMDB has only a part of a delta."""
+
+    def log(self, group: int) -> Any:
+        """Handle of the log table of a group."""
+
+    def put_carrying(self, txn: Any) -> None:
+        """Note in a transaction that LMDB then has a part of the records after the last folded one."""
+
+    def put_folded(self, txn: Any, sequence: int) -> None:
+        """Note in a transaction that LMDB then has all records of the journal up to this one."""
+
+
 class Carrier:
     """Makes rows of the parts of a delta, and remembers the trims that are still to be done."""
 
-    def __init__(self, environment: Environment) -> None:
+    def __init__(self, environment: FoldTarget, read: Callable[[Spot], Buffer]) -> None:
+        """Args: read: returns the row at a spot of the journal."""
         self._environment = environment
         self._txn: Any = None
         self._bytes = 0  # bytes in the transaction
-        self._is_anew = environment.is_carrying
-        self._journal = environment.journal
+        self._is_anew = False  # LMDB has a part of the delta already
+        self._read = read
         self._tables = environment.tables
         # (whether the row is beside the log, group, index).
         self._trims: deque[tuple[bool, int, int]] = deque()
@@ -34,29 +57,39 @@ class Carrier:
         """Whether rows still wait to be deleted."""
         return bool(self._trims)
 
+    def fold_all(self, unfolded: Unfolded) -> None:
+        """Carry all deltas into LMDB, and do all trims."""
+        while unfolded or self.has_trims:
+            self.fold(unfolded.take() if unfolded else None)
+
     def fold(self, delta: Delta | None) -> None:
         """Carry a delta into LMDB, if there is one, and do a limited number of trims.
 
         The delta takes several small transactions. The last one notes the delta's sequence. If the process ends before
         that, the journal still has everything, and the next start carries all of it again, over the rows that are there
         already. If the process ends before a trim is done, the group finds the row again when it starts.
+
+        After an error the same delta may be carried again.
         """
+        self._is_anew, self._bytes = self._environment.is_carrying, 0
+        waiting = len(self._trims)
         self._txn = self._environment.lmdb.begin(write=True)
         try:
             if delta is not None:
                 for group, changes in delta.groups.items():
                     self._carry_group(group, changes)
                 self._environment.put_folded(self._txn, delta.sequence)
-            for _ in range(min(TRIMS_MAX, len(self._trims))):
-                live, group, index = self._trims.popleft()
+            for live, group, index in islice(self._trims, TRIMS_MAX):
                 table = self._tables[b"live"] if live else self._environment.log(group)
                 self._delete_entry(table, group, index, live=live)
             self._txn.commit()
         except BaseException:
             self._txn.abort()
+            while len(self._trims) > waiting:
+                self._trims.pop()
             raise
-        self._bytes = 0
-        self._is_anew = self._is_anew and delta is None
+        for _ in range(min(TRIMS_MAX, len(self._trims))):
+            self._trims.popleft()
 
     def _weigh(self, size: int) -> None:
         """Count bytes that were put into the transaction. If there are enough, end it and begin the next one."""
@@ -76,7 +109,7 @@ class Carrier:
         if changes.replaces_rows:
             self._delete_rows(group)
         for index, spot in changes.entries.items():
-            _put_log_entry(self._txn, log, group, index, self._journal.read(spot))
+            _put_log_entry(self._txn, log, group, index, self._read(spot))
             self._weigh(spot.length)
         if changes.hard_state is not None:
             self._put_group(group, keys.HARD, keys.encode_hard_state(group, changes.hard_state))
@@ -93,7 +126,7 @@ class Carrier:
         if self._txn.stat(self._tables[b"live"])["entries"]:
             self._trims.extend((True, group, index) for index in (*changes.trims, *changes.left_out))
         for index, spot in changes.live_rows.items():
-            self._put_live_entry(group, index, self._journal.read(spot))
+            self._put_live_entry(group, index, self._read(spot))
             self._weigh(spot.length)
 
     def _put_group(self, group: int, kind: int, row: bytes) -> None:

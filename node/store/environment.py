@@ -11,7 +11,7 @@ import struct
 import time
 import uuid
 from collections.abc import Iterator, Mapping
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -19,7 +19,7 @@ import lmdb
 
 from cluster.types import Configuration, HardState, SnapshotMeta
 from node.store import keys, lmdb_file
-from node.store.errors import StoreError, damaged, described
+from node.store.errors import StoreError, damaged, described, lacks_space, unknown_version
 from node.store.faults import Faults
 from node.store.former import take_over
 from node.store.journal import SEGMENT_BYTES, Journal
@@ -51,7 +51,8 @@ class Environment:
 
     Raises:
         DamagedStore: the directory lacks something that it had.
-        StoreError: the directory is in use by another process, or of another cluster, node or format.
+        UnknownVersion, DiskFull
+        StoreError: the directory is in use by another process, or of another cluster or node.
     """
 
     def __init__(
@@ -91,6 +92,15 @@ class Environment:
             self._faults.forget()
             self._opened.close()
             self._opened = None
+
+    def close_and_drop_journal(self) -> None:
+        """Close, and have the next start make a new journal, whose marks are above all earlier ones of this node.
+
+        LMDB must have all records.
+        """
+        assert not self.journal.unfolded_bytes and self._progress.folded == self.mark
+        self.meta.put({b"journal": ""})
+        self.close()
 
     @property
     def is_open(self) -> bool:
@@ -169,16 +179,20 @@ class Environment:
 
     def put_carrying(self, txn: Any) -> None:
         """Note in a transaction that LMDB then has a part of the records after the last folded one."""
-        if not self.is_carrying:
-            self._put_progress(txn, self._progress._replace(is_carrying=1))
+        self._put_progress(txn, self._progress._replace(is_carrying=1))
 
     @property
     def is_carrying(self) -> bool:
-        """Whether LMDB has only a part of a delta: a fold is under way, or the process ended during one."""
+        """Whether LMDB has only a part of a delta: a fold is under way, has failed, or ended with its process."""
         return bool(self._progress.is_carrying)
 
+    @property
+    def _progress(self) -> JournalProgress:
+        """As it was last committed. A copy in memory would be wrong after a transaction that failed."""
+        stored = self.meta.need(b"journal")
+        return JournalProgress.parse(stored) if stored else JournalProgress(self._first_mark)
+
     def _put_progress(self, txn: Any, progress: JournalProgress) -> None:
-        self._progress = progress
         self.meta.put({b"journal": str(progress)}, txn)
 
     def used_bytes(self) -> int:
@@ -221,9 +235,7 @@ class Environment:
         elif stored_format in OLDER_FORMATS:
             take_over(self.path, self.lmdb, self.meta, str(FORMAT))
         elif stored_format != str(FORMAT):
-            raise StoreError(
-                f"data directory {self.path} has format {stored_format}, this program knows {FORMAT}"
-            )
+            raise unknown_version(self.path, f"format {stored_format}, this program knows {FORMAT}")
         for what, wanted in ((b"cluster", cluster), (b"node", node)):
             if (found := self.meta.need(what)) != wanted:
                 raise StoreError(
@@ -232,10 +244,7 @@ class Environment:
 
     def _load(self, file_bytes: int, now_ms: int) -> None:
         """Check that the directory has all that it had. Args: file_bytes: how long LMDB's file was."""
-        progress = self.meta.need(b"journal")
-        self._progress = (
-            JournalProgress.parse(progress) if progress else JournalProgress(now_ms << MARK_SHIFT)
-        )
+        self._first_mark = now_ms << MARK_SHIFT
         lmdb_file.check_size(self.path, file_bytes, self._progress.file_bytes)
         self.tables: dict[bytes, Any] = {}
         self._open_tables()
@@ -290,6 +299,8 @@ def _locked(path: Path) -> int:
         path.mkdir(parents=True, exist_ok=True)
         lock = os.open(path / "warren.lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
     except OSError as error:
+        if lacks_space(error):
+            raise described(error, path) from error
         raise StoreError(f"data directory {path} cannot be used: {error.strerror}") from error
     try:
         fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -297,6 +308,6 @@ def _locked(path: Path) -> int:
         owner = os.pread(lock, 20, 0).decode(errors="replace").strip() or "another process"
         os.close(lock)
         raise StoreError(f"data directory {path} is in use by process {owner}") from error
-    os.ftruncate(lock, 0)
-    os.pwrite(lock, f"{os.getpid()}\n".encode(), 0)
+    with suppress(OSError):  # only a message needs the number, and the disk may be full
+        os.pwrite(lock, f"{os.getpid():<19}\n".encode(), 0)
     return lock

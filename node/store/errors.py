@@ -1,18 +1,14 @@
 """What can go wrong with a node's data. Each error is one line that names the place."""
 
+import errno
+import os
 from pathlib import Path
 
 import lmdb
 
 from cluster.ports import DamagedRow
 
-DAMAGE = (
-    lmdb.CorruptedError,
-    lmdb.InvalidError,
-    lmdb.PageNotFoundError,
-    lmdb.PanicError,
-    lmdb.VersionMismatchError,
-)
+DAMAGE = (lmdb.CorruptedError, lmdb.InvalidError, lmdb.PageNotFoundError)
 """LMDB raises these if a page has changed."""
 
 
@@ -20,10 +16,18 @@ class StoreError(Exception):
     """The data directory cannot serve this node: in use, of another node or format, or not writable."""
 
 
+class UnknownVersion(StoreError):
+    """A file is of a version that this program cannot read. The data may well be whole, and are left alone."""
+
+
+class DiskFull(StoreError):
+    """The disk, a quota or LMDB's map has no space for a write. What was durable before is unharmed."""
+
+
 class DamagedStore(StoreError):
     """The store may lack something that it acknowledged, or cannot be read.
 
-    It must not vote as if it were whole: `set_aside` moves it out of the way, and the other nodes have what it held.
+    It must not vote as if it were whole: `quarantine` moves it out of the way, and the other nodes have what it held.
     """
 
 
@@ -51,18 +55,33 @@ def damaged(path: Path, what: str) -> DamagedStore:
     return DamagedStore(f"data directory {path} is damaged: {what}")
 
 
+def unknown_version(path: Path, what: str) -> UnknownVersion:
+    """Args: what: the version that was found."""
+    return UnknownVersion(f"data directory {path} has {what}: run the release of Warren that wrote it")
+
+
+def lacks_space(error: Exception) -> bool:
+    """Whether a write failed only for lack of space."""
+    # py-lmdb keeps no error number, only its text.
+    texts = (os.strerror(errno.ENOSPC), os.strerror(errno.EDQUOT))
+    is_named = isinstance(error, OSError | lmdb.Error) and any(text in str(error) for text in texts)
+    return is_named or isinstance(error, lmdb.MapFullError | lmdb.DiskError | DiskFull)
+
+
 def described(error: Exception, path: Path) -> StoreError:
     """Describe in one line what failed while the data directory was read or written."""
     if isinstance(error, StoreError):
         return error
     if isinstance(error, DAMAGE):
         return damaged(path, str(error))
-    if isinstance(error, lmdb.MapFullError):
-        text = f"data directory {path} has reached its map size (MDB_MAP_FULL): {error}"
-    elif isinstance(error, lmdb.DiskError) or "No space left" in str(error):
-        text = f"disk of data directory {path} is full (ENOSPC): {error}"
+    failure: StoreError
+    if isinstance(error, lmdb.VersionMismatchError):
+        failure = unknown_version(path, f"files of another version of LMDB ({error})")
+    elif isinstance(error, lmdb.MapFullError):
+        failure = DiskFull(f"data directory {path} has reached store_size_bytes_max: {error}")
+    elif lacks_space(error):
+        failure = DiskFull(f"disk of data directory {path} is full (ENOSPC): {error}")
     else:
-        text = f"data directory {path} could not be written: {type(error).__name__}: {error}"
-    failure = StoreError(text)
+        failure = StoreError(f"data directory {path} could not be written: {type(error).__name__}: {error}")
     failure.__cause__ = error
     return failure

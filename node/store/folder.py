@@ -33,9 +33,7 @@ def recover(environment: Environment) -> None:
         unfolded.add(segment, sequence, writes)
         last = sequence
     try:
-        carrier = Carrier(environment)
-        while unfolded or carrier.has_trims:
-            carrier.fold(unfolded.take() if unfolded else None)
+        Carrier(environment, journal.read).fold_all(unfolded)
         # Each start leaves out one number. A torn record may have had this number, and must never count.
         with environment.lmdb.begin(write=True) as txn:
             environment.put_folded(txn, last + 1)
@@ -45,7 +43,10 @@ def recover(environment: Environment) -> None:
 
 
 def pass_over(environment: Environment, mark: int) -> None:
-    """Number the next records above a mark that another node remembers. Call this before a record is written."""
+    """Number the next records above a mark that another node remembers. Call this on a new journal only.
+
+    Sectors that earlier records have stamped would look damaged after a long jump (blocks.py).
+    """
     if mark > environment.mark:
         with environment.lmdb.begin(write=True) as txn:
             environment.put_folded(txn, mark)
@@ -67,7 +68,7 @@ class Folder:
         on_folded: Callable[[Delta], object],
         on_failure: Callable[[Exception], object],
     ) -> None:
-        self._carrier = Carrier(environment)
+        self._carrier = Carrier(environment, environment.journal.read)
         self._journal = environment.journal
         self._on_folded = on_folded
         self._on_failure = on_failure

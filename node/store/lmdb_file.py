@@ -8,20 +8,30 @@ import os
 from collections.abc import Mapping
 from pathlib import Path
 from struct import Struct
-from typing import Any
+from typing import Any, NamedTuple
 
 import lmdb
 
-from node.store.errors import StoreError, damaged
+from node.store.errors import StoreError, damaged, unknown_version
 
 MAP_BYTES_MIN = 1 << 30
 TABLES_MAX = 1100
 """One log table for each of 1024 shards, and the shared tables. Each transaction allocates room for all of them."""
 
-# lmdb.h and mdb.c: a page header of 16 bytes, then struct MDB_meta. In it:
-_PAGE_BYTES = Struct("=40xI")
-_LAST_PAGE = Struct("=136xQ")
-_META_BYTES = 152
+# mdb.c: each of the first two pages has a page header, and then struct MDB_meta, which begins with this number.
+_MAGIC = Struct("=I").pack(0xBEEFC0DE)
+_META = Struct("=4xI16xI92xQ")  # data version, bytes of a page, number of the last page
+_HEAD_BYTES = 256
+_PAGE_SIZES = [1 << shift for shift in range(12, 17)]
+_ENGINES = {(1, 16): 0, (3, 24): 1}
+"""(data version, bytes of a page header) -> major version of the LMDB that writes such files. py-lmdb has both engines,
+and opens a file with the engine that wrote it."""
+
+
+class _MetaPage(NamedTuple):
+    layout: tuple[int, int]  # a key of `_ENGINES`, if it is a known one
+    page_bytes: int
+    last_page: int
 
 
 def opened(path: Path, *, sync: bool, map_bytes: int) -> tuple[Any, int]:
@@ -32,6 +42,7 @@ def opened(path: Path, *, sync: bool, map_bytes: int) -> tuple[Any, int]:
 
     Raises:
         DamagedStore: the file is not one of LMDB any more.
+        UnknownVersion: no engine of this program reads the file.
         StoreError: there is no address space, or the disk refuses.
     """
     size = _make_room(path)
@@ -97,13 +108,41 @@ def _make_room(path: Path) -> int:
             raise damaged(path, "data.mdb is missing or empty, but there is a journal")
         return 0
     with file.open("r+b") as stream:
-        first = stream.read(_META_BYTES)
-        page_bytes = _PAGE_BYTES.unpack_from(first)[0] if len(first) == _META_BYTES else 0
-        stream.seek(page_bytes)
-        second = stream.read(_META_BYTES)
-        if len(second) < _META_BYTES or not page_bytes:
-            raise damaged(path, f"data.mdb has {size} bytes only")
-        pages = 1 + max(_LAST_PAGE.unpack_from(meta)[0] for meta in (first, second))
-        if size < pages * page_bytes:
-            stream.truncate(pages * page_bytes)
+        first, second = _meta_pages(path, stream.fileno())
+        needed = (1 + max(first.last_page, second.last_page)) * first.page_bytes
+        if size < needed:
+            stream.truncate(needed)
     return size
+
+
+def _meta_pages(path: Path, fd: int) -> tuple[_MetaPage, _MetaPage]:
+    """Read both meta pages. Another version is in both of them; damage makes them differ."""
+    first = _meta_page(fd, 0)
+    found = ((offset, _meta_page(fd, offset)) for offset in _PAGE_SIZES)
+    offset, second = next((each for each in found if each[1] is not None), (0, None))
+    if first is None or second is None or first.layout != second.layout:
+        raise damaged(path, "data.mdb does not begin with two meta pages of LMDB")
+    if not _has_engine(first.layout):
+        what = f"a data.mdb in LMDB's data version {first.layout[0]}, which py-lmdb {lmdb.__version__} cannot read here"
+        raise unknown_version(path, what)
+    if first.page_bytes != offset:
+        raise damaged(path, f"data.mdb has pages of {offset} bytes, and says {first.page_bytes}")
+    return first, second
+
+
+def _meta_page(fd: int, offset: int) -> _MetaPage | None:
+    head = os.pread(fd, _HEAD_BYTES, offset)
+    at = max(head.find(_MAGIC, 0, 64), head.find(_MAGIC[::-1], 0, 64))  # a machine of the other byte order
+    if at < 0 or len(head) < _HEAD_BYTES:
+        return None
+    version, page_bytes, last_page = _META.unpack_from(head, at)
+    return _MetaPage((version, at), page_bytes, last_page)
+
+
+def _has_engine(layout: tuple[int, int]) -> bool:
+    if layout not in _ENGINES:
+        return False
+    try:
+        return lmdb.version()[0] == _ENGINES[layout] or bool(lmdb.version(lib_version=_ENGINES[layout]))
+    except (TypeError, lmdb.Error):  # this py-lmdb has one engine only
+        return False

@@ -91,7 +91,7 @@ class MetaTable:
     def plain(self) -> dict[bytes, str]:
         """All rows of a directory of an earlier format, whose rows have no checksums."""
         with self._lmdb.begin() as txn, txn.cursor(self._table) as cursor:
-            return {bytes(name): value.decode() for name, value in cursor}
+            return {bytes(name): value.decode(errors="replace") for name, value in cursor}
 
 
 def _sealed(name: bytes, text: bytes) -> bytes:

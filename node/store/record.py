@@ -117,6 +117,15 @@ def lengths_at(data: memoryview, at: int, seed: bytes) -> tuple[int, int, int] |
     return sequence, meta_bytes, rows_bytes
 
 
+def other_version_at(data: memoryview, at: int, seed: bytes) -> str | None:
+    """The magic of a record of another version that stands at `at`. None: there is none, or only its magic changed."""
+    magic = bytes(data[at : at + len(MAGIC)])
+    if magic == MAGIC or magic[:-1] != MAGIC[:-1]:
+        return None
+    as_ours = memoryview(MAGIC + data[at + len(MAGIC) :])
+    return magic.decode(errors="replace") if lengths_at(as_ours, 0, seed) is None else None
+
+
 def decode(meta: memoryview, segment: int, offset: int) -> list[Journaled]:
     """Read the writes of a record from its meta, which must be checked. The rows begin at `offset`."""
     reader = _Reader(meta)

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from node.store import record
 from node.store.blocks import BLOCK_BYTES, DATA_BYTES, Stamps, Written, read
-from node.store.errors import damaged
+from node.store.errors import damaged, unknown_version
 from node.store.record import Journaled
 
 
@@ -31,7 +31,7 @@ class Scan:
         seed: of all checksums.
         folded: only records above this sequence count.
 
-    Each method raises DamagedStore.
+    Each method raises DamagedStore or UnknownVersion.
     """
 
     def __init__(self, folder: Path, seed: bytes, folded: int) -> None:
@@ -83,6 +83,8 @@ class Scan:
     def _decode(self, data: memoryview, segment: int, part: Written) -> list[Journaled] | None:
         at = part.offset // BLOCK_BYTES * DATA_BYTES
         lengths = record.lengths_at(data, at, self._seed)
+        if lengths is None and (magic := record.other_version_at(data, at, self._seed)):
+            raise unknown_version(self._folder, f"a journal with records of version {magic!r}")
         if lengths is None or lengths[0] != part.sequence:
             return None
         rows_at = at + record.HEADER_BYTES + lengths[1]

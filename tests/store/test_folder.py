@@ -164,7 +164,7 @@ class Steps:
         self.life = GroupLife(self.random, self.disk)
         self.environment = open_environment(path / "data")
         LmdbStore(self.environment).form(GROUP, FIRST)
-        self.carrier = Carrier(self.environment)
+        self.carrier = Carrier(self.environment, self.environment.journal.read)
         self.unfolded = Unfolded()
         self.folded: list[int] = []
 

@@ -1,4 +1,4 @@
-"""Data directories of earlier formats are taken over, or left as they are with one line that says what to do."""
+"""Data directories of earlier formats are taken over. test_releases.py does that with what real releases wrote."""
 
 import zlib
 from pathlib import Path
@@ -8,7 +8,7 @@ import pytest
 
 from cluster.ports import GroupWrite
 from node.store import keys, record
-from node.store.errors import DamagedStore, StoreError
+from node.store.errors import DamagedStore, UnknownVersion
 from node.store.journal import SEGMENTS
 from tests.store.conftest import FIRST, MAP_BYTES, SEGMENT_BYTES, Harness, entries
 
@@ -67,27 +67,47 @@ def test_former_directory_is_taken_over(
         Harness(tmp_path)
 
 
-@pytest.mark.parametrize("reason", ["a record", "a part of one"])
-def test_former_directory_that_was_not_stopped_in_good_order_is_refused(tmp_path: Path, reason: str) -> None:
-    """Its journal cannot tell damage from a torn record; the version that wrote it folds it when it stops."""
+def killed_former(path: Path, *, torn: int = 0) -> None:
+    """A directory of format 5 whose journal has entries 4, 5 and 6 in records 8, 9 and 10; one may lack its end."""
+    written(path)
+    seed = made_former(path, "5", journal="7")
+    for sequence in (8, 9, 10):
+        body = record.encode([GroupWrite(1, entries=entries(sequence - 4, sequence - 3))])
+        data = b"".join([record.header(sequence, body, seed), body.meta, *body.rows])
+        (path / f"journal.{sequence % SEGMENTS}").write_bytes(data[:-1] if sequence == torn else data)
+
+
+@pytest.mark.parametrize(("torn", "last"), [(0, 6), (10, 5)])
+def test_former_journal_is_carried_into_lmdb(tmp_path: Path, torn: int, last: int) -> None:
+    """Nobody was told of a torn record at its end."""
+    killed_former(tmp_path, torn=torn)
+    harness = Harness(tmp_path)
+    view = harness.store.view(1)
+    assert view.entries(1, view.last_index() + 1, 1 << 40) == entries(1, last + 1)
+    harness.close()
+
+
+@pytest.mark.parametrize("torn", [8, 9])
+def test_former_journal_with_a_gap_is_damaged(tmp_path: Path, torn: int) -> None:
+    killed_former(tmp_path, torn=torn)
+    with pytest.raises(DamagedStore, match="before record 10 is missing"):
+        Harness(tmp_path)
+
+
+def test_changed_bit_in_the_format_does_not_drop_the_journal(tmp_path: Path) -> None:
+    """One bit makes format 4 of format 6."""
     written(tmp_path)
-    if reason == "a record":
-        seed = made_former(tmp_path, "5", journal="7")
-        body = record.encode([GroupWrite(1, entries=entries(4, 5))])
-        with (tmp_path / "journal.3").open("r+b") as file:
-            file.seek(4096)
-            file.write(b"".join([record.header(8, body, seed), body.meta, *body.rows]))
-    else:
-        made_former(tmp_path, "5", carrying="yes")
-    for _ in range(2):
-        with pytest.raises(StoreError, match="start and stop this node once with the version") as caught:
-            Harness(tmp_path)
-        assert not isinstance(caught.value, DamagedStore)
+    with lmdb.open(str(tmp_path), max_dbs=9, map_size=MAP_BYTES) as environment:
+        meta = environment.open_db(b"meta")
+        with environment.begin(write=True) as txn:
+            txn.put(b"format", b"4", db=meta)
+    with pytest.raises(DamagedStore, match="not one of format 4"):
+        Harness(tmp_path)
 
 
 def test_later_format_is_refused(tmp_path: Path) -> None:
     """A newer program may have written what this one does not know."""
     written(tmp_path)
     made_former(tmp_path, "7")
-    with pytest.raises(StoreError, match="has format 7, this program knows 6"):
+    with pytest.raises(UnknownVersion, match="has format 7, this program knows 6"):
         Harness(tmp_path)
