@@ -5,14 +5,19 @@ them apart. So it asks all nodes that its configuration names, before it takes p
 
 - Somebody knows the cluster: the node belongs to that cluster, and gets its state from the others. It is in doubt
   (raft/doubt.py), unless the cluster was founded with this very store. Such a store has never promised anything.
-- All nodes are there, and every store is empty: the first node founds the cluster, and the others hear of it.
+- All nodes are there, and none has ever been a member: the first node founds the cluster, and the others hear of it.
 - Otherwise the node waits. A node that does not answer may have the data of the cluster.
 
-So no second cluster can begin beside one that has data, whatever a configuration says.
+A node that has been a member remembers this outside its store. It joins only the cluster that it was a member of, and
+it offers no store for a founding. So no second cluster can begin beside one that has data, or in the place of one whose
+nodes have all lost or quarantined their stores, whatever a configuration says (ADR 46).
 """
 
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
+
+NO_STORE = ""
+"""What a former member with an empty store names as its store. No cluster can be founded with it."""
 
 
 class Founding(NamedTuple):
@@ -35,7 +40,7 @@ class Standing(NamedTuple):
     """What a node answers to another node that asks.
 
     Args:
-        store: identity of its store.
+        store: identity of its store, or `NO_STORE`.
         founding: of the cluster to which it belongs; None: its store is empty.
         mark: the highest mark of the asking node's store that this node remembers.
         boot: the highest boot epoch of the asking node that this node remembers.
@@ -47,8 +52,17 @@ class Standing(NamedTuple):
     boot: int = 0
 
 
+def offered_store(store: str, member_of: str | None) -> str:
+    """What a node with an empty store names as its store to the others. Args: as for `decide`."""
+    return store if member_of is None else NO_STORE
+
+
 def decide(
-    node: int, store: str, others: Mapping[int, Standing | None], draw: Callable[[], str]
+    node: int,
+    store: str,
+    others: Mapping[int, Standing | None],
+    draw: Callable[[], str],
+    member_of: str | None = None,
 ) -> Founding | None:
     """The cluster in which a node with an empty store takes part from now on. None: the node goes on waiting.
 
@@ -56,15 +70,28 @@ def decide(
         node, store: of the node that asks.
         others: what every other node has answered; None for one that has not.
         draw: makes a new identity.
+        member_of: identity of the cluster that the node has been a member of. Empty: it has been a member, but does
+            not know of which cluster. None: it has never been one.
     """
     for answer in others.values():
-        if answer is not None and answer.founding is not None:
+        if (
+            answer is not None
+            and answer.founding is not None
+            and member_of in (None, "", answer.founding.cluster)
+        ):
             return answer.founding
-    if node != 1:
+    stores = [offered_store(store, member_of)]
+    stores += [NO_STORE if answer is None else answer.store for _, answer in sorted(others.items())]
+    if node != 1 or NO_STORE in stores:
         return None
-    stores = [store]
-    for _, answer in sorted(others.items()):
-        if answer is None:
-            return None
-        stores.append(answer.store)
     return Founding(draw(), tuple(stores))
+
+
+def is_replaced(quarantined: str, founding: Founding, groups_in_doubt: int) -> bool:
+    """Whether a quarantined store may be deleted: its own cluster has given back all that the store may hold.
+
+    Args:
+        quarantined: identity of the cluster to which that store belongs; empty if that is not known.
+        founding: of the cluster in which the node takes part now.
+    """
+    return quarantined == founding.cluster and not groups_in_doubt

@@ -1,35 +1,43 @@
 """Bootstrap: opens a node's store, and founds the cluster or finds the node's place in it, before anybody is served."""
 
 import asyncio
+import contextlib
 import logging
 import socket
 from collections.abc import Callable, Mapping
 
 from cluster.balance import Peer
-from cluster.founding import Standing
+from cluster.founding import Standing, offered_store
 from cluster.host import Host
 from cluster.placement import first_configuration
 from cluster.transport.hello import PeerIdentity
 from node.admin.http import AdminServer, build
 from node.broker.version import NEWEST
 from node.config import Config
-from node.healing import Healing
+from node.healing import TRUST, Healing, past_of
 from node.joining import Joining, Neighbour, Place
 from node.startup import DataDirectory
 from node.store.environment import Environment
+from node.store.errors import DiskFull
+from node.store.faults import FAULTS
 from node.store.folder import pass_over
 from node.store.log_store import LmdbStore
+from node.store.quarantine import sync_folder
 from node.store.relations import Relations
 from node.tls.guard import TlsGuard
 from node.waiting import WaitingStatus
 
 logger = logging.getLogger(__name__)
 
+OPEN_AGAIN_S = 2.0
+"""Between two attempts to open a store on a full disk."""
+
 
 class Bootstrap:
     """The open store of a node, and what the node tells its peers about itself.
 
     Attributes:
+        environment, store: open once `join` has returned True.
         known: what this node knows of the others.
         is_new: the cluster was founded by this start.
     """
@@ -38,17 +46,10 @@ class Bootstrap:
         self._config = config
         self._directory = directory
         self._tls = tls
-        self.environment = Environment(
-            config.data / "store",
-            cluster=config.cluster_name,
-            node=config.name,
-            map_bytes=config.store_size_bytes_max,
-            now_ms=now_ms,
-        )
-        self.store = LmdbStore(self.environment, config.cache_bytes_max)
-        self._relations = Relations(self.environment)
-        marks = self._relations.marks()
-        self.known: Mapping[int, Peer] = {node: Peer(mark=mark) for node, mark in marks.items()}
+        self._now_ms = now_ms
+        self._path = config.data / "store"
+        self._past = past_of(directory)
+        self.known: Mapping[int, Peer] = {}
         self.is_new = False
         self._reached: Callable[[], int] = lambda: 0  # highest version that a group has come to
 
@@ -58,7 +59,11 @@ class Bootstrap:
         admin = AdminServer(build(waiting))
         await admin.start([each.dup() for each in http], [each.dup() for each in https], self._tls.for_http)
         try:
-            place = await Joining(self.identity(), self.endpoint, self.peers, waiting.tell, stop).find()
+            if not await self._open_when_there_is_space(waiting.tell, stop):
+                return False
+            place = await Joining(
+                self.identity(), self.endpoint, self.peers, waiting.tell, stop, past=self._past
+            ).find()
         finally:
             await admin.close()
         if place is not None:
@@ -69,7 +74,7 @@ class Bootstrap:
         """From now on the running host knows the peers and the versions. Returns what watches the store's repair."""
         self.known = host.peers
         self._reached = lambda: host.upgrade.reached
-        return Healing(host.groups, self._config.data / "store", self._relations, self.known)
+        return Healing(host.groups, self._path, self._relations, self.known)
 
     def identity(self) -> PeerIdentity:
         """This process, as its peers get to know it."""
@@ -88,7 +93,10 @@ class Bootstrap:
     def _standing(self, node: int) -> Standing:
         """What this node tells another one that asks."""
         known = self.known.get(node, Peer())
-        return Standing(self.environment.uuid, self._relations.founding, known.mark, known.boot)
+        store, founding = self.environment.uuid, self._relations.founding
+        if founding is None:
+            store = offered_store(store, self._past.member_of)
+        return Standing(store, founding, known.mark, known.boot)
 
     @property
     def endpoint(self) -> tuple[str, int]:
@@ -105,20 +113,62 @@ class Bootstrap:
             if node != self._config.node_id
         }
 
+    async def _open_when_there_is_space(self, tell: Callable[[str], None], stop: asyncio.Event) -> bool:
+        """Open the store. A member waits for disk space, because another process would fare no better."""
+        while not stop.is_set():
+            try:
+                self._open()
+            except DiskFull as error:
+                if self._past.member_of is None:
+                    raise
+                tell(f"waits for disk space: {error}")
+                with contextlib.suppress(TimeoutError):
+                    await asyncio.wait_for(stop.wait(), OPEN_AGAIN_S)
+            else:
+                return True
+        return False
+
+    def _open(self) -> None:
+        if self._past.is_trusted:
+            logger.warning("%s is used as it is, because it has the file %r", self._path, TRUST)
+            (self._path / FAULTS).unlink(missing_ok=True)
+            self._open_store().environment.close_and_drop_journal()
+        self.store = self._open_store()
+        self.environment = self.store.environment
+        self._relations = Relations(self.environment)
+        self.known = {node: Peer(mark=mark) for node, mark in self._relations.marks().items()}
+
+    def _open_store(self) -> LmdbStore:
+        config = self._config
+        environment = Environment(
+            self._path,
+            cluster=config.cluster_name,
+            node=config.name,
+            map_bytes=config.store_size_bytes_max,
+            now_ms=self._now_ms,
+        )
+        return LmdbStore(environment, config.cache_bytes_max)
+
     def _take_place(self, place: Place) -> None:
         """Go on above what other nodes remember of this one, and create the groups that the store lacks."""
         config, environment = self._config, self.environment
         environment.begin_above(place.boot)
         is_founder = place.founding.is_founder(config.node_id, environment.uuid)
+        if self._past.is_trusted:
+            pass_over(environment, place.mark)
+            (self._path / TRUST).unlink()
+            sync_folder(self._path)
         if self._relations.founding is None:
+            # A former member's empty store may be a copy of the founder's, from before all that the node promised.
+            is_founder = is_founder and self._past.member_of is None
             pass_over(environment, place.mark)
             self._relations.found(place.founding)
-            self._directory.keep_identity()
             self.is_new = is_founder
             if not is_founder:
                 logger.warning(
                     "the store is empty, but the cluster is not new: the other nodes give their state to this one"
                 )
+        self._directory.keep_identity(place.founding.cluster)
         nodes = tuple(range(1, len(config.members) + 1))
         for group in range(config.shards + 1):
             configuration = first_configuration(group, nodes, config.replicas)

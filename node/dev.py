@@ -21,7 +21,7 @@ from node.commands.request import RequestError
 from node.config import Config, ConfigError, load
 from node.memory import usable_bytes
 from node.show import Json, fetch
-from node.startup import StartupError, is_running, lock_directory, read_pid, write_file
+from node.startup import StartupError, is_running, lock_directory, read_pid, write_file, write_pid
 from node.tls.authority import Authority
 
 HOST = "127.0.0.1"
@@ -79,7 +79,7 @@ def run_dev(options: DevOptions) -> int:
         return _restart(options.data, options.restart)
     lock = lock_directory(options.data)
     try:
-        write_file(options.data / "warren.pid", f"{os.getpid()}\n")
+        write_pid(options.data, is_needed=False)
         names = _names(options)
         _make_secret(_secret_file(options.data))
         files = [_write_config(options, names, number) for number in range(len(names))]

@@ -1,6 +1,6 @@
-"""What a node does with a store that it cannot trust: it sets the store aside and begins anew with an empty one.
+"""What a node does with a store that it cannot trust: it quarantines the store and begins anew with an empty one.
 
-The other nodes then give it back what it lacks (docs/adr/0027-disks-heal.md).
+The other nodes then give it back what it lacks (ADR 27). If they cannot, an operator can put the store back (ADR 46).
 """
 
 import asyncio
@@ -13,11 +13,12 @@ from pathlib import Path
 from typing import NoReturn
 
 from cluster.balance import Peer
+from cluster.founding import is_replaced
 from cluster.group import Group
 from node.config import Config
-from node.startup import StartupError
-from node.store.errors import DamagedStore
-from node.store.quarantine import place_aside, remove_set_aside, set_aside
+from node.startup import DataDirectory, Past, StartupError, stored_cluster_id
+from node.store.errors import DamagedStore, StoreError
+from node.store.quarantine import cluster_of, discard, quarantine, quarantined
 from node.store.relations import Relations
 
 logger = logging.getLogger(__name__)
@@ -26,6 +27,8 @@ AGAIN_S_MIN = 30
 """A disk that damages a new store within this time damages the next one too."""
 REMEMBER_LOOKS = 10
 """So many looks lie between two times at which what is remembered of other nodes is written down."""
+TRUST = "trust"
+"""An operator makes this file in a store to have it used, although it is older than what other nodes remember."""
 
 
 class Healing:
@@ -47,18 +50,18 @@ class Healing:
         self._peers = peers
         self._marks: dict[int, int] = {}  # as written down
         self._looks = 0
-        self._is_ill = place_aside(store).exists() or self._in_doubt > 0
+        self._is_ill = bool(quarantined(store)) or self._in_doubt > 0
         self._work: asyncio.Future[None] | None = None
 
     def look(self) -> None:
-        """Delete the store that was set aside once every group is whole; write down what is new of other nodes."""
+        """Delete quarantined stores once every group is whole; write down what is new of other nodes."""
         self._looks += 1
         if self._work is not None and not self._work.done():
             return
         if self._is_ill and not self._in_doubt:
             self._is_ill = False
             logger.info("all %d groups of this node are whole", len(self._groups))
-            self._begin(remove_set_aside, self._path)
+            self._begin(self._end_quarantines)
         elif self._looks % REMEMBER_LOOKS == 0:
             self._begin(self._remember)
 
@@ -73,6 +76,20 @@ class Healing:
     def _begin(self, work: Callable[..., None], *args: object) -> None:
         self._work = asyncio.get_running_loop().run_in_executor(None, work, *args)
 
+    def _end_quarantines(self) -> None:
+        founding = self._relations.founding
+        assert founding is not None
+        for place in quarantined(self._path):
+            if not is_replaced(cluster_of(place), founding, self._in_doubt):
+                logger.warning(
+                    "%s is kept: it may be of another cluster; delete it if nobody needs it", place
+                )
+                continue
+            try:
+                discard(place)
+            except StoreError as error:
+                logger.warning("%s", error)
+
     def _remember(self) -> None:
         marks = {node: peer.mark for node, peer in self._peers.items()}
         if marks != self._marks:
@@ -80,27 +97,41 @@ class Healing:
             self._marks = marks
 
 
+def past_of(directory: DataDirectory) -> Past:
+    """Find out whether the node of a directory has been a member of a cluster, whatever its store holds."""
+    store = directory.path / "store"
+    kept = quarantined(store)
+    member_of = None
+    if directory.has_identity or kept:
+        member_of = directory.identity.cluster_id or next(filter(None, map(cluster_of, kept)), "")
+    way_back = f"put {kept[0]} back as {store}" if kept else f"restore {store} from a backup"
+    advice = (
+        f"start such a node; or stop this one and {way_back}; "
+        "or give the data up and empty the data directories of all nodes (docs/operating/lost-disk.md)"
+    )
+    return Past(member_of, advice, is_trusted=(store / TRUST).exists())
+
+
 def begin_anew(config: Config, damage: DamagedStore) -> NoReturn:
-    """Set the store aside, and start this program again in the same process.
+    """Quarantine the store, and start this program again in the same process.
 
     Raises:
-        StartupError: there is no other node that could help, or the last time was a moment ago.
+        StartupError: there is no other node that could help, the last time was a moment ago, or the disk refuses.
     """
     if len(config.members) == 1:
         raise StartupError(
             f"{damage}; no other node has a copy: restore the data directory from a backup"
         ) from damage
     store = config.data / "store"
-    if _was_set_aside_just_now(store):
+    if any(time.time() - place.stat().st_mtime < AGAIN_S_MIN for place in quarantined(store)):
         raise StartupError(f"{damage}, as it was a moment ago: look at the disk of {config.data}") from damage
-    logger.warning("%s; this node begins anew with what the other nodes have", damage)
-    set_aside(store)
+    try:
+        (store / TRUST).unlink(missing_ok=True)
+        place = quarantine(store, stored_cluster_id(config.data))
+    except (OSError, StoreError) as error:
+        raise StartupError(f"{damage}; {error}") from error
+    logger.warning(
+        "%s; this node begins anew with what the other nodes have, and keeps %s until then", damage, place
+    )
     logging.shutdown()
     os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])  # noqa: S606 - the very same command
-
-
-def _was_set_aside_just_now(store: Path) -> bool:
-    try:
-        return time.time() - place_aside(store).stat().st_mtime < AGAIN_S_MIN
-    except FileNotFoundError:
-        return False

@@ -12,10 +12,11 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from cluster.founding import Founding, Standing, decide
+from cluster.founding import NO_STORE, Founding, Standing, decide
 from cluster.transport.hello import PeerIdentity
 from cluster.transport.meeting import Meeting
 from cluster.transport.server import Endpoint
+from node.startup import Past
 from node.store.errors import DamagedStore
 
 ASK_AGAIN_S = 0.3
@@ -53,6 +54,7 @@ class Joining:
         peers: every other node.
         tell: takes what the node waits for, in words, each time that it changes.
         stop: set when the node is to end.
+        past: what the data directory says of the node, beside its store.
     """
 
     def __init__(
@@ -62,12 +64,15 @@ class Joining:
         peers: Mapping[int, Neighbour],
         tell: Callable[[str], None],
         stop: asyncio.Event,
+        *,
+        past: Past,
     ) -> None:
         self._identity = identity
         self._listen = listen
         self._peers = peers
         self._tell = tell
         self._stop = stop
+        self._past = past
         self._meeting = Meeting(identity, {node: peer.address for node, peer in peers.items()})
 
     async def find(self) -> Place | None:
@@ -80,7 +85,8 @@ class Joining:
         answers = await self._meeting.ask()
         own = self._identity.standing(0)
         if own.founding is not None:
-            self._compare(answers)
+            if not self._past.is_trusted:
+                self._compare(answers)
             return _place(own.founding, answers)
         if answers:
             await self._meeting.listen(*self._listen)
@@ -89,7 +95,9 @@ class Joining:
                 heard = {
                     node: answer if isinstance(answer, Standing) else None for node, answer in answers.items()
                 }
-                founding = decide(self._identity.node, own.store, heard, lambda: str(uuid.uuid4()))
+                founding = decide(
+                    self._identity.node, own.store, heard, lambda: str(uuid.uuid4()), self._past.member_of
+                )
                 if founding is not None:
                     return _place(founding, answers)
                 self._tell(self._awaited(answers))
@@ -109,13 +117,25 @@ class Joining:
 
     def _awaited(self, answers: Answers) -> str:
         """Whom the node waits for."""
-        silent = [
-            f"{self._peers[node].name} {answer}"
-            for node, answer in answers.items()
-            if isinstance(answer, str)
-        ]
+        silent, former, foreign = [], [], []
+        for node, answer in answers.items():
+            name = self._peers[node].name
+            if isinstance(answer, str):
+                silent.append(f"{name} {answer}")
+            elif answer.founding is not None:
+                foreign.append(f"{name} belongs to another cluster of the same name")
+            elif answer.store == NO_STORE:
+                former.append(f"{name} has been a member of a cluster and has lost its store")
+        if self._past.member_of is not None:
+            others = "; ".join(silent + foreign + former) or "no other node has them"
+            return (
+                f"has been a member of a cluster, founds no new one, and waits for a node with its data ({others}): "
+                f"{self._past.advice}"
+            )
         if silent:
-            return f"waits for all nodes, to found the cluster or to find it: {'; '.join(silent)}"
+            return f"waits for all nodes, to found the cluster or to find it: {'; '.join(silent + former)}"
+        if former:
+            return f"founds no new cluster: {'; '.join(former)}; the log of that node says what to do"
         return f"waits for {self._peers[1].name} to found the cluster"
 
 

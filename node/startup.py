@@ -1,22 +1,27 @@
 """What a node claims before it serves: its data directory, with one clear line where it cannot.
 
 The directory holds `warren.lock` (locked while a process uses it), `warren.pid` and `identity.json`, which
-says to which node of which cluster the data belongs. A shell; it knows neither AMQP nor Raft.
+says to which node of which cluster the data belongs. That file outlives the store: by it a node knows that it has been
+a member. A directory that has an identity can be claimed on a full disk. A shell; it knows neither AMQP nor Raft.
 """
 
 import contextlib
 import errno
 import fcntl
 import json
+import logging
 import os
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, dataclass, fields, replace
 from pathlib import Path
 from typing import Self
 
 from node.config import Config
 
+logger = logging.getLogger(__name__)
+
 FORMAT = 1
 IDENTITY = "identity.json"
+NO_SPACE = (errno.ENOSPC, errno.EDQUOT)
 
 
 class StartupError(Exception):
@@ -25,7 +30,11 @@ class StartupError(Exception):
 
 @dataclass(slots=True, frozen=True)
 class DirectoryIdentity:
-    """Whose data a directory holds. Fixed when the cluster is founded."""
+    """Whose data a directory holds. Fixed when the cluster is founded.
+
+    Args:
+        cluster_id: drawn at the founding. Empty until the node has found its cluster, and in files of older releases.
+    """
 
     cluster_name: str
     name: str
@@ -33,12 +42,28 @@ class DirectoryIdentity:
     shards: int
     replicas: int
     format: int = FORMAT
+    cluster_id: str = ""
 
     @classmethod
     def of(cls, config: Config) -> Self:
         """Name the node that the settings describe."""
         names = [peer.name for peer in config.members]
         return cls(config.cluster_name, config.name, names, config.shards, config.replicas)
+
+
+@dataclass(slots=True, frozen=True)
+class Past:
+    """What a data directory says of its node, beside the store.
+
+    Args:
+        member_of: see `cluster.founding.decide`.
+        advice: what an operator can do if no node has the data of that cluster.
+        is_trusted: an operator wants the store to be used, even if other nodes remember a newer one.
+    """
+
+    member_of: str | None
+    advice: str
+    is_trusted: bool
 
 
 class DataDirectory:
@@ -50,11 +75,23 @@ class DataDirectory:
         self.identity = identity
         self._lock = lock
 
-    def keep_identity(self) -> None:
-        """From now on the directory belongs to this node: its cluster is founded."""
-        text = json.dumps(asdict(self.identity), indent=1) + "\n"
-        if not (self.path / IDENTITY).exists() or (self.path / IDENTITY).read_text() != text:
-            write_file(self.path / IDENTITY, text)
+    @property
+    def has_identity(self) -> bool:
+        """Whether a node has been a member of a cluster with this directory. A damaged file proves that, too."""
+        return (self.path / IDENTITY).exists()
+
+    def keep_identity(self, cluster_id: str) -> None:
+        """From now on the directory belongs to this node of this cluster.
+
+        Raises:
+            StartupError: the disk refuses. If it is only full, an older file will do until the next start.
+        """
+        self.identity = replace(self.identity, cluster_id=cluster_id)
+        try:
+            write_file(self.path / IDENTITY, json.dumps(asdict(self.identity), indent=1) + "\n")
+        except OSError as error:
+            if error.errno not in NO_SPACE or not self.has_identity:
+                raise StartupError(f"data directory {self.path}: {describe(error)}") from error
 
     def close(self) -> None:
         """Give the directory back: the pid file goes, the data stays."""
@@ -66,14 +103,14 @@ def claim(config: Config) -> DataDirectory:
     """Lock the data directory of `config`, make it if needed, and check whose it is.
 
     Raises:
-        StartupError: in use, of another node or cluster, not writable, or the disk is full or too small.
+        StartupError: in use, of another node or cluster, not writable, or the disk is full at the first start.
     """
     path = config.data
     lock = lock_directory(path)
     try:
         _check_disk(path, config.disk_free_bytes_min)
         identity = _checked(path, DirectoryIdentity.of(config))
-        write_file(path / "warren.pid", f"{os.getpid()}\n")
+        write_pid(path, is_needed=not (path / IDENTITY).exists())
     except OSError as error:
         os.close(lock)
         raise StartupError(f"data directory {path}: {describe(error)}") from error
@@ -81,6 +118,16 @@ def claim(config: Config) -> DataDirectory:
         os.close(lock)
         raise
     return DataDirectory(path, lock, identity)
+
+
+def write_pid(path: Path, *, is_needed: bool) -> None:
+    """Write `warren.pid`. Unless it is needed, a full disk leaves the directory without one. Raises OSError."""
+    try:
+        write_file(path / "warren.pid", f"{os.getpid()}\n")
+    except OSError as error:
+        if is_needed or error.errno not in NO_SPACE:
+            raise
+        (path / "warren.pid").unlink(missing_ok=True)  # it names a process that has ended
 
 
 def lock_directory(path: Path) -> int:
@@ -107,13 +154,16 @@ def lock_directory(path: Path) -> int:
 
 
 def _check_disk(path: Path, free_bytes_min: int) -> None:
-    """Refuse to wait for more free space than the disk has: every publisher would wait for ever."""
+    """Warn of a minimum of free space that the disk can never have. Consumers can still empty the queues."""
     disk = os.statvfs(path)
     size_bytes = disk.f_blocks * disk.f_frsize
     if free_bytes_min > size_bytes:
-        raise StartupError(
-            f"disk_free_bytes_min is {free_bytes_min >> 20} MiB, but the whole disk of {path} "
-            f"has {size_bytes >> 20} MiB: set it lower, otherwise publishers wait for ever"
+        logger.warning(
+            "disk_free_bytes_min is %d MiB, but the whole disk of %s has %d MiB: "
+            "set it lower, otherwise publishers wait for ever",
+            free_bytes_min >> 20,
+            path,
+            size_bytes >> 20,
         )
 
 
@@ -131,6 +181,7 @@ def _checked(path: Path, wanted: DirectoryIdentity) -> DirectoryIdentity:
     if set(stored.nodes) < set(wanted.nodes):
         # A cluster whose configuration names more nodes goes on with those that it has: its data must not be missing.
         wanted = replace(wanted, nodes=stored.nodes)
+    wanted = replace(wanted, cluster_id=stored.cluster_id)
     for key, value in asdict(wanted).items():
         if getattr(stored, key) != value:
             raise StartupError(
@@ -144,8 +195,8 @@ def _stored_identity(path: Path) -> DirectoryIdentity | None:
     """What the directory says of itself; None if it is new, or if that file is damaged: the store knows it too."""
     file = path / IDENTITY
     if file.exists():
-        with contextlib.suppress(ValueError, TypeError):
-            return DirectoryIdentity(**json.loads(file.read_bytes()))
+        with contextlib.suppress(ValueError, TypeError, KeyError):
+            return _parsed(file)
     own = ("warren.", "lost+found", ".", "store", IDENTITY)
     strangers = [entry for entry in sorted(os.listdir(path)) if not entry.startswith(own)]
     if strangers:
@@ -153,6 +204,25 @@ def _stored_identity(path: Path) -> DirectoryIdentity | None:
             f"data directory {path} holds other files ({strangers[0]}): choose an empty directory"
         )
     return None
+
+
+def _parsed(file: Path) -> DirectoryIdentity:
+    """Read an identity. A later release may add fields within a format."""
+    stored = json.loads(file.read_bytes())
+    if stored["format"] != FORMAT:
+        raise StartupError(
+            f"{file} has format {stored['format']}, this program knows {FORMAT}: run the release that wrote it"
+        )
+    return DirectoryIdentity(
+        **{each.name: stored[each.name] for each in fields(DirectoryIdentity) if each.name in stored}
+    )
+
+
+def stored_cluster_id(path: Path) -> str:
+    """Identity of the cluster to which a data directory belongs; empty if the directory does not say it."""
+    with contextlib.suppress(OSError, ValueError, TypeError, KeyError):
+        return _parsed(path / IDENTITY).cluster_id
+    return ""
 
 
 def read_pid(path: Path) -> int | None:
@@ -180,8 +250,12 @@ def is_running(path: Path) -> bool:
 def write_file(file: Path, text: str, *, mode: int = 0o666) -> None:
     """Replace a small file by `text`, wholly or not at all, and make it durable.
 
+    A file that has this text already is left alone, so that this needs no free space.
+
     Args: mode: who may read and write it, less what the umask takes away.
     """
+    if file.is_file() and file.read_bytes() == text.encode():
+        return
     spare = file.with_name(f"{file.name}.new")
     spare.unlink(missing_ok=True)  # one that is left over has the mode of its time
     made = os.open(spare, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, mode)

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from node.store.errors import damaged
 
+FAULTS = "faults"
 FAULTS_MAX = 2
 """This many faults count as damage. A single one may come from the machine's memory, or from a disk that recovers."""
 
@@ -30,7 +31,7 @@ class Faults:
     """
 
     def __init__(self, path: Path) -> None:
-        self._path = path / "faults"
+        self._path = path / FAULTS
         text = self._path.read_text(errors="replace") if self._path.exists() else ""
         here = Path(__file__).parent
         found = [fault for fault in _FAULT.findall(text) if Path(fault[1]).parent == here]

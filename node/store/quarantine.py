@@ -1,50 +1,72 @@
-"""Moves a damaged store out of the way, so that the node can begin anew with the state that the other nodes have.
+"""Moves a store that cannot be trusted out of the way, and keeps it until its own cluster has given the data back.
 
-The damaged store is kept beside its old place. If the other nodes lack something too, people can still examine it.
+The verdict on a store may be wrong, and may be the same on all nodes. So a quarantine changes nothing in the store,
+and never replaces an earlier one. It only adds a label that names the store's cluster (ADR 46).
 """
 
+import contextlib
 import os
-import shutil
 from pathlib import Path
 
 from node.store.errors import StoreError
 
 SUFFIX = ".damaged"
+LABEL = "cluster"
+QUARANTINES_MAX = 3
+"""A disk that damages one store after the other must not be filled with them."""
 
 
-def set_aside(path: str | Path) -> None:
-    """Move the directory of a store out of the way, durably.
+def quarantine(store: Path, cluster: str) -> Path:
+    """Move the directory of a store out of the way, durably. Returns its new place.
 
-    Only the first damaged store is kept. Later ones never had all data.
+    Args:
+        cluster: identity of the cluster to which the store belongs; empty if that is not known.
+
+    Raises:
+        StoreError: the disk refuses, or too many stores are in quarantine already.
+    """
+    place = next((place for place in _places(store) if not place.exists()), None)
+    if place is None:
+        raise StoreError(
+            f"{store} is damaged, and {QUARANTINES_MAX} earlier stores are in quarantine beside it: "
+            f"check the disk, and move {store}{SUFFIX}* to another one"
+        )
+    try:
+        with contextlib.suppress(OSError):  # without a label the store is only kept longer
+            (store / LABEL).write_text(cluster)
+        store.rename(place)
+        os.utime(place)  # its time tells when this happened
+        sync_folder(store.parent)
+    except OSError as error:
+        raise StoreError(f"damaged store {store} cannot be moved to {place}: {error}") from error
+    return place
+
+
+def quarantined(store: Path) -> list[Path]:
+    """The stores that were moved away from this path and are still kept."""
+    return [place for place in _places(store) if place.exists()]
+
+
+def cluster_of(place: Path) -> str:
+    """Identity of the cluster to which a quarantined store belongs; empty if that is not known."""
+    try:
+        return (place / LABEL).read_text(errors="replace")
+    except OSError:
+        return ""
+
+
+def discard(place: Path) -> None:
+    """Delete a quarantined store. Its label goes last, so the next start finishes what a crash interrupts.
 
     Raises:
         StoreError: the disk refuses.
     """
-    path = Path(path)
-    aside = place_aside(path)
     try:
-        if aside.exists():
-            shutil.rmtree(path)
-        else:
-            path.rename(aside)
-        os.utime(aside)  # its time tells when this last happened
-        sync_folder(path.parent)
+        for file in sorted(place.iterdir(), key=lambda file: file.name == LABEL):
+            file.unlink()
+        place.rmdir()
     except OSError as error:
-        raise StoreError(f"damaged store {path} cannot be moved to {aside}: {error}") from error
-
-
-def remove_set_aside(path: str | Path) -> None:
-    """Delete the store that `set_aside` has kept for this path, if there is one.
-
-    Raises:
-        StoreError: the disk refuses.
-    """
-    aside = place_aside(Path(path))
-    try:
-        if aside.exists():
-            shutil.rmtree(aside)
-    except OSError as error:
-        raise StoreError(f"damaged store {aside} cannot be removed: {error}") from error
+        raise StoreError(f"damaged store {place} cannot be removed: {error}") from error
 
 
 def sync_folder(path: Path) -> None:
@@ -56,6 +78,6 @@ def sync_folder(path: Path) -> None:
         os.close(fd)
 
 
-def place_aside(path: Path) -> Path:
-    """Where `set_aside` puts the store of this path."""
-    return path.with_name(path.name + SUFFIX)
+def _places(store: Path) -> list[Path]:
+    endings = ["", *(f".{number}" for number in range(2, QUARANTINES_MAX + 1))]
+    return [store.with_name(store.name + SUFFIX + ending) for ending in endings]

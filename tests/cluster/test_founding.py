@@ -1,6 +1,8 @@
 """A cluster is founded once, when all of its nodes are there, and a node with an empty store finds its cluster."""
 
-from cluster.founding import Founding, Standing, decide
+import pytest
+
+from cluster.founding import NO_STORE, Founding, Standing, decide, is_replaced, offered_store
 
 KNOWN = Founding("c1", ("s1", "s2", "s3"))
 
@@ -34,6 +36,34 @@ def test_node_joins_the_cluster_that_somebody_knows() -> None:
 def test_single_node_founds_at_once() -> None:
     """There is nobody to ask."""
     assert decide(1, "s1", {}, draw) == Founding("new", ("s1",))
+
+
+@pytest.mark.parametrize("member_of", ["c1", ""])
+def test_former_member_founds_no_cluster(member_of: str) -> None:
+    """Neither alone nor with new nodes, even if it does not know which cluster it was a member of."""
+    assert decide(1, "s1", {}, draw, member_of) is None
+    assert decide(1, "s1", {2: Standing("s2", None)}, draw, member_of) is None
+
+
+def test_new_node_founds_no_cluster_with_a_former_member() -> None:
+    """The first node has lost its whole volume, and the quarantined store of another one has the data."""
+    others = {2: Standing("s2", None), 3: Standing(offered_store("s3", "c1"), None)}
+    assert decide(1, "s1", others, draw) is None
+
+
+def test_former_member_joins_only_its_own_cluster() -> None:
+    other = Standing("s2", Founding("c2", (NO_STORE, "s2", "s3")))
+    assert decide(1, "x", {2: other, 3: None}, draw, "c1") is None
+    assert decide(1, "x", {2: other, 3: Standing("s3", KNOWN)}, draw, "c1") == KNOWN
+
+
+@pytest.mark.parametrize(
+    ("cluster", "in_doubt", "expected"), [("c1", 0, True), ("c1", 1, False), ("c2", 0, False), ("", 0, False)]
+)
+def test_quarantined_store_is_replaced_only_by_all_data_of_its_cluster(
+    cluster: str, in_doubt: int, expected: bool
+) -> None:
+    assert is_replaced(cluster, KNOWN, in_doubt) == expected
 
 
 def test_only_the_store_of_the_founding_is_a_founder() -> None:

@@ -9,7 +9,7 @@ import pytest
 from node.addresses import Address
 from node.config import Config, load
 from node.sockets import listen
-from node.startup import StartupError, claim, is_running, read_pid
+from node.startup import StartupError, claim, is_running, read_pid, stored_cluster_id
 
 
 def config(path: Path, **flags: str) -> Config:
@@ -19,7 +19,7 @@ def config(path: Path, **flags: str) -> Config:
 def founded(settings: Config) -> None:
     """A start that founds a cluster, and its end."""
     directory = claim(settings)
-    directory.keep_identity()
+    directory.keep_identity("c1")
     directory.close()
 
 
@@ -41,10 +41,13 @@ def test_directory_is_claimed_and_given_back(tmp_path: Path) -> None:
     claim(settings).close()
 
 
-def test_free_space_that_the_disk_can_never_have_is_refused(tmp_path: Path) -> None:
-    """Such a node would start, and every publisher would wait for ever."""
+def test_free_space_that_the_disk_can_never_have_is_named(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    """The node starts, so that consumers get their messages, but every publisher waits for ever."""
     settings = config(tmp_path, disk_free_bytes_min="900T", store_size_bytes_max="999T")
-    text = refusal(settings)
+    claim(settings).close()
+    (text,) = caplog.messages
     assert text.startswith(
         f"disk_free_bytes_min is {settings.disk_free_bytes_min >> 20} MiB, but the whole disk"
     )
@@ -112,6 +115,27 @@ def test_full_disk_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> 
 
     monkeypatch.setattr(os, "fsync", fail)
     assert refusal(config(tmp_path)) == f"data directory {tmp_path}/data: no space left on the disk"
+
+
+def test_member_claims_its_directory_on_a_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """It does without a pid file, and keeps the identity that it has."""
+
+    def fail(_file: int) -> None:
+        raise OSError(28, "No space left on device")
+
+    founded(config(tmp_path))
+    monkeypatch.setattr(os, "fsync", fail)
+    directory = claim(config(tmp_path))
+    directory.keep_identity("c2")
+    assert (read_pid(directory.path), stored_cluster_id(directory.path)) == (None, "c1")
+    directory.close()
+
+
+def test_identity_of_a_later_format_is_refused_and_kept(tmp_path: Path) -> None:
+    """It is not taken for a damaged one, which would be written anew."""
+    founded(config(tmp_path))
+    (tmp_path / "data" / "identity.json").write_text('{"format": 2}')
+    assert "has format 2, this program knows 1" in refusal(config(tmp_path))
 
 
 def test_port_in_use_is_named() -> None:

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from node.store.errors import StoreError
-from node.store.quarantine import place_aside, remove_set_aside, set_aside
+from node.store.quarantine import QUARANTINES_MAX, cluster_of, discard, quarantine, quarantined
 
 
 def made(path: Path, content: str) -> Path:
@@ -14,35 +14,40 @@ def made(path: Path, content: str) -> Path:
     return path
 
 
-def test_a_store_that_is_set_aside_makes_room_and_is_kept(tmp_path: Path) -> None:
+def test_quarantined_store_makes_room_and_names_its_cluster(tmp_path: Path) -> None:
     """The next start finds no store, and an operator finds the old one."""
     store = made(tmp_path / "store", "first")
-    set_aside(store)
-    aside = place_aside(store)
-    assert not store.exists()
-    assert (aside / "data.mdb").read_text() == "first"
-    assert aside.parent == tmp_path
+    place = quarantine(store, "c1")
+    assert list(tmp_path.iterdir()) == quarantined(store) == [tmp_path / "store.damaged"]
+    assert ((place / "data.mdb").read_text(), cluster_of(place)) == ("first", "c1")
 
 
-def test_only_the_first_store_is_kept(tmp_path: Path) -> None:
-    """What came after it never had everything, and a disk that damages every store is not filled by them."""
-    for content in ("first", "second"):
-        set_aside(made(tmp_path / "store", content))
-    (aside,) = tmp_path.iterdir()
-    assert (aside / "data.mdb").read_text() == "first"
-
-
-def test_what_was_set_aside_is_removed_and_the_store_stays(tmp_path: Path) -> None:
-    """Once the node is whole again; twice does no harm."""
+def test_no_quarantine_replaces_another_one(tmp_path: Path) -> None:
+    """Any of them may hold the only good copy of something. When there are too many, the last store stays in place."""
     store = tmp_path / "store"
-    set_aside(made(store, "first"))
+    contents = [str(number) for number in range(QUARANTINES_MAX)]
+    for content in contents:
+        quarantine(made(store, content), "c1")
+    with pytest.raises(StoreError, match="earlier stores are in quarantine"):
+        quarantine(made(store, "last"), "c1")
+    assert [(place / "data.mdb").read_text() for place in (*quarantined(store), store)] == [*contents, "last"]
+
+
+def test_store_that_an_older_release_quarantined_names_no_cluster(tmp_path: Path) -> None:
+    """So no cluster can claim to have replaced it."""
+    made(tmp_path / "store.damaged", "first")
+    assert [cluster_of(place) for place in quarantined(tmp_path / "store")] == [""]
+
+
+def test_discarded_store_goes_and_the_new_one_stays(tmp_path: Path) -> None:
+    store = tmp_path / "store"
+    place = quarantine(made(store, "first"), "c1")
     made(store, "second")
-    for _ in range(2):
-        remove_set_aside(store)
+    discard(place)
     assert list(tmp_path.iterdir()) == [store]
 
 
-def test_a_store_that_is_not_there_cannot_be_set_aside(tmp_path: Path) -> None:
+def test_store_that_is_not_there_cannot_be_quarantined(tmp_path: Path) -> None:
     """The reason is one line that names the directory."""
     with pytest.raises(StoreError, match=r"damaged store .*store cannot be moved"):
-        set_aside(tmp_path / "store")
+        quarantine(tmp_path / "store", "c1")
