@@ -9,6 +9,7 @@ While a transfer runs, the sender makes no newer checkpoint and trims no row of 
 one state, without a long read transaction. A transfer that stands still is given up and offered anew.
 """
 
+from array import array
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
@@ -68,7 +69,7 @@ class SnapshotSender:
         """Yields None as long as the next part is not complete."""
         number = size = 0
         entries: list[Entry] = []
-        for index in [i for i in store.stored_below(self.group, self.meta.index) if i > applied]:
+        for index in array("Q", (i for i in store.stored_below(self.group, self.meta.index) if i > applied)):
             try:
                 while (entry := _read(read, self.group, index)) is None:
                     yield None

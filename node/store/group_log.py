@@ -5,10 +5,13 @@ when it is noted. It is settled when it is durable in the journal, and folded wh
 module shows its effect. Once it is settled, only the spots of its entries stay in memory.
 """
 
+import heapq
+from array import array
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
+from itertools import groupby
 from typing import Any, TypeVar
 
 from cluster.ports import Compacted, GroupWrite, Unavailable
@@ -146,7 +149,8 @@ class GroupLog:
 
     def stored_below(self, index: int) -> Iterator[int]:
         """Indexes of all rows at or below `index`, ascending. Rows whose trim is under way are among them."""
-        found = {*self._live, *self._fresh}
+        fresh = sorted(stored for stored in {*self._live, *self._fresh} if stored <= index)
+        in_log, beside = array("Q"), array("Q")  # there may be millions
         hidden = min((start for _, start in self._hidden), default=index + 1)
         with self._environment.reading() as txn:
             with txn.cursor(self._log) as cursor:
@@ -155,7 +159,7 @@ class GroupLog:
                     if stored > index or stored >= hidden:
                         break
                     if piece == 0:
-                        found.add(stored)
+                        in_log.append(stored)
             with txn.cursor(self._environment.tables[b"live"]) as cursor:
                 more = cursor.set_range(keys.live_key(self._group, 0))
                 while more:
@@ -163,9 +167,9 @@ class GroupLog:
                     if group != self._group or stored > index:
                         break
                     if piece == 0:
-                        found.add(stored)
+                        beside.append(stored)
                     more = cursor.next()
-        return iter(sorted(stored for stored in found if stored <= index))
+        return (stored for stored, _ in groupby(heapq.merge(in_log, beside, fresh)))
 
     def rows(self) -> Iterator[tuple[bytes, bytes]]:
         """The saved state in key order, as of this call. Raises CorruptRow."""
