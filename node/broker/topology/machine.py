@@ -66,6 +66,7 @@ class TopologyMachine(PoliciesMachine):
     """
 
     version: int = NEWEST
+    is_save_due = False  # only commands change it
 
     def __init__(self, local_node: int) -> None:
         super().__init__()
