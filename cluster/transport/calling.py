@@ -1,5 +1,7 @@
 """How a call to a peer begins: both ends prove that they know the secret, then come the hello and its answer."""
 
+import contextlib
+from collections.abc import Callable
 from typing import TypeAlias
 
 import grpc
@@ -8,6 +10,7 @@ from cluster.origin import BOOT_MAX
 from cluster.ports import MARK_MAX
 from cluster.transport.channels import tls_failure
 from cluster.transport.hello import EXCHANGE, SERVICE, PeerIdentity, hello_frame
+from cluster.transport.hints import HINTS_KEY, decode_hints
 from cluster.transport.proof import (
     ANSWER_KEY,
     CHALLENGE_BYTES,
@@ -27,6 +30,14 @@ Exchange: TypeAlias = (
 )
 """The gRPC method by which nodes open streams (peer.proto). It has nothing to do with the exchanges of AMQP."""
 
+OnHint = Callable[[int, str], None]
+"""Gets the number of a node, and an IP address at which it may be (hints.py)."""
+
+OLDER_RELEASE = (
+    "runs an older release, which has no cluster_secret and cannot talk to this one: "
+    "stop all nodes, then start them together with the new release"
+)
+
 
 class RefusedError(Exception):
     """The peer does not talk to this node. The text continues a sentence that begins with the name of the peer.
@@ -41,11 +52,11 @@ class RefusedError(Exception):
 
 
 class NotThePeerError(RefusedError):
-    """Somebody else listens at this address."""
+    """Whoever listens at this address has not proved to be the peer."""
 
 
 async def greet(
-    identity: PeerIdentity, node: int, channel: grpc.aio.Channel, lane: pb.Lane
+    identity: PeerIdentity, node: int, channel: grpc.aio.Channel, lane: pb.Lane, on_hint: OnHint
 ) -> tuple[Call, pb.Answer]:
     """Open a stream to a peer, and say hello. Returns the stream and the peer's answer.
 
@@ -59,6 +70,8 @@ async def greet(
         f"/{SERVICE}/{EXCHANGE}", request_serializer=None, response_deserializer=pb.Answer.FromString
     )
     call = await _prove(identity, node, exchange, lane)
+    for other, address in decode_hints(_header(await call.initial_metadata(), HINTS_KEY)).items():
+        on_hint(other, address)
     await call.write(hello_frame(identity, node, lane).SerializeToString())
     answer = await call.read()
     if not isinstance(answer, pb.Answer):
@@ -76,8 +89,14 @@ async def _prove(identity: PeerIdentity, peer: int, exchange: Exchange, lane: pb
     """Open a stream on which both ends have proved to know the secret (proof.py)."""
     secret = identity.secret
     asked = exchange()
+    # A release without a secret would wait for a hello. If none can come, it ends the call with OK and no challenge.
+    with contextlib.suppress(grpc.aio.AioRpcError, grpc.aio.InternalError):  # the status of the call says why
+        await asked.wait_for_connection()
+        await asked.done_writing()
     challenge = _header(await asked.trailing_metadata(), CHALLENGE_KEY)
     if len(challenge) != CHALLENGE_BYTES:
+        if await asked.code() is grpc.StatusCode.OK:
+            raise NotThePeerError(OLDER_RELEASE)
         if (reason := tls_failure(await asked.details() or "")) and identity.certificate is not None:
             raise NotThePeerError(reason)
         raise ConnectionResetError(f"no challenge but {await asked.code()}")

@@ -9,7 +9,8 @@ import re
 import grpc
 
 from cluster.transport.certificate import PeerCertificate
-from cluster.transport.hello import CHANNEL_OPTIONS, PeerIdentity, TransportError
+from cluster.transport.hello import CHANNEL_OPTIONS, CONTROL, CONTROL_OPTIONS, PeerIdentity, TransportError
+from cluster.wire import peer_pb2 as pb
 
 _FAILURE = re.compile(r"(?:OPENSSL_internal:|UNAUTHENTICATED: |(?=Peer name ))(.+?)(?:: OK)?$")
 """Where gRPC's account of a connection tells what was wrong with TLS."""
@@ -20,19 +21,21 @@ def target_of(host: str, port: int) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
-def open_channel(identity: PeerIdentity, host: str, port: int, *, name: str = "") -> grpc.aio.Channel:
-    """A connection to a peer. It begins with the first call.
+def open_channel(
+    identity: PeerIdentity, address: str, port: int, lane: pb.Lane, *, name: str
+) -> grpc.aio.Channel:
+    """A connection to a peer at an IP address. It begins with the first call.
 
     Args:
-        name: what the certificate of the peer must name, if that is not the host.
+        name: what the certificate of the peer must name.
     """
-    target = target_of(host, port)
+    target = target_of(address, port)
+    options: list[tuple[str, int | str]] = [*(CONTROL_OPTIONS if lane == CONTROL else CHANNEL_OPTIONS)]
     if identity.certificate is None:
-        return grpc.aio.insecure_channel(target, options=CHANNEL_OPTIONS)
+        return grpc.aio.insecure_channel(target, options=options)
     certificate, key, authority = identity.certificate.content
     credentials = grpc.ssl_channel_credentials(authority, key, certificate)
-    options: list[tuple[str, int | str]] = [*CHANNEL_OPTIONS]
-    if name not in ("", host):
+    if name != address:
         options.append(("grpc.ssl_target_name_override", name))
     return grpc.aio.secure_channel(target, credentials, options=options)
 

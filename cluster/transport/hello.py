@@ -25,9 +25,10 @@ BULK: pb.Lane = pb.LANE_BULK
 ASK: pb.Lane = pb.LANE_UNSPECIFIED
 """Not a lane: the caller only wants the answer to its hello."""
 
-KEEPALIVE_MS = 2_000
+KEEPALIVE_MS = 1_000
 KEEPALIVE_TIMEOUT_MS = 3_000
-"""A silent peer's link breaks about 5 s after its last sign of life; a dead process breaks it at once."""
+"""A silent peer's link breaks at most 4 s after its last sign of life; a dead process breaks it at once. A thread of
+gRPC answers the pings, so a peer whose event loop is busy keeps its links."""
 
 CONNECTIONS_MAX = 256
 """Connections at the same time. A peer has two. Without a limit, strangers could take all file descriptors."""
@@ -48,6 +49,12 @@ CHANNEL_OPTIONS: list[tuple[str, int]] = [
     ("grpc.use_local_subchannel_pool", 1),
     ("grpc.enable_retries", 0),
     ("grpc.enable_http_proxy", 0),
+]
+CONTROL_OPTIONS: list[tuple[str, int]] = [
+    *CHANNEL_OPTIONS,
+    # `keepalive_timeout_ms` only ends a connection whose bytes the peer's kernel does not acknowledge. For the answer
+    # to a ping gRPC waits a minute. That stays so on the bulk lane, where a ping may wait behind megabytes.
+    ("grpc.http2.ping_timeout_ms", KEEPALIVE_TIMEOUT_MS),
 ]
 SERVER_OPTIONS: list[tuple[str, int]] = [
     *_SHARED_OPTIONS,

@@ -7,20 +7,22 @@ connections has no process behind it. So nobody has to wait for a timeout to lea
 import asyncio
 import contextlib
 import logging
-import socket
 from collections.abc import Callable
 from dataclasses import dataclass
+from typing import NamedTuple
 
 import grpc
 
 from cluster.envelope import Envelope
 from cluster.transport.asking import ask
-from cluster.transport.calling import Call, NotThePeerError, RefusedError, greet
+from cluster.transport.calling import Call, OnHint, RefusedError, greet
 from cluster.transport.channels import open_channel, target_of
+from cluster.transport.dialer import BROKEN, Dialer, UnreachableError
 from cluster.transport.hello import BULK, CONTROL, PeerIdentity
-from cluster.transport.knocking import CONNECT_TIMEOUT_MS, Probe, knock, resolve
+from cluster.transport.knocking import CONNECT_TIMEOUT_MS, Probe
 from cluster.transport.lane import RIDE_BYTES_MAX, LinkLane, merge, part
 from cluster.transport.translate import to_bytes
+from cluster.wire import peer_pb2 as pb
 
 _logger = logging.getLogger(__name__)
 
@@ -47,6 +49,15 @@ class LinkEvents:
     refused: Callable[[int, int], None] = lambda _node, _mark: None
 
 
+class _Streams(NamedTuple):
+    """Both lanes, open to one process of the peer. `channels`: of the control lane, and of the bulk lane."""
+
+    channels: list[grpc.aio.Channel]
+    control: Call
+    bulk: Call
+    answer: pb.Answer
+
+
 class Link:
     """Envelopes to one peer.
 
@@ -55,17 +66,26 @@ class Link:
         node: the peer.
         host, port: address at which the peer listens.
         events: what to call when the link goes up or down.
+        on_hint: gets what the peer tells of the addresses of other nodes.
     """
 
-    def __init__(self, identity: PeerIdentity, node: int, host: str, port: int, events: LinkEvents) -> None:
+    def __init__(
+        self,
+        identity: PeerIdentity,
+        node: int,
+        host: str,
+        port: int,
+        events: LinkEvents,
+        *,
+        on_hint: OnHint = lambda _node, _address: None,
+    ) -> None:
         self.node = node
         self.is_up = False
         self.refusal = ""  # text of the last `RefusedError`, as long as it holds
         self.dropped = 0  # envelopes for which there was no room
-        self.caller = ""  # IP address from which the peer has called this node last
+        self.dialer = Dialer(node, host, port, self._report_end)
         self._identity = identity
-        self._host, self._port = host, port
-        self._open_at = host  # where the last probe found somebody
+        self._on_hint = on_hint
         self._events = events
         self._control, self._bulk = LinkLane(), LinkLane()
         self._channel: grpc.aio.Channel | None = None  # of the control lane, while the link is up
@@ -87,8 +107,10 @@ class Link:
                 await self._task
 
     def poke(self) -> None:
-        """There is news of the peer: try to connect at once."""
-        self._poked.set()
+        """There is news of the peer: try to connect at once, unless the link is up."""
+        if not self.is_up:
+            self._poked.set()
+            self.dialer.probe_again()
 
     def send(self, envelope: Envelope) -> bool:
         """Send without waiting. False: the link is down or full, and at least a part of the envelope is lost."""
@@ -124,47 +146,65 @@ class Link:
         retry_ms, loop = RETRY_MS_MIN, asyncio.get_running_loop()
         while True:
             self._poked.clear()
-            probe, began_s = await self._probe(), loop.time()
-            if probe is Probe.OPEN and await self._talk():
-                if loop.time() - began_s > RETRY_MS_MAX / 1000:
+            began_s = loop.time()
+            if (streams := await self._dial()) is not None:
+                up_s = loop.time()
+                await self._talk(streams)
+                began_s = loop.time()
+                if began_s - up_s > RETRY_MS_MAX / 1000:
                     # Only after a link that lasted: the peer may end each link at once, because of what this node says
                     # on it.
                     retry_ms = RETRY_MS_MIN
-                probe = await self._probe()  # the link was up: find out at once whether the process has ended
-                if probe is Probe.OPEN:
-                    await asyncio.sleep(DYING_MS / 1000)
-                    probe = await self._probe()
-            if probe is not Probe.OPEN:
-                self.refusal = ""
-            if probe is Probe.REFUSED:
-                self._events.down(self.node, True)
+                if await self._has_ended():
+                    self._report_end()
+            # The time of a try counts as backoff: one that met only silence has waited long enough.
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(retry_ms / 1000):
+                async with asyncio.timeout_at(began_s + retry_ms / 1000):
                     await self._poked.wait()
             retry_ms = min(retry_ms * 2, RETRY_MS_MAX)
 
-    async def _probe(self) -> Probe:
-        """Whether anyone listens at the peer's address. gRPC tells a refusal from silence only in the text of an error.
+    async def _dial(self) -> _Streams | None:
+        """Try once to open both lanes, and report why that fails."""
+        try:
+            return await self.dialer.dial(self._connect, CONNECT_TIMEOUT_MS)
+        except UnreachableError:
+            self.refusal = ""
+        except RefusedError as error:
+            self.refusal = str(error)
+            self._complain(f"node {self.node} at {target_of(self.dialer.host, self.dialer.port)} {error}")
+            self._events.refused(self.node, error.mark)
+        except Exception:
+            # Task root: this task must not end, or the node would stay cut off from the peer.
+            _logger.exception("link to node %d", self.node)
+        return None
 
-        A pod comes back with another address, and DNS may tell the old one for half a minute. So the address from which
-        the peer has called counts, too.
-        """
-        self._open_at = self._host
-        addresses: list[str] = []
+    async def _connect(self, address: str) -> _Streams:
+        identity, dialer = self._identity, self.dialer
+        channels = [
+            open_channel(identity, address, dialer.port, lane, name=dialer.host) for lane in (CONTROL, BULK)
+        ]
         try:
             async with asyncio.timeout(CONNECT_TIMEOUT_MS / 1000):
-                addresses = await resolve(self._host, self._port)
-        except (socket.gaierror, UnicodeError) as error:
-            self._complain(f"the name {self._host!r} of node {self.node} is not known: {error}")
-        except (OSError, TimeoutError):
-            pass
-        probe = await knock(addresses, self._port)
-        if probe is Probe.OPEN or self.caller in ("", *addresses):
-            return probe
-        if await knock([self.caller], self._port) is Probe.OPEN:
-            self._open_at = self.caller
-            return Probe.OPEN
-        return probe
+                control, answer = await greet(identity, self.node, channels[0], CONTROL, self._on_hint)
+                bulk, bulk_answer = await greet(identity, self.node, channels[1], BULK, self._on_hint)
+            if answer.boot != bulk_answer.boot:
+                raise ConnectionResetError("the peer has started again between the two hellos")
+        except BaseException:
+            await _close(channels)
+            raise
+        return _Streams(channels, control, bulk, answer)
+
+    async def _has_ended(self) -> bool:
+        """Whether the process to which the link was up has ended. It does not wait for a name server."""
+        probe = await self.dialer.probe_reached()
+        if probe is Probe.OPEN:
+            await asyncio.sleep(DYING_MS / 1000)
+            probe = await self.dialer.probe_reached()
+        return probe is Probe.REFUSED
+
+    def _report_end(self) -> None:
+        if not self._closing and not self.is_up:
+            self._events.down(self.node, True)
 
     def _complain(self, text: str) -> None:
         """Warn, but not again if the next try fails in the same way."""
@@ -172,47 +212,27 @@ class Link:
             self._last_complaint = text
             _logger.warning("%s", text)
 
-    async def _talk(self) -> bool:
-        """Connect, and carry envelopes until the link breaks. Returns whether it was up."""
-        target = target_of(self._host, self._port)
-        control = open_channel(self._identity, self._open_at, self._port, name=self._host)
-        bulk = open_channel(self._identity, self._open_at, self._port, name=self._host)
-        was_up = False
+    async def _talk(self, streams: _Streams) -> None:
+        """Carry envelopes until the link breaks."""
         try:
-            async with asyncio.timeout(CONNECT_TIMEOUT_MS / 1000):
-                control_call, answer = await greet(self._identity, self.node, control, CONTROL)
-                bulk_call, bulk_answer = await greet(self._identity, self.node, bulk, BULK)
-            if answer.boot == bulk_answer.boot:
-                was_up = self.is_up = True
-                self._channel = control
-                self._poked.clear()  # the news was about this connection
-                self._last_complaint = self.refusal = ""
-                self._events.up(self.node, answer.boot, answer.version)
-                await self._carry(control_call, bulk_call)
-        except (grpc.aio.AioRpcError, asyncio.InvalidStateError, TimeoutError, ConnectionError) as error:
+            self.is_up, self._channel = True, streams.channels[0]
+            self._poked.clear()  # the news was about this connection
+            self._last_complaint = self.refusal = ""
+            self._events.up(self.node, streams.answer.boot, streams.answer.version)
+            await self._carry(streams.control, streams.bulk)
+        except BROKEN as error:
             _logger.debug("link to node %d: %r", self.node, error)
-        except RefusedError as error:
-            if isinstance(error, NotThePeerError) and self._open_at != self._host:
-                # Several nodes can call from one address. So the address in `peers` alone says whether this one lives.
-                self.caller = ""
-                self._poked.set()
-                return False
-            self.refusal = str(error)
-            self._complain(f"node {self.node} at {target} {error}")
-            self._events.refused(self.node, error.mark)
         except Exception:
             # Task root: one bad envelope must not end this task, or the node would stay cut off from the peer.
             _logger.exception("link to node %d", self.node)
         finally:
-            if self.is_up:
-                self.is_up, self._channel = False, None
-                self._control.clear()
-                self._bulk.clear()
-                self.dropped = 0
-                if not self._closing:
-                    self._events.down(self.node, False)
-            await asyncio.gather(control.close(), bulk.close())
-        return was_up
+            self.is_up, self._channel = False, None
+            self._control.clear()
+            self._bulk.clear()
+            self.dropped = 0
+            if not self._closing:
+                self._events.down(self.node, False)
+            await _close(streams.channels)
 
     async def _carry(self, control: Call, bulk: Call) -> None:
         """Write the envelopes that wait, until one of the streams ends."""
@@ -230,6 +250,10 @@ class Link:
             for task in tasks:
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
+
+
+async def _close(channels: list[grpc.aio.Channel]) -> None:
+    await asyncio.gather(*[channel.close() for channel in channels])
 
 
 async def _write(call: Call, lane: LinkLane) -> None:

@@ -5,18 +5,18 @@ The node asks whether they know the cluster already. By their answers, cluster/f
 
 import asyncio
 from collections.abc import Mapping
-
-import grpc
+from functools import partial
 
 from cluster.envelope import Envelope
 from cluster.founding import Standing
 from cluster.transport.calling import RefusedError, greet
 from cluster.transport.channels import open_channel
+from cluster.transport.dialer import Dialer, UnreachableError
 from cluster.transport.hello import ASK, PeerIdentity, standing_in
 from cluster.transport.server import Endpoint, PeerServer
 
 ASK_MS_MAX = 1_000
-"""A node that does not answer within this time counts as absent for now."""
+"""For finding an open address of a node, and again for its answer there. After that it counts as absent for now."""
 
 
 class Meeting:
@@ -29,8 +29,8 @@ class Meeting:
 
     def __init__(self, identity: PeerIdentity, peers: Mapping[int, Endpoint]) -> None:
         self._identity = identity
-        self._peers = peers
-        self._server = PeerServer(identity, frozenset(peers), _ignore, lambda _node, _address: None)
+        self._dialers = {node: Dialer(node, *address) for node, address in peers.items()}
+        self._server = PeerServer(identity, frozenset(peers), _ignore, self._take_caller)
 
     async def listen(self, host: str, port: int) -> None:
         """Answer the questions of others from now on. Raises TransportError if the port cannot be had."""
@@ -42,20 +42,31 @@ class Meeting:
 
     async def ask(self) -> dict[int, Standing | str]:
         """Ask all peers at once. Returns the answer of each, or why it has not answered."""
-        found = await asyncio.gather(*[self._ask(node) for node in self._peers])
-        return dict(zip(self._peers, found, strict=True))
+        found = await asyncio.gather(*[self._ask(node) for node in self._dialers])
+        return dict(zip(self._dialers, found, strict=True))
 
     async def _ask(self, node: int) -> Standing | str:
-        host, port = self._peers[node]
-        async with open_channel(self._identity, host, port) as channel:
-            try:
-                async with asyncio.timeout(ASK_MS_MAX / 1000):
-                    _, answer = await greet(self._identity, node, channel, ASK)
-            except RefusedError as error:
-                return str(error)
-            except (grpc.aio.AioRpcError, asyncio.InvalidStateError, TimeoutError, ConnectionError):
-                return "does not answer"
+        try:
+            return await self._dialers[node].dial(partial(self._ask_at, node), ASK_MS_MAX)
+        except RefusedError as error:
+            return str(error)
+        except UnreachableError:
+            return "does not answer"
+
+    async def _ask_at(self, node: int, address: str) -> Standing:
+        dialer = self._dialers[node]
+        channel = open_channel(self._identity, address, dialer.port, ASK, name=dialer.host)
+        async with channel, asyncio.timeout(ASK_MS_MAX / 1000):
+            _, answer = await greet(self._identity, node, channel, ASK, self._take_hint)
         return standing_in(answer)
+
+    def _take_caller(self, node: int, address: str) -> None:
+        if node in self._dialers:
+            self._dialers[node].called_from(address)
+
+    def _take_hint(self, node: int, address: str) -> None:
+        if node in self._dialers:
+            self._dialers[node].seen_at(address)
 
 
 def _ignore(_envelope: Envelope) -> None:

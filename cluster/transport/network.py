@@ -34,7 +34,10 @@ class Network:
         self._listen = listen
         self._events = events
         own_events = LinkEvents(events.up, self._link_down, events.refused)
-        self.links = {node: Link(identity, node, *peers[node], own_events) for node in sorted(peers)}
+        self.links = {
+            node: Link(identity, node, *peers[node], own_events, on_hint=self._take_hint)
+            for node in sorted(peers)
+        }
         self._server = PeerServer(identity, frozenset(peers), receive, self._dial, answers)
 
     @property
@@ -76,10 +79,15 @@ class Network:
         self._events.down(node, refused and not self._server.hears(node))
 
     def _dial(self, node: int, caller: str) -> None:
-        """Try to reach a peer at once, because it has just called from this IP address, or may just have died."""
+        """Try to reach a peer at once, because it has just called from this IP address, or may just have died.
+
+        A call that was refused is news only if its address is: two nodes that refuse each other would never pause.
+        """
         link = self.links.get(node)
-        if link is None:
-            return
-        link.caller = caller or link.caller
-        if not link.is_up:
+        if link is not None and (not caller or link.dialer.called_from(caller) or self._server.hears(node)):
+            link.poke()
+
+    def _take_hint(self, node: int, address: str) -> None:
+        link = self.links.get(node)
+        if link is not None and link.dialer.seen_at(address):
             link.poke()

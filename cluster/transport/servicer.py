@@ -16,6 +16,7 @@ from cluster.transport.asking import Answers
 from cluster.transport.complaints import Complaints
 from cluster.transport.frames import split
 from cluster.transport.hello import ASK, PeerIdentity, answer_to
+from cluster.transport.hints import HINTS_KEY, encode_hints
 from cluster.transport.proof import ANSWER_KEY, CHALLENGE_KEY, CLAIM_KEY, PROOF_KEY, Claim, Gate
 from cluster.transport.translate import from_bytes
 from cluster.wire import peer_pb2 as pb
@@ -36,8 +37,8 @@ class PeerServicer:
         peers: all other nodes of the cluster.
         receive: takes each envelope, and must not block. It raises a ValueError if no sound peer would send the
             envelope.
-        on_news: gets the number and the IP address of a peer that has just opened its control lane. It also gets the
-            number of a peer whose last stream has ended, with an empty address.
+        on_news: gets the number and the IP address of a peer that has just said hello, even if it is refused. It also
+            gets the number of a peer whose last stream has ended, with an empty address.
         answers: answers the questions of peers, in parts.
     """
 
@@ -58,6 +59,7 @@ class PeerServicer:
         self._complaints, self._strangers = Complaints(_logger), Complaints(_logger)
         self._streams: dict[int, int] = {}  # node -> number of open streams
         self._known: dict[str, int] = {}  # connections with a stream of a peer -> the peer
+        self._callers: dict[int, str] = {}  # peer -> IP address from which it has called last
 
     async def exchange(self, _requests: object, context: Context) -> None:
         """Serve one call: turn away a stranger, or take the stream of a peer from its hello to its end."""
@@ -75,9 +77,10 @@ class PeerServicer:
             self._complain(f"ended a stream at {context.peer()}", str(error))
             return
         answer = answer_to(self._identity, self._peers, hello)
-        if hello.lane != ASK and not answer.founding:
-            return  # this node has not found its cluster yet; the caller will try again
-        if answer.refusal or hello.lane == ASK:
+        if answer.refusal or hello.lane == ASK or not answer.founding:
+            self._on_news(hello.node, _ip_address(context.peer()))
+            if hello.lane != ASK and not answer.founding:
+                return  # this node has not found its cluster yet; the caller will try again
             await context.write(answer)
             if answer.refusal:
                 self._complain(f"refused node {hello.node} at {context.peer()}", answer.refusal)
@@ -137,12 +140,18 @@ class PeerServicer:
             self._turn_away(connection, "it has another cluster_secret, or none")
             context.set_code(grpc.StatusCode.UNAUTHENTICATED)
             return None
-        await context.send_initial_metadata(((ANSWER_KEY, admission.answer), (PROOF_KEY, admission.proof)))
+        proved = ((ANSWER_KEY, admission.answer), (PROOF_KEY, admission.proof))
         node, target = admission.claim[:2]
         if target != self._identity.node:
+            await context.send_initial_metadata(proved)
             # Perhaps a stranger forwards the call of a peer to this node. It must not hear the rest.
             self._complain(f"ended a call of node {node} at {connection}", f"it looks for node {target}")
             return None
+        if node in self._peers:
+            self._callers[node] = _ip_address(connection)
+        others = {peer: address for peer, address in self._callers.items() if peer != node}
+        hints = ((HINTS_KEY, encode_hints(others)),) if others else ()
+        await context.send_initial_metadata((*proved, *hints))
         return admission.claim
 
     def _check_answered(self, connection: str, challenge: bytes) -> None:

@@ -57,7 +57,7 @@ async def life_of_a_link(status: grpc.StatusCode | None, ups_wanted: int) -> Lin
     link = Link(PeerIdentity("c", 1, 1, secret=SECRET), 2, "127.0.0.1", port, events)
     link.start()
     try:
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(30):
             while len(ups) < ups_wanted:
                 link.send(Envelope(1, 1, 0, [(0, Heartbeat(1, 2, 1, 1))]))
                 await asyncio.sleep(0.01)

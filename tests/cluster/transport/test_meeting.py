@@ -3,9 +3,13 @@
 import asyncio
 from dataclasses import replace
 
+import grpc
+import pytest
+
 from cluster.envelope import Envelope
 from cluster.founding import Founding, Standing
-from cluster.transport.hello import PeerIdentity
+from cluster.transport.calling import OLDER_RELEASE
+from cluster.transport.hello import EXCHANGE, SERVICE, PeerIdentity
 from cluster.transport.link import LinkEvents
 from cluster.transport.meeting import Meeting
 from cluster.transport.network import Network
@@ -128,3 +132,29 @@ def test_program_that_is_older_than_the_cluster_gets_no_link() -> None:
             await older.close()
 
     asyncio.run(run())
+
+
+def test_release_without_a_secret_is_named_with_what_to_do(caplog: pytest.LogCaptureFixture) -> None:
+    """Such a node gives no challenge: it waits for a hello, and ends the call if none comes."""
+
+    async def exchange(_requests: object, context: grpc.aio.ServicerContext[bytes, bytes]) -> None:
+        await context.read()
+
+    async def run() -> None:
+        here, there = [("127.0.0.1", port) for port in free_ports(2)]
+        old = grpc.aio.server()
+        method: grpc.RpcMethodHandler[bytes, bytes] = grpc.stream_stream_rpc_method_handler(exchange)
+        old.add_generic_rpc_handlers((grpc.method_handlers_generic_handler(SERVICE, {EXCHANGE: method}),))
+        old.add_insecure_port(f"127.0.0.1:{there[1]}")
+        await old.start()
+        member = Network(identity(1), here, {2: there}, lambda _: None, QUIET)
+        await member.start()
+        try:
+            assert await Meeting(identity(1, founding=None), {2: there}).ask() == {2: OLDER_RELEASE}
+            await until(lambda: member.refusals() == {2: OLDER_RELEASE})
+        finally:
+            await member.close()
+            await old.stop(None)
+
+    asyncio.run(run())
+    assert caplog.text.count(OLDER_RELEASE) == 1

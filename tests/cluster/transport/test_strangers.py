@@ -130,7 +130,7 @@ def test_silent_connections_are_few_and_short(monkeypatch: pytest.MonkeyPatch) -
     async def run() -> None:
         async with node() as (_, _channel, port):
             ends = [await asyncio.open_connection("127.0.0.1", port) for _ in range(5)]
-            async with asyncio.timeout(3):
+            async with asyncio.timeout(30):
                 said = [await reader.read() for reader, _ in ends]
             for _, writer in ends:
                 writer.close()

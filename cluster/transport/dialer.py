@@ -1,0 +1,211 @@
+"""Finds the IP address at which a peer answers, for a link and for the first meeting.
+
+The name in `peers` may have several addresses, of which some are silent. It may also be unknown for half a minute, or
+lead to an old address, as in Kubernetes after a pod has started again. So all addresses are probed at once, and there
+are fallbacks beside those of the name (ADR 48):
+
+- the address at which the peer answered last,
+- the address from which it has called this node,
+- the address from which it has called another node, which that node tells in its answer to a call.
+
+A wrong fallback does no harm, because whoever answers must prove that it is the peer (proof.py). But an address from
+which the peer has only called cannot show that it is dead or wrongly configured: several nodes may call from one.
+"""
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+from functools import partial
+from typing import TypeVar
+
+import grpc
+
+from cluster.transport.calling import NotThePeerError
+from cluster.transport.knocking import Probe, knock
+from cluster.transport.resolver import Resolver
+
+_logger = logging.getLogger(__name__)
+
+HEAD_START_MS = 250
+"""The fallbacks are tried after this time, or as soon as the addresses of the name have failed."""
+
+BROKEN = (grpc.aio.AioRpcError, asyncio.InvalidStateError, TimeoutError, ConnectionError)
+"""What a call raises if its connection fails."""
+
+T = TypeVar("T")
+
+
+class UnreachableError(Exception):
+    """The peer answers at no address."""
+
+
+@dataclass(slots=True)
+class _Attempt:
+    """One call of `Dialer.dial`.
+
+    Args:
+        fallback_s, end_s: when the fallbacks are probed at the latest, and when it is given up; times of the loop.
+        failures: open addresses at which the peer did not answer; with an error if somebody else did.
+    """
+
+    fallback_s: float
+    end_s: float
+    probes: dict[str, asyncio.Task[Probe]] = field(default_factory=dict)
+    failures: dict[str, NotThePeerError | None] = field(default_factory=dict)
+
+    def found(self, address: str) -> Probe:
+        """What the probe of an address has found so far."""
+        probe = self.probes.get(address)
+        return probe.result() if probe is not None and probe.done() else Probe.SILENT
+
+
+class Dialer:
+    """All addresses that a peer may have.
+
+    Args:
+        node: the peer.
+        host, port: as `peers` has them.
+        on_refused: is called when the peer's address refuses connections, which means that its process has ended.
+    """
+
+    def __init__(
+        self, node: int, host: str, port: int, on_refused: Callable[[], None] = lambda: None
+    ) -> None:
+        self.host, self.port = host, port
+        self._node = node
+        self._on_refused = on_refused
+        self._progress = asyncio.Event()  # a look-up or a probe has ended, or there is more to probe
+        self._resolver = Resolver(host, self._resolved)
+        self._reached = ""  # where the peer answered last
+        self._caller = ""  # from where it has called this node
+        self._hint = ""  # from where it has called another node
+        self._wrong: set[str] = set()  # those of the three above at which somebody else answers
+        self._attempt: _Attempt | None = None
+        self._logged_error = ""
+
+    def called_from(self, address: str) -> bool:
+        """Note that the peer has called this node from an IP address. Returns whether the address is new."""
+        is_new, self._caller = address != self._caller, address
+        if is_new:
+            self._wrong.clear()
+        return is_new
+
+    def seen_at(self, address: str) -> bool:
+        """Note that the peer has called another node from an IP address. Returns whether the address is new."""
+        is_new, self._hint = address != self._hint, address
+        if is_new:
+            self._wrong.clear()
+        return is_new
+
+    def probe_again(self) -> None:
+        """Have a `dial` that is under way repeat the probes that have not found an open port."""
+        if (attempt := self._attempt) is not None:
+            for address in [each for each in attempt.probes if attempt.found(each) is not Probe.OPEN]:
+                attempt.probes.pop(address).cancel()
+            self._progress.set()
+
+    async def probe_reached(self) -> Probe:
+        """Probe the address at which the peer answered last. If that refuses, the process that answered has ended."""
+        return await knock(self._reached, self.port)
+
+    async def dial(self, connect: Callable[[str], Awaitable[T]], timeout_ms: int) -> T:
+        """Call `connect` with one open address after the other, and return its first result. One call at a time.
+
+        Args:
+            connect: greets the peer at an IP address, within a time limit of its own.
+            timeout_ms: how long to wait for the look-up and the probes.
+
+        Raises:
+            RefusedError: the peer does not talk to this node, or somebody else answers at the address of its name.
+            UnreachableError
+        """
+        loop = asyncio.get_running_loop()
+        self._resolver.refresh()
+        attempt = self._attempt = _Attempt(
+            loop.time() + HEAD_START_MS / 1000, loop.time() + timeout_ms / 1000
+        )
+        try:
+            while address := await self._next_open(attempt):
+                began_s = loop.time()
+                try:
+                    result = await connect(address)
+                except NotThePeerError as error:
+                    attempt.failures[address] = error
+                    if address in self._fallbacks():
+                        self._wrong.add(address)
+                except BROKEN as error:
+                    attempt.failures[address] = None
+                    _logger.debug("node %d at %s: %r", self._node, address, error)
+                else:
+                    self._reached = address
+                    self._wrong.discard(address)
+                    return result
+                attempt.end_s += (
+                    loop.time() - began_s
+                )  # or one mute address would use up the time of all others
+            raise self._give_up(attempt)
+        finally:
+            self._attempt = None
+            for task in attempt.probes.values():
+                task.cancel()
+            attempt.failures.clear()  # the traceback of an error refers to this frame
+
+    async def _next_open(self, attempt: _Attempt) -> str:
+        """Probe each address as it becomes known, until one is open that has not failed. "": there is none."""
+        loop = asyncio.get_running_loop()
+        while True:
+            self._progress.clear()
+            if address := self._first_open(attempt, self._resolver.addresses):
+                return address
+            has_head_start = loop.time() < attempt.fallback_s and self._is_waiting(attempt)
+            if not has_head_start and (address := self._first_open(attempt, self._fallbacks())):
+                return address
+            if loop.time() >= attempt.end_s or not self._is_waiting(attempt):
+                return ""
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout_at(attempt.fallback_s if has_head_start else attempt.end_s):
+                    await self._progress.wait()
+
+    def _first_open(self, attempt: _Attempt, addresses: list[str]) -> str:
+        for address in addresses:
+            if address not in attempt.probes:
+                probe = attempt.probes[address] = asyncio.create_task(knock(address, self.port))
+                probe.add_done_callback(partial(self._probed, address))
+        untried = [each for each in addresses if each not in attempt.failures]
+        return next((each for each in untried if attempt.found(each) is Probe.OPEN), "")
+
+    def _is_waiting(self, attempt: _Attempt) -> bool:
+        return self._resolver.is_busy or not all(task.done() for task in attempt.probes.values())
+
+    def _give_up(self, attempt: _Attempt) -> Exception:
+        """Say why an attempt has failed.
+
+        If the peer has never answered, one address that refuses does not show that it is dead. It may listen only on
+        another one, which is cut off.
+        """
+        named = self._resolver.addresses
+        for address in named:
+            if (failure := attempt.failures.get(address)) is not None:
+                return failure
+        is_unknown = not self._reached or self._reached in self._wrong
+        if is_unknown and {attempt.found(each) for each in named} - {Probe.UNUSABLE} == {Probe.REFUSED}:
+            self._on_refused()
+        return UnreachableError()
+
+    def _fallbacks(self) -> list[str]:
+        known = dict.fromkeys([self._caller, self._hint, self._reached])
+        return [each for each in known if each not in ("", *self._wrong, *self._resolver.addresses)]
+
+    def _probed(self, address: str, probe: asyncio.Task[Probe]) -> None:
+        self._progress.set()
+        if address == self._reached and not probe.cancelled() and probe.result() is Probe.REFUSED:
+            self._on_refused()
+
+    def _resolved(self) -> None:
+        error = self._resolver.error
+        if error and error != self._logged_error:
+            _logger.warning("the name %r of node %d is not known: %s", self.host, self._node, error)
+        self._logged_error = error
+        self._progress.set()

@@ -1,0 +1,71 @@
+"""Looks up the name of a peer, without making anybody wait for it.
+
+A look-up cannot be cancelled, and takes many seconds if a name server is silent. In a pool of threads it would hold up
+the look-ups of other names, and the end of the process. So each has a daemon thread, and a name has one at a time.
+"""
+
+import asyncio
+import contextlib
+import ipaddress
+import socket
+import threading
+from collections.abc import Callable
+
+ADDRESSES_MAX = 8
+"""Addresses of one name that are tried. Each takes a file descriptor while it is."""
+
+
+def is_ip_address(host: str) -> bool:
+    """Whether a host is an IP address, and not a name."""
+    try:
+        ipaddress.ip_address(host)
+    except ValueError:
+        return False
+    return True
+
+
+def resolve(host: str) -> list[str]:
+    """The IP addresses of a name. It blocks. Raises OSError or UnicodeError."""
+    found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+    return list(dict.fromkeys([str(address[0]) for *_, address in found]))
+
+
+class Resolver:
+    """What is known of one host.
+
+    Args:
+        on_answer: is called in the event loop when a look-up has ended.
+
+    Attributes:
+        addresses: as of the last look-up that has ended.
+        error: why the last look-up failed; "" if it did not.
+        is_busy: a look-up is under way.
+    """
+
+    def __init__(self, host: str, on_answer: Callable[[], None]) -> None:
+        self._host = host
+        self._on_answer = on_answer
+        self._is_name = not is_ip_address(host)
+        self.addresses = [] if self._is_name else [host]
+        self.error = ""
+        self.is_busy = False
+
+    def refresh(self) -> None:
+        """Begin a look-up, unless one is under way: a container or a pod may come back with another address."""
+        if self._is_name and not self.is_busy:
+            loop = asyncio.get_running_loop()
+            threading.Thread(target=self._look_up, args=(loop,), name="resolver", daemon=True).start()
+            self.is_busy = True
+
+    def _look_up(self, loop: asyncio.AbstractEventLoop) -> None:
+        try:
+            addresses, error = resolve(self._host), ""
+        except (OSError, UnicodeError) as failure:
+            addresses, error = [], str(failure)
+        with contextlib.suppress(RuntimeError):  # the loop has been closed meanwhile
+            loop.call_soon_threadsafe(self._take, addresses, error)
+
+    def _take(self, addresses: list[str], error: str) -> None:
+        self.addresses = addresses[:ADDRESSES_MAX]
+        self.error, self.is_busy = error, False
+        self._on_answer()
