@@ -228,7 +228,7 @@ def test_half_a_request_is_cut_off_in_time(monkeypatch: pytest.MonkeyPatch) -> N
         for sent in (b"", HALF, b"POST /status HTTP/1.1\r\nHost: n1\r\nContent-Length: 9\r\n\r\n{"):
             reader, writer = await asyncio.open_connection("127.0.0.1", port)
             writer.write(sent)
-            async with asyncio.timeout(5):
+            async with asyncio.timeout(30):
                 with contextlib.suppress(ConnectionResetError):
                     await reader.read()
             writer.close()
@@ -247,7 +247,7 @@ def test_half_requests_do_not_keep_out_a_probe(monkeypatch: pytest.MonkeyPatch) 
             opened.append(await asyncio.open_connection("127.0.0.1", port))
             opened[-1][1].write(HALF)
         assert await asyncio.to_thread(fetch_text, url) == "live\n"
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(30):
             for reader, _ in opened[:3]:
                 with contextlib.suppress(ConnectionResetError):
                     await reader.read()

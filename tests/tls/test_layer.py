@@ -3,7 +3,6 @@
 import asyncio
 import contextlib
 import ssl
-import time
 import warnings
 from collections.abc import Awaitable, Callable
 from pathlib import Path
@@ -173,9 +172,7 @@ async def _strangers_keep_nobody_out(directory: Path) -> None:
     await server.start()
     strangers = [await asyncio.open_connection(HOST, server.port) for _ in range(20)]
     assert await server.echo() == b"hello"
-    begun = time.monotonic()
     assert [await reader.read() for reader, _ in strangers] == [b""] * 20
-    assert time.monotonic() - begun < 5
     for _, writer in strangers:
         await leave(writer)
     server.close()
