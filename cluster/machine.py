@@ -32,6 +32,8 @@ class StateMachine(Protocol):
 
     version: int
     """The version by which the machine behaves. Its group sets it (version.py); without a log it is the newest one."""
+    is_save_due: bool
+    """Much has changed with hardly any log, as when many timers run out. The group should make a checkpoint soon."""
 
     def blank(self) -> "StateMachine":
         """A new machine of the same kind for the same node, without a state."""
@@ -52,7 +54,7 @@ class StateMachine(Protocol):
         """Every log entry whose data are still needed, by index, with the number of its uses."""
 
     def take_dead(self) -> list[int]:
-        """Indexes that left `live()` since the last call."""
+        """Indexes that left `live()`. If some are kept for the next call, `is_save_due` is true."""
 
     def checkpoint(self, *, full: bool) -> list[Row]:
         """The rows that changed since the last call (all rows if `full`)."""

@@ -27,6 +27,7 @@ class Counter:
     """Counts entries; wants none of them kept."""
 
     version = 1
+    is_save_due = False
 
     def __init__(self) -> None:
         self.applied = 0

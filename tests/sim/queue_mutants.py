@@ -5,10 +5,11 @@ from typing import Any
 
 import pytest
 
-from node.broker.queues import commands, lane, machine, online, pausing, picking
+from node.broker.queues import commands, lane, machine, online, pausing, picking, saving
 from node.broker.queues.base import QueueBase
 from node.broker.queues.consumer import Consumer
 from node.broker.queues.dedup import Window
+from node.broker.queues.machine import QueueMachine
 from node.broker.queues.queue import Queue, Reason
 from node.broker.queues.sources import Source
 from node.session.amqp import channel
@@ -51,7 +52,7 @@ def letters_of_another_leader_are_dropped(patch: Patch) -> None:
         if terms.get((outlets, group)) != term:
             terms[outlets, group] = term
             for uid in letters:
-                first, letter = letters[uid][-1]
+                first, letter = list(letters[uid])[-1]
                 node.submit(group, commands.letters_done(uid, first + letter.run[3] - 1))
         original(outlets, group, letters)
 
@@ -133,14 +134,17 @@ def a_new_consumer_takes_over(patch: Patch) -> None:
 
 def delays_are_over_twice(patch: Patch) -> None:
     """What was released is not deleted from the saved state: after a restart it waits again."""
-    original = Queue.release_delayed
+    original = QueueMachine.checkpoint
 
-    def release(queue: Any, now: int, runs_max: int) -> None:
-        before = dict(queue.dirty_delayed)
-        original(queue, now, runs_max)
-        queue.dirty_delayed = before
+    def checkpoint(machine: Any, *, full: bool) -> list[Any]:
+        sections = (saving.DELAYED, saving.DELAYED_BLOCK, saving.DELAYED_TAKEN)
+        return [
+            (key, value)
+            for key, value in original(machine, full=full)
+            if value is not None or key[:1] != b"Q" or key[9] not in sections
+        ]
 
-    patch.setattr(Queue, "release_delayed", release)
+    patch.setattr(QueueMachine, "checkpoint", checkpoint)
 
 
 def delays_are_over_early(patch: Patch) -> None:

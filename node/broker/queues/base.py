@@ -4,8 +4,10 @@ A command changes a queue and then calls `_follow_up`. That does what may follow
 consumers are served, limits are kept, and the log learns which messages it need not keep any more.
 """
 
+from array import array
 from collections.abc import Iterable, Iterator, KeysView, Mapping
 from heapq import heapify, heappop, heappush
+from itertools import chain
 from typing import NamedTuple
 
 from cluster.machine import Meta, Row
@@ -21,14 +23,16 @@ from node.broker.effects import (
     Reply,
     Slice,
 )
-from node.broker.queues import ahead, gets, online, restoring, saving, sums
+from node.broker.queues import ahead, columns, gets, online, packed, restoring, saving, sums
 from node.broker.queues.assignment import assign
 from node.broker.queues.consumer import Consumer, ConsumerKey
+from node.broker.queues.live import Live
 from node.broker.queues.looking import ConsumerInfo, Seen, Spot, State, attached, first_waiting, look
 from node.broker.queues.online import Review
 from node.broker.queues.pausing import Pause
 from node.broker.queues.queue import Letter, Queue
 from node.broker.queues.runs import COUNT, FIRST, LOG_INDEX, OFFSET, RETURNS, Run, size_of
+from node.broker.version import Behaviour
 
 ASSIGN_SLICES_MAX = 8192
 """Most slices assigned in one `apply`, some 20 ms of work. The rest waits for the next entry (`Duties.unfinished`)."""
@@ -36,6 +40,10 @@ STALE_TIMERS_MAX = 10_000
 """Timers that no queue needs any more stay in the heap. When there are more than this, the heap is made anew."""
 RELEASED_RUNS_MAX = 8192
 """Most delayed runs of a queue that one `apply` makes ready. If more are due, they wait for the next entry."""
+UNSAVED_RUNS_MAX = 65_536
+"""When time, a purge or new arguments have moved so many runs, a checkpoint is due, however short the log is."""
+DEAD_MAX = 65_536
+"""Most indexes that one call of `take_dead` returns."""
 
 
 class Duties(NamedTuple):
@@ -60,6 +68,7 @@ class QueueBase:
 
     Attributes:
         has_duties: whether `duties` would name anything. It is stored, because each turn asks all groups for it.
+        is_save_due: see `cluster.machine.StateMachine`.
         unreviewed: by uid, the first and last entry that the leader must read again; see `online`.
     """
 
@@ -73,8 +82,11 @@ class QueueBase:
         self._consumers: dict[ConsumerKey, tuple[Consumer, Queue]] = {}
         self._sessions: dict[ConsumerKey, dict[ConsumerKey, None]] = {}
         self._local_sessions = 0
-        self._live: dict[int, int] = {}
-        self._dead: list[int] = []
+        self._all_live = Live()
+        self._live = self._all_live.recent
+        self._dead = array("Q")
+        self._unsaved_runs = 0
+        self.is_save_due = False
         self._unfinished: dict[int, None] = {}
         self._lettered: dict[int, None] = {}
         self.unreviewed: dict[int, tuple[int, int]] = {}
@@ -94,9 +106,12 @@ class QueueBase:
 
     def checkpoint(self, *, full: bool) -> list[Row]:
         """Return the rows that changed since the last call, or all rows if `full`. `saving` has the layout."""
+        self._unsaved_runs, self.is_save_due = 0, False
+        self._all_live.pack()
+        in_blocks = self.version >= Behaviour.BLOCKS
         if full:
-            return list(self._changes.all_rows(self._queues, self._expired))
-        return self._changes.changed_rows(self._queues, self._expired)
+            return list(self._changes.all_rows(self._queues, self._expired, in_blocks=in_blocks))
+        return self._changes.changed_rows(self._queues, self._expired, in_blocks=in_blocks)
 
     def restore(self, rows: Iterable[tuple[bytes, bytes]]) -> None:
         """Become the state that `rows` describe, in any order. The store must have exactly these rows.
@@ -105,11 +120,12 @@ class QueueBase:
             ValueError: a row is of another version, or was not made by this machine.
         """
         stored = list(rows)
-        queues, expired = restoring.read(stored)
+        queues, expired = restoring.read(stored, in_blocks=self.version >= Behaviour.BLOCKS)
         self._queues, self._expired = queues, dict.fromkeys(expired)
-        self._consumers, self._sessions, self._dead = {}, {}, []
+        self._consumers, self._sessions, self._dead = {}, {}, array("Q")
+        self._unsaved_runs, self.is_save_due = 0, False
         self._local_sessions = 0
-        self._lettered = {queue.uid: None for queue in queues.values() if queue.letters}
+        self._lettered = {queue.uid: None for queue in queues.values() if queue.letters.run_count}
         self._retimed, self._fed = {}, {}
         self.unreviewed = {queue.uid: queue.unreviewed for queue in queues.values() if queue.unreviewed[1]}
         self._unheard = False
@@ -120,7 +136,8 @@ class QueueBase:
             for consumer in queue.consumers.values():
                 self._remember(consumer, queue)
         self._begin_timers()
-        self._live = saving.live_counts(queues.values())
+        self._all_live = saving.live_counts(queues.values())
+        self._live = self._all_live.recent
         self._unfinished = {
             queue.uid: None for queue in queues.values() if queue.ready_count and queue.service
         }
@@ -137,7 +154,7 @@ class QueueBase:
 
     def live(self) -> Mapping[int, int]:
         """Return log index -> number of live messages; in two queues, a message counts twice. Do not change it."""
-        return self._live
+        return self._all_live
 
     def holding(self, indexes: Iterable[int]) -> dict[int, int]:
         """Return uid -> number of messages in these log entries. This is slow, as it looks at all messages."""
@@ -150,12 +167,14 @@ class QueueBase:
         return found
 
     def take_dead(self) -> list[int]:
-        """Return the indexes that left `live` since the last call, in the order in which they did."""
+        """Return indexes that have left `live`, in the order in which they did. Beyond `DEAD_MAX`, they wait."""
         if not self._dead:
             return []
         # Within its own entry, an index may leave and come back (enqueue, purge, enqueue). Later it cannot.
-        dead = [index for index in dict.fromkeys(self._dead) if index not in self._live]
-        self._dead = []
+        live = self._all_live if self._live.pages else self._live
+        dead = [index for index in dict.fromkeys(self._dead[:DEAD_MAX]) if index not in live]
+        self._dead = self._dead[DEAD_MAX:]
+        self.is_save_due = self.is_save_due or bool(self._dead)
         return dead
 
     # --- read side ---
@@ -181,7 +200,7 @@ class QueueBase:
         """Return what `stored_bytes` does. None: the queue has messages whose bytes it has not counted."""
         queue = self._queues.get(uid)
         if queue is None or not (
-            queue.ready_count or queue.unacked_count or queue.delayed.count or queue.letters
+            queue.ready_count or queue.unacked_count or queue.delayed.count or queue.letters.run_count
         ):
             return 0
         return queue.stored_bytes if queue.counts_bytes and not queue.unreviewed[1] else None
@@ -196,7 +215,7 @@ class QueueBase:
         queue = self._queues.get(uid)
         if queue is None:
             return 0, 0
-        return queue.delayed.count, sum([letter.run[COUNT] for _, letter in queue.letters])
+        return queue.delayed.count, queue.letter_count
 
     def queue_uids(self) -> KeysView[int]:
         """Return the uids of all queues but the expired ones, as a live view in no order."""
@@ -310,7 +329,7 @@ class QueueBase:
         if unused_ms and not queue.attached_count and queue.used_ts + unused_ms <= now:
             self._end_queue(queue)
             return
-        queue.release_delayed(now, RELEASED_RUNS_MAX)
+        self._note_moved(queue.release_delayed(now, RELEASED_RUNS_MAX))
         overdue = [
             consumer
             for consumer in queue.consumers.values()
@@ -386,7 +405,10 @@ class QueueBase:
         if queue.gone:
             self._unrefer(queue, queue.gone)
             queue.gone = []
-        if queue.letters:
+        if queue.gone_blocks:
+            self._unrefer_blocks(queue, queue.gone_blocks)
+            queue.gone_blocks = []
+        if queue.letters.run_count:
             self._lettered[uid] = None
 
     def _answer_gets(self, queue: Queue) -> None:
@@ -437,6 +459,23 @@ class QueueBase:
                 del live[index]
                 self._dead.append(index)
 
+    def _unrefer_blocks(self, queue: Queue, blocks: Iterable[bytes]) -> None:
+        """Do the same for packed runs."""
+        live = self._live
+        for block in blocks:
+            queue.stored_bytes -= packed.size_of(block) if queue.stored_bytes else 0
+            for index, count in packed.references(block):
+                live[index] -= count
+                if not live[index]:
+                    del live[index]
+                    self._dead.append(index)
+            self._note_moved(columns.length(block))
+
+    def _note_moved(self, runs: int) -> None:
+        """Count runs that have changed without a command for each. Until a checkpoint, their old blocks take memory."""
+        self._unsaved_runs += runs
+        self.is_save_due = self.is_save_due or self._unsaved_runs >= UNSAVED_RUNS_MAX
+
     def _note_unreviewed(self, queue: Queue) -> None:
         if queue.unreviewed[1]:
             self.unreviewed[queue.uid] = queue.unreviewed
@@ -477,10 +516,11 @@ class QueueBase:
         self._changes.expire(queue.uid)
 
     def _drop(self, queue: Queue) -> None:
-        self._unrefer(queue, queue.drop_all())
+        self._unrefer(queue, queue.gone + queue.loose_runs())
+        self._unrefer_blocks(queue, chain(queue.gone_blocks, queue.blocks()))
         for key in sorted(queue.consumers):
             consumer = queue.consumers[key]
-            self._unrefer(queue, consumer.release(1, consumer.next_id))
+            consumer.release(1, consumer.next_id)
             if consumer.attached and key[0] == self._local_node:
                 self._effects.append(Cancelled(key[1]))
             self._forget(consumer, queue)

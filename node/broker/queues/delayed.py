@@ -1,105 +1,192 @@
 """The runs of a queue that wait for their time.
 
-Runs that are due soon stand in a heap. All others are packed into buckets, one for each minute. So a message for next
-week takes few bytes until its minute comes. Replicas may differ in what is in the heap and what is in buckets: nothing
-depends on it.
+New runs stand in a heap. When they are `BLOCK_RUNS`, or at a checkpoint, they are sorted and packed into a block that
+never changes. A second heap has the first run of each block, so the runs come out as from a merge sort. A new run thus
+touches no older block, and a checkpoint writes only new blocks and how far the others are taken.
+
+Replicas may differ in which run is in which block: nothing depends on it.
 """
 
-import struct
-from collections.abc import Iterable, Iterator
-from heapq import heapify, heappop, heappush
+from bisect import bisect_left
+from collections.abc import Container, Iterator, Sequence
+from heapq import heapify, heappop, heappush, heapreplace
+from typing import Final, NamedTuple
 
-from node.broker.queues.runs import COUNT, PLAIN, TRAITS, Run
+from node.broker.queues import columns, packed
+from node.broker.queues.runs import COUNT, LOG_INDEX, Run
 
 Item = tuple[int, Run]
 """When a run is due, in ms since the epoch, and the run."""
 
-BUCKET_SHIFT = 16
-"""A bucket spans 2 ** BUCKET_SHIFT ms, about a minute."""
+BLOCK_RUNS = 1024
+"""Most runs in a block. To sort and pack them takes some 2 ms."""
+DUE: Final = packed.FIELDS
+"""The column that says when a run is due."""
 
-_PACKED = struct.Struct(">QQIIIHHBQI")
+
+class Remainder(NamedTuple):
+    """The runs of a sorted block that still wait: all but the first `taken`. There is at least one."""
+
+    block: bytes
+    taken: int = 0
+
+    @property
+    def run_count(self) -> int:
+        """How many they are."""
+        return columns.length(self.block) - self.taken
+
+    def as_block(self) -> bytes:
+        """Return a block that has only these runs."""
+        if not self.taken:
+            return self.block
+        return columns.select(self.block, [(self.taken, columns.length(self.block))])
+
+    def items(self) -> list[Item]:
+        """Return all of them, in order."""
+        block = self.as_block()
+        return list(zip(columns.column(block, DUE), packed.unpack(block), strict=True))
+
+    def items_from(self, due: int) -> Iterator[Item]:
+        """Yield those that are due then or later, in order."""
+        block = self.block
+        positions = range(self.taken, columns.length(block))
+        skipped = bisect_left(positions, due, key=lambda at: columns.record(block, at)[DUE])
+        return (_item(block, at) for at in positions[skipped:])
 
 
 class Delayed:
-    """See the module."""
+    """See the module.
 
-    __slots__ = ("_buckets", "_far", "_horizon", "_near", "count")
+    Attributes:
+        count: messages.
+        fresh: a heap of the runs that are not packed yet.
+        blocks: by ascending numbers.
+    """
+
+    __slots__ = ("_heads", "_next_number", "blocks", "count", "fresh")
 
     def __init__(self) -> None:
-        self.count = 0  # messages
-        self._near: list[Item] = []  # a heap of the runs that are due before the bucket `_horizon` begins
-        self._horizon = 0
-        self._far: dict[int, bytearray] = {}
-        self._buckets: list[int] = []  # a heap of the numbers of all buckets
+        self.count = 0
+        self.fresh: list[Item] = []
+        self.blocks: dict[int, Remainder] = {}
+        self._heads: list[
+            tuple[Item, int]
+        ] = []  # a heap: the first run of each block, and the block's number
+        self._next_number = 0
 
     def __iter__(self) -> Iterator[Item]:
         """Go through all runs, in no order."""
-        yield from self._near
-        for packed in self._far.values():
-            yield from _unpacked(packed)
+        yield from self.fresh
+        for remainder in self.blocks.values():
+            yield from remainder.items()
 
     def add(self, due: int, run: Run) -> None:
         """Add a run."""
         self.count += run[COUNT]
-        number = due >> BUCKET_SHIFT
-        if number < self._horizon:
-            heappush(self._near, (due, run))
-            return
-        bucket = self._far.get(number)
-        if bucket is None:
-            bucket = self._far[number] = bytearray()
-            heappush(self._buckets, number)
-        bucket += _PACKED.pack(due, *run[:6], *run[TRAITS])
+        heappush(self.fresh, (due, run))
+        if len(self.fresh) >= BLOCK_RUNS:
+            self.pack()
 
-    def take_near(self, dues: Iterable[int]) -> list[Item]:
-        """Remove and return all runs that are kept together with the runs that are due at these times."""
-        found: list[Item] = []
-        for number in dict.fromkeys([due >> BUCKET_SHIFT for due in dues]):
-            if number < self._horizon:
-                found += self._near
-                self._near = []
-            elif number in self._far:
-                found += _unpacked(self._far.pop(number))
-                self._buckets.remove(number)
-        heapify(self._buckets)
-        self.count -= sum([run[COUNT] for _, run in found])
-        return found
+    def restore(self, number: int, remainder: Remainder) -> None:
+        """Add a block that was saved. Numbers must come in ascending order."""
+        self.count += packed.message_count(remainder.as_block())
+        self._next_number = number
+        self._add_block(remainder)
+
+    def pack(self) -> None:
+        """Pack the fresh runs. Smaller blocks before them are merged in, as in a binary counter."""
+        items, self.fresh = self.fresh, []
+        if not items:
+            return
+        while self.blocks:
+            number = next(reversed(self.blocks))
+            if self.blocks[number].run_count > min(len(items), BLOCK_RUNS - len(items)):
+                break
+            items += self.blocks.pop(number).items()
+        if len(self._heads) > len(self.blocks):
+            self._heads = [head for head in self._heads if head[1] in self.blocks]
+            heapify(self._heads)
+        dues, runs = zip(*sorted(items), strict=True)
+        self._add_block(Remainder(packed.pack(runs, dues)))
 
     def next_due(self) -> int:
-        """When the next run may be due, 0: never. The answer may be too early, but never too late."""
-        if self._near:
-            return self._near[0][0]
-        return max(self._buckets[0] << BUCKET_SHIFT, 1) if self._buckets else 0
-
-    def buckets(self, due: int) -> list[int]:
-        """Return the numbers of the buckets with runs that are due then or later, in the order of time.
-
-        The first number, -1, stands for all runs that are due soon.
-        """
-        return [-1, *sorted([number for number in self._buckets if number >= due >> BUCKET_SHIFT])]
-
-    def part(self, bucket: int, start: int, count: int) -> list[Item]:
-        """Return up to `count` runs of a bucket, without the first `start` ones. They are in no order."""
-        if bucket < 0:
-            return self._near[start : start + count]
-        packed = self._far.get(bucket, b"")
-        return list(_unpacked(packed[start * _PACKED.size : (start + count) * _PACKED.size]))
+        """When the next run is due, 0: never."""
+        dues = [due for due, _ in self.fresh[:1]] + [due for (due, _), _ in self._heads[:1]]
+        return max(min(dues), 1) if dues else 0
 
     def take(self, now: int) -> Item | None:
         """Remove and return the run that is due first, if its time has come."""
-        while self._buckets and self._buckets[0] << BUCKET_SHIFT <= now:
-            number = heappop(self._buckets)
-            self._horizon = number + 1
-            for item in _unpacked(self._far.pop(number)):
-                heappush(self._near, item)
-        if not self._near or self._near[0][0] > now:
-            return None
-        due, run = heappop(self._near)
-        self.count -= run[COUNT]
-        return due, run
+        fresh, heads = self.fresh, self._heads
+        if fresh and not (heads and heads[0][0] < fresh[0]):
+            item = heappop(fresh) if fresh[0][0] <= now else None
+        else:
+            item = self._take_head() if heads and heads[0][0][0] <= now else None
+        if item is not None:
+            self.count -= item[1][COUNT]
+        return item
+
+    def take_of(self, indexes: Sequence[int], dues: Container[int] | None = None) -> list[Item]:
+        """Remove and return the runs of some log entries, in no order.
+
+        Args:
+            indexes: of the entries, ascending.
+            dues: only runs that are due at one of these times. None: at any time.
+        """
+        wanted = set(indexes)  # asked, never iterated
+
+        def is_wanted(due: int, index: int) -> bool:
+            return index in wanted and (dues is None or due in dues)
+
+        found = [item for item in self.fresh if is_wanted(item[0], item[1][LOG_INDEX])]
+        self.fresh = [item for item in self.fresh if not is_wanted(item[0], item[1][LOG_INDEX])]
+        heapify(self.fresh)
+        heads = {number: item for item, number in self._heads}
+        for number, remainder in list(self.blocks.items()):
+            low, high = columns.bounds(remainder.block, LOG_INDEX)
+            if bisect_left(indexes, low) == bisect_left(indexes, high + 1):
+                continue
+            block = remainder.as_block()
+            marks = map(is_wanted, columns.column(block, DUE), columns.column(block, LOG_INDEX))
+            if positions := [at for at, is_marked in enumerate(marks) if is_marked]:
+                found += [_item(block, at) for at in positions]
+                if rest := _without(block, positions):
+                    self.blocks[number], heads[number] = Remainder(rest), _item(rest, 0)
+                else:
+                    del self.blocks[number], heads[number]
+        self._heads = [(item, number) for number, item in heads.items()]
+        heapify(self._heads)
+        self.count -= sum([run[COUNT] for _, run in found])
+        return found
+
+    def _add_block(self, remainder: Remainder) -> None:
+        self.blocks[self._next_number] = remainder
+        heappush(self._heads, (_item(remainder.block, remainder.taken), self._next_number))
+        self._next_number += 1
+
+    def _take_head(self) -> Item:
+        item, number = self._heads[0]
+        remainder = self.blocks[number]
+        block, taken = remainder.block, remainder.taken + 1
+        size = columns.length(block)
+        if taken == size:
+            del self.blocks[number]
+            heappop(self._heads)
+            return item
+        if taken * 2 >= size:
+            # So the memory follows what still waits, and all copies together are no larger than the block.
+            block, taken = columns.select(block, [(taken, size)]), 0
+        self.blocks[number] = Remainder(block, taken)
+        heapreplace(self._heads, (_item(block, taken), number))
+        return item
 
 
-def _unpacked(packed: bytes | bytearray) -> Iterator[Item]:
-    for due, index, offset, first, count, returns, failures, *rest in _PACKED.iter_unpack(packed):
-        traits = (rest[0], rest[1], rest[2])
-        yield due, (index, offset, first, count, returns, failures, traits if traits != PLAIN else PLAIN)
+def _item(block: bytes, position: int) -> Item:
+    values = columns.record(block, position)
+    return values[DUE], packed.run_of(values)
+
+
+def _without(block: bytes, positions: list[int]) -> bytes:
+    """Return the block without the records at some ascending positions; empty if none is left."""
+    gaps = zip([-1, *positions], [*positions, columns.length(block)], strict=True)
+    ranges = [(before + 1, after) for before, after in gaps if before + 1 < after]
+    return columns.select(block, ranges) if ranges else b""

@@ -1,28 +1,30 @@
 """A lane: the ready messages of a queue that have the same priority.
 
 Messages that came back from consumers go first, in their old order. Then come the messages that were never delivered.
-Each run has a position. The rows in the store are named by it, so that `saving` writes only what has changed.
+Each run has a position. Before version 14, the rows in the store are named by it.
 """
 
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import chain, islice
 from typing import Any
 
-from node.broker.queues import packed
+from node.broker.queues import columns, packed
 from node.broker.queues.runs import (
     COUNT,
     FIRST,
     LOG_INDEX,
     Run,
-    add_to_live,
     attempted,
     first_part,
     follows,
     joined,
     last_part,
 )
+
+BLOCK_RUNS = 256
+"""Runs in a block. Blocks are small, because each checkpoint of a busy queue writes the first and the last one."""
 
 
 @dataclass(slots=True)
@@ -40,14 +42,16 @@ class Lane:
     """See the module. Runs that were never delivered stand in `ready`, `packed` and `tail`, in this order.
 
     Attributes:
-        packed: plain runs, in the bytes of the store. If there are none, `tail` and `ready` are the same deque.
+        packed: blocks of runs, with ascending numbers. If there are none, `tail` and `ready` are the same deque.
         tail: new runs are added here.
         head: position of the next run. Positions count all runs that were ever put into the lane.
     """
 
     priority: int
     ready: deque[Run] = field(default_factory=deque)
-    packed: deque[bytes] = field(default_factory=deque)
+    packed: deque[tuple[int, bytes]] = field(default_factory=deque)
+    packed_count: int = 0  # runs
+    ready_number: int = 0  # of the block that `ready` came from
     tail: deque[Run] = field(init=False)
     head: int = 0
     returned: list[Run] = field(default_factory=list)  # newest first, so that the next is popped from the end
@@ -71,35 +75,71 @@ class Lane:
             return self.returned[-1][LOG_INDEX]
         if self.ready:
             return self.ready[0][LOG_INDEX]
-        return packed.first_run(self.packed[0])[LOG_INDEX] if self.packed else 0
+        return packed.first_run(self.packed[0][1])[LOG_INDEX] if self.packed else 0
 
     @property
     def end(self) -> int:
         """The position after the last run that was put in."""
-        behind = sum(map(packed.run_count, self.packed)) + len(self.tail) if self.packed else 0
-        return self.head + len(self.ready) + behind
+        return self.head + len(self.ready) + (self.packed_count + len(self.tail) if self.packed else 0)
 
-    def put_packed(self, runs: bytes) -> None:
-        """Add packed plain runs at the end. All runs that were put in before must have been packed, too."""
+    def put_packed(self, number: int, block: bytes) -> None:
+        """Add a block at the end. All runs that were put in before must have been packed, too."""
         if not self.packed:
             self.tail = deque()
-        self.packed.append(runs)
+        self.packed.append((number, block))
+        self.packed_count += columns.length(block)
 
-    def put_all(self, runs: list[Run]) -> None:
-        """Add runs at the end."""
-        self.tail.extend(runs)
+    def pack(self) -> None:
+        """Pack all runs that were never delivered."""
+        if self.packed and self.ready:
+            self.packed.appendleft((self.ready_number, packed.pack(self.ready)))
+            self.packed_count += len(self.ready)
+            self.ready.clear()
+        if not self.tail:
+            return
+        runs = list(self.tail)
+        self.tail.clear()
+        number = self.packed[-1][0] + 1 if self.packed else self.ready_number
+        if self.packed and columns.length(self.packed[-1][1]) < BLOCK_RUNS:
+            number, block = self.packed.pop()
+            self.packed_count -= columns.length(block)
+            runs[:0] = packed.unpack(block)
+        for start in range(0, len(runs), BLOCK_RUNS):
+            self.put_packed(number + start // BLOCK_RUNS, packed.pack(runs[start : start + BLOCK_RUNS]))
 
     def _unpack(self) -> None:
         """Fill `ready`, which is empty, with the runs that come next."""
-        self.ready.extend(packed.unpack_plain(self.packed.popleft()))
-        self.repack(self.packed)
+        self.ready.extend(packed.unpack(self._pop_block()))
+        self._join_ends()
 
-    def repack(self, chunks: deque[bytes]) -> None:
-        """Have these packed runs from now on, none of them empty. There were packed runs before."""
-        self.packed = chunks
-        if not chunks:
+    def _pop_block(self) -> bytes:
+        self.ready_number, block = self.packed.popleft()
+        self.packed_count -= columns.length(block)
+        return block
+
+    def _join_ends(self) -> None:
+        """Make `ready` and `tail` one deque if the last block between them has just gone."""
+        if not self.packed:
             self.ready.extend(self.tail)
             self.tail = self.ready
+
+    def repack(self, blocks: Iterable[tuple[int, bytes]]) -> None:
+        """Have these blocks from now on. There were blocks before."""
+        self.packed = deque(blocks)
+        self.packed_count = sum([columns.length(block) for _, block in self.packed])
+        self._join_ends()
+
+    def next_block(self) -> bytes | None:
+        """Return the block that begins with the next run. None: the next run is not packed, or there is none."""
+        return self.packed[0][1] if self.packed and not (self.ready or self.returned) else None
+
+    def take_block(self) -> bytes:
+        """Remove and return the block that `next_block` has returned."""
+        block = self._pop_block()
+        self._join_ends()
+        self.head += columns.length(block)
+        self.is_head_taken = True
+        return block
 
     def note_removal(self, first: int, last: int, removed: int) -> None:
         """Note that runs were removed between two positions, which were changed themselves.
@@ -157,24 +197,29 @@ class Lane:
             self.returned[place:] = tail
         self.returned_kept = min(self.returned_kept, place)
 
-    def clear(self) -> list[Run]:
-        """Remove and return all runs."""
-        runs = list(self.runs())
+    def clear(self) -> None:
+        """Remove all runs."""
         self.is_head_taken = True
-        self.head += len(runs)
-        runs += self.returned
-        self.returned_kept = 0
+        self.head = self.end
+        self.returned_kept = self.packed_count = 0
         self.ready.clear()
         self.packed.clear()
         self.tail = self.ready
         self.returned.clear()
-        return runs
+
+    def loose_runs(self) -> list[Run]:
+        """Return all runs that are not packed, also those that came back."""
+        return [*self.ready, *(self.tail if self.packed else ()), *self.returned]
+
+    def blocks(self) -> list[bytes]:
+        """Return all blocks, in their order."""
+        return [block for _, block in self.packed]
 
     def runs(self) -> Iterator[Run]:
         """Yield the runs that were never delivered, in their order."""
         yield from self.ready
-        for chunk in self.packed:
-            yield from packed.unpack_plain(chunk)
+        for _, block in self.packed:
+            yield from packed.unpack(block)
         if self.packed:
             yield from self.tail
 
@@ -183,10 +228,10 @@ class Lane:
         parts = [list(islice(reversed(self.tail), count))]
         parts[0].reverse()
         found = len(parts[0])
-        for chunk in reversed(self.packed):
+        for _, block in reversed(self.packed):
             if found >= count:
                 break
-            parts.append(packed.unpack_plain(chunk))
+            parts.append(packed.unpack(block))
             found += len(parts[-1])
         if self.packed and found < count:
             parts.append(list(self.ready))
@@ -196,12 +241,13 @@ class Lane:
         """Return up to `count` of the runs that were never delivered, without the first `start` ones."""
         runs = _part(self.ready, start, count)
         start = max(start - len(self.ready), 0)
-        for chunk in self.packed:
+        for _, block in self.packed:
             if len(runs) == count:
                 return runs
-            first = start * packed.RUN.size
-            runs += packed.unpack_plain(chunk[first : first + (count - len(runs)) * packed.RUN.size])
-            start = max(start - packed.run_count(chunk), 0)
+            size = columns.length(block)
+            if start < size:
+                runs += packed.unpack(columns.select(block, [(start, min(start + count - len(runs), size))]))
+            start = max(start - size, 0)
         return runs + _part(self.tail, start, count - len(runs)) if self.packed else runs
 
     def returned_from(self, start: tuple[int, int, int], count: int) -> list[Run]:
@@ -219,15 +265,6 @@ class Lane:
                 runs.append(last_part(run, skipped))
         runs.reverse()
         return runs
-
-    def add_to_live(self, live: dict[int, int]) -> None:
-        """Count the messages of the lane in `live`: log index -> number of live messages."""
-        for chunk in self.packed:
-            for index, count in packed.references(chunk):
-                live[index] = live.get(index, 0) + count
-        add_to_live(live, self.ready)
-        add_to_live(live, self.tail if self.packed else ())
-        add_to_live(live, self.returned)
 
 
 def returned_runs(runs: list[Run], *, failed: bool) -> list[Run]:

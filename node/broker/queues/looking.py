@@ -4,7 +4,7 @@ A queue may have millions of messages, and clients wait while somebody looks. So
 little at a time. The queue may change in between: each step finds its place again by a `Spot`.
 """
 
-from bisect import bisect_right
+from bisect import bisect_right, insort
 from collections.abc import Iterator
 from enum import IntEnum
 from heapq import nsmallest
@@ -13,7 +13,7 @@ from typing import NamedTuple
 from node.broker.queues.ahead import lying_ahead
 from node.broker.queues.commands import UNLIMITED_WINDOW
 from node.broker.queues.consumer import HELD_SHIFT, Consumer
-from node.broker.queues.delayed import Item
+from node.broker.queues.delayed import Item, Remainder
 from node.broker.queues.lane import Lane
 from node.broker.queues.queue import TIME_MAX, Queue
 from node.broker.queues.runs import (
@@ -41,7 +41,9 @@ START: Spot = (0, 0, 0, 0, 0, 0)
 RUNS_AT_ONCE = 250
 """Ready runs that one step finds."""
 DELAYED_AT_ONCE = 1000
-"""Delayed runs that one step looks at."""
+"""Delayed runs that one search finds."""
+BLOCKS_AT_ONCE = 100
+"""Blocks of delayed runs that one step looks at."""
 
 
 class State(IntEnum):
@@ -255,24 +257,34 @@ def _first_ahead(consumer: Consumer) -> tuple[int, int]:
 
 
 def _delayed(queue: Queue, start: Spot) -> Iterator[list[Seen]]:
-    """Find what is due first. For this, all runs that are due in the same minute are looked at."""
+    """Find what is due first. For this, the beginning of each block is looked at."""
     begin = (start[0], *start[3:])
     while True:
-        found: list[Item] = []
-        for bucket in queue.delayed.buckets(begin[0]):
-            at = 0
-            while items := queue.delayed.part(bucket, at, DELAYED_AT_ONCE):
-                at += len(items)
-                wanted = [item for item in items if (item[0], *_end(item[1])) > begin]
-                found = nsmallest(DELAYED_AT_ONCE, found + wanted)
+        found = nsmallest(DELAYED_AT_ONCE, [item for item in queue.delayed.fresh if _is_after(item, begin)])
+        # Blocks never change, so this list stays whole while the queue goes on.
+        for number, remainder in enumerate(list(queue.delayed.blocks.values()), 1):
+            _merge_earliest(found, remainder, begin)
+            if number % BLOCKS_AT_ONCE == 0:
                 yield []
-            if found:
-                break
         if not found:
             return
         yield [_seen_delayed(due, run, begin) for due, run in found]
         due, run = found[-1]
         begin = (due, *_end(run))
+
+
+def _merge_earliest(found: list[Item], remainder: Remainder, begin: tuple[int, ...]) -> None:
+    """Merge the runs of a block from `begin` on into the sorted list `found`, and keep its first `DELAYED_AT_ONCE`."""
+    for item in remainder.items_from(begin[0]):
+        if len(found) == DELAYED_AT_ONCE and item > found[-1]:
+            return
+        if _is_after(item, begin):
+            insort(found, item)
+            del found[DELAYED_AT_ONCE:]
+
+
+def _is_after(item: Item, begin: tuple[int, ...]) -> bool:
+    return (item[0], *_end(item[1])) > begin
 
 
 def _end(run: Run) -> tuple[int, int, int]:

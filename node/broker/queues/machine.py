@@ -308,7 +308,7 @@ class QueueMachine(ConsumerCommands):
         ticket, uid, config = commands_read.decode_create_queue(data, body, end)
         # An expired queue is not created again: it is on its way out of the topology.
         if uid not in self._queues and uid not in self._expired:
-            self._queues[uid] = Queue(uid, config)
+            self._queues[uid] = Queue(uid, config, is_in_blocks=self.version >= Behaviour.BLOCKS)
         queue = self._queues.get(uid)
         if queue is not None:
             # For x-expires, a declaration counts as use.
@@ -330,10 +330,11 @@ class QueueMachine(ConsumerCommands):
         queue = self._queues.get(uid)
         if queue is not None and revision == queue.revision:
             online.review(queue, last, facts)
+            self._note_moved(len(facts))
             self._changed_online(queue)
 
     def _changed_online(self, queue: Queue) -> None:
-        if not queue.letters:
+        if not queue.letters.run_count:
             self._lettered.pop(queue.uid, None)
         self._note_unreviewed(queue)
         self._changes.touch(queue.uid)
@@ -364,7 +365,7 @@ class QueueMachine(ConsumerCommands):
             self._reply(meta, ticket, Refusal.NO_QUEUE)
             return
         purged = queue.waiting_count
-        self._unrefer(queue, queue.drop_ready())
+        queue.drop_ready()
         for key, consumer in sorted(queue.loaded.items()):
             consumer.purged = consumer.next_id - 1
             queue.dirty_consumers[key] = None
@@ -392,7 +393,7 @@ class QueueMachine(ConsumerCommands):
             return
         queue.letters_done(last)
         queue.drop_letters()
-        if not queue.letters:
+        if not queue.letters.run_count:
             self._lettered.pop(uid, None)
         self._changes.touch(uid)
         self._follow_up(queue)

@@ -7,12 +7,12 @@ notes up to which entry its messages are *unreviewed*. The leader of the group r
 tells all members what they say by the command `review`. Until then a message follows the old settings.
 """
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from cluster.machine import Meta
+from node.broker.queues import columns, packed
 from node.broker.queues.commands import Facts
-from node.broker.queues.delayed import Delayed
 from node.broker.queues.intake import by_size
 from node.broker.queues.lane import Lane
 from node.broker.queues.queue import TIME_MAX, Queue, Reason
@@ -29,6 +29,9 @@ from node.broker.queues.runs import (
     Run,
     size_of,
 )
+
+COMMANDS_MAX = 32_768
+"""About so many enqueue commands are read for one review. The leader has them all in memory."""
 
 Rejudge = Callable[[Run], list[Run]]
 """Works out the traits of a run anew, by the present settings. Returns the run in parts that have the same traits."""
@@ -85,26 +88,30 @@ def _give_up_spent(queue: Queue, lane: Lane, now: int) -> None:
 
 
 def to_review(queue: Queue, entries_max: int) -> Review:
-    """Say what the leader must read next, of at most `entries_max` entries. This looks at all runs of the queue."""
+    """Say what the leader must read next, of at most `entries_max` entries. This looks at all blocks of the queue."""
     first, last = queue.unreviewed
-    found = {run[:2] for run in _runs(queue) if first <= run[LOG_INDEX] <= last}
-    entries = sorted({index for index, _ in found})
+    found = {run[:2] for run in queue.loose_runs(has_letters=False) if first <= run[LOG_INDEX] <= last}
+    for block in queue.blocks(has_letters=False):
+        if packed.may_refer(block, first, last):
+            named = zip(columns.column(block, LOG_INDEX), columns.column(block, OFFSET), strict=True)
+            found.update([command for command in named if first <= command[0] <= last])
+            if len(found) > 2 * COMMANDS_MAX:
+                commands, last = _first_commands(found, entries_max, last)
+                found = set(commands)
+    return Review(queue.revision, queue.counts_bytes, *_first_commands(found, entries_max, last))
+
+
+def _first_commands(
+    found: set[tuple[int, int]], entries_max: int, last: int
+) -> tuple[list[tuple[int, int]], int]:
+    """Return the commands that fit into one review, and the log index up to which none is left out."""
+    commands = sorted(found)
+    entries = list(dict.fromkeys([index for index, _ in commands]))
     if len(entries) > entries_max:
         last = entries[entries_max - 1]
-    commands = sorted([command for command in found if command[0] <= last])
-    return Review(queue.revision, queue.counts_bytes, commands, last)
-
-
-def _runs(queue: Queue) -> Iterable[Run]:
-    for lane in queue.in_order:
-        yield from lane.runs()
-        yield from lane.returned
-    for _, run in queue.delayed:
-        yield run
-    for consumer in queue.consumers.values():
-        for chunk in consumer.chunks.values():
-            for _, run in chunk:
-                yield run
+    if len(commands) > COMMANDS_MAX:
+        last = min(last, commands[COMMANDS_MAX - 1][0])
+    return [command for command in commands if command[0] <= last], last
 
 
 def review(queue: Queue, last: int, facts: Sequence[Facts]) -> None:
@@ -121,12 +128,16 @@ def review(queue: Queue, last: int, facts: Sequence[Facts]) -> None:
         said = known.get(run[:2])
         return _judged(queue, run, said) if said is not None else [run]
 
+    indexes = sorted({index for index, _ in known})
     queue.ready_bytes = 0
     for lane in queue.in_order:
-        queue.ready_bytes += _review_lane(lane, anew)
-    _review_delayed(queue, anew)
+        queue.ready_bytes += _review_lane(lane, anew, indexes[0], indexes[-1])
+    for due, run in sorted(queue.delayed.take_of(indexes)):
+        queue.note_undelayed(run, due)
+        for part in anew(run):
+            queue.delay(part, due)
     _review_held(queue, anew)
-    queue.stored_bytes = size_of(_runs(queue)) + size_of(letter.run for _, letter in queue.letters)
+    queue.stored_bytes = size_of(queue.loose_runs()) + sum(map(packed.size_of, queue.blocks()))
 
 
 def _judged(queue: Queue, run: Run, said: Facts) -> list[Run]:
@@ -143,22 +154,21 @@ def _judged(queue: Queue, run: Run, said: Facts) -> list[Run]:
     return found
 
 
-def _review_lane(lane: Lane, anew: Rejudge) -> int:
-    """Review the ready messages of a lane. Returns the bytes of their bodies."""
-    ready = [part for run in lane.runs() for part in anew(run)]
+def _review_lane(lane: Lane, anew: Rejudge, first: int, last: int) -> int:
+    """Review the ready messages of a lane that are of the entries from `first` to `last`. Returns the bytes of all.
+
+    All runs get new positions, as if they were taken out and put in again.
+    """
+    lane.pack()
+    blocks = list(lane.packed)
     returned = [part for run in lane.returned for part in reversed(anew(run))]
     lane.clear()
-    lane.put_all(ready)
+    for number, block in blocks:
+        if packed.may_refer(block, first, last):
+            block = packed.pack([part for run in packed.unpack(block) for part in anew(run)])
+        lane.put_packed(number, block)
     lane.returned.extend(returned)
-    return sum([run[COUNT] * run[TRAITS][SIZE] for run in (*ready, *returned)])
-
-
-def _review_delayed(queue: Queue, anew: Rejudge) -> None:
-    delayed, queue.delayed = queue.delayed, Delayed()
-    for due, run in sorted(delayed):
-        queue.dirty_delayed[due, run[LOG_INDEX], run[OFFSET], run[FIRST]] = None
-        for part in anew(run):
-            queue.delay(part, due)
+    return size_of(returned) + sum(map(packed.size_of, lane.blocks()))
 
 
 def _review_held(queue: Queue, anew: Rejudge) -> None:

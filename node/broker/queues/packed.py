@@ -1,61 +1,91 @@
-"""Packed runs: runs as bytes, as they are in the rows of the store.
+"""Packed runs: many runs in one block of `columns`.
 
-When a node starts, its queues may have millions of runs. Nearly all of them are plain: they do not expire, have no
-priority, and their queue does not count bytes. Plain runs stay packed until they are next. This module also reads from
-packed runs what a queue must know at once.
+A run as a tuple takes 150 to 300 bytes, and a queue may have millions. So runs stay packed until they are next. This
+module also reads from a block what a queue must know without unpacking it.
+
+The first `FIELDS` columns of a block are those of the runs. Delayed runs and dead letters have more behind them.
 """
 
-import struct
-from collections.abc import Iterable, Iterator
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from operator import mul
+from typing import Final
 
-from node.broker.queues.runs import PLAIN, TRAITS, Run
+from node.broker.queues import columns
+from node.broker.queues.runs import COUNT, EXPIRES_AT, LOG_INDEX, PLAIN, SIZE, TRAITS, Run
 
-RUN = struct.Struct(">QIIIHHBQI")
-"""Log index, command offset, first record, count, returns, failures, then the traits."""
-_PLAIN_RUN = struct.Struct(">QIIIHH13x")
-_REFERENCE = struct.Struct(">Q8xI17x")
-_COUNT_AT, _TRAITS_AT = 16, 24
-
-
-def pack(runs: Iterable[Run]) -> bytes:
-    """Return the bytes of all runs, one after the other."""
-    pack_one = RUN.pack
-    return b"".join([pack_one(*run[:6], *run[TRAITS]) for run in runs])
+FIELDS: Final = 9
+"""Log index, command offset, first record, count, returns, failures, then the three traits."""
 
 
-def unpack_plain(packed: bytes) -> list[Run]:
-    """Return the runs. All of them must be plain."""
-    return [(a, b, c, d, e, f, PLAIN) for a, b, c, d, e, f in _PLAIN_RUN.iter_unpack(packed)]
+def pack(runs: Iterable[Run], *more: Sequence[int]) -> bytes:
+    """Make a block of runs (at least one), and of more columns."""
+    *fields, traits = zip(*runs, strict=True)
+    return columns.encode([*fields, *zip(*traits, strict=True), *more])
 
 
-def first_run(packed: bytes) -> Run:
-    """Return the first run. All runs must be plain."""
-    return unpack_plain(packed[: RUN.size])[0]
+def unpack(block: bytes) -> list[Run]:
+    """Return all runs."""
+    fields = [columns.column(block, field) for field in range(FIELDS)]
+    traits = [PLAIN if one == PLAIN else one for one in zip(*fields[TRAITS:], strict=True)]
+    return list(zip(*fields[:TRAITS], traits, strict=True))
 
 
-def last_run(packed: bytes) -> Run:
-    """Return the last run. All runs must be plain."""
-    return unpack_plain(packed[-RUN.size :])[0]
+def run_of(values: Sequence[int]) -> Run:
+    """Return the run that a record begins with."""
+    traits = (values[6], values[7], values[8])
+    return (
+        values[0],
+        values[1],
+        values[2],
+        values[3],
+        values[4],
+        values[5],
+        PLAIN if traits == PLAIN else traits,
+    )
 
 
-def are_plain(packed: bytes) -> bool:
-    """Whether all runs have plain traits."""
-    # Take the same byte of all runs at once. To read run by run would take longer than the rest of a start.
-    zeros = bytes(run_count(packed))
-    return all(packed[at :: RUN.size] == zeros for at in range(_TRAITS_AT, RUN.size))
+def first_run(block: bytes) -> Run:
+    """Return the first run."""
+    return run_of(columns.record(block, 0))
 
 
-def run_count(packed: bytes) -> int:
-    """Return the number of runs."""
-    return len(packed) // RUN.size
+def last_run(block: bytes) -> Run:
+    """Return the last run."""
+    return run_of(columns.record(block, columns.length(block) - 1))
 
 
-def message_count(packed: bytes) -> int:
+def message_count(block: bytes) -> int:
     """Return the number of messages in all runs."""
-    sums = [sum(packed[at :: RUN.size]) for at in range(_COUNT_AT, _COUNT_AT + 4)]
-    return (sums[0] << 24) + (sums[1] << 16) + (sums[2] << 8) + sums[3]
+    low, high = columns.bounds(block, COUNT)
+    return low * columns.length(block) if low == high else sum(columns.column(block, COUNT))
 
 
-def references(packed: bytes) -> Iterator[tuple[int, int]]:
-    """Yield the log index and the number of messages of each run."""
-    return _REFERENCE.iter_unpack(packed)
+def size_of(block: bytes) -> int:
+    """Return the bytes of all bodies, as far as they were counted."""
+    low, high = columns.bounds(block, TRAITS + SIZE)
+    if low == high:
+        return low and low * message_count(block)
+    return sum(map(mul, columns.column(block, COUNT), columns.column(block, TRAITS + SIZE)))
+
+
+def expiries(block: bytes) -> tuple[int, int]:
+    """Return bounds of the times of expiry. If the first one is 0, some runs may never expire."""
+    return columns.bounds(block, TRAITS + EXPIRES_AT)
+
+
+def may_refer(block: bytes, first: int, last: int) -> bool:
+    """Whether a run may be of a log entry from `first` to `last`."""
+    low, high = columns.bounds(block, LOG_INDEX)
+    return low <= last and first <= high
+
+
+def references(block: bytes) -> Iterable[tuple[int, int]]:
+    """Return log indexes, each with a number of messages. An index may come more than once."""
+    low, high = columns.bounds(block, LOG_INDEX)
+    if low == high:
+        return [(low, message_count(block))]
+    indexes = columns.column(block, LOG_INDEX)
+    if columns.bounds(block, COUNT) == (1, 1):
+        return Counter(indexes).items()
+    return zip(indexes, columns.column(block, COUNT), strict=True)

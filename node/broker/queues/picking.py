@@ -3,18 +3,20 @@
 A message is picked by its name: log index, command offset and record. It may have left the queue since somebody saw it.
 Then it is passed over. Messages that a consumer has cannot be picked.
 
-This looks at all runs of the queue, some 20 ms for 100,000 of them. So one command is for many messages.
+This looks at all blocks of the queue, and unpacks those that may have a picked message. So one command is for many
+messages.
 """
 
+from bisect import bisect_left
 from collections import deque
 from collections.abc import Iterable, Sequence
 
-from node.broker.queues import packed
+from node.broker.queues import columns, packed
 from node.broker.queues.commands import Deed, Pick, Range
 from node.broker.queues.delayed import Item
 from node.broker.queues.lane import Lane
 from node.broker.queues.queue import TIME_MAX, Queue, Reason
-from node.broker.queues.runs import COUNT, FIRST, LOG_INDEX, OFFSET, SIZE, TRAITS, Run, first_part, last_part
+from node.broker.queues.runs import COUNT, FIRST, LOG_INDEX, SIZE, TRAITS, Run, first_part, last_part
 
 Picked = dict[tuple[int, int], list[Range]]
 """By log index and command offset: ranges of records, ascending."""
@@ -79,16 +81,15 @@ def _take_from(lane: Lane, picked: Picked) -> list[Run]:
     new, end = _Sieve(picked, lane.head), lane.end
     _sift_deque(lane.ready, new)
     if lane.packed:
-        chunks: deque[bytes] = deque()
-        for chunk in lane.packed:
-            if new.is_wanted([index for index, _ in packed.references(chunk)]):
-                rest = new.sift(packed.unpack_plain(chunk))
-                chunks += [packed.pack(rest)] if rest else []
-            else:
-                new.position += packed.run_count(chunk)
-                chunks.append(chunk)
+        blocks = []
+        for number, block in lane.packed:
+            if not new.is_wanted(block):
+                new.position += columns.length(block)
+                blocks.append((number, block))
+            elif rest := new.sift(packed.unpack(block)):
+                blocks.append((number, packed.pack(rest)))
         _sift_deque(lane.tail, new)
-        lane.repack(chunks)
+        lane.repack(blocks)
     if new.changed >= 0:
         lane.note_removal(new.changed, new.changed_last, end - lane.end)
     return sorted(back.taken) + new.taken
@@ -111,7 +112,7 @@ class _Sieve:
         changed, changed_last: positions of the first and the last run of which something was taken; -1: there is none.
     """
 
-    __slots__ = ("_indexes", "_picked", "changed", "changed_last", "position", "taken")
+    __slots__ = ("_ascending", "_indexes", "_picked", "changed", "changed_last", "position", "taken")
 
     def __init__(self, picked: Picked, position: int) -> None:
         self.taken: list[Run] = []
@@ -119,10 +120,12 @@ class _Sieve:
         self.changed = self.changed_last = -1
         self._picked = picked
         self._indexes = {index for index, _ in picked}  # asked, never iterated
+        self._ascending = sorted(self._indexes)
 
-    def is_wanted(self, indexes: Iterable[int]) -> bool:
-        """Whether one of these entries may have a picked message."""
-        return not self._indexes.isdisjoint(indexes)
+    def is_wanted(self, block: bytes) -> bool:
+        """Whether a block may have a picked message."""
+        low, high = columns.bounds(block, LOG_INDEX)
+        return bisect_left(self._ascending, low) < bisect_left(self._ascending, high + 1)
 
     def sift(self, runs: Iterable[Run]) -> list[Run]:
         """Return what is left of the runs."""
@@ -170,12 +173,13 @@ def _take_delayed(queue: Queue, picks: Sequence[Pick]) -> list[Item]:
         if pick.due_ms:
             by_due.setdefault(pick.due_ms, []).append(pick)
     taken: list[Item] = []
-    for due, run in queue.delayed.take_near(by_due):
+    indexes = sorted({pick[LOG_INDEX] for picked in by_due.values() for pick in picked})
+    for due, run in queue.delayed.take_of(indexes, by_due) if indexes else ():
         left, cut = split(run, _by_command(by_due.get(due, ())).get(run[:2], ()))
         if not cut:
             queue.delayed.add(due, run)
             continue
-        queue.dirty_delayed[due, run[LOG_INDEX], run[OFFSET], run[FIRST]] = None
+        queue.note_undelayed(run, due)
         for part in left:
             queue.delay(part, due)
         taken += [(due, part) for part in cut]

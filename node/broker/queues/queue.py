@@ -1,23 +1,24 @@
 """The state of one queue: its ready runs, delayed runs and dead letters, and what each consumer holds.
 
 Each message is in exactly one place: in a lane, in `delayed`, in a dead letter, or in a chunk of one `Consumer`. Runs
-that leave the queue for good go to `gone`, and the machine takes them from there.
+that leave the queue for good go to `gone` or `gone_blocks`, and the machine takes them from there.
 
 Nothing here makes effects. `assignment` moves runs to consumers, and `saving` makes rows of them for the store.
 """
 
 from collections import deque
+from collections.abc import Iterator
 from dataclasses import dataclass, field
-from enum import IntEnum
-from typing import NamedTuple
 
 from node.broker.queue_arguments import Settings, settings_of
+from node.broker.queues import packed
 from node.broker.queues.ahead import lying_ahead
 from node.broker.queues.commands import QueueConfig
 from node.broker.queues.consumer import Consumer, ConsumerKey
 from node.broker.queues.dedup import Window
 from node.broker.queues.delayed import Delayed
-from node.broker.queues.lane import Lane, returned_runs
+from node.broker.queues.lane import BLOCK_RUNS, Lane, returned_runs
+from node.broker.queues.outbox import Letter, Outbox, Reason, letters_of
 from node.broker.queues.pausing import Pause
 from node.broker.queues.runs import (
     COUNT,
@@ -32,10 +33,10 @@ from node.broker.queues.runs import (
     SIZE,
     TRAITS,
     Run,
-    first_part,
-    last_part,
 )
 from node.broker.queues.sources import Source
+
+__all__ = ["TIME_MAX", "DelayedKey", "Letter", "Queue", "Reason"]
 
 TIME_MAX = (1 << 63) - 1
 """A time that never comes. It is the highest one that fits into a row."""
@@ -44,36 +45,14 @@ DelayedKey = tuple[int, int, int, int]
 """When a delayed run is due, its log index, command offset and first record."""
 
 
-class Reason(IntEnum):
-    """Why a message became a dead letter. The header x-death has the same names."""
-
-    REJECTED = 1
-    EXPIRED = 2
-    MAXLEN = 3
-    DELIVERY_LIMIT = 4
-    MOVED = 5  # these two did not die: somebody sends them to another queue
-    REDRIVEN = 6
-
-
-class Letter(NamedTuple):
-    """A run of dead letters that wait to be forwarded.
-
-    Args:
-        target: uid of the queue that somebody sends them to. 0: they go by the dead letter exchange.
-    """
-
-    reason: Reason
-    ts: int
-    run: Run
-    target: int = 0
-
-
 @dataclass(slots=True, eq=False)
 class Queue:
     """One queue."""
 
     uid: int
     config: QueueConfig
+    is_in_blocks: bool = False
+    """The store has the runs in blocks, as since version 14. Else `dirty_letters` and `dirty_delayed` are needed."""
     settings: Settings = field(init=False)
     takes_as_is: bool = field(init=False)  # no rule of the queue concerns new plain messages
     is_limited: bool = field(init=False)  # the number of messages or of bytes has a limit
@@ -99,7 +78,7 @@ class Queue:
     loaded: dict[ConsumerKey, Consumer] = field(default_factory=dict)  # consumers with messages ahead
     getting: dict[ConsumerKey, Consumer] = field(default_factory=dict)  # holders whose basic.get waits
     delayed: Delayed = field(default_factory=Delayed)
-    letters: deque[tuple[int, Letter]] = field(default_factory=deque)  # with the number of the first message
+    letters: Outbox = field(default_factory=Outbox)
     next_letter: int = 1
     sources: dict[int, Source] = field(
         default_factory=dict
@@ -110,6 +89,7 @@ class Queue:
     is_timed: bool = False  # time may change something in the queue
     has_timeouts: bool = False  # it has or had a consumer with a timeout
     gone: list[Run] = field(default_factory=list)
+    gone_blocks: list[bytes] = field(default_factory=list)
     revision: int = 0  # of the arguments; 0: as declared
     unreviewed: tuple[int, int] = (0, 0)  # first and last log index, see `online`; (0, 0): all is reviewed
     dirty_consumers: dict[ConsumerKey, None] = field(default_factory=dict)
@@ -118,6 +98,8 @@ class Queue:
     dirty_delayed: dict[DelayedKey, Run | None] = field(default_factory=dict)
     saved_consumers: dict[ConsumerKey, dict[int, None]] = field(default_factory=dict)
     """The consumers that the store has, each with the numbers of its chunks."""
+    saved_blocks: dict[tuple[int, int], dict[int, bytes]] = field(default_factory=dict)
+    """The rows with blocks that the store has: by section and priority, then by number."""
     saved_pause: Pause | None = None  # as the store has it
 
     def __post_init__(self) -> None:
@@ -186,21 +168,38 @@ class Queue:
             self.ready_bytes -= run[COUNT] * size
         return run
 
-    def drop_ready(self) -> list[Run]:
-        """Remove all ready messages. Returns their runs."""
-        runs: list[Run] = []
-        for lane in self.in_order:
-            runs += lane.clear()
-        self.ready_count = self.ready_bytes = 0
-        return runs
+    def _take_block(self, lane: Lane) -> bytes:
+        block = lane.take_block()
+        self.ready_count -= packed.message_count(block)
+        self.ready_bytes -= packed.size_of(block)
+        return block
 
-    def drop_all(self) -> list[Run]:
-        """Remove all messages but those that consumers hold. Returns their runs, and those that were in `gone`."""
-        runs = self.gone + self.drop_ready()
-        self.gone = []
-        runs += [run for _, run in self.delayed]
-        runs += [letter.run for _, letter in self.letters]
-        return runs
+    def drop_ready(self) -> None:
+        """Let all ready messages go."""
+        for lane in self.in_order:
+            self.gone += lane.loose_runs()
+            self.gone_blocks += lane.blocks()
+            lane.clear()
+        self.ready_count = self.ready_bytes = 0
+
+    # --- all messages ---
+
+    def loose_runs(self, *, has_letters: bool = True) -> list[Run]:
+        """Return the runs that are not packed, wherever they wait or whoever holds them, in no order."""
+        runs = [run for lane in self.in_order for run in lane.loose_runs()]
+        runs += [run for _, run in self.delayed.fresh]
+        for consumer in self.consumers.values():
+            runs += [run for chunk in consumer.chunks.values() for _, run in chunk]
+        return runs + self.letters.loose_runs() if has_letters else runs
+
+    def blocks(self, *, has_letters: bool = True) -> Iterator[bytes]:
+        """Yield the blocks with all other runs."""
+        for lane in self.in_order:
+            yield from lane.blocks()
+        for remainder in self.delayed.blocks.values():
+            yield remainder.as_block()
+        for _, block in self.letters.blocks if has_letters else ():
+            yield block
 
     # --- messages that come back ---
 
@@ -255,16 +254,31 @@ class Queue:
         """Keep a run back until the time `due`."""
         due = min(due, TIME_MAX)
         self.delayed.add(due, run)
-        self.dirty_delayed[due, run[LOG_INDEX], run[OFFSET], run[FIRST]] = run
+        if not self.is_in_blocks:
+            self.dirty_delayed[due, run[LOG_INDEX], run[OFFSET], run[FIRST]] = run
         self.is_timed = True
 
-    def release_delayed(self, now: int, runs_max: int) -> None:
-        """Make runs ready that are due, at most `runs_max`. A run that was delivered before gets its old place."""
-        while runs_max and (item := self.delayed.take(now)) is not None:
-            due, run = item
-            runs_max -= 1
+    def note_undelayed(self, run: Run, due: int) -> None:
+        """Note for the store that a run was taken out of `delayed`."""
+        if not self.is_in_blocks:
             self.dirty_delayed[due, run[LOG_INDEX], run[OFFSET], run[FIRST]] = None
+
+    def release_delayed(self, now: int, runs_max: int) -> int:
+        """Make runs ready that are due, at most `runs_max`. A run that was delivered before gets its old place.
+
+        Returns:
+            How many runs they were.
+        """
+        released = 0
+        while released < runs_max and (item := self.delayed.take(now)) is not None:
+            due, run = item
+            released += 1
+            self.note_undelayed(run, due)
             self.end_delay(run, now)
+        for lane in self.in_order if released else ():
+            if len(lane.tail) > 2 * BLOCK_RUNS:
+                lane.pack()
+        return released
 
     def end_delay(self, run: Run, now: int) -> None:
         """Make a run ready that was kept back."""
@@ -285,9 +299,16 @@ class Queue:
         """
         for lane in self.in_order:
             expired: list[Run] = []
-            while (run := lane.next_run()) is not None and 0 < run[TRAITS][EXPIRES_AT] < now + (
-                is_served or run[RETURNS] > 0
-            ):
+            while True:
+                block = lane.next_block() if lane.packed else None
+                if block is not None and all(0 < ts < now for ts in packed.expiries(block)):
+                    self.bury(expired, Reason.EXPIRED, now)
+                    self._bury_block(self._take_block(lane), Reason.EXPIRED, now)
+                    expired = []
+                    continue
+                run = lane.next_run()
+                if run is None or not 0 < run[TRAITS][EXPIRES_AT] < now + (is_served or run[RETURNS] > 0):
+                    break
                 expired.append(self._take_from(lane, run[COUNT]))
             if expired:
                 self.bury(expired, Reason.EXPIRED, now)
@@ -307,8 +328,18 @@ class Queue:
             excess_bytes = self.ready_bytes - settings.bytes_max if settings.bytes_max >= 0 else 0
             if (excess <= 0 and excess_bytes <= 0) or not self.ready_count:
                 break
-            while (run := lane.next_run()) is None:
+            while lane.is_empty:
                 lane = next(lanes)
+            block = lane.next_block() if lane.packed else None
+            if block is not None and (
+                excess >= packed.message_count(block) or excess_bytes > packed.size_of(block)
+            ):
+                self.bury(dropped, Reason.MAXLEN, now)
+                self._bury_block(self._take_block(lane), Reason.MAXLEN, now)
+                dropped = []
+                continue
+            run = lane.next_run()
+            assert run is not None
             if excess_bytes > 0:
                 size = run[TRAITS][SIZE]
                 excess = max(excess, -(-excess_bytes // size) if size else run[COUNT])
@@ -331,35 +362,52 @@ class Queue:
             return
         self.send(runs, reason, 0, now)
 
+    def _bury_block(self, block: bytes, reason: Reason, now: int) -> None:
+        """Give up packed runs. They stay packed, because they may be millions."""
+        if not self.settings.dead_letters:
+            self.gone_blocks.append(block)
+        elif self.is_in_blocks:
+            self.letters.add_block(self.next_letter, letters_of(block, reason, now))
+            self.next_letter += packed.message_count(block)
+        else:
+            self.send(packed.unpack(block), reason, 0, now)
+
     def send(self, runs: list[Run], reason: Reason, target: int, now: int) -> None:
         """Let runs wait to be forwarded; see `Letter`."""
         for run in runs:
-            self._add_letter(self.next_letter, Letter(reason, now, run, target))
+            letter = Letter(reason, now, run, target)
+            self.letters.add(self.next_letter, letter)
+            if not self.is_in_blocks:
+                self.dirty_letters[self.next_letter] = letter
             self.next_letter += run[COUNT]
 
-    def _add_letter(self, first: int, letter: Letter) -> None:
-        self.letters.append((first, letter))
-        self.dirty_letters[first] = letter
+    @property
+    def letter_count(self) -> int:
+        """Number of messages that wait to be forwarded."""
+        return self.next_letter - self.letters.peek()[0] if self.letters.run_count else 0
 
     def letters_done(self, last: int) -> None:
         """Forget the dead letters up to number `last`: they have reached their queues, or no queue takes them."""
         letters = self.letters
-        while letters and letters[0][0] <= last:
-            first, letter = letters.popleft()
-            self.dirty_letters[first] = None
-            done = last - first + 1
-            if done < letter.run[COUNT]:
-                self.gone.append(first_part(letter.run, done))
-                rest = letter._replace(run=last_part(letter.run, done))
-                letters.appendleft((last + 1, rest))
-                self.dirty_letters[last + 1] = rest
-            else:
-                self.gone.append(letter.run)
+        while letters.run_count and letters.peek()[0] <= last:
+            first, letter = letters.peek()
+            done = letters.take(last - first + 1)
+            self.gone.append(done)
+            if not self.is_in_blocks:
+                self.dirty_letters[first] = None
+                if done[COUNT] < letter.run[COUNT]:
+                    self.dirty_letters[last + 1] = letters.peek()[1]
 
     def drop_letters(self) -> None:
         """Forget the dead letters that are next if they have nowhere to go, because the queue has new arguments."""
-        while self.letters and not (self.settings.dead_letters or self.letters[0][1].target):
-            first, letter = self.letters[0]
+        letters = self.letters
+        while letters.run_count and not self.settings.dead_letters:
+            if self.is_in_blocks and (block := letters.take_untargeted_block()) is not None:
+                self.gone_blocks.append(block)
+                continue
+            first, letter = letters.peek()
+            if letter.target:
+                break
             self.letters_done(first + letter.run[COUNT] - 1)
 
     # --- consumers ---

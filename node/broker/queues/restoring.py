@@ -3,10 +3,11 @@
 from collections import deque
 from collections.abc import Iterable
 
-from node.broker.queues import packed
+from node.broker.queues import columns, outbox, packed
 from node.broker.queues import saving as rows_
 from node.broker.queues.commands import QueueConfig
 from node.broker.queues.consumer import Consumer, ConsumerKey
+from node.broker.queues.delayed import DUE, Remainder
 from node.broker.queues.pausing import Pause
 from node.broker.queues.queue import Letter, Queue, Reason
 from node.broker.queues.runs import COUNT, EXPIRES_AT, PLAIN, TRAITS, Run, Traits, size_of
@@ -17,9 +18,14 @@ State = tuple[dict[int, Queue], list[int]]
 
 
 class RowReader:
-    """Reads the rows in the order of their keys."""
+    """Reads the rows in the order of their keys.
 
-    def __init__(self) -> None:
+    Args:
+        in_blocks: the group has come to the version with blocks. Some queues may have older rows all the same.
+    """
+
+    def __init__(self, *, in_blocks: bool) -> None:
+        self._in_blocks = in_blocks
         self._queues: dict[int, Queue] = {}
         self._expired: list[int] = []
         self._lines: list[tuple[Queue, bool, int, list[ConsumerKey]]] = []  # queue, is_reserve, priority, ...
@@ -51,6 +57,7 @@ class RowReader:
         for queue in self._queues.values():
             for consumer in queue.consumers.values():
                 queue.note_load(consumer)
+            _restore_blocks(queue)
             rows_.mark_saved(queue)
         return self._queues, self._expired
 
@@ -60,21 +67,30 @@ class RowReader:
             self._read_header(uid, value)
             return
         queue = self._queues[uid]
+        if section in (rows_.READY, rows_.DELAYED, rows_.LETTER):
+            queue.is_in_blocks = False
         match section:
-            case rows_.READY | rows_.RETURNED:
-                self._read_lane(queue, section, key, value)
+            case rows_.READY_BLOCK | rows_.DELAYED_BLOCK | rows_.DELAYED_TAKEN | rows_.LETTER_BLOCK:
+                _, _, _, priority, number = rows_.LANE_KEY.unpack(key)
+                queue.saved_blocks.setdefault((section, priority), {})[number] = value
+            case rows_.READY:
+                _, _, _, priority, number = rows_.LANE_KEY.unpack(key)
+                fields = list(zip(*rows_.RUN.iter_unpack(value), strict=True))
+                _put_ready(queue, priority, number, columns.encode(fields))
+            case rows_.RETURNED:
+                self._read_returned(queue, key, value)
             case rows_.CONSUMER:
                 _read_consumer(queue, key, value)
             case rows_.HELD:
                 self._read_held(queue, key, value)
             case rows_.DELAYED:
-                run = self._run(packed.RUN.unpack(value))
+                run = self._run(rows_.RUN.unpack(value))
                 queue.delayed.add(rows_.DELAYED_KEY.unpack(key)[3], run)
                 queue.stored_bytes += size_of([run])
                 queue.is_timed = True
             case rows_.LETTER:
                 letter = self._letter(value)
-                queue.letters.append((rows_.NUMBER_KEY.unpack(key)[3], letter))
+                queue.letters.add(rows_.NUMBER_KEY.unpack(key)[3], letter)
                 queue.stored_bytes += size_of([letter.run])
             case rows_.DEDUP:
                 queue.window.read_chunk(rows_.NUMBER_KEY.unpack(key)[3], value)
@@ -94,7 +110,9 @@ class RowReader:
             msg = f"row of queue {uid} has version {version}, this is {rows_.ROW_VERSION}"
             raise ValueError(msg)
         at = rows_.HEADER_VALUE.size + config_bytes
-        queue = Queue(uid, QueueConfig.decode(value[rows_.HEADER_VALUE.size : at]))
+        queue = Queue(
+            uid, QueueConfig.decode(value[rows_.HEADER_VALUE.size : at]), is_in_blocks=self._in_blocks
+        )
         self._queues[uid] = queue
         queue.attached_ever, queue.next_letter, queue.used_ts = ever, next_letter, used_ts
         if origin:
@@ -121,17 +139,9 @@ class RowReader:
         self._lines.append((queue, is_reserve, priority, members))
         return stop
 
-    def _read_lane(self, queue: Queue, section: int, key: bytes, value: bytes) -> None:
-        lane = queue.lane(rows_.LANE_KEY.unpack(key)[3])
-        if section == rows_.READY and not lane.tail and packed.are_plain(value):
-            lane.put_packed(value)
-            queue.ready_count += packed.message_count(value)
-            return
-        runs = [self._run(fields) for fields in packed.RUN.iter_unpack(value)]
-        if section == rows_.READY:
-            lane.put_all(runs)
-        else:
-            lane.returned.extend(runs)
+    def _read_returned(self, queue: Queue, key: bytes, value: bytes) -> None:
+        runs = [self._run(fields) for fields in rows_.RUN.iter_unpack(value)]
+        queue.lane(rows_.LANE_KEY.unpack(key)[3]).returned.extend(runs)
         for run in runs:
             queue.ready_count += run[COUNT]
             queue.is_timed = queue.is_timed or run[TRAITS][EXPIRES_AT] > 0
@@ -163,13 +173,50 @@ class RowReader:
         return (fields[0], fields[1], fields[2], fields[3], fields[4], fields[5], traits)
 
 
-def read(rows: Iterable[tuple[bytes, bytes]]) -> State:
+def read(rows: Iterable[tuple[bytes, bytes]], *, in_blocks: bool) -> State:
     """Build the state from all rows. Without any row, there are no queues.
 
     Raises:
         ValueError: a row is of another version, or was not made by `saving`.
     """
-    return RowReader().read(rows)
+    return RowReader(in_blocks=in_blocks).read(rows)
+
+
+def _restore_blocks(queue: Queue) -> None:
+    """Give a queue the blocks of its rows. They are not copied, so a start takes no more memory than the queue did."""
+    saved = queue.saved_blocks
+    if saved and not queue.is_in_blocks:
+        raise ValueError(f"queue {queue.uid} has blocks, and is of a version without them")
+    for (section, priority), values in saved.items():
+        for number, block in values.items():
+            if section == rows_.READY_BLOCK:
+                _put_ready(queue, priority, number, _checked(block, packed.FIELDS))
+            elif section == rows_.DELAYED_BLOCK:
+                taken = saved.get((rows_.DELAYED_TAKEN, 0), {}).get(number)
+                remainder = Remainder(_checked(block, DUE + 1), rows_.TAKEN.unpack(taken)[0] if taken else 0)
+                if remainder.run_count <= 0:
+                    raise ValueError(f"queue {queue.uid} has taken all of its delayed block {number}")
+                queue.delayed.restore(number, remainder)
+                queue.stored_bytes += packed.size_of(remainder.as_block())
+                queue.is_timed = True
+            elif section == rows_.LETTER_BLOCK:
+                queue.letters.add_block(number, _checked(block, outbox.FIELDS))
+                queue.stored_bytes += packed.size_of(block)
+
+
+def _checked(block: bytes, fields: int) -> bytes:
+    if not columns.is_sound(block, fields):
+        raise ValueError(f"a row of {len(block)} bytes is not a block of {fields} columns")
+    return block
+
+
+def _put_ready(queue: Queue, priority: int, number: int, block: bytes) -> None:
+    queue.lane(priority).put_packed(number, block)
+    size_bytes = packed.size_of(block)
+    queue.ready_count += packed.message_count(block)
+    queue.ready_bytes += size_bytes
+    queue.stored_bytes += size_bytes
+    queue.is_timed = queue.is_timed or packed.expiries(block)[1] > 0
 
 
 def _check_version(key: bytes, value: bytes) -> None:

@@ -61,12 +61,6 @@ def attempted(run: Run, failed: bool) -> Run:
     )
 
 
-def add_to_live(live: dict[int, int], runs: Iterable[Run]) -> None:
-    """Count the messages of runs in `live`: log index -> number of live messages."""
-    for run in runs:
-        live[run[LOG_INDEX]] = live.get(run[LOG_INDEX], 0) + run[COUNT]
-
-
 def follows(run: Run, later: Run) -> bool:
     """Whether `later` begins where `run` ends, and both have the same returns, failures and traits."""
     return run[:2] == later[:2] and run[FIRST] + run[COUNT] == later[FIRST] and run[4:] == later[4:]

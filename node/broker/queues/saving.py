@@ -1,6 +1,6 @@
 """The state of the queue machine as rows for the store. This module also finds out which rows have changed.
 
-The same state gives the same rows, however it came about. Keys, all big-endian:
+Keys, all big-endian:
 
     0                                        version of the layout
     X uid                                    an expired queue
@@ -14,6 +14,14 @@ The same state gives the same rows, however it came about. Keys, all big-endian:
     Q uid 7 chunk u64                        deduplication ids at positions chunk * 256 ...
     Q uid 8 source u64                       which dead letters of another queue came here
     Q uid 9                                  its consumers are paused: since when, and by whom
+    Q uid 10 priority u8 number u64          a block of ready runs
+    Q uid 11 0 number u64                    a block of delayed runs
+    Q uid 12 0 number u64                    how many runs of that block are taken; no row: none
+    Q uid 13 0 number u64                    a block of dead letters, by the number of its first message
+
+Version 14 has the sections 10 to 13 in place of 1, 5 and 6. A queue changes over at its first checkpoint in that
+version. Replicas may cut their runs into different blocks. In the older form, the same state gives the same rows,
+however it came about, so `state_bytes` uses that form.
 
 If a long queue changes at both ends, only its header and the chunks at the ends are written again. Counters, `live`,
 timers and sessions are not saved: `restoring` reads the rows, and works them out.
@@ -25,12 +33,13 @@ from collections.abc import Iterable, Iterator, Mapping
 from itertools import islice
 
 from cluster.machine import Row
+from node.broker.queues import packed
 from node.broker.queues.consumer import Consumer, ConsumerKey, Held
 from node.broker.queues.lane import Lane, SavedLane
-from node.broker.queues.packed import pack
+from node.broker.queues.live import Live
 from node.broker.queues.pausing import Pause
 from node.broker.queues.queue import DelayedKey, Letter, Queue
-from node.broker.queues.runs import TRAITS, Run, add_to_live
+from node.broker.queues.runs import COUNT, LOG_INDEX, TRAITS, Run
 from node.broker.queues.sources import Source
 
 ROW_VERSION = 2
@@ -39,9 +48,10 @@ CHUNK_SHIFT = 8
 
 VERSION_KEY = b"0"  # it comes before all other keys
 HEADER, READY, RETURNED, CONSUMER, HELD, DELAYED, LETTER, DEDUP, SOURCE, PAUSE = range(10)
+READY_BLOCK, DELAYED_BLOCK, DELAYED_TAKEN, LETTER_BLOCK = range(10, 14)
 EXPIRED_KEY = struct.Struct(">cQ")
 QUEUE_KEY = struct.Struct(">cQB")
-LANE_KEY = struct.Struct(">cQBBQ")
+LANE_KEY = struct.Struct(">cQBBQ")  # also the key of a block
 NUMBER_KEY = struct.Struct(">cQBQ")  # key of a letter, a chunk of deduplication ids, or a source
 CONSUMER_KEY = struct.Struct(">cQBHQ")
 HELD_KEY = struct.Struct(">cQBHQQ")
@@ -57,6 +67,9 @@ AHEAD = struct.Struct(">QQQ")  # ahead, purged, ticket
 HAS_AHEAD = 8
 """The flag of a consumer whose row has `AHEAD`: one of its three values is not 0."""
 GIVEN = struct.Struct(">QQ")
+RUN = struct.Struct(">QIIIHHBQI")
+"""Log index, command offset, first record, count, returns, failures, then the traits."""
+TAKEN = struct.Struct(">I")
 HELD_VALUE = struct.Struct(">QQIIIHHBQI")
 LETTER_VALUE = struct.Struct(">BQQIIIHHBQI")
 SINCE = struct.Struct(">Q")  # before the name of the user who has paused the queue
@@ -91,8 +104,14 @@ class Changes:
         self._gone.update(dict.fromkeys(_saved_keys(queue)))
         self._touched.pop(queue.uid, None)
 
-    def changed_rows(self, queues: Mapping[int, Queue], expired: Mapping[int, None]) -> list[Row]:
-        """Return the rows that differ from the store. The caller must write them."""
+    def changed_rows(
+        self, queues: Mapping[int, Queue], expired: Mapping[int, None], *, in_blocks: bool
+    ) -> list[Row]:
+        """Return the rows that differ from the store. The caller must write them.
+
+        Args:
+            in_blocks: every member of the group can read blocks.
+        """
         # If a uid was dropped and created again, its new rows replace the deletions: each key is there once.
         rows: Rows = dict.fromkeys(self._gone)
         if not self._is_started:
@@ -100,15 +119,23 @@ class Changes:
         for uid in self._expired:
             rows[EXPIRED_KEY.pack(b"X", uid)] = b"" if uid in expired else None
         for uid in self._touched:
-            _queue_changes(queues[uid], rows)
+            queue = queues[uid]
+            if in_blocks and not queue.is_in_blocks:
+                rows.update(dict.fromkeys(_saved_run_keys(queue)))
+                queue.is_in_blocks = True
+            _queue_changes(queue, rows)
         self._reset()
         return list(rows.items())
 
-    def all_rows(self, queues: Mapping[int, Queue], expired: Mapping[int, None]) -> list[tuple[bytes, bytes]]:
+    def all_rows(
+        self, queues: Mapping[int, Queue], expired: Mapping[int, None], *, in_blocks: bool
+    ) -> list[tuple[bytes, bytes]]:
         """Return all rows in the order of their keys. The caller must replace the rows in the store by them."""
-        rows = _all_rows(queues, expired)
         for queue in queues.values():
+            queue.is_in_blocks = in_blocks
+            queue.saved_blocks = _pack(queue) if in_blocks else {}
             mark_saved(queue)
+        rows = _all_rows(queues, expired, in_blocks=in_blocks)
         self._reset()
         return rows
 
@@ -120,35 +147,34 @@ class Changes:
 def state_bytes(queues: Mapping[int, Queue], expired: Mapping[int, None]) -> bytes:
     """Return all rows as one string of bytes. Each key and each value has its length before it."""
     parts: list[bytes] = []
-    for row in _all_rows(queues, expired):
+    for row in _all_rows(queues, expired, in_blocks=False):
         for part in row:
             parts.append(len(part).to_bytes(4, "big"))
             parts.append(part)
     return b"".join(parts)
 
 
-def live_counts(queues: Iterable[Queue]) -> dict[int, int]:
+def live_counts(queues: Iterable[Queue]) -> Live:
     """Count the messages of queues: log index -> number of live messages."""
-    live: dict[int, int] = {}
+    live = Live()
     for queue in queues:
-        for lane in queue.lanes.values():
-            lane.add_to_live(live)
-        add_to_live(live, [run for _, run in queue.delayed])
-        add_to_live(live, [letter.run for _, letter in queue.letters])
-        for consumer in queue.consumers.values():
-            for chunk in consumer.chunks.values():
-                add_to_live(live, [run for _, run in chunk])
+        live.add([(run[LOG_INDEX], run[COUNT]) for run in queue.loose_runs()])
+        for block in queue.blocks():
+            live.add(packed.references(block))
     return live
 
 
 # --- all rows ----------------------------------------------------------------------------------------
 
 
-def _all_rows(queues: Mapping[int, Queue], expired: Mapping[int, None]) -> list[tuple[bytes, bytes]]:
+def _all_rows(
+    queues: Mapping[int, Queue], expired: Mapping[int, None], *, in_blocks: bool
+) -> list[tuple[bytes, bytes]]:
     rows = [(VERSION_KEY, bytes((ROW_VERSION,)))]
     rows += [(EXPIRED_KEY.pack(b"X", uid), b"") for uid in expired]
     for queue in queues.values():
         rows += _rows_of(queue)
+        rows += _saved_block_rows(queue) if in_blocks else _run_rows(queue)
     rows.sort()
     return rows
 
@@ -157,22 +183,34 @@ def _rows_of(queue: Queue) -> Iterator[tuple[bytes, bytes]]:
     uid = queue.uid
     yield QUEUE_KEY.pack(b"Q", uid, HEADER), _header_value(queue)
     for lane in queue.lanes.values():
-        yield from _ready_rows(uid, lane.priority, list(lane.runs()), lane.head)
         yield from _returned_rows(uid, lane, 0)
     for key, consumer in queue.consumers.items():
         yield CONSUMER_KEY.pack(b"Q", uid, CONSUMER, *key), _consumer_value(consumer)
         for number, chunk in consumer.chunks.items():
             yield HELD_KEY.pack(b"Q", uid, HELD, *key, number), _held_value(chunk)
-    for due, run in queue.delayed:
-        yield DELAYED_KEY.pack(b"Q", uid, DELAYED, due, *run[:3]), pack((run,))
-    for first, letter in queue.letters:
-        yield NUMBER_KEY.pack(b"Q", uid, LETTER, first), _letter_value(letter)
     for number in range(*queue.window.chunk_range()):
         yield NUMBER_KEY.pack(b"Q", uid, DEDUP, number), queue.window.chunk(number)
     for source_uid, source in queue.sources.items():
         yield NUMBER_KEY.pack(b"Q", uid, SOURCE, source_uid), _source_value(source)
     if queue.pause is not None:
         yield QUEUE_KEY.pack(b"Q", uid, PAUSE), _pause_value(queue.pause)
+
+
+def _run_rows(queue: Queue) -> Iterator[tuple[bytes, bytes]]:
+    """Yield the ready runs, delayed runs and letters in the form before version 14."""
+    uid = queue.uid
+    for lane in queue.lanes.values():
+        yield from _ready_rows(uid, lane.priority, list(lane.runs()), lane.head)
+    for due, run in queue.delayed:
+        yield DELAYED_KEY.pack(b"Q", uid, DELAYED, due, *run[:3]), _runs_value((run,))
+    for first, letter in queue.letters:
+        yield NUMBER_KEY.pack(b"Q", uid, LETTER, first), _letter_value(letter)
+
+
+def _saved_block_rows(queue: Queue) -> Iterator[tuple[bytes, bytes]]:
+    for place, values in queue.saved_blocks.items():
+        for number, value in values.items():
+            yield LANE_KEY.pack(b"Q", queue.uid, *place, number), value
 
 
 # --- changed rows ------------------------------------------------------------------------------------
@@ -182,13 +220,13 @@ def _queue_changes(queue: Queue, rows: Rows) -> None:
     uid = queue.uid
     rows[QUEUE_KEY.pack(b"Q", uid, HEADER)] = _header_value(queue)
     for lane in queue.lanes.values():
-        _lane_changes(uid, lane, rows)
+        _returned_changes(uid, lane, rows)
+    if queue.is_in_blocks:
+        _block_changes(queue, rows)
+    else:
+        _run_changes(queue, rows)
     for key in queue.dirty_consumers:
         _consumer_changes(queue, key, rows)
-    for delayed_key, run in queue.dirty_delayed.items():
-        rows[DELAYED_KEY.pack(b"Q", uid, DELAYED, *delayed_key)] = pack((run,)) if run else None
-    for first, letter in queue.dirty_letters.items():
-        rows[NUMBER_KEY.pack(b"Q", uid, LETTER, first)] = _letter_value(letter) if letter else None
     for source_uid in queue.dirty_sources:
         source = queue.sources.get(source_uid)
         rows[NUMBER_KEY.pack(b"Q", uid, SOURCE, source_uid)] = _source_value(source) if source else None
@@ -198,8 +236,47 @@ def _queue_changes(queue: Queue, rows: Rows) -> None:
     _mark_saved_parts(queue)
 
 
-def _lane_changes(uid: int, lane: Lane, rows: Rows) -> None:
-    _ready_changes(uid, lane, rows)
+def _block_changes(queue: Queue, rows: Rows) -> None:
+    """Compare all blocks with those in the store. That is quick: a block that has not changed is the same object."""
+    saved, present = queue.saved_blocks, _pack(queue)
+    for place in {**saved, **present}:
+        before, now = saved.get(place, {}), present.get(place, {})
+        changed = [number for number in before if number not in now]
+        changed += [number for number, value in now.items() if before.get(number) != value]
+        for number in changed:
+            rows[LANE_KEY.pack(b"Q", queue.uid, *place, number)] = now.get(number)
+    queue.saved_blocks = present
+
+
+def _pack(queue: Queue) -> dict[tuple[int, int], dict[int, bytes]]:
+    """Pack the runs of a queue. Returns the values of the rows with blocks, in the form of `Queue.saved_blocks`."""
+    values = {}
+    for lane in queue.lanes.values():
+        lane.pack()
+        values[READY_BLOCK, lane.priority] = dict(lane.packed)
+    if queue.delayed.count:
+        queue.delayed.pack()
+        delayed = queue.delayed.blocks.items()
+        values[DELAYED_BLOCK, 0] = {number: block for number, (block, _) in delayed}
+        values[DELAYED_TAKEN, 0] = {number: TAKEN.pack(taken) for number, (_, taken) in delayed if taken}
+    if queue.letters.run_count:
+        queue.letters.pack()
+        values[LETTER_BLOCK, 0] = dict(queue.letters.blocks)
+    return {place: found for place, found in values.items() if found}
+
+
+def _run_changes(queue: Queue, rows: Rows) -> None:
+    """Find the changes of ready runs, delayed runs and letters in the form before version 14."""
+    uid = queue.uid
+    for lane in queue.lanes.values():
+        _ready_changes(uid, lane, rows)
+    for delayed_key, run in queue.dirty_delayed.items():
+        rows[DELAYED_KEY.pack(b"Q", uid, DELAYED, *delayed_key)] = _runs_value((run,)) if run else None
+    for first, letter in queue.dirty_letters.items():
+        rows[NUMBER_KEY.pack(b"Q", uid, LETTER, first)] = _letter_value(letter) if letter else None
+
+
+def _returned_changes(uid: int, lane: Lane, rows: Rows) -> None:
     saved_rows = _chunks(lane.saved.returned)
     for number in range(_chunks(len(lane.returned)), saved_rows):
         rows[LANE_KEY.pack(b"Q", uid, RETURNED, lane.priority, number)] = None
@@ -297,7 +374,7 @@ def _ready_rows(uid: int, priority: int, runs: list[Run], position: int) -> list
     while start < len(runs):
         number = (position + start) >> CHUNK_SHIFT
         stop = ((number + 1) << CHUNK_SHIFT) - position
-        rows.append((LANE_KEY.pack(b"Q", uid, READY, priority, number), pack(runs[start:stop])))
+        rows.append((LANE_KEY.pack(b"Q", uid, READY, priority, number), _runs_value(runs[start:stop])))
         start = stop
     return rows
 
@@ -307,10 +384,15 @@ def _returned_rows(uid: int, lane: Lane, first: int) -> list[tuple[bytes, bytes]
     return [
         (
             LANE_KEY.pack(b"Q", uid, RETURNED, lane.priority, number),
-            pack(returned[number * size : number * size + size]),
+            _runs_value(returned[number * size : number * size + size]),
         )
         for number in range(first, _chunks(len(returned)))
     ]
+
+
+def _runs_value(runs: Iterable[Run]) -> bytes:
+    pack_one = RUN.pack
+    return b"".join([pack_one(*run[:6], *run[TRAITS]) for run in runs])
 
 
 def _consumer_value(consumer: Consumer) -> bytes:
@@ -393,22 +475,32 @@ def _saved_keys(queue: Queue) -> Iterator[bytes]:
     uid = queue.uid
     yield QUEUE_KEY.pack(b"Q", uid, HEADER)
     for lane in queue.lanes.values():
-        for number in range(lane.saved.ready_low, lane.saved.ready_high):
-            yield LANE_KEY.pack(b"Q", uid, READY, lane.priority, number)
         for number in range(_chunks(lane.saved.returned)):
             yield LANE_KEY.pack(b"Q", uid, RETURNED, lane.priority, number)
     for key, chunks in queue.saved_consumers.items():
         yield CONSUMER_KEY.pack(b"Q", uid, CONSUMER, *key)
         for number in chunks:
             yield HELD_KEY.pack(b"Q", uid, HELD, *key, number)
-    delayed: dict[DelayedKey, None] = {(due, *run[:3]): None for due, run in queue.delayed}
-    for delayed_key in {**delayed, **queue.dirty_delayed}:
-        yield DELAYED_KEY.pack(b"Q", uid, DELAYED, *delayed_key)
-    for first in {**dict(queue.letters), **queue.dirty_letters}:
-        yield NUMBER_KEY.pack(b"Q", uid, LETTER, first)
+    if queue.is_in_blocks:
+        yield from [key for key, _ in _saved_block_rows(queue)]
+    else:
+        yield from _saved_run_keys(queue)
     for source_uid in {**queue.sources, **queue.dirty_sources}:
         yield NUMBER_KEY.pack(b"Q", uid, SOURCE, source_uid)
     for number in range(queue.window.saved_low, queue.window.saved_high):
         yield NUMBER_KEY.pack(b"Q", uid, DEDUP, number)
     if queue.saved_pause is not None:
         yield QUEUE_KEY.pack(b"Q", uid, PAUSE)
+
+
+def _saved_run_keys(queue: Queue) -> Iterator[bytes]:
+    """Yield the keys that the store may have of ready runs, delayed runs and letters, in the form before version 14."""
+    uid = queue.uid
+    for lane in queue.lanes.values():
+        for number in range(lane.saved.ready_low, lane.saved.ready_high):
+            yield LANE_KEY.pack(b"Q", uid, READY, lane.priority, number)
+    delayed: dict[DelayedKey, None] = {(due, *run[:3]): None for due, run in queue.delayed}
+    for delayed_key in {**delayed, **queue.dirty_delayed}:
+        yield DELAYED_KEY.pack(b"Q", uid, DELAYED, *delayed_key)
+    for first in {**dict(queue.letters), **queue.dirty_letters}:
+        yield NUMBER_KEY.pack(b"Q", uid, LETTER, first)

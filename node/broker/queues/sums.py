@@ -55,11 +55,11 @@ def _checksum(queue: Queue) -> int:
             _add_lane(lane, numbers)
     if queue.consumers:
         _add_consumers(queue, numbers)
-    if queue.delayed.count or queue.letters or queue.sources or queue.window.ids:
+    if queue.delayed.count or queue.letters.run_count or queue.sources or queue.window.ids:
         taken = sum(
             [source.low + sum([last for _, last in source.taken]) for source in queue.sources.values()]
         )
-        numbers += (queue.delayed.count, len(queue.letters), taken & _MASK, queue.window.tail)
+        numbers += (queue.delayed.count, queue.letters.run_count, taken & _MASK, queue.window.tail)
     if queue.revision:
         numbers += (queue.revision & _MASK, queue.unreviewed[0] & _MASK)
     if queue.pause is not None:
@@ -74,8 +74,8 @@ def _add_lane(lane: Lane, numbers: list[int]) -> None:
         _add_run(returned[-1], numbers)
         _add_run(returned[0], numbers)
     if lane.packed:
-        _add_run(ready[0] if ready else packed.first_run(lane.packed[0]), numbers)
-        _add_run(lane.tail[-1] if lane.tail else packed.last_run(lane.packed[-1]), numbers)
+        _add_run(ready[0] if ready else packed.first_run(lane.packed[0][1]), numbers)
+        _add_run(lane.tail[-1] if lane.tail else packed.last_run(lane.packed[-1][1]), numbers)
     elif ready:
         _add_run(ready[0], numbers)
         _add_run(ready[-1], numbers)

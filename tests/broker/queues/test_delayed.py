@@ -3,7 +3,7 @@
 import hypothesis.strategies as st
 from hypothesis import given
 
-from node.broker.queues.delayed import BUCKET_SHIFT, Delayed
+from node.broker.queues.delayed import Delayed
 from node.broker.queues.runs import PLAIN, Run
 
 
@@ -12,10 +12,10 @@ def run(index: int) -> Run:
     return (index, 18, 0, 1, 0, 0, (index % 3, 0, 0) if index % 3 else PLAIN)
 
 
-TIMES = st.integers(0, 5 << BUCKET_SHIFT)
+TIMES = st.integers(0, 300_000)
 
 
-@given(st.lists(st.tuples(st.sampled_from(["add", "take"]), TIMES), max_size=60))
+@given(st.lists(st.tuples(st.sampled_from(["add", "add", "pack", "take"]), TIMES), max_size=60))
 def test_delayed_agrees_with_a_sorted_list(steps: list[tuple[str, int]]) -> None:
     """Whatever is added and taken in between; time goes forward."""
     delayed, model, now = Delayed(), [], 0
@@ -23,6 +23,8 @@ def test_delayed_agrees_with_a_sorted_list(steps: list[tuple[str, int]]) -> None
         if step == "add":
             delayed.add(time, run(index))
             model.append((time, run(index)))
+        elif step == "pack":
+            delayed.pack()
         else:
             now = max(now, time)
             taken = []
@@ -33,5 +35,4 @@ def test_delayed_agrees_with_a_sorted_list(steps: list[tuple[str, int]]) -> None
         assert sorted(delayed) == sorted(model)
         assert delayed.count == len(model)
         first = min([item[0] for item in model], default=0)
-        assert delayed.next_due() <= max(first, 1)
-        assert not model or delayed.next_due() or not first
+        assert delayed.next_due() == (max(first, 1) if model else 0)

@@ -7,7 +7,7 @@ from hypothesis import given
 
 from node.broker.queues import packed
 from node.broker.queues.lane import Lane
-from node.broker.queues.runs import PLAIN, Run
+from node.broker.queues.runs import PLAIN, Run, size_of
 
 counts = st.lists(st.integers(1, 3) | st.integers(1, 2**32 - 1), max_size=8)
 
@@ -17,9 +17,7 @@ def runs_from(first: int, sizes: list[int]) -> list[Run]:
 
 
 def view(lane: Lane) -> Any:
-    live: dict[int, int] = {}
-    lane.add_to_live(live)
-    return list(lane.runs()), lane.returned, lane.head, lane.end, lane.is_empty, live
+    return list(lane.runs()), lane.returned, lane.head, lane.end, lane.is_empty
 
 
 @given(st.lists(counts.filter(bool), max_size=4), st.data())
@@ -28,16 +26,16 @@ def test_packed_runs_are_as_others(chunks: list[list[int]], data: st.DataObject)
     index = 1
     for sizes in chunks:
         runs = runs_from(index, sizes)
-        lazy.put_packed(packed.pack(runs))
-        eager.put_all(runs)
+        lazy.put_packed(index, packed.pack(runs))
+        eager.tail.extend(runs)
         index += len(sizes)
     for _ in range(data.draw(st.integers(0, 30))):
-        match data.draw(st.sampled_from(("put", "take", "give back", "look", "clear"))):
+        match data.draw(st.sampled_from(("put", "take", "give back", "look", "pack", "clear"))):
             case "put":
                 new = runs_from(index, data.draw(counts))
                 index += len(new)
-                lazy.put_all(new)
-                eager.put_all(new)
+                lazy.tail.extend(new)
+                eager.tail.extend(new)
             case "take" if not eager.is_empty:
                 limit = data.draw(st.integers(1, 4))
                 assert lazy.take(limit) == eager.take(limit)
@@ -51,12 +49,17 @@ def test_packed_runs_are_as_others(chunks: list[list[int]], data: st.DataObject)
                 for count in range(1, len(ready) + 1):
                     assert lazy.last_runs(count) == ready[-count:]
             case "clear" if data.draw(st.integers(0, 3)) == 0:
-                assert lazy.clear() == eager.clear()
+                lazy.clear()
+                eager.clear()
+            case "pack":
+                lazy.pack()
         assert view(lazy) == view(eager)
 
 
 @given(
-    counts, st.sets(st.integers(0, 7)), st.tuples(st.integers(0, 255), st.integers(0, 9), st.integers(0, 9))
+    counts.filter(bool),
+    st.sets(st.integers(0, 7)),
+    st.tuples(st.integers(0, 255), st.integers(0, 9), st.integers(0, 9)),
 )
 def test_what_is_told_of_packed_runs(
     sizes: list[int], others: set[int], traits: tuple[int, int, int]
@@ -65,9 +68,8 @@ def test_what_is_told_of_packed_runs(
         (*run[:6], traits) if place in others else run for place, run in enumerate(runs_from(2**40, sizes))
     ]
     raw = packed.pack(runs)
-    assert packed.run_count(raw) == len(runs)
+    assert packed.unpack(raw) == runs
+    assert (packed.first_run(raw), packed.last_run(raw)) == (runs[0], runs[-1])
     assert packed.message_count(raw) == sum(sizes)
+    assert packed.size_of(raw) == size_of(runs)
     assert list(packed.references(raw)) == [(run[0], run[3]) for run in runs]
-    assert packed.are_plain(raw) == all(run[6] == PLAIN for run in runs)
-    if packed.are_plain(raw):
-        assert packed.unpack_plain(raw) == runs

@@ -1,0 +1,107 @@
+"""How many messages of each log entry the queues of a group still need.
+
+A publisher that waits for each confirm makes an entry for each message, and an entry in a dict takes some 100 bytes.
+So only the entries that changed since the last checkpoint are sure to be in a dict. The others are packed into pages
+of consecutive indexes, with 4 bytes for each.
+"""
+
+from array import array
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping
+
+PAGE_SHIFT = 8
+"""A page has the counts of 2 ** PAGE_SHIFT entries."""
+PAGE_ENTRIES_MIN = 16
+"""Fewer live entries than this take less memory in a dict than in a page."""
+PACK_ENTRIES_MIN = 4096
+"""A smaller dict is not worth packing."""
+
+_SLOT_MASK = (1 << PAGE_SHIFT) - 1
+_EMPTY_PAGE = array("I", [0]) * (1 << PAGE_SHIFT)
+_COUNT_MAX = (1 << 32) - 1
+
+
+class Recent(dict[int, int]):
+    """The counts that are not packed. `recent[index]` moves a packed count here; `get` and `in` do not."""
+
+    __slots__ = ("pages",)
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.pages: dict[int, array[int]] = {}
+
+    def __missing__(self, index: int) -> int:
+        number, slot = index >> PAGE_SHIFT, index & _SLOT_MASK
+        page = self.pages.get(number)
+        if page is None or not page[slot]:
+            raise KeyError(index)
+        count = self[index] = page[slot]
+        page[slot] = 0
+        if page == _EMPTY_PAGE:
+            del self.pages[number]
+        return count
+
+
+class Live(Mapping[int, int]):
+    """Log index -> number of live messages, which is never 0. An index is in `recent` or in a page, not in both.
+
+    Attributes:
+        recent: the machine changes counts here, without a call.
+    """
+
+    __slots__ = ("_pack_at", "recent")
+
+    def __init__(self) -> None:
+        self.recent = Recent()
+        self._pack_at = PACK_ENTRIES_MIN
+
+    def __getitem__(self, index: int) -> int:
+        count = self._count(index)
+        if not count:
+            raise KeyError(index)
+        return count
+
+    def __contains__(self, index: object) -> bool:
+        return index in self.recent or (
+            bool(self.recent.pages) and isinstance(index, int) and self._count(index) > 0
+        )
+
+    def __iter__(self) -> Iterator[int]:
+        yield from self.recent
+        for number, page in self.recent.pages.items():
+            yield from [index for index, count in enumerate(page, number << PAGE_SHIFT) if count]
+
+    def __len__(self) -> int:
+        return len(self.recent) + sum([len(page) - page.count(0) for page in self.recent.pages.values()])
+
+    def add(self, references: Iterable[tuple[int, int]]) -> None:
+        """Count more messages, of entries that may be packed already."""
+        recent = self.recent
+        for index, count in references:
+            page = recent.pages.get(index >> PAGE_SHIFT)
+            is_packed = page is not None and page[index & _SLOT_MASK]
+            recent[index] = (recent[index] if is_packed else recent.get(index, 0)) + count
+        self.pack()
+
+    def pack(self) -> None:
+        """Move counts into pages, if the dict has grown enough since the last time. Not while an entry is applied."""
+        recent, pages = self.recent, self.recent.pages
+        if len(recent) < self._pack_at:
+            return
+        entries = Counter([index >> PAGE_SHIFT for index in recent])
+        sparse = {}
+        for index, count in recent.items():
+            number = index >> PAGE_SHIFT
+            if count > _COUNT_MAX or (number not in pages and entries[number] < PAGE_ENTRIES_MIN):
+                sparse[index] = count
+                continue
+            if number not in pages:
+                pages[number] = _EMPTY_PAGE[:]
+            pages[number][index & _SLOT_MASK] = count
+        recent.clear()  # a dict never shrinks otherwise
+        recent.update(sparse)
+        self._pack_at = max(PACK_ENTRIES_MIN, 2 * len(sparse))
+
+    def _count(self, index: int) -> int:
+        page = self.recent.pages.get(index >> PAGE_SHIFT)
+        return self.recent.get(index) or (page[index & _SLOT_MASK] if page is not None else 0)

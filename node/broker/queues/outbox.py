@@ -1,0 +1,146 @@
+"""The dead letters of a queue that wait to be forwarded, in their order.
+
+Each message has a number, one more than the message before it. Millions of messages may expire at once, so letters
+are packed like the runs of a lane, and a packed block of a lane becomes letters without being unpacked.
+"""
+
+from collections import deque
+from collections.abc import Iterator, Sequence
+from enum import IntEnum
+from typing import Final, NamedTuple
+
+from node.broker.queues import columns, packed
+from node.broker.queues.runs import COUNT, Run, first_part, last_part
+
+BLOCK_LETTERS = 256
+"""Letters that are packed into one block."""
+FIELDS: Final = packed.FIELDS + 3
+"""The columns of a block: those of the runs, then reason, time and target."""
+
+
+class Reason(IntEnum):
+    """Why a message became a dead letter. The header x-death has the same names."""
+
+    REJECTED = 1
+    EXPIRED = 2
+    MAXLEN = 3
+    DELIVERY_LIMIT = 4
+    MOVED = 5  # these two did not die: somebody sends them to another queue
+    REDRIVEN = 6
+
+
+class Letter(NamedTuple):
+    """A run of dead letters that wait to be forwarded.
+
+    Args:
+        target: uid of the queue that somebody sends them to. 0: they go by the dead letter exchange.
+    """
+
+    reason: Reason
+    ts: int
+    run: Run
+    target: int = 0
+
+
+Numbered = tuple[int, Letter]
+"""A letter, and the number of its first message."""
+
+
+class Outbox:
+    """See the module. Letters stand in `_front`, `blocks` and `_tail`, in this order.
+
+    Attributes:
+        run_count: letters.
+        blocks: each with the number of its first message.
+    """
+
+    __slots__ = ("_front", "_tail", "blocks", "run_count")
+
+    def __init__(self) -> None:
+        self.run_count = 0
+        self._front: list[Numbered] = []  # last first, so that the next is popped from the end
+        self.blocks: deque[tuple[int, bytes]] = deque()
+        self._tail: list[Numbered] = []
+
+    def __iter__(self) -> Iterator[Numbered]:
+        """Go through all letters in their order."""
+        yield from reversed(self._front)
+        for first, block in self.blocks:
+            yield from _unpack(first, block)
+        yield from self._tail
+
+    def loose_runs(self) -> list[Run]:
+        """Return the runs of the letters that are not packed."""
+        return [letter.run for _, letter in (*self._front, *self._tail)]
+
+    def add(self, first: int, letter: Letter) -> None:
+        """Add a letter at the end."""
+        self.run_count += 1
+        self._tail.append((first, letter))
+        if len(self._tail) >= BLOCK_LETTERS:
+            self._pack_tail()
+
+    def add_block(self, first: int, block: bytes) -> None:
+        """Add packed letters at the end."""
+        self._pack_tail()
+        self.run_count += columns.length(block)
+        self.blocks.append((first, block))
+
+    def peek(self) -> Numbered:
+        """Return the first letter. There must be one."""
+        if not self._front:
+            if self.blocks:
+                self._front = _unpack(*self.blocks.popleft())
+            else:
+                self._front, self._tail = self._tail, []
+            self._front.reverse()
+        return self._front[-1]
+
+    def take(self, limit: int) -> Run:
+        """Remove the first letter, or its first `limit` (>= 1) messages. Returns their run."""
+        first, letter = self.peek()
+        if limit < letter.run[COUNT]:
+            self._front[-1] = (first + limit, letter._replace(run=last_part(letter.run, limit)))
+            return first_part(letter.run, limit)
+        self._front.pop()
+        self.run_count -= 1
+        return letter.run
+
+    def take_untargeted_block(self) -> bytes | None:
+        """Remove and return the block that is next, if all its letters go by the dead letter exchange."""
+        if self._front or not self.blocks or columns.bounds(self.blocks[0][1], FIELDS - 1)[1]:
+            return None
+        _, block = self.blocks.popleft()
+        self.run_count -= columns.length(block)
+        return block
+
+    def pack(self) -> None:
+        """Pack all letters."""
+        if self._front:
+            self.blocks.appendleft(_pack(self._front[::-1]))
+            self._front = []
+        self._pack_tail()
+
+    def _pack_tail(self) -> None:
+        if self._tail:
+            self.blocks.append(_pack(self._tail))
+            self._tail = []
+
+
+def letters_of(block: bytes, reason: Reason, ts: int) -> bytes:
+    """Make packed letters of packed runs. They go by the dead letter exchange."""
+    return columns.extended(block, (reason, ts, 0))
+
+
+def _pack(letters: Sequence[Numbered]) -> tuple[int, bytes]:
+    reasons, times, runs, targets = zip(*[letter for _, letter in letters], strict=True)
+    return letters[0][0], packed.pack(runs, reasons, times, targets)
+
+
+def _unpack(first: int, block: bytes) -> list[Numbered]:
+    reasons, times, targets = [columns.column(block, field) for field in range(packed.FIELDS, FIELDS)]
+    letters = []
+    for reason, ts, run, target in zip(reasons, times, packed.unpack(block), targets, strict=True):
+        letters.append((first, Letter(Reason(reason), ts, run, target)))
+        first += run[COUNT]
+    return letters

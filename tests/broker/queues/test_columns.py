@@ -1,0 +1,36 @@
+"""Blocks give back what was put in, whatever the widths of their columns."""
+
+import hypothesis.strategies as st
+from hypothesis import given
+
+from node.broker.queues import columns
+
+VALUES = st.sampled_from([0, 1, 255, 256, 65_535, 65_536, 2**32 - 1, 2**32, 2**64 - 1])
+RECORDS = st.lists(st.lists(VALUES, min_size=3, max_size=3), min_size=1, max_size=6)
+
+
+def records_of(block: bytes) -> list[list[int]]:
+    return [columns.record(block, at) for at in range(columns.length(block))]
+
+
+@given(RECORDS)
+def test_block_has_its_records_and_columns(records: list[list[int]]) -> None:
+    given_columns = list(zip(*records, strict=True))
+    block = columns.encode(given_columns)
+    assert records_of(block) == records
+    for field, values in enumerate(given_columns):
+        assert columns.column(block, field) == list(values)
+        assert columns.bounds(block, field) == (min(values), max(values))
+    assert records_of(columns.select(block, [(0, 1), (len(records) // 2, len(records))])) == [
+        records[0],
+        *records[len(records) // 2 :],
+    ]
+    assert columns.extended(block, [7]) == columns.encode([*given_columns, [7] * len(records)])
+
+
+@given(RECORDS)
+def test_block_that_was_cut_or_has_other_columns_is_not_sound(records: list[list[int]]) -> None:
+    block = columns.encode(list(zip(*records, strict=True)))
+    assert columns.is_sound(block, 3)
+    assert not columns.is_sound(block, 2)
+    assert not any(columns.is_sound(block[:size], 3) for size in range(len(block)))
