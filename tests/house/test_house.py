@@ -29,7 +29,7 @@ BANNED = {
     r"\bFIX" + r"ME\b": "an issue",
     r"\bXX" + r"X\b": "an issue",
     r"\bTO" + r"DO\b": "an issue",
-    r"\bmaster\b(?!-locator)": "leader",  # RabbitMQ has settings of this name
+    r"\bmaster\b(?!-locator| hub)": "leader",  # RabbitMQ has settings of this name, and `ip link` a keyword
     r"\bslave\b": "follower",
     r"\bwhitelist\b": "allowed",
     r"\bblacklist\b": "refused",
