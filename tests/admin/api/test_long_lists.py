@@ -1,23 +1,23 @@
 """The lists of the management page are there at once, however long they are.
 
-What counts is the time that the processor works for an answer. So it does not matter what else the machine does. The
-browser always gets the same number of rows.
+What counts is the lines of Python that an answer takes. So it does not matter how fast the
+machine is. The browser always gets the same number of rows.
 """
-
-import time
 
 import pytest
 
 from node.broker.topology import changes
 from tests.admin.api.asking import Asking
+from tests.counting import counted
 
 ROWS = 10_000
 CONNECTIONS = 5_000
 """Each of them takes much longer to make than a queue."""
 PAGE_SIZE = 50
 """As in page/src/api/lists.ts."""
-LIST_S_MAX = 1.0
-SEARCH_S_MAX = 0.2
+LIST_LINES_MAX = 50 * ROWS
+SEARCH_LINES_MAX = 20 * ROWS
+CONNECTIONS_LINES_MAX = 200 * CONNECTIONS
 
 
 @pytest.fixture(scope="module")
@@ -36,23 +36,22 @@ def large() -> Asking:
 
 
 @pytest.mark.parametrize(
-    ("question", "found", "took_s_max"),
+    ("question", "found", "lines_max"),
     [
-        ("queues?", ROWS, LIST_S_MAX),
-        ("queues?sort=messages&sort_reverse=true", ROWS, LIST_S_MAX),
-        ("queues?name=orders.77", 111, SEARCH_S_MAX),
-        ("exchanges?name=news", ROWS, LIST_S_MAX),
-        ("exchanges?name=news.77", 111, SEARCH_S_MAX),
-        ("connections?", CONNECTIONS, LIST_S_MAX),
-        ("connections?name=client 77", 11, SEARCH_S_MAX),
+        ("queues?", ROWS, LIST_LINES_MAX),
+        ("queues?sort=messages&sort_reverse=true", ROWS, LIST_LINES_MAX),
+        ("queues?name=orders.77", 111, SEARCH_LINES_MAX),
+        ("exchanges?name=news", ROWS, LIST_LINES_MAX),
+        ("exchanges?name=news.77", 111, SEARCH_LINES_MAX),
+        ("connections?", CONNECTIONS, CONNECTIONS_LINES_MAX),
+        ("connections?name=client 77", 11, CONNECTIONS_LINES_MAX),
     ],
 )
 def test_page_of_a_long_list_is_there_at_once(
-    large: Asking, question: str, found: int, took_s_max: float
+    large: Asking, question: str, found: int, lines_max: int
 ) -> None:
-    """People who search wait less than 0.2 s, and all others less than a second."""
-    began_s = time.thread_time()
-    page = large("GET", f"{question.replace(' ', '%20')}&page=1&page_size={PAGE_SIZE}").json
-    took_s = time.thread_time() - began_s
+    """Only the rows of the page are made in full, and a search does little more than look at the names."""
+    with counted() as work:
+        page = large("GET", f"{question.replace(' ', '%20')}&page=1&page_size={PAGE_SIZE}").json
     assert (page["filtered_count"], len(page["items"])) == (found, min(found, PAGE_SIZE))
-    assert took_s < took_s_max
+    assert work.lines < lines_max

@@ -1,7 +1,5 @@
 """Users and permissions: who may what, and which patterns are taken."""
 
-import time
-
 import pytest
 
 from node.broker.topology import changes as commands
@@ -10,6 +8,7 @@ from node.broker.topology.passwords import hash_password, verify_password
 from node.broker.topology.permissions import allows, filled_in
 from node.errors import PreconditionFailed
 from tests.broker.topology.driver import Topology
+from tests.counting import counted
 
 SALT = bytes(16)
 
@@ -125,9 +124,9 @@ def test_pattern_is_taken(pattern: str) -> None:
 )
 def test_name_that_was_chosen_to_take_long_takes_no_time(pattern: str) -> None:
     """Python's own expressions would need hours for it, and every client of the node would wait."""
-    begun_s = time.process_time()
-    assert not allows(pattern, "a" * 254 + "!")
-    assert time.process_time() - begun_s < 1
+    with counted() as work:
+        assert not allows(pattern, "a" * 254 + "!")
+    assert work.lines < 100 * 255 * len(pattern)
 
 
 def test_pattern_that_cannot_be_read_allows_nothing() -> None:

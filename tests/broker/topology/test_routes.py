@@ -1,6 +1,5 @@
 """Routes through exchanges, against a naive model, and how fast they are."""
 
-import time
 from typing import Any
 
 from hypothesis import given, settings
@@ -12,6 +11,7 @@ from node.broker.topology.exchanges.topic import split_words
 from node.broker.topology.vhost import ROUTES_WEIGHT_MAX
 from tests.broker.topology.driver import Topology, message, queue
 from tests.broker.topology.exchanges.test_topic import naive_match
+from tests.counting import counted
 
 
 def test_default_exchange_routes_to_the_queue_of_that_name() -> None:
@@ -317,17 +317,21 @@ def test_new_queue_is_reached_from_an_exchange_that_had_another_way() -> None:
     assert topology.route("x", "q") == ["p", "q"]
 
 
-def test_ten_thousand_bindings_are_fast() -> None:
-    """Binding, matching and deleting cost what they touch: 10k bindings in well under 3 s of this process."""
-    topology = Topology()
-    started = time.process_time()
-    for number in range(1000):
-        name, keys = f"q{number}", [f"{number}.*.{n}" for n in range(10)]
-        binds = [commands.bind_queue(0, "/", name, "amq.topic", key, {}, 1) for key in keys]
-        topology.run(queue(name), *binds)
-    for number in range(1000):
-        assert topology.route("amq.topic", f"{number}.x.3") == [f"q{number}"]
-    for record in list(topology.machine.queues()):
-        topology.run(commands.delete_queue(0, record.uid))
-    assert topology.route("amq.topic", "1.x.3") == []
-    assert time.process_time() - started < 3
+def test_bindings_cost_what_they_touch() -> None:
+    """Binding, matching and deleting: ten times the bindings are about ten times the work, not a hundred times."""
+
+    def lines(queues: int) -> int:
+        topology = Topology()
+        with counted() as work:
+            for number in range(queues):
+                name, keys = f"q{number}", [f"{number}.*.{n}" for n in range(10)]
+                binds = [commands.bind_queue(0, "/", name, "amq.topic", key, {}, 1) for key in keys]
+                topology.run(queue(name), *binds)
+            for number in range(queues):
+                assert topology.route("amq.topic", f"{number}.x.3") == [f"q{number}"]
+            for record in list(topology.machine.queues()):
+                topology.run(commands.delete_queue(0, record.uid))
+        assert topology.route("amq.topic", "1.x.3") == []
+        return work.lines
+
+    assert lines(200) < 11 * lines(20)

@@ -1,12 +1,11 @@
 """The topic trie, AMQP 3.1.3.3, against examples and against the definition."""
 
-import time
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from node.broker.topology.exchanges.topic import TopicTrie, split_words
+from tests.counting import counted
 
 
 def naive_match(pattern: list[str], words: list[str]) -> bool:
@@ -91,9 +90,9 @@ def test_trie_is_empty_when_all_is_removed(patterns: list[str]) -> None:
 
 
 def test_many_hashes_do_not_explode() -> None:
-    """A pattern of 60 hashes against 120 words takes milliseconds, where backtracking takes for ever."""
+    """A pattern of 60 hashes against 120 words takes a few steps for each pair, where backtracking takes for ever."""
     trie: TopicTrie[int] = TopicTrie()
     trie.add(".".join(["#", "a"] * 60 + ["b"]), 1, 1)
-    started = time.perf_counter()
-    assert list(trie.match(".".join(["a"] * 120))) == []
-    assert time.perf_counter() - started < 1
+    with counted() as work:
+        assert list(trie.match(".".join(["a"] * 120))) == []
+    assert work.lines < 50 * 60 * 120
