@@ -2,6 +2,7 @@
 
 import hashlib
 import json
+import os
 import shutil
 import subprocess
 from pathlib import Path
@@ -35,7 +36,7 @@ def build() -> Path:
     if compiler is None:
         raise LoadError("the load generator needs a C compiler: on Debian, apt-get install gcc libc6-dev")
     BUILT.mkdir(parents=True, exist_ok=True)
-    unfinished = program.with_suffix(".new")
+    unfinished = program.with_suffix(f".{os.getpid()}")  # another process may build it at the same time
     command = [compiler, *FLAGS, "-o", str(unfinished), *[str(file) for file in files if file.suffix == ".c"]]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     if done.returncode != 0:

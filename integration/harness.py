@@ -25,12 +25,17 @@ from typing import Any, Self
 HOST = "127.0.0.1"
 FIRST_PORT = int(os.environ.get("TEST_PORTS", "21000"))
 """AMQP ports begin here, HTTP 1000 and cluster ports 2000 above."""
-BLOCK = 10
+BLOCK = 30
+"""Between the first ports of two clusters. `warren dev` also listens just below its first port, and 20 above it."""
 SECRET = "the-secret-of-a-test"
 PROGRAM = ("-m", "node")
 """What a node runs, as arguments of Python."""
 READY_S_MAX = 60.0
-END_S_MAX = 15.0
+END_S_MAX = 30.0
+ANSWER_S_MAX = 30.0
+"""Deadlines end a test that hangs. They say nothing about speed, so they leave room for a busy machine."""
+POLL_S = 2.0
+"""For a question that is asked again if there is no answer."""
 
 
 class NotReady(Exception):
@@ -108,7 +113,7 @@ class Node:
             os.kill(self.pid, signal.SIGCONT)
         self.paused = False
 
-    def status(self, timeout_s: float = 2.0) -> dict[str, Any]:
+    def status(self, timeout_s: float = ANSWER_S_MAX) -> dict[str, Any]:
         """The node's /status; OSError where it does not answer."""
         with urllib.request.urlopen(f"http://{HOST}:{self.http}/status", timeout=timeout_s) as answer:
             result: dict[str, Any] = json.load(answer)
@@ -116,7 +121,7 @@ class Node:
 
     def metric(self, name: str) -> float:
         """The sum of a metric's samples; 0.0 where there are none."""
-        with urllib.request.urlopen(f"http://{HOST}:{self.http}/metrics", timeout=5) as answer:
+        with urllib.request.urlopen(f"http://{HOST}:{self.http}/metrics", timeout=ANSWER_S_MAX) as answer:
             lines = answer.read().decode().splitlines()
         return sum(float(line.split()[-1]) for line in lines if re.match(rf"{name}[{{ ]", line))
 
@@ -139,6 +144,11 @@ class Node:
         """Memory that the process holds now."""
         with open(f"/proc/{self.pid}/statm", encoding="ascii") as file:
             return int(file.read().split()[1]) * os.sysconf("SC_PAGE_SIZE")
+
+    def loop_cpu_s(self) -> float:
+        """The processor time that the main thread, which runs the event loop, has used."""
+        fields = Path(f"/proc/{self.pid}/task/{self.pid}/stat").read_text().rpartition(")")[2].split()
+        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")  # utime and stime
 
     def take_peak_bytes(self) -> int:
         """Return the peak memory of the node, and begin to measure a new peak."""
@@ -251,7 +261,7 @@ class Cluster:
             if node.is_running and not node.paused:
                 with contextlib.suppress(OSError):
                     # A node that still waits for its place in the cluster lists no shards.
-                    for shard in node.status()["shards"]:
+                    for shard in node.status(POLL_S)["shards"]:
                         if shard["group"] == group and (name := shard["leader"]):
                             votes[name] = votes.get(name, 0) + 1
         return self[max(votes, key=lambda name: votes[name])] if votes else None
@@ -296,7 +306,7 @@ class Cluster:
         for node in self.nodes:
             if node.is_running and not node.paused:
                 with contextlib.suppress(OSError):
-                    return node.status()
+                    return node.status(POLL_S)
         raise NotReady("no node answers")
 
 
@@ -319,6 +329,17 @@ def temporary_directory() -> Iterator[Path]:
         yield Path(name)
 
 
+@contextlib.contextmanager
+def exclusively(path: Path) -> Iterator[None]:
+    """Keep other processes out of the same block: tests run side by side. Args: path: any that exists."""
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX)
+        yield
+    finally:
+        os.close(descriptor)
+
+
 def _shard(status: dict[str, Any], group: int) -> dict[str, Any]:
     found: dict[str, Any] = next(shard for shard in status["shards"] if shard["group"] == group)
     return found
@@ -337,7 +358,7 @@ def _seen(node: Node) -> str:
 
 def _is_ready(node: Node) -> bool:
     try:
-        status = node.status()
+        status = node.status(POLL_S)
     except OSError:
         return False
     is_ours = status["pid"] == (node.process.pid if node.process else None)
@@ -346,7 +367,7 @@ def _is_ready(node: Node) -> bool:
 
 def claim_ports(nodes: int) -> tuple[Any, int]:
     """A block of ports that nobody uses, locked for as long as the returned file is open."""
-    for base in range(FIRST_PORT, FIRST_PORT + 1000, BLOCK):
+    for base in range(FIRST_PORT, FIRST_PORT + 1000 - BLOCK, BLOCK):
         lock = open(Path(tempfile.gettempdir()) / f"warren-ports-{base}.lock", "wb")  # noqa: SIM115 - kept open
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -14,8 +14,13 @@ from integration.nothing_lost import connected
 
 GROWTH_BYTES_MAX = 96 << 20
 """What a node may grow by under any of this, beyond what it needs by itself."""
-PATIENCE_S = 2.0
-"""A neighbour's confirm may take this long while the machine is busy with the attack."""
+HELD_S_MAX = 2.0
+"""The processor time that the node's event loop may spend on others while the neighbour waits for one confirm.
+
+Time that the node waits for a processor or the disk is not counted, so a busy machine fails no test.
+"""
+WAIT_S_MAX = 15.0
+"""By the clock: a node can also hold a client up without working."""
 
 
 class Neighbour(threading.Thread):
@@ -26,6 +31,7 @@ class Neighbour(threading.Thread):
         self._node = node
         self._stopped = threading.Event()
         self.worst_s = 0.0
+        self.held_s = 0.0
         self.count = 0
         self.error: Exception | None = None
 
@@ -35,9 +41,10 @@ class Neighbour(threading.Thread):
                 channel.queue_declare("neighbour", durable=True)
                 channel.confirm_delivery()
                 while not self._stopped.wait(0.02):
-                    started = time.monotonic()
+                    started, worked_s = time.monotonic(), self._node.loop_cpu_s()
                     channel.basic_publish("", "neighbour", b"x", pika.BasicProperties(delivery_mode=2))
                     self.worst_s = max(self.worst_s, time.monotonic() - started)
+                    self.held_s = max(self.held_s, self._node.loop_cpu_s() - worked_s)
                     self.count += 1
                     channel.basic_get("neighbour", auto_ack=True)
         except Exception as error:
@@ -61,7 +68,8 @@ def in_peace(node: Node) -> Iterator[Neighbour]:
     grown = node.rss_bytes() - before
     neighbour.stop()
     assert neighbour.error is None
-    assert neighbour.worst_s < PATIENCE_S, f"a confirm took {neighbour.worst_s:.1f} s"
+    assert neighbour.held_s < HELD_S_MAX, f"the node worked {neighbour.held_s:.1f} s before a confirm"
+    assert neighbour.worst_s < WAIT_S_MAX, f"a confirm took {neighbour.worst_s:.1f} s"
     assert grown < GROWTH_BYTES_MAX, f"the node grew by {grown >> 20} MiB"
 
 

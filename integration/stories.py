@@ -25,10 +25,12 @@ def play(story: str, node: Node, deeds: Mapping[str, Callable[[], object]] | Non
     Args:
         deeds: what the story can ask for while it is played. See `please` in page/browser/stage.ts.
     """
-    subprocess.run(["npm", "run", "--silent", "build-story"], cwd=PAGE, check=True)
+    # Tests that run side by side must not write the files that the other one reads.
+    built = f"node_modules/.browser{os.environ.get('PYTEST_XDIST_WORKER', '')}"
+    subprocess.run(["npm", "run", "--silent", "build-story", "--", f"--outdir={built}"], cwd=PAGE, check=True)
     told: list[str] = []
     with subprocess.Popen(
-        ["node", f"node_modules/.browser/{story}.test.mjs"],
+        ["node", f"{built}/{story}.test.mjs"],
         env={**os.environ, "PAGE": f"http://{HOST}:{node.http}/", "CHROMIUM": str(CHROMIUM)},
         cwd=PAGE,
         stdin=subprocess.PIPE,

@@ -102,10 +102,10 @@ def test_countdowns_do_not_keep_other_tasks_waiting(app: Celery, tmp_path: Path)
 def test_urgent_tasks_go_first(app: Celery, tmp_path: Path) -> None:
     """x-max-priority: what waited while nobody consumed comes by its priority."""
     file = str(tmp_path / "notes")
-    reply = app.control.cancel_consumer("ranked", reply=True, timeout=5, limit=1)
+    reply = app.control.cancel_consumer("ranked", reply=True, timeout=WAIT_S_MAX, limit=1)
     assert "ok" in next(iter(reply[0].values()))
     asked = [_ask(app, "note", file, f"{rank}", queue="ranked", priority=rank) for rank in (1, 9, 5, 0, 7)]
-    app.control.add_consumer("ranked", reply=True, timeout=5, limit=1)
+    app.control.add_consumer("ranked", reply=True, timeout=WAIT_S_MAX, limit=1)
     for each in asked:
         each.get(timeout=WAIT_S_MAX)
     assert Path(file).read_text().split() == ["9", "7", "5", "1", "0"]
@@ -113,13 +113,13 @@ def test_urgent_tasks_go_first(app: Celery, tmp_path: Path) -> None:
 
 def test_workers_hear_commands(app: Celery, tmp_path: Path) -> None:
     """Remote control: a fanout exchange to the workers, and their answers."""
-    assert app.control.ping(timeout=5, limit=1) == [{"w1@host": {"ok": "pong"}}]
-    queues = app.control.inspect(timeout=5, limit=1).active_queues()
+    assert app.control.ping(timeout=WAIT_S_MAX, limit=1) == [{"w1@host": {"ok": "pong"}}]
+    queues = app.control.inspect(timeout=WAIT_S_MAX, limit=1).active_queues()
     assert {queue["name"] for queue in queues["w1@host"]} == {"celery-classic", "ranked"}
     file = tmp_path / "notes"
-    revoked = _ask(app, "note", str(file), "never", countdown=1)
-    app.control.revoke(revoked.id, reply=True, timeout=5, limit=1)
-    assert _ask(app, "note", str(file), "after", countdown=1.5).get(timeout=WAIT_S_MAX) == "after"
+    app.control.revoke("revoked", reply=True, timeout=WAIT_S_MAX, limit=1)
+    _ask(app, "note", str(file), "never", task_id="revoked")
+    assert _ask(app, "note", str(file), "after", countdown=0.5).get(timeout=WAIT_S_MAX) == "after"
     assert file.read_text() == "after\n"
 
 

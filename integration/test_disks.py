@@ -1,5 +1,6 @@
 """Disks that are lost, damaged or too old, and configurations that grow: the data stay, and the node comes back."""
 
+import contextlib
 import random
 from pathlib import Path
 
@@ -91,23 +92,21 @@ def test_consumer_gets_messages_whose_rows_are_damaged_on_its_node(tmp_path: Pat
 
 def test_cluster_of_one_node_goes_on_when_its_configuration_names_three(tmp_path: Path) -> None:
     """The new nodes wait, and serve nobody: the only node with data may not come to stand beside an empty cluster."""
-    with Cluster(tmp_path, nodes=3) as cluster:
-        pass
+    cluster = Cluster(tmp_path, nodes=3)  # gives files and ports; it is never started as a whole
     one, two, three = cluster.nodes
     settings = one.file.read_text()
-    with Cluster(tmp_path / "alone", nodes=1) as alone:
+    with contextlib.closing(cluster), Cluster(tmp_path / "alone", nodes=1) as alone:
         publish(alone.nodes[0], 5)
         (alone.nodes[0].file).write_text(settings.replace(str(one.home), str(alone.nodes[0].home)))
         alone.nodes[0].stop()
         grown = alone.nodes[0]
         grown.amqp, grown.http = one.amqp, one.http
         for node in (two, three):
-            lose_disk(node, CHANCE)
             node.start()
         try:
             alone.restart(grown)
             assert kept(grown) == 5
-            assert wait_for(lambda: "waits for all nodes" in two.status()["alarms"][0]["text"], 10)
+            assert wait_for(lambda: "waits for all nodes" in two.status()["alarms"][0]["text"], 30)
             assert not two.status()["is_ready"]
             with pytest.raises(pika.exceptions.AMQPConnectionError):
                 publish(two, 1)

@@ -222,7 +222,7 @@ def test_protocol_broken(node: Node, peace: Neighbour, frames: bytes, code: tupl
         assert told.channel == 0 and told.code in code, told
 
 
-@pytest.mark.slow
+@pytest.mark.long  # all must be open before the first is closed, which needs a quiet machine
 @pytest.mark.timeout(120)
 def test_silent_connections(node: Node, peace: Neighbour) -> None:
     """2,000 connections that say nothing cost little, and each is closed after the handshake's time."""

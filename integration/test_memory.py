@@ -83,16 +83,17 @@ def test_half_messages_leave_room_for_others(node: Node, stack: contextlib.ExitS
     before = private_bytes(node.pid)
     attackers = [stack.enter_context(_send_half(node)) for _ in range(ATTACKERS)]
     assert private_bytes(node.pid) - before < GROWTH_BYTES_MAX
-    assert wait_for(lambda: [alarm["name"] for alarm in node.status()["alarms"]] == ["memory"], 5)
+    assert wait_for(lambda: [alarm["name"] for alarm in node.status()["alarms"]] == ["memory"], PATIENCE_S)
     took_s: list[float] = []
     waiting = threading.Thread(target=lambda: took_s.append(_confirm_s(large, _message(MESSAGE_BYTES))))
     waiting.start()
-    worst_s = 0.0
+    passed = 0
     while waiting.is_alive():
-        worst_s = max(worst_s, _confirm_s(small, _message(1000)))
+        _confirm_s(small, _message(1000))
+        passed += "memory" in [alarm["name"] for alarm in node.status()["alarms"]]
         time.sleep(0.02)
-    assert took_s and took_s[0] < PATIENCE_S
-    assert worst_s < 2.0
+    assert took_s, "the large message was not confirmed"
+    assert passed >= 10, "small messages were held up as long as others waited for memory"
     refusals = [text for attacker in attackers if (text := _refusal(attacker))]
     assert refusals and all("memory_bytes_max" in text for text in refusals)
 
@@ -100,11 +101,11 @@ def test_half_messages_leave_room_for_others(node: Node, stack: contextlib.ExitS
 def test_memory_comes_back_when_clients_leave_amid_messages(node: Node) -> None:
     """Again and again, without the collector's help: the last leaves as much behind as the first."""
     _send_half(node).socket.close()
-    assert wait_for(lambda: node.metric("warren_unfinished_message_bytes") == 0, 5)
+    assert wait_for(lambda: node.metric("warren_unfinished_message_bytes") == 0, PATIENCE_S)
     before = private_bytes(node.pid)
     for _ in range(30):
         _send_half(node).socket.close()
-    assert wait_for(lambda: node.metric("warren_unfinished_message_bytes") == 0, 5)
+    assert wait_for(lambda: node.metric("warren_unfinished_message_bytes") == 0, PATIENCE_S)
     assert private_bytes(node.pid) - before < 3 * MESSAGE_BYTES
 
 

@@ -78,7 +78,7 @@ def test_certificate_logs_its_user_in(cluster: ProtectedCluster) -> None:
     node, other = cluster.nodes[:2]
     put(cluster, node, "users/alice", password_hash="", tags="")
     put(cluster, node, "permissions/%2F/alice", configure="^alice-", write=".*", read=".*")
-    assert wait_for(lambda: _can_log_in(cluster, other, "alice"), 10)
+    assert wait_for(lambda: _can_log_in(cluster, other, "alice"), 30)
     with Client(cluster.parameters(other, "alice")) as connection:
         connection.channel().queue_declare("alice-1")
         with pytest.raises(ChannelClosedByBroker, match="refused for user 'alice'"):
@@ -115,4 +115,4 @@ def test_client_that_does_not_trust_the_node_is_in_the_log(cluster: ProtectedClu
         pytest.raises(ssl.SSLCertVerificationError),
     ):
         stranger.wrap_socket(client, server_hostname=HOST)
-    assert wait_for(lambda: "it does not trust the authority of this node's certificate" in node.log(), 10)
+    assert wait_for(lambda: "it does not trust the authority of this node's certificate" in node.log(), 30)

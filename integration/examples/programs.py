@@ -9,6 +9,8 @@ import threading
 import time
 from pathlib import Path
 
+from integration.harness import exclusively
+
 EXAMPLES = Path(__file__).parents[2] / "examples"
 ANSWER_S_MAX = 30.0
 LANGUAGES = ("py", "js")
@@ -16,9 +18,10 @@ LANGUAGES = ("py", "js")
 
 def install_modules() -> None:
     """Install amqplib once, as examples/README.md says."""
-    if not (EXAMPLES / "node_modules/amqplib").is_dir():
-        assert shutil.which("npm"), "npm is not installed"
-        subprocess.run(["npm", "ci", "--no-audit", "--no-fund"], cwd=EXAMPLES, check=True, timeout=300)
+    with exclusively(EXAMPLES):
+        if not (EXAMPLES / "node_modules/amqplib").is_dir():
+            assert shutil.which("npm"), "npm is not installed"
+            subprocess.run(["npm", "ci", "--no-audit", "--no-fund"], cwd=EXAMPLES, check=True, timeout=300)
 
 
 def command(program: str, *arguments: str) -> list[str]:
