@@ -1,10 +1,18 @@
 """Options that all tests share."""
 
+import os
+
 import pytest
 from hypothesis import HealthCheck, settings
 
 # How long an example takes is the machine's affair: on a busy one hypothesis would fail tests that are right.
-settings.register_profile("warren", deadline=None, suppress_health_check=[HealthCheck.too_slow])
+# In CI the examples are always the same, so that a change fails only for what it broke.
+settings.register_profile(
+    "warren",
+    deadline=None,
+    derandomize=bool(os.environ.get("CI")),
+    suppress_health_check=[HealthCheck.too_slow],
+)
 settings.load_profile("warren")
 
 

@@ -55,7 +55,11 @@ def test_a_seed_always_tells_the_same_story() -> None:
     assert len(stories) == 1
 
 
-@pytest.mark.parametrize(("where", "number", "name"), PLANTED, ids=[f"{w}-{n}" for w, _, n in PLANTED])
+@pytest.mark.parametrize(
+    ("where", "number", "name"),
+    # The first bug of each simulation shows that it still finds any.
+    [pytest.param(w, i, n, id=f"{w}-{n}", marks=[pytest.mark.long] if i else []) for w, i, n in PLANTED],
+)
 def test_a_planted_bug_is_found(where: str, number: int, name: str) -> None:
     """A rig that finds nothing proves nothing, and a bug that can no longer be planted is found by nothing."""
     found = hunt(where, number)
