@@ -12,9 +12,14 @@ PAGE_CHECKED := build/page.checked
 SEED ?= 1
 N ?= 200
 SECONDS_MAX ?= 600
+JOBS ?= auto
+PYTEST := $(BIN)/python -m pytest -q
+# The tests of one file stay in one process, because they may share a cluster.
+PARALLEL := --numprocesses $(JOBS) --maxprocesses 8 --dist loadfile
+INTEGRATION := integration --ignore integration/kubernetes
 
 .DEFAULT_GOAL := help
-.PHONY: help install lock run test bounds check format lint types layers house sim mutants fuzz bench proto proto-check \
+.PHONY: help install lock run test test-long kubernetes bounds check format lint types layers house sim mutants fuzz bench proto proto-check \
 	golden golden-log page page-check page-check-offline pictures integration examples wheel image compose helm clean
 
 help: ## show this list
@@ -64,8 +69,16 @@ lock: install ## renew requirements.lock, the exact packages that all installati
 run: install ## start a cluster of three nodes on this machine
 	@$(BIN)/warren dev
 
-test: install ## run the tests
-	$(BIN)/python -m pytest -q
+test: install ## run the tests, on every core (JOBS=0: one at a time)
+	$(PYTEST) $(PARALLEL) -m "not long" $(ARGS)
+
+# The long integration tests run one at a time: some of them need a quiet machine.
+test-long: install ## all that CI leaves out: long tests, every planted bug, 1,000 seeds, all scenes on Kubernetes
+	$(PYTEST) --numprocesses $(JOBS) -m long
+	TEST_HISTORY=required $(PYTEST) integration/test_upgrade_from_releases.py
+	$(PYTEST) -m long $(INTEGRATION)
+	$(MAKE) --no-print-directory sim N=1000
+	$(MAKE) --no-print-directory kubernetes
 
 bounds: install ## run the tests with the oldest and with the newest packages that pyproject.toml allows
 	deploy/bounds.sh $(TESTS)
@@ -85,7 +98,7 @@ layers:
 	$(BIN)/lint-imports
 
 house:
-	$(BIN)/python -m pytest -q tests/house
+	$(PYTEST) tests/house
 
 sim: install ## run N simulated clusters (N=200) from SEED (SEED=1)
 	$(BIN)/python -m tests.sim --seed $(SEED) --count $(N) --mode both --jobs $$(nproc)
@@ -112,20 +125,23 @@ proto-check: install
 		|| { echo "cluster/wire is not what proto/ says: make proto" >&2; exit 1; }
 
 golden: install ## rewrite the golden files; read the diff line by line
-	$(BIN)/python -m pytest -q --rewrite tests
+	$(PYTEST) --rewrite tests
 
 golden-log: install ## make the logs of a new version of behaviour, see docs/changing-behaviour.md
 	$(BIN)/python -m tests.broker.golden_log
 
 integration: install ## real clients against real processes (minutes)
-	$(BIN)/python -m pytest -q integration
+	$(PYTEST) $(PARALLEL) -m "not long" $(INTEGRATION) $(ARGS)
+
+kubernetes: install image ## the chart on a real Kubernetes of three machines, all scenes (needs root; minutes)
+	$(PYTEST) -s integration/kubernetes $(ARGS)
 
 pictures: install ## renew the pictures of the management page in docs/ (a minute; needs Chromium)
 	@mkdir -p $(CURDIR)/docs/operating/pictures
-	GALLERY=$(CURDIR)/docs/operating/pictures $(BIN)/python -m pytest -q integration/test_page_gallery.py
+	GALLERY=$(CURDIR)/docs/operating/pictures $(PYTEST) integration/test_page_gallery.py
 
 examples: install ## run the examples against a cluster
-	$(BIN)/python -m pytest -q integration/examples
+	$(PYTEST) integration/examples
 
 wheel: install ## build dist/warren_broker-*.whl, which pip installs on a server
 	@rm -rf build/lib* build/bdist* dist # a wheel would take over files that are gone
@@ -139,7 +155,7 @@ compose: image ## start three containers
 	docker compose -f deploy/compose/docker-compose.yml up -d || docker-compose -f deploy/compose/docker-compose.yml up -d
 
 helm: install ## lint the chart and compare what it renders with tests/golden/helm
-	$(BIN)/python -m pytest -q tests/helm
+	$(PYTEST) tests/helm
 
 clean: ## remove what was built, not the data
 	rm -rf .venv build dist page/node_modules node/admin/page_files *.egg-info .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache
