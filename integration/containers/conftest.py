@@ -28,7 +28,9 @@ def engine() -> Iterator[docker.DockerClient]:
 
 @pytest.fixture(scope="session")
 def image(engine: docker.DockerClient) -> str:
-    """The image of this tree."""
+    """The image of this tree. CI has built it already, and names it in TEST_IMAGE."""
+    if built := os.environ.get("TEST_IMAGE"):
+        return built
     containers_engine.build(engine, IMAGE)
     return IMAGE
 

@@ -111,6 +111,7 @@ def test_monitoring_finds_its_files() -> None:
     assert [file for file in files if not Path(file).is_file()] == []
 
 
+@pytest.mark.long
 def test_lost_volume_is_filled_by_the_others(project: Project, engine: docker.DockerClient) -> None:
     """Afterwards the node with the new volume makes a majority with one other."""
     with project.connect(1) as connection:
