@@ -6,9 +6,12 @@ their `lookup` finds nothing.
 
 import json
 import threading
+from base64 import b64encode
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any, Self
 from urllib.parse import parse_qs, urlsplit
+
+from google.protobuf import empty_pb2, unknown_fields
 
 Json = dict[str, Any]
 
@@ -56,8 +59,9 @@ class ApiServer:
         class Handler(BaseHTTPRequestHandler):
             def answer(self) -> None:
                 size = int(self.headers.get("Content-Length", 0))
-                body = json.loads(self.rfile.read(size)) if size else {}
-                code, answer = server.answer(self.command, urlsplit(self.path), body)
+                body = _decode(self.rfile.read(size))
+                is_apply = self.headers.get("Content-Type", "").startswith("application/apply-patch")
+                code, answer = server.answer("APPLY" if is_apply else self.command, urlsplit(self.path), body)
                 data = json.dumps(answer).encode()
                 self.send_response(code)
                 self.send_header("Content-Type", "application/json")
@@ -82,7 +86,7 @@ class ApiServer:
         self._http.server_close()
 
     def answer(self, method: str, url: Any, body: Json) -> tuple[int, Json]:
-        """Answer one request with a code and an object."""
+        """Answer one request with a code and an object. The method APPLY is the server-side apply of Helm 4."""
         path = url.path
         if "/namespaces/" not in path:
             return self._describe(path)
@@ -90,7 +94,7 @@ class ApiServer:
             path = f"{path}/{body['metadata']['name']}"
             if path in self.objects:
                 return 409, _failure("AlreadyExists", 409)
-        elif path not in self.objects:
+        elif path not in self.objects and method != "APPLY":
             # The path of a list: objects lie one name below.
             if method == "GET" and path.count("/") == (5 if path.startswith("/api/") else 6):
                 return 200, self._list(path, parse_qs(url.query).get("labelSelector", [""])[0])
@@ -143,6 +147,34 @@ class ApiServer:
             and wanted.items() <= item["metadata"].get("labels", {}).items()
         ]
         return {"kind": "SecretList", "apiVersion": "v1", "metadata": {}, "items": items}
+
+
+def _decode(body: bytes) -> Json:
+    """Newer Helms send the Secret in which they record a release, and the options of its deletion, as protobuf."""
+    if not body.startswith(b"k8s\0"):
+        return json.loads(body) if body else {}
+    envelope = dict(_fields(body[4:]))
+    if dict(_fields(envelope[1]))[2] != b"Secret":
+        return {}
+    secret = _fields(envelope[2])
+    metadata = _fields(dict(secret)[1])
+    labels = {key: value.decode() for key, value in _map(metadata, 11).items()}
+    return {
+        "apiVersion": "v1",
+        "kind": "Secret",
+        "metadata": {"name": dict(metadata)[1].decode(), "labels": labels},
+        "data": {key: b64encode(value).decode() for key, value in _map(secret, 2).items()},
+    }
+
+
+def _fields(message: bytes) -> list[tuple[int, Any]]:
+    fields = unknown_fields.UnknownFieldSet(empty_pb2.Empty.FromString(message))
+    return [(field.field_number, field.data) for field in fields]
+
+
+def _map(fields: list[tuple[int, Any]], number: int) -> dict[str, bytes]:
+    entries = [dict(_fields(data)) for each, data in fields if each == number]
+    return {entry[1].decode(): entry[2] for entry in entries}
 
 
 def _failure(reason: str, code: int) -> Json:

@@ -1,4 +1,4 @@
-"""Helm, where a developer or CI has it: on the path, or where `go install` puts it."""
+"""Helm: on the path, beside the Kubernetes of the tests, or where `go install` puts it."""
 
 import os
 import shutil
@@ -7,12 +7,14 @@ from pathlib import Path
 
 import pytest
 
+from integration.kubernetes.programs import CACHE
+
 CHART = Path(__file__).parents[2] / "deploy/helm/warren"
 
 
 def find_helm() -> str | None:
     go_bin = os.environ.get("GOBIN") or str(Path(os.environ.get("GOPATH", Path.home() / "go")) / "bin")
-    return shutil.which("helm") or shutil.which("helm", path=go_bin)
+    return shutil.which("helm") or shutil.which("helm", path=f"{CACHE / 'bin'}{os.pathsep}{go_bin}")
 
 
 HELM = find_helm()
