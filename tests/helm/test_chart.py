@@ -79,7 +79,9 @@ def test_chart_passes_the_strict_linter() -> None:
 @pytest.mark.parametrize("case", list(CASES))
 def test_chart_renders_to_its_golden_file(case: str, request: pytest.FixtureRequest) -> None:
     golden = GOLDEN / f"{case}.yaml"
-    rendered = without_secret(render(*CASES[case]))
+    rendered = re.sub(
+        r"\n+(---\n|\Z)", r"\n\1", without_secret(render(*CASES[case]))
+    )  # Helm 4 adds empty lines
     if request.config.getoption("--rewrite", default=False):
         golden.parent.mkdir(parents=True, exist_ok=True)
         golden.write_text(rendered)
@@ -109,8 +111,7 @@ podSecurityContext: {runAsUser: 1000650000}
     [
         ("replicaCuont=3", "replicaCuont"),
         ("settings.hartbeat_s=3", "hartbeat_s"),
-        ("settings.shards=3", "shards"),  # the chart sets it from cluster.shards
-        ("podAnnotations.port=15672", "podAnnotations.port"),  # annotations are texts
+        ("settings.amqps=5671", "amqps"),  # the chart sets it from `tls`
         ("persistence.enabled=false", "enabled"),
     ],
 )

@@ -1,7 +1,6 @@
 """Releases are installed, upgraded and installed again; what was fixed when the cluster was formed stays."""
 
 from base64 import b64decode
-from collections.abc import Iterator
 from functools import partial
 
 import pytest
@@ -14,12 +13,6 @@ pytestmark = needs_helm
 CONFIG_MAP = "/api/v1/namespaces/sales/configmaps/shop-warren-formation"
 SECRET = "/api/v1/namespaces/sales/secrets/shop-warren-auth"
 STATEFUL_SET = "/apis/apps/v1/namespaces/sales/statefulsets/shop-warren"
-
-
-@pytest.fixture
-def server() -> Iterator[ApiServer]:
-    with ApiServer() as server:
-        yield server
 
 
 def release(server: ApiServer, action: str, *values: str) -> tuple[str, ...]:
@@ -46,6 +39,7 @@ def uninstall(server: ApiServer) -> None:
             "replicaCount is 3 for this cluster and cannot change: set it to 3.",
         ),
         ("cluster.shards=8", "cluster.shards=16", "cluster.shards is 8 for this cluster"),
+        ("settings.shards=8", "cluster.shards=16", "cluster.shards is 8 for this cluster"),
         ("cluster.replicas=3", "cluster.replicas=5", "cluster.replicas is 3 for this cluster"),
         ("cluster.name=", "cluster.name=orders", "cluster.name is shop for this cluster"),
     ],

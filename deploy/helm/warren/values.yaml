@@ -1,5 +1,5 @@
-# How many nodes: 3 or 5, of which 1 or 2 may fail. Fixed when the cluster is formed: nodes cannot be added or removed yet,
-# and an upgrade that tries it is refused.
+# How many nodes. Of 3, one may fail. Of 5, two may fail if `cluster.replicas` is 5, and one if it is 3. Fixed when the
+# cluster is formed: nodes cannot be added or removed yet, and an upgrade that tries it is refused.
 #
 # All nodes start at the same time, because one alone has no majority to start with; they find each other by name before they
 # are ready. An upgrade restarts one node after the other, from the last to the first.
@@ -16,7 +16,7 @@ cluster:
   # Name of the cluster; empty: the name of the release. Fixed when the cluster is formed, as are the next two.
   name: ""
   shards: 16
-  # Voting replicas of a shard.
+  # Voting replicas of a shard. It works while a majority of them does.
   replicas: 3
   domain: cluster.local
   # A Secret with the key `secret`, by which the nodes know each other: at least 16 characters. Empty: the chart makes
@@ -62,6 +62,7 @@ oauth:
   existingConfigMap: ""
 
 # More settings of `warren serve`, by name: {heartbeat_s: 30, log_level: debug, disk_free_bytes_min: 1GiB}
+# One that another value sets too, such as `shards` or `default_user`, takes precedence over that value.
 settings: {}
 
 # Each node has a volume of its own. There is no way to go without: a node that forgot what it confirmed could not keep it.
@@ -106,13 +107,15 @@ networkPolicy:
   clients: []
   monitoring: []
 
-# How many nodes Kubernetes may take away at a time, as when it empties a machine. With 2 of 3 gone, nothing can be published.
+# How many nodes Kubernetes may take away at a time, as when it empties a machine. The chart lowers a number that is
+# more than the cluster survives, but not below 1.
 podDisruptionBudget:
   enabled: true
   maxUnavailable: 1
 
-# A node that stops goes on for 5 s, until no new clients are sent to it. Then it tells its clients to leave, gives what it
-# leads to other nodes and writes what it has. That takes a few seconds; after this time it is killed, and nothing is lost.
+# A node that stops goes on for 5 s, until no new clients are sent to it. If the others have no majority without it, it goes
+# on until they have, but at most until 20 s of this time are left. Then it tells its clients to leave, gives what it leads to
+# other nodes and writes what it has. That takes a few seconds; after this time it is killed, and nothing is lost.
 terminationGracePeriodSeconds: 60
 
 serviceAccount:
@@ -148,7 +151,11 @@ securityContext:
   capabilities:
     drop: [ALL]
 
-# Prefer to spread the nodes over zones and machines. `soft`, `hard` or `off`.
+# How the pods are spread evenly.
+#   soft:  over machines and zones, where that is possible.
+#   hard:  over machines, or a pod stays Pending; over zones where that is possible.
+#   zones: over machines and zones, or a pod stays Pending. Machines without a zone label get no pod.
+#   off:   not at all.
 spread: soft
 
 nodeSelector: {}

@@ -253,7 +253,7 @@ spec:
             - name: WARREN_REPLICAS
               value: "5"
             - name: WARREN_DATA
-              value: /data/warren
+              value: "/data/warren"
             - name: WARREN_AMQP
               value: "0.0.0.0:5672"
             - name: WARREN_HTTP
@@ -317,10 +317,28 @@ spec:
               containerPort: 15671
           lifecycle:
             preStop:
-              # The node goes on for this long. Meanwhile Kubernetes takes it out of the service, so that clients that it
-              # tells to leave come to another node at once.
               exec:
-                command: [sleep, "5"]
+                # The last 20 s of the grace period are for the stop itself.
+                command:
+                  - bash
+                  - -c
+                  - |
+                    # Delays a pod's stop until the other nodes have a majority without it: pre-stop PORT SECONDS_MAX
+                    must_wait() {
+                      exec 3<>"/dev/tcp/localhost/$1" || return 1
+                      printf 'GET /health/stoppable HTTP/1.0\r\n\r\n' >&3
+                      # A busy node is asked again. An image without the route answers 401 or 404.
+                      read -r -t 2 _ status _ <&3 || status=503
+                      [ "$status" = 503 ]
+                    }
+                    # Meanwhile Kubernetes takes the pod out of the Service, so that the clients that it closes come to another one.
+                    sleep 3
+                    while [ "$SECONDS" -lt "$2" ] && must_wait "$1"; do sleep 0.5; done
+                    # Pods that are deleted together all ask before the first one stops, and do not wait for each other.
+                    sleep 2
+                  - pre-stop
+                  - "15672"
+                  - "40"
           # A start takes up to 5 minutes where much was written before; only then is a node that does not answer restarted.
           startupProbe:
             httpGet:
@@ -336,12 +354,13 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          # Clients are sent to nodes that are ready, and a rolling restart waits for it.
+          # Clients are sent to nodes that are ready, and a rolling restart and the disruption budget count them. A node
+          # without a majority is not ready.
           readinessProbe:
             httpGet:
               path: /health/ready
               port: http
-            periodSeconds: 5
+            periodSeconds: 2
             timeoutSeconds: 3
             failureThreshold: 2
           resources:
@@ -384,19 +403,22 @@ spec:
           name: more
       topologySpreadConstraints:
         - maxSkew: 1
-          topologyKey: topology.kubernetes.io/zone
-          whenUnsatisfiable: DoNotSchedule
-          labelSelector:
-            matchLabels:
-              app.kubernetes.io/name: warren
-              app.kubernetes.io/instance: shop
-        - maxSkew: 1
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: DoNotSchedule
           labelSelector:
             matchLabels:
               app.kubernetes.io/name: warren
               app.kubernetes.io/instance: shop
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+          - podAffinityTerm:
+              labelSelector:
+                matchLabels:
+                  app.kubernetes.io/instance: shop
+                  app.kubernetes.io/name: warren
+              topologyKey: topology.kubernetes.io/zone
+            weight: 100
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -1,3 +1,8 @@
+{{/*
+`helm upgrade --reuse-values` takes the defaults of the installed chart, not those of this one. So a value that the first
+release did not have may be missing: templates write (.Values.tls).existingSecret, and repeat its default.
+*/}}
+
 {{- define "warren.name" -}}
 {{- default .Chart.Name .Values.nameOverride | trunc 40 | trimSuffix "-" }}
 {{- end }}
@@ -48,8 +53,8 @@ app.kubernetes.io/component: test
 
 {{/* The Secret with the certificate; empty: no TLS. */}}
 {{- define "warren.tlsSecret" -}}
-{{- if .Values.tls.existingSecret }}{{ .Values.tls.existingSecret }}
-{{- else if .Values.tls.issuer.name }}{{ include "warren.fullname" . }}-tls{{ end }}
+{{- if (.Values.tls).existingSecret }}{{ .Values.tls.existingSecret }}
+{{- else if ((.Values.tls).issuer).name }}{{ include "warren.fullname" . }}-tls{{ end }}
 {{- end }}
 
 {{/* Every node under the name that its pod keeps, whatever address it has. */}}
@@ -65,6 +70,74 @@ app.kubernetes.io/component: test
 {{/* A setting as text. Numbers of a values file are floats, of which toString makes 1.073741824e+09. JSON writes them in full. */}}
 {{- define "warren.text" -}}
 {{- if kindIs "string" . }}{{ . }}{{ else }}{{ toJson . }}{{ end }}
+{{- end }}
+
+{{/* Annotations and the like. Kubernetes takes only texts there, also for a port or for true. */}}
+{{- define "warren.texts" -}}
+{{- $texts := dict }}
+{{- range $key, $value := . }}
+{{- $_ := set $texts $key (ternary "" (include "warren.text" $value) (kindIs "invalid" $value)) }}
+{{- end }}
+{{- toYaml $texts }}
+{{- end }}
+
+{{/* What `cluster` says, unless `settings` says it too. */}}
+{{- define "warren.clusterName" -}}
+{{- include "warren.text" ((.Values.settings).cluster_name | default .Values.cluster.name | default .Release.Name) }}
+{{- end }}
+
+{{- define "warren.shards" -}}
+{{- include "warren.text" ((.Values.settings).shards | default .Values.cluster.shards) }}
+{{- end }}
+
+{{- define "warren.replicas" -}}
+{{- include "warren.text" ((.Values.settings).replicas | default .Values.cluster.replicas) }}
+{{- end }}
+
+{{/* Where a variable gets the first user's name or password from. Takes a list of the root and "user" or "password". */}}
+{{- define "warren.login" -}}
+{{- $root := first . }}
+{{- $settings := $root.Values.settings | default dict }}
+{{- $setting := printf "default_%s" (last .) }}
+{{- if hasKey $settings $setting -}}
+value: {{ include "warren.text" (get $settings $setting) | quote }}
+{{- else -}}
+valueFrom:
+  secretKeyRef:
+    name: {{ include "warren.secret" $root }}
+    key: {{ last . }}
+{{- end }}
+{{- end }}
+
+{{/* How many pods may fail, whichever they are: the Raft group with the fewest voters decides. That of the metadata has up to 5. */}}
+{{- define "warren.failuresTolerated" -}}
+{{- div (sub (min .Values.replicaCount (include "warren.replicas" . | int) 5) 1) 2 }}
+{{- end }}
+
+{{/* The budget that the values ask for, in pods. Kubernetes rounds a percentage up. */}}
+{{- define "warren.budgetRequested" -}}
+{{- $budget := toString .Values.podDisruptionBudget.maxUnavailable }}
+{{- if hasSuffix "%" $budget }}{{ div (add (mul (trimSuffix "%" $budget | int) .Values.replicaCount) 99) 100 }}
+{{- else }}{{ int $budget }}{{ end }}
+{{- end }}
+
+{{/* No more than the cluster survives. If it survives nothing, one pod may still go, or no machine could ever be drained. */}}
+{{- define "warren.budget" -}}
+{{- min (include "warren.budgetRequested" . | int) (max 1 (include "warren.failuresTolerated" . | int)) }}
+{{- end }}
+
+{{/* The affinity of the values, and a preference for zones with few pods. A spread constraint cannot say that: it ignores
+or refuses machines that have no zone label, and takes the constraint on machines with it. */}}
+{{- define "warren.affinity" -}}
+{{- $affinity := deepCopy (.Values.affinity | default dict) }}
+{{- if has .Values.spread (list "soft" "hard") }}
+{{- $ours := dict "matchLabels" (include "warren.selector" . | fromYaml) }}
+{{- $term := dict "weight" 100 "podAffinityTerm" (dict "topologyKey" "topology.kubernetes.io/zone" "labelSelector" $ours) }}
+{{- $anti := $affinity.podAntiAffinity | default dict }}
+{{- $key := "preferredDuringSchedulingIgnoredDuringExecution" }}
+{{- $_ := set $affinity "podAntiAffinity" (set $anti $key (append (get $anti $key | default list) $term)) }}
+{{- end }}
+{{- with $affinity }}{{ toYaml . }}{{ end }}
 {{- end }}
 
 {{/* For what must live as long as the data. Before Kubernetes 1.27 volumes always stay. */}}

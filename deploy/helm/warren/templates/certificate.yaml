@@ -1,4 +1,4 @@
-{{- if and .Values.tls.issuer.name (not .Values.tls.existingSecret) }}
+{{- if and ((.Values.tls).issuer).name (not (.Values.tls).existingSecret) }}
 {{- $full := include "warren.fullname" . }}
 {{- $services := printf "%s.svc" .Release.Namespace }}
 # One certificate for all nodes. cert-manager writes it to the Secret, and renews it.
@@ -11,7 +11,7 @@ spec:
   secretName: {{ include "warren.tlsSecret" . }}
   issuerRef:
     name: {{ .Values.tls.issuer.name }}
-    kind: {{ .Values.tls.issuer.kind }}
+    kind: {{ .Values.tls.issuer.kind | default "Issuer" }}
   privateKey:
     algorithm: ECDSA
     rotationPolicy: Always

@@ -6,9 +6,9 @@ new nodes could form a second, empty cluster beside the data. Where charts are r
 {{- $name := printf "%s-formation" (include "warren.fullname" .) }}
 {{- $wanted := dict
   "replicaCount" (toString .Values.replicaCount)
-  "cluster.name" (default .Release.Name .Values.cluster.name)
-  "cluster.shards" (toString .Values.cluster.shards)
-  "cluster.replicas" (toString .Values.cluster.replicas) }}
+  "cluster.name" (include "warren.clusterName" .)
+  "cluster.shards" (include "warren.shards" .)
+  "cluster.replicas" (include "warren.replicas" .) }}
 {{- $formed := (lookup "v1" "ConfigMap" .Release.Namespace $name).data | default dict }}
 {{- range $key, $value := $wanted }}
 {{- $fixed := get $formed $key | default $value }}

@@ -1,5 +1,5 @@
 {{- $full := include "warren.fullname" . }}
-{{- if .Values.monitoring.serviceMonitor }}
+{{- if (.Values.monitoring).serviceMonitor }}
 # Prometheus reads every node, also one that is not ready.
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
@@ -14,7 +14,7 @@ spec:
     # Only the service of the nodes among themselves has this port.
     - port: metrics
 {{- end }}
-{{- if .Values.monitoring.alerts }}
+{{- if (.Values.monitoring).alerts }}
 ---
 # docs/operating/monitoring.md says what each alert asks you to do.
 apiVersion: monitoring.coreos.com/v1

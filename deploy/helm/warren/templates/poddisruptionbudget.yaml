@@ -5,7 +5,7 @@ metadata:
   name: {{ include "warren.fullname" . }}
   labels: {{- include "warren.labels" . | nindent 4 }}
 spec:
-  maxUnavailable: {{ .Values.podDisruptionBudget.maxUnavailable }}
+  maxUnavailable: {{ include "warren.budget" . }}
   selector:
     matchLabels: {{- include "warren.selector" . | nindent 6 }}
 {{- end }}

@@ -5,7 +5,7 @@ metadata:
   name: {{ include "warren.serviceAccount" . }}
   labels: {{- include "warren.labels" . | nindent 4 }}
   {{- with .Values.serviceAccount.annotations }}
-  annotations: {{- toYaml . | nindent 4 }}
+  annotations: {{- include "warren.texts" . | nindent 4 }}
   {{- end }}
 automountServiceAccountToken: false
 {{- end }}

@@ -38,7 +38,7 @@ metadata:
   name: {{ include "warren.fullname" . }}
   labels: {{- include "warren.labels" . | nindent 4 }}
   {{- with .Values.service.annotations }}
-  annotations: {{- toYaml . | nindent 4 }}
+  annotations: {{- include "warren.texts" . | nindent 4 }}
   {{- end }}
 spec:
   type: {{ .Values.service.type }}
@@ -52,9 +52,9 @@ spec:
       targetPort: http
     {{- if include "warren.tlsSecret" . }}
     - name: amqps
-      port: {{ .Values.service.amqpsPort }}
+      port: {{ .Values.service.amqpsPort | default 5671 }}
       targetPort: amqps
     - name: https
-      port: {{ .Values.service.httpsPort }}
+      port: {{ .Values.service.httpsPort | default 15671 }}
       targetPort: https
     {{- end }}

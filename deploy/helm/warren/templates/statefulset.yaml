@@ -1,3 +1,4 @@
+{{- $settings := .Values.settings | default dict -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -25,7 +26,7 @@ spec:
     metadata:
       labels: {{- include "warren.labels" . | nindent 8 }}
       {{- with .Values.podAnnotations }}
-      annotations: {{- toYaml . | nindent 8 }}
+      annotations: {{- include "warren.texts" . | nindent 8 }}
       {{- end }}
     spec:
       serviceAccountName: {{ include "warren.serviceAccount" . }}
@@ -44,42 +45,40 @@ spec:
           securityContext: {{- toYaml .Values.securityContext | nindent 12 }}
           env:
             - name: WARREN_NAME
+              {{- if $settings.name }}
+              value: {{ include "warren.text" $settings.name | quote }}
+              {{- else }}
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
+              {{- end }}
             - name: WARREN_CLUSTER_NAME
-              value: {{ default .Release.Name .Values.cluster.name | quote }}
+              value: {{ include "warren.clusterName" . | quote }}
             - name: WARREN_PEERS
-              value: {{ include "warren.peers" . | quote }}
+              value: {{ $settings.peers | default (include "warren.peers" .) | quote }}
             - name: WARREN_CLUSTER_SECRET
               valueFrom:
                 secretKeyRef:
                   name: {{ include "warren.clusterSecret" . }}
                   key: secret
             - name: WARREN_SHARDS
-              value: {{ .Values.cluster.shards | quote }}
+              value: {{ include "warren.shards" . | quote }}
             - name: WARREN_REPLICAS
-              value: {{ .Values.cluster.replicas | quote }}
+              value: {{ include "warren.replicas" . | quote }}
             - name: WARREN_DATA
-              value: /data/warren
+              value: {{ $settings.data | default "/data/warren" | quote }}
             - name: WARREN_AMQP
-              value: "0.0.0.0:5672"
+              value: {{ $settings.amqp | default "0.0.0.0:5672" | quote }}
             - name: WARREN_HTTP
-              value: "0.0.0.0:15672"
+              value: {{ $settings.http | default "0.0.0.0:15672" | quote }}
             - name: WARREN_METRICS
               value: "0.0.0.0:15692"
             - name: WARREN_CLUSTER
-              value: "0.0.0.0:7672"
+              value: {{ $settings.cluster | default "0.0.0.0:7672" | quote }}
             - name: WARREN_DEFAULT_USER
-              valueFrom:
-                secretKeyRef:
-                  name: {{ include "warren.secret" . }}
-                  key: user
+              {{- include "warren.login" (list . "user") | nindent 14 }}
             - name: WARREN_DEFAULT_PASSWORD
-              valueFrom:
-                secretKeyRef:
-                  name: {{ include "warren.secret" . }}
-                  key: password
+              {{- include "warren.login" (list . "password") | nindent 14 }}
             {{- if include "warren.tlsSecret" . }}
             - name: WARREN_AMQPS
               value: "0.0.0.0:5671"
@@ -102,11 +101,13 @@ spec:
               value: /tls/ca.crt
             {{- end }}
             {{- end }}
-            {{- if or .Values.definitions.existingConfigMap .Values.definitions.existingSecret }}
+            {{- if or (.Values.definitions).existingConfigMap (.Values.definitions).existingSecret }}
             - name: WARREN_DEFINITIONS
               value: /definitions/definitions.json
             {{- end }}
-            {{- range $name, $value := .Values.settings }}
+            {{- /* Kubernetes refuses to apply a variable twice, and `rejoin` has no effect any more. */}}
+            {{- $rest := omit $settings "name" "cluster_name" "peers" "shards" "replicas" "data" "amqp" "http" "cluster" "default_user" "default_password" "rejoin" }}
+            {{- range $name, $value := $rest }}
             - name: WARREN_{{ upper $name }}
               value: {{ include "warren.text" $value | quote }}
             {{- end }}
@@ -130,10 +131,16 @@ spec:
             {{- end }}
           lifecycle:
             preStop:
-              # The node goes on for this long. Meanwhile Kubernetes takes it out of the service, so that clients that it
-              # tells to leave come to another node at once.
               exec:
-                command: [sleep, "5"]
+                # The last 20 s of the grace period are for the stop itself.
+                command:
+                  - bash
+                  - -c
+                  - |
+                    {{- .Files.Get "files/pre-stop.sh" | trim | nindent 20 }}
+                  - pre-stop
+                  - "15672"
+                  - {{ max 0 (sub (int64 .Values.terminationGracePeriodSeconds) 20) | quote }}
           # A start takes up to 5 minutes where much was written before; only then is a node that does not answer restarted.
           startupProbe:
             httpGet:
@@ -149,12 +156,13 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          # Clients are sent to nodes that are ready, and a rolling restart waits for it.
+          # Clients are sent to nodes that are ready, and a rolling restart and the disruption budget count them. A node
+          # without a majority is not ready.
           readinessProbe:
             httpGet:
               path: /health/ready
               port: http
-            periodSeconds: 5
+            periodSeconds: 2
             timeoutSeconds: 3
             failureThreshold: 2
           resources: {{- toYaml .Values.resources | nindent 12 }}
@@ -168,12 +176,12 @@ spec:
               mountPath: /tls
               readOnly: true
             {{- end }}
-            {{- if or .Values.definitions.existingConfigMap .Values.definitions.existingSecret }}
+            {{- if or (.Values.definitions).existingConfigMap (.Values.definitions).existingSecret }}
             - name: definitions
               mountPath: /definitions
               readOnly: true
             {{- end }}
-            {{- if .Values.oauth.existingConfigMap }}
+            {{- if (.Values.oauth).existingConfigMap }}
             - name: oauth
               mountPath: /oauth
               readOnly: true
@@ -190,16 +198,16 @@ spec:
             secretName: {{ . }}
             defaultMode: 0440
         {{- end }}
-        {{- if .Values.definitions.existingSecret }}
+        {{- if (.Values.definitions).existingSecret }}
         - name: definitions
           secret:
             secretName: {{ .Values.definitions.existingSecret }}
-        {{- else if .Values.definitions.existingConfigMap }}
+        {{- else if (.Values.definitions).existingConfigMap }}
         - name: definitions
           configMap:
             name: {{ .Values.definitions.existingConfigMap }}
         {{- end }}
-        {{- with .Values.oauth.existingConfigMap }}
+        {{- with (.Values.oauth).existingConfigMap }}
         - name: oauth
           configMap:
             name: {{ . }}
@@ -209,8 +217,10 @@ spec:
         {{- end }}
       {{- if ne .Values.spread "off" }}
       topologySpreadConstraints:
-        {{- $when := ternary "DoNotSchedule" "ScheduleAnyway" (eq .Values.spread "hard") }}
-        {{- range list "topology.kubernetes.io/zone" "kubernetes.io/hostname" }}
+        {{- $when := ternary "ScheduleAnyway" "DoNotSchedule" (eq .Values.spread "soft") }}
+        {{- $keys := list "kubernetes.io/hostname" }}
+        {{- if eq .Values.spread "zones" }}{{ $keys = prepend $keys "topology.kubernetes.io/zone" }}{{ end }}
+        {{- range $keys }}
         - maxSkew: 1
           topologyKey: {{ . }}
           whenUnsatisfiable: {{ $when }}
@@ -219,10 +229,10 @@ spec:
         {{- end }}
       {{- end }}
       {{- with .Values.nodeSelector }}
-      nodeSelector: {{- toYaml . | nindent 8 }}
+      nodeSelector: {{- include "warren.texts" . | nindent 8 }}
       {{- end }}
-      {{- with .Values.affinity }}
-      affinity: {{- toYaml . | nindent 8 }}
+      {{- with include "warren.affinity" . }}
+      affinity: {{- . | nindent 8 }}
       {{- end }}
       {{- with .Values.tolerations }}
       tolerations: {{- toYaml . | nindent 8 }}

@@ -23,15 +23,9 @@ spec:
         - name: SERVICE
           value: "{{ include "warren.fullname" . }}:{{ .Values.service.httpPort }}"
         - name: LOGIN
-          valueFrom:
-            secretKeyRef:
-              name: {{ include "warren.secret" . }}
-              key: user
+          {{- include "warren.login" (list . "user") | nindent 10 }}
         - name: PASSWORD
-          valueFrom:
-            secretKeyRef:
-              name: {{ include "warren.secret" . }}
-              key: password
+          {{- include "warren.login" (list . "password") | nindent 10 }}
       command: [bash, -euo, pipefail, -c]
       args:
         - |
