@@ -215,6 +215,11 @@ class Frontend:
         return len(self._shared.room.waiting)
 
     @property
+    def room_bytes_max(self) -> int:
+        """The share of the node's memory that is for what clients have begun to send."""
+        return self._shared.options.room_bytes_max
+
+    @property
     def unread_bytes(self) -> int:
         """Bytes that were sent to clients and that they have not read yet."""
         return self._shared.unread.size_bytes
