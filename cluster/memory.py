@@ -131,7 +131,7 @@ class MemoryGroup:
             if index not in live:
                 self.entries.pop(index, None)
         self._fresh.clear()
-        if self._index - self._forgotten >= FORGET_ENTRIES:
+        if self._index - self._forgotten >= FORGET_ENTRIES or self.machine.is_save_due:
             self._forgotten = self._index
             self.machine.checkpoint(full=False)
 
