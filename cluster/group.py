@@ -435,7 +435,7 @@ class Group:
         if self._bytes_since >= CHECKPOINT_BYTES or self._entries_since >= CHECKPOINT_ENTRIES:
             self._save(outcome)
             self._forget(outcome)
-        elif self._is_calm:
+        elif self._is_calm or (self.machine.is_save_due and not self._trims):
             first = self._store.view(self.id).first_index()
             self._save(outcome)
             self._find_trims(first, first - 1)
