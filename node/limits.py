@@ -1,4 +1,8 @@
-"""Every bound of the AMQP side, with the reason for its value. Defaults are RabbitMQ's."""
+"""The limits of what clients and administrators send, with the reason for each value. Defaults are RabbitMQ's.
+
+docs/reference/limits.md states them for users. They are checked where requests arrive, never in `apply`: what an
+earlier release has stored above a limit stays usable.
+"""
 
 from typing import Final
 
@@ -16,6 +20,26 @@ MESSAGE_SIZE_BYTES_MAX_DEFAULT: Final = 16 * 1024 * 1024
 """One message's body; above it 406 on the channel."""
 MESSAGE_SIZE_BYTES_MAX: Final = 512 * 1024 * 1024
 """What may be configured at most, and what no honest client announces: above it 501 on the connection."""
+NAME_BYTES_MAX: Final = 255
+"""Of a queue, an exchange or a routing key: a shortstr."""
+ARGUMENT_VALUES_MAX: Final = 4096
+"""Values in the arguments of a queue, exchange, binding or consumer, or in a policy, nested ones included. Every node
+keeps them and reads them again and again. Real tables have a dozen."""
+ARGUMENTS_BYTES_MAX: Final = FRAME_MAX_BYTES_DEFAULT
+"""Of a policy, or of a change of a queue's arguments. They do not travel in a frame, which bounds all other tables."""
+COPY_KEYS_MAX: Final = 4096
+"""Entries in each of the headers CC and BCC. To route one costs as much as to route a message."""
+DESCRIPTION_SIZE_MAX: Final = 65_536
+"""Characters in the description of a vhost. Every list of vhosts shows it twice."""
+TAGS_MAX: Final = 256
+"""Of a user or a vhost. Each request looks through those of its caller."""
+TAG_SIZE_MAX: Final = 255
+PASSWORD_BYTES_MAX: Final = 4096
+"""A login must fit into the first frame of AMQP, and into a header of HTTP."""
+JSON_DEPTH_MAX: Final = 100
+"""Of a request body or a file of definitions. An export adds three levels to the deepest table or parameter."""
+PARAMETER_DEPTH_MAX: Final = 64
+"""Of the value of a parameter. Python's JSON functions are recursive, and fail near 1,000 levels."""
 RUN_BYTES_MAX_DEFAULT: Final = 256 * 1024
 """Packed messages of one Publish: one log entry's worth, so that a run is not cut again on its way."""
 ASSEMBLY_MESSAGES_MAX: Final = 16

@@ -9,7 +9,9 @@ from functools import lru_cache
 from typing import Any
 
 from node.errors import AmqpError, PreconditionFailed
+from node.limits import ARGUMENT_VALUES_MAX, ARGUMENTS_BYTES_MAX
 from node.wire import codec, primitives
+from node.wire.extent import has_more_values, is_deeper
 
 EMPTY = b"\x00\x00\x00\x00"
 """The bytes of an empty table."""
@@ -18,8 +20,27 @@ KEPT_MAX = 1024
 """How many decoded tables are kept. Many queues are declared with the same few tables."""
 KEPT_BYTES_MAX = 256
 """A table with more encoded bytes than this is decoded each time, because clients may send very long ones."""
+TERM_VALUES_MAX = 64
+"""An error text shows so many values of a table or an array."""
 
 Arguments = Mapping[str, Any]
+
+
+def check_extent(table: Arguments) -> None:
+    """Raise 406 if new arguments have too many values, or nest too deep."""
+    if has_more_values(table, ARGUMENT_VALUES_MAX):
+        raise PreconditionFailed(f"invalid arguments: more than {ARGUMENT_VALUES_MAX} values")
+    if is_deeper(table, primitives.TABLE_DEPTH_MAX):
+        raise PreconditionFailed(
+            f"invalid arguments: table is nested deeper than {primitives.TABLE_DEPTH_MAX}"
+        )
+
+
+def check_unframed(table: Arguments) -> None:
+    """Raise 406 for new arguments that did not come in a frame, and that no frame could have carried."""
+    check_extent(table)
+    if len(encode_table(table)) > ARGUMENTS_BYTES_MAX:
+        raise PreconditionFailed(f"invalid arguments: larger than {ARGUMENTS_BYTES_MAX} bytes")
 
 
 def encode_table(table: Arguments | None) -> bytes:
@@ -54,7 +75,7 @@ def _in_order(table: Arguments) -> dict[str, Any]:
 
 
 def _value_in_order(value: Any) -> Any:
-    if isinstance(value, Mapping):
+    if isinstance(value, dict):
         return _in_order(value)
     if isinstance(value, list):
         return [_value_in_order(item) for item in value]
@@ -83,7 +104,9 @@ def show(value: Any) -> str:
 
 
 def term(value: Any) -> str:
-    """A value as an Erlang term."""
+    """A value as an Erlang term. A long table or array is only named."""
+    if has_more_values(value, TERM_VALUES_MAX):
+        return f"{primitives.type_name(value)} of more than {TERM_VALUES_MAX} values"
     if value is None:
         return "undefined"
     if isinstance(value, bool):

@@ -19,6 +19,7 @@ from node.broker.queues.commands import MessageOptions
 from node.broker.queues.death import buried, is_cycle, moved, routing_keys_of
 from node.broker.queues.queue import Reason
 from node.broker.topology.message import Opened
+from node.limits import NAME_BYTES_MAX
 from node.session.publishing.plans import Plan, Plans
 from node.session.rules import ensure
 from node.wire import codec
@@ -42,16 +43,16 @@ RETRY_MS = 1000
 """If no queue takes a letter that must not get lost, it is tried again after this time."""
 
 
-NAME_SIZE_MAX = 255
-"""Most bytes of the name of an exchange, or of a routing key, in a message."""
 KEPT_MAX = 1024
 """An outlet remembers what becomes of so many kinds of messages. Most dead letters of a queue are alike."""
+KEPT_BYTES_MAX = 4096
+"""Messages with longer properties are not remembered, because the properties are kept twice."""
 
 
 def _sayable(name: str) -> str:
     """Cut a name to the length that fits into a message. The arguments of a queue may have longer names."""
     encoded = name.encode("utf-8", "surrogateescape")
-    return name if len(encoded) <= NAME_SIZE_MAX else encoded[:NAME_SIZE_MAX].decode("utf-8", "ignore")
+    return name if len(encoded) <= NAME_BYTES_MAX else encoded[:NAME_BYTES_MAX].decode("utf-8", "ignore")
 
 
 class Prepared(NamedTuple):
@@ -262,7 +263,7 @@ class Outlet:
             message, _ = read_record(data, offset)
             prepare = self._prepare_moved if letter.target else self._prepare
             prepared = prepare(record, letter, message, is_letter=is_letter)
-            if prepared.is_lasting:
+            if prepared.is_lasting and len(properties) <= KEPT_BYTES_MAX:
                 self._kept[key] = prepared
         return prepared, joined_record(prepared.head, prepared.properties, body), end
 
@@ -286,16 +287,16 @@ class Outlet:
             has_key=own_key is not None,
         )
         view = Opened(properties, node.draw)
-        found: dict[int, QueueRecord] = {}
-        for key in keys:
-            for target in node.topology.route(record.vhost, exchange, key, view) or ():
-                if target.uid not in found and not is_cycle(target.name, properties):
-                    found[target.uid] = target
-        for target in found.values():
+        if len(keys) == 1:
+            reached = node.topology.route(record.vhost, exchange, keys[0], view)
+        else:  # one walk for all keys, as for a publish: CC may have thousands
+            reached = node.topology.route_all(record.vhost, exchange, list(dict.fromkeys(keys)), view)
+        found = [target for target in reached or () if not is_cycle(target.name, properties)]
+        for target in found:
             ensure(self._shared, target)
         packed = pack_record(_sayable(exchange), _sayable(keys[0]), properties, b"")
         head, encoded, _, _ = parts_of(packed, 0)
-        plan = self._plans.to(list(found.values()))
+        plan = self._plans.to(found)
         return Prepared(plan, properties.priority or 0, -1, head, encoded, is_lasting=not view.is_drawn)
 
     def _prepare_moved(

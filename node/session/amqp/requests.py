@@ -4,6 +4,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from node.broker.topology.permissions import resource_name
+from node.broker.values import check_extent
 from node.errors import CommandInvalid
 from node.session.amqp import consume, declare, transaction
 from node.session.script import Script
@@ -53,12 +54,22 @@ _SCRIPTS: dict[type[methods.Method], Callable[..., Script]] = {
     methods.TxCommit: transaction.commit,
 }
 
+_KEEPING_ARGUMENTS = (
+    methods.ExchangeDeclare,
+    methods.ExchangeBind,
+    methods.QueueDeclare,
+    methods.QueueBind,
+    methods.BasicConsume,
+)
+"""An unbind is not among them: it must be able to name any binding that an earlier release has stored."""
+
 
 def start(channel: "ChannelSession", method: methods.Method) -> None:
     """Carry out a request, or begin it if it needs an answer of a group.
 
     Raises:
         CommandInvalid: 503, there is no such request.
+        PreconditionFailed: 406, its arguments have too many values.
     """
     channel.method = method
     at_once = _AT_ONCE.get(type(method))
@@ -68,6 +79,8 @@ def start(channel: "ChannelSession", method: methods.Method) -> None:
     script = _SCRIPTS.get(type(method))
     if script is None:
         raise CommandInvalid("unimplemented method")
+    if isinstance(method, _KEEPING_ARGUMENTS) and method.arguments:
+        check_extent(method.arguments)
     channel.run(script(channel, method))
 
 

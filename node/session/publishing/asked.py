@@ -13,9 +13,10 @@ from node.broker.queue_arguments import EXPIRY_MS_MAX
 from node.broker.queues.commands import MessageOptions
 from node.broker.values import show
 from node.errors import PreconditionFailed
+from node.limits import COPY_KEYS_MAX
 from node.session import direct_reply
 from node.session.rules import has_tag
-from node.wire.primitives import Timestamp, type_name
+from node.wire.primitives import LongstrBytes, Timestamp, type_name
 from node.wire.properties import AskingProperties, decode_asking, decode_header, encode_header
 
 if TYPE_CHECKING:
@@ -99,7 +100,7 @@ def kept_header(publisher: "Publisher", header: bytes) -> bytes:
 
 
 def further_keys(headers: "Table") -> tuple[str, ...]:
-    """The routing keys that a message has beside its own, in CC and BCC. Raises 406 if one of them is no list."""
+    """The routing keys that a message has beside its own, in CC and BCC. Raises 406 for no list, or a long one."""
     return _routing_keys(headers, "CC") + _routing_keys(headers, "BCC")
 
 
@@ -168,8 +169,10 @@ def _routing_keys(headers: "Table", name: str) -> tuple[str, ...]:
     if not isinstance(value, list):
         kind = type_name(value)
         raise PreconditionFailed(f'invalid message: {{unacceptable_type_in_header,"{name}",{kind}}}')
-    encoded = [_longstr(item) for item in value]
-    return tuple([key.decode("utf-8", "surrogateescape") for key in encoded if key is not None])
+    if len(value) > COPY_KEYS_MAX:
+        raise PreconditionFailed(f"invalid message: header {name} has more than {COPY_KEYS_MAX} entries")
+    keys = dict.fromkeys([item for item in value if isinstance(item, (str, LongstrBytes))])
+    return tuple([key if isinstance(key, str) else key.decode("utf-8", "surrogateescape") for key in keys])
 
 
 def _longstr(value: "FieldValue") -> bytes | None:
@@ -191,8 +194,8 @@ def _milliseconds(headers: "Table", name: str, value_max: int) -> int:
 
 def _integer(value: "FieldValue") -> int | None:
     if isinstance(value, str):
-        found = _INTEGER.fullmatch(value)
-        return int(value) if found is not None and not found[2] and len(value) <= 255 else None
+        found = _INTEGER.fullmatch(value) if len(value) <= 255 else None
+        return int(value) if found is not None and not found[2] else None
     if isinstance(value, float):
         return int(value) if math.isfinite(value) else None
     if isinstance(value, Timestamp):

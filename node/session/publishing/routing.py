@@ -21,6 +21,9 @@ if TYPE_CHECKING:
     from node.session.publishing.publisher import Publisher
     from node.wire.codec import PublishedRun
 
+KEPT_KEYS_SIZE_MAX = 512
+"""The plan for keys in CC and BCC is kept only if they are this short together, because the keys are kept with it."""
+
 
 class Part(NamedTuple):
     """Messages that follow each other and have one plan: what `Sorter.add` takes.
@@ -118,7 +121,7 @@ def _special(publisher: "Publisher", messages: Messages) -> tuple[list[Part], Am
                 return parts, refused
             messages.asked = False
             plan = _find(session, messages, asked.keys)
-            if plan.groups and not messages.asked:
+            if plan.groups and not messages.asked and (not asked.keys or _are_short(asked.keys)):
                 session.plans.keep(key, messages.to.exchange, plan)
         plan = plan.asking(asked.options, has_dedup_ids=asked.dedup_id != b"")
         messages.skip()
@@ -126,6 +129,10 @@ def _special(publisher: "Publisher", messages: Messages) -> tuple[list[Part], Am
         stored = messages.rewritten(record, header) if header else record
         parts.append(Part(plan, 1, stored, len(record), (asked.dedup_id,) if asked.dedup_id else ()))
     return parts, None
+
+
+def _are_short(keys: tuple[str, ...]) -> bool:
+    return sum(map(len, keys)) + 8 * len(keys) <= KEPT_KEYS_SIZE_MAX
 
 
 def _check(session: "ClientSession", name: str, routing_key: str) -> None:

@@ -68,16 +68,18 @@ class HeadersPattern:
         mode = arguments.get("x-match", "all")
         self._is_any = mode in ("any", "any-with-x")
         with_x = mode in ("all-with-x", "any-with-x")
-        self._conditions = [
-            (key, _comparable(value))
+        self._conditions = {
+            key: _comparable(value)
             for key, value in arguments.items()
             if key != "x-match" and (with_x or not key.startswith("x-"))
-        ]
+        }
 
     def matches(self, headers: Mapping[str, Any]) -> bool:
-        """Whether the headers meet the conditions."""
-        is_any = self._is_any
-        for key, value in self._conditions:
+        """Whether the headers meet the conditions. The steps are bounded by the smaller of the two tables."""
+        is_any, conditions = self._is_any, self._conditions
+        is_wider = is_any and len(conditions) > len(headers)
+        for key in conditions.keys() & headers.keys() if is_wider else conditions:
+            value = conditions[key]
             met = key in headers and (value is None or _comparable(headers[key]) == value)
             if met == is_any:
                 return is_any

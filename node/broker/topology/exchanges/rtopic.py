@@ -4,11 +4,10 @@ So the publisher chooses among the queues. In a topic exchange it is the other w
 patterns. The rules for patterns are the same.
 """
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection
 from typing import TYPE_CHECKING
 
 from node.broker.topology.exchanges.topic import Topic, TopicTrie, TrieNode, split_words
-from node.broker.topology.message import Message
 from node.broker.version import Behaviour
 
 if TYPE_CHECKING:
@@ -20,12 +19,11 @@ class ReverseTopic(Topic, name="x-rtopic", since=Behaviour.REVERSE_TOPICS):
 
     __slots__ = ()
 
-    def match(self, routing_keys: Sequence[str], message: Message) -> Collection["Binding"]:
-        """The bindings whose key fits one of the patterns."""
-        return [binding for pattern in routing_keys for binding in _matching(self.trie, pattern)]
+    def _reached(self, routing_key: str) -> Collection["TrieNode[Binding]"]:
+        return _matching(self.trie, routing_key)
 
 
-def _matching(trie: "TopicTrie[Binding]", pattern: str) -> "Iterator[Binding]":
+def _matching(trie: "TopicTrie[Binding]", pattern: str) -> "Collection[TrieNode[Binding]]":
     """Follow the pattern word by word, and keep all nodes of the trie that the words so far can reach."""
     reached = {trie.root: None}
     before = ""
@@ -42,8 +40,7 @@ def _matching(trie: "TopicTrie[Binding]", pattern: str) -> "Iterator[Binding]":
         else:
             following = {node.children[word]: None for node in reached if word in node.children}
         reached, before = following, word
-    for node in reached:
-        yield from node.bound.values()
+    return reached
 
 
 def _reach_below(reached: "dict[TrieNode[Binding], None]", top: "TrieNode[Binding]") -> None:

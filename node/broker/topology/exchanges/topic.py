@@ -8,7 +8,7 @@ time. So a search never takes more steps than words times nodes. To try one way 
 patterns have many `#`.
 """
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING, Generic, TypeVar
 
 from node.broker.topology.exchanges.exchange_type import ExchangeType
@@ -39,8 +39,12 @@ class Topic(ExchangeType, name="topic"):
         self.trie.remove(binding.routing_key, binding.uid)
 
     def match(self, routing_keys: Sequence[str], message: Message) -> Collection["Binding"]:
-        """The bindings whose pattern fits one of the routing keys."""
-        return [binding for key in routing_keys for binding in self.trie.match(key)]
+        """The bindings whose pattern fits one of the routing keys, each once."""
+        nodes = dict.fromkeys([node for key in routing_keys for node in self._reached(key)])
+        return [binding for node in nodes for binding in node.bound.values()]
+
+    def _reached(self, routing_key: str) -> Collection["TrieNode[Binding]"]:
+        return self.trie.reached(routing_key)
 
 
 class TrieNode(Generic[T]):
@@ -86,8 +90,8 @@ class TopicTrie(Generic[T]):
                 break
             del parent.children[word]
 
-    def match(self, routing_key: str) -> Iterator[T]:
-        """Everything that is bound to a pattern which fits the routing key, each once."""
+    def reached(self, routing_key: str) -> Collection[TrieNode[T]]:
+        """The nodes of all patterns that fit the routing key."""
         reached: dict[TrieNode[T], None] = {}
         _reach(reached, self.root)
         for word in split_words(routing_key):
@@ -102,10 +106,9 @@ class TopicTrie(Generic[T]):
                 if child is not None:
                     _reach(following, child)
             if not following:
-                return
+                return ()
             reached = following
-        for node in reached:
-            yield from node.bound.values()
+        return reached
 
 
 def split_words(key: str) -> list[str]:

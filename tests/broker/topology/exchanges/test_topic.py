@@ -1,11 +1,17 @@
 """The topic trie, AMQP 3.1.3.3, against examples and against the definition."""
 
+from typing import Any
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from node.broker.topology.exchanges.topic import TopicTrie, split_words
 from tests.counting import counted
+
+
+def bound(trie: TopicTrie[Any], key: str) -> list[Any]:
+    return [each for node in trie.reached(key) for each in node.bound.values()]
 
 
 def naive_match(pattern: list[str], words: list[str]) -> bool:
@@ -20,7 +26,7 @@ def naive_match(pattern: list[str], words: list[str]) -> bool:
 def matches(pattern: str, key: str) -> bool:
     trie: TopicTrie[str] = TopicTrie()
     trie.add(pattern, 1, "bound")
-    return list(trie.match(key)) == ["bound"]
+    return bound(trie, key) == ["bound"]
 
 
 @pytest.mark.parametrize(
@@ -75,7 +81,7 @@ def test_trie_agrees_with_definition_while_bindings_come_and_go(
         trie.remove(kept.pop(uid), uid)
     for key in keys:
         expected = [uid for uid in kept if naive_match(split_words(kept[uid]), split_words(key))]
-        assert sorted(trie.match(key)) == expected
+        assert sorted(bound(trie, key)) == expected
 
 
 @given(st.lists(WORDS, max_size=12))
@@ -94,5 +100,5 @@ def test_many_hashes_do_not_explode() -> None:
     trie: TopicTrie[int] = TopicTrie()
     trie.add(".".join(["#", "a"] * 60 + ["b"]), 1, 1)
     with counted() as work:
-        assert list(trie.match(".".join(["a"] * 120))) == []
+        assert bound(trie, ".".join(["a"] * 120)) == []
     assert work.lines < 50 * 60 * 120
