@@ -172,6 +172,18 @@ def test_who_moves_messages_may_read_here_and_write_there(ask: Asking) -> None:
 
 
 @pytest.mark.parametrize(
+    ("write", "read", "status"), [("", "jobs", 401), ("jobs", "", 401), ("jobs", "jobs", 200)]
+)
+def test_reschedule_needs_read_and_write(ask: Asking, write: str, read: str, status: int) -> None:
+    publish(ask, "a")
+    ask.add_user("ada", "management")
+    assert ask("PUT", "permissions/%2F/ada", {"configure": ".*", "write": write, "read": read}).status == 201
+    body = {"all": True, "state": "ready", "delay_ms": 60_000}
+    assert ask("POST", "queues/%2F/jobs/messages/reschedule", body, user="ada").status == status
+    assert len(ask("GET", "queues/%2F/jobs/messages?state=delayed").json["messages"]) == (status == 200)
+
+
+@pytest.mark.parametrize(
     ("deed", "body"),
     [
         ("delete", {}),

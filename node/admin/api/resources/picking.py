@@ -89,7 +89,9 @@ class RescheduleMessages(Resource, path="queues/{vhost}/{queue}/messages/resched
     @takes(optional=TIMES | CHOICE, is_body_needed=True)
     async def post(self, call: Call) -> dict[str, Any]:
         """Let them be ready after `delay_ms`, or at the time `deliver_at_ms`."""
-        record = await open_queue(call)
+        # It is a move within one queue: messages are taken out, and put back with another time.
+        await open_queue(call)
+        record = await open_queue(call, action="write")
         body = call.body()
         if ("delay_ms" in body) == ("deliver_at_ms" in body):
             raise refusals.bad_request("say delay_ms, or deliver_at_ms in milliseconds since 1970")
