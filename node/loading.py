@@ -22,6 +22,8 @@ from node.definitions.definitions import Definitions
 from node.definitions.importing import carry_out
 from node.definitions.section import WrongDefinitions
 from node.definitions.settings import LOADED
+from node.limits import JSON_DEPTH_MAX
+from node.wire.extent import is_deeper
 
 LOOK_S = 0.2
 """Between two looks whether all nodes run this release."""
@@ -48,6 +50,8 @@ def read_definitions(path: Path) -> DefinitionsFile:
         raise ConfigError(f"definitions: {path} is not JSON: {error}") from None
     if not isinstance(definitions, dict):
         raise ConfigError(f"definitions: {path} is not a JSON object")
+    if is_deeper(definitions, JSON_DEPTH_MAX):
+        raise ConfigError(f"definitions: {path} is nested deeper than {JSON_DEPTH_MAX} levels")
     return DefinitionsFile(path, hashlib.sha256(raw).hexdigest(), definitions)
 
 

@@ -57,7 +57,7 @@ class ApiClient:
             user, password = ("guest", "guest") if said else _default_login()
             target = target._replace(user=user, password=password)
         self.target = target
-        self._timeout_s = timeout_s
+        self.timeout_s = timeout_s
 
     def get(self, *path: str, **query: str) -> Any:
         """Get a list or a thing."""
@@ -90,7 +90,7 @@ class ApiClient:
             self.target,
             method,
             f"{where}?{urlencode(query)}" if query else where,
-            timeout_s=self._timeout_s,
+            timeout_s=self.timeout_s,
             body=None if body is None else json.dumps(body).encode(),
             headers={"Content-Type": "application/json", **(headers or {})},
         )

@@ -10,9 +10,14 @@ from typing import Any
 from node.commands.api import ApiClient
 from node.commands.grammar import Commands, add_command, add_json
 from node.commands.output import cell, note, say, show_json, table
+from node.commands.parts import in_parts
 from node.commands.request import RequestError
+from node.limits import JSON_DEPTH_MAX
+from node.wire.extent import is_deeper
 
 STANDARD = Path("-")
+TIMEOUT_S = 3600.0
+"""The time of an export or import grows with the definitions, and the node is silent until it is done."""
 SECRETS = ("password_hash", "hashing_algorithm")
 """Fields of a user of which only the first is named if they change."""
 
@@ -45,6 +50,7 @@ def _path(options: argparse.Namespace) -> tuple[str, ...]:
 
 
 def _export(api: ApiClient, options: argparse.Namespace) -> None:
+    api.timeout_s = TIMEOUT_S
     definitions = api.get(*_path(options))
     for text in definitions.get("notes", ()):
         note(text)
@@ -56,22 +62,37 @@ def _export(api: ApiClient, options: argparse.Namespace) -> None:
 
 
 def _import(api: ApiClient, options: argparse.Namespace) -> None:
-    text = sys.stdin.buffer.read() if options.file == STANDARD else options.file.read_bytes()
-    try:
-        definitions = json.loads(text)
-    except ValueError as error:
-        raise RequestError(f"{options.file} is not JSON: {error}") from None
-    if not isinstance(definitions, dict):
-        raise RequestError(f"{options.file} holds no definitions: it is not a JSON object")
+    definitions = _read(options.file)
+    api.timeout_s = TIMEOUT_S
     if options.dry_run:
         _show_plan(api, options, definitions)
         return
-    api.post(*_path(options), body=definitions)
+    left_out = []
+    for part in in_parts(definitions):
+        # Before the import, which may change the password of whoever asks.
+        plan = _plan(api, options, part) or {"left_out": []}
+        api.post(*_path(options), body=part)
+        left_out += plan["left_out"]
     say(f"imported: {_count(definitions)}")
-    plan = _plan(api, options, definitions) or {"left_out": []}
-    for each in plan["left_out"]:
+    for each in left_out:
         kind, vhost, name = _name(each)
         note(f"left out: {kind} {name} in the virtual host {vhost}: {each['reason']}")
+
+
+def _read(file: Path) -> dict[str, Any]:
+    text = sys.stdin.buffer.read() if file == STANDARD else file.read_bytes()
+    too_deep = RequestError(f"{file} is nested deeper than {JSON_DEPTH_MAX} levels")
+    try:
+        definitions = json.loads(text)
+    except ValueError as error:
+        raise RequestError(f"{file} is not JSON: {error}") from None
+    except RecursionError:
+        raise too_deep from None
+    if not isinstance(definitions, dict):
+        raise RequestError(f"{file} holds no definitions: it is not a JSON object")
+    if is_deeper(definitions, JSON_DEPTH_MAX):
+        raise too_deep
+    return definitions
 
 
 def _plan(api: ApiClient, options: argparse.Namespace, definitions: dict[str, Any]) -> dict[str, Any] | None:

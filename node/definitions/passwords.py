@@ -23,7 +23,7 @@ from node.broker.topology.passwords import (
     verify_password,
 )
 from node.broker.topology.records import UserRecord
-from node.definitions.section import Thing
+from node.definitions.section import Thing, WrongDefinitions
 
 OWN = "warren_password_hash"
 """The key of Warren's own hash: its algorithm, a colon, and the hash in base64."""
@@ -81,6 +81,10 @@ def _hash(record: UserRecord | None, password: str) -> Thing:
     """A new hash, or that of the user if it is of this password: then nothing changes."""
     if not password:
         return {"password_hash": ""}
+    try:
+        password.encode("utf-8", "surrogateescape")
+    except UnicodeEncodeError:
+        raise WrongDefinitions("a password is not valid Unicode") from None
     if record is not None and verify_password(record, password):
         return hash_of(record)
     salt = secrets.token_bytes(SALT_SIZE_BYTES)

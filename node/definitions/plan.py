@@ -11,7 +11,16 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from node.broker.topology.machine import TopologyMachine
-from node.definitions.section import Command, Named, Section, Thing, WrongDefinitions, shown
+from node.definitions.section import (
+    Command,
+    Named,
+    Section,
+    Thing,
+    WrongDefinitions,
+    canonical,
+    shown,
+    without_exact,
+)
 from node.errors import AmqpError
 from node.pace import drop, rest
 
@@ -110,6 +119,10 @@ class _Planner:
     async def read(self, section: Section, written: list[Thing]) -> None:
         for thing in section.present(self._topology):
             self._there[section.named(thing)] = thing
+            # A file without exact types means this binding too. A second one would outlive the client's unbind.
+            plain = without_exact(thing)
+            if len(plain) < len(thing):
+                self._there.setdefault(section.named(plain), plain)
             await rest()
         for each in written:
             self._add(section, section.read(each))
@@ -124,10 +137,11 @@ class _Planner:
     def _add(self, section: Section, thing: Thing) -> None:
         name = section.named(thing)
         before = self._there.get(name)
-        thing = {**(before or {}), **thing}
-        if before == thing:
-            self.plan.same[section.title] += 1
-            return
+        if before is not None:
+            if canonical(before) == canonical(before | thing):
+                self.plan.same[section.title] += 1
+                return
+            thing = without_exact(before) | thing
         reason = self._lacks(section, thing)
         if before is not None and not section.replaces:
             reason = "it is there with other properties, and stays as it is"

@@ -6,6 +6,7 @@ from node.broker.topology import changes
 from node.broker.topology.arguments import check_alternate, check_queue_arguments
 from node.broker.topology.exchanges.exchange_type import ExchangeType
 from node.broker.topology.machine import RESERVED_PREFIX, TopologyMachine
+from node.broker.values import decode_table
 from node.broker.version import NEWEST
 from node.definitions.section import (
     Command,
@@ -18,6 +19,12 @@ from node.definitions.section import (
     table,
     text,
 )
+from node.definitions.tables import exact_table, read_table, write_table
+from node.errors import PreconditionFailed
+from node.limits import NAME_BYTES_MAX
+
+CHANGED = "warren_changed_arguments"
+"""The arguments of a queue that were changed while it ran. Clients go on declaring it with `arguments`."""
 
 
 class QueueSection(Section):
@@ -34,12 +41,14 @@ class QueueSection(Section):
         """All but the exclusive ones."""
         for record in topology.queues():
             if not record.exclusive:
+                changed = decode_table(record.online)
                 yield {
                     "name": record.name,
                     "vhost": record.vhost,
                     "durable": record.durable,
                     "auto_delete": record.auto_delete,
-                    "arguments": dict(record.arguments),
+                    **write_table("arguments", record.arguments),
+                    **({CHANGED: dict(changed)} if changed else {}),
                 }
 
     def read(self, written: Thing) -> Thing:
@@ -49,14 +58,18 @@ class QueueSection(Section):
             "vhost": text(written, "vhost"),
             "durable": flag(written, "durable", default=True),
             "auto_delete": flag(written, "auto_delete"),
-            "arguments": table(written, "arguments"),
+            **read_table(written, "arguments"),
+            **({CHANGED: table(written, CHANGED)} if written.get(CHANGED) else {}),
         }
 
     def commands(self, thing: Thing) -> list[Command]:
         """Declare it."""
-        vhost, name, arguments = thing["vhost"], thing["name"], thing["arguments"]
+        vhost, name, arguments = thing["vhost"], thing["name"], exact_table(thing, "arguments")
+        if not changes.strip_name(name):
+            raise PreconditionFailed("a queue needs a name")
+        _check_name(thing, "name")
         check_queue_arguments(vhost, name, arguments, durable=thing["durable"], exclusive=False)
-        return [
+        commands: list[Command] = [
             lambda ticket: changes.declare_queue(
                 ticket,
                 vhost,
@@ -70,6 +83,9 @@ class QueueSection(Section):
                 server_named=True,  # who exports such a queue wants it back
             )
         ]
+        if CHANGED in thing:
+            commands.append(lambda ticket: changes.change_queue(ticket, vhost, name, thing[CHANGED]))
+        return commands
 
 
 class ExchangeSection(Section):
@@ -91,7 +107,7 @@ class ExchangeSection(Section):
                         "durable": record.durable,
                         "auto_delete": record.auto_delete,
                         "internal": record.internal,
-                        "arguments": dict(record.arguments),
+                        **write_table("arguments", record.arguments),
                     }
 
     def read(self, written: Thing) -> Thing:
@@ -103,12 +119,13 @@ class ExchangeSection(Section):
             "durable": flag(written, "durable", default=True),
             "auto_delete": flag(written, "auto_delete"),
             "internal": flag(written, "internal"),
-            "arguments": table(written, "arguments"),
+            **read_table(written, "arguments"),
         }
 
     def commands(self, thing: Thing) -> list[Command]:
         """Declare it."""
-        vhost, name, arguments = thing["vhost"], thing["name"], thing["arguments"]
+        vhost, name, arguments = thing["vhost"], thing["name"], exact_table(thing, "arguments")
+        _check_name(thing, "name")
         check_alternate(vhost, name, arguments)
         ExchangeType.find(thing["type"]).check_arguments(arguments, NEWEST)
         return [
@@ -147,7 +164,7 @@ class BindingSection(Section):
                         "destination": one.destination,
                         "destination_type": "exchange" if one.to_exchange else "queue",
                         "routing_key": one.routing_key,
-                        "arguments": dict(one.arguments),
+                        **write_table("arguments", one.arguments),
                     }
 
     def read(self, written: Thing) -> Thing:
@@ -161,13 +178,14 @@ class BindingSection(Section):
             "destination": text(written, "destination"),
             "destination_type": kind,
             "routing_key": text(written, "routing_key", ""),
-            "arguments": table(written, "arguments"),
+            **read_table(written, "arguments"),
         }
 
     def commands(self, thing: Thing) -> list[Command]:
         """Bind."""
         ends = thing["vhost"], thing["destination"], thing["source"]
-        key, arguments = thing["routing_key"], thing["arguments"]
+        key, arguments = thing["routing_key"], exact_table(thing, "arguments")
+        _check_name(thing, "routing_key")
         if thing["destination_type"] == "exchange":
             return [lambda ticket: changes.bind_exchange(ticket, *ends, key, arguments)]
         return [lambda ticket: changes.bind_queue(ticket, *ends, key, arguments, 0)]
@@ -178,6 +196,12 @@ class BindingSection(Section):
         needed = [Named("exchanges", (vhost, thing["source"])), Named(target, (vhost, thing["destination"]))]
         inner = [one for one in needed if not _is_in_every_vhost(one)]
         return [*super().needs(thing), *inner]
+
+
+def _check_name(thing: Thing, key: str) -> None:
+    """Raise 406 for a name that no client could send."""
+    if len(thing[key].encode("utf-8", "surrogateescape")) > NAME_BYTES_MAX:
+        raise PreconditionFailed(f"its {key} has more than {NAME_BYTES_MAX} bytes")
 
 
 def _is_in_every_vhost(named: Named) -> bool:

@@ -3,6 +3,7 @@
 A thing is a dict, with the same keys as in the JSON. Two things are the same if the dicts are equal.
 """
 
+import json
 from collections.abc import Callable, Iterable
 from typing import Any, ClassVar, NamedTuple
 
@@ -12,6 +13,8 @@ from node.broker.topology.machine import TopologyMachine
 Thing = dict[str, Any]
 Command = Callable[[int], Parts]
 """Makes a command for the metadata group, with the ticket that it is given."""
+EXACT = {"arguments": "warren_arguments", "definition": "warren_definition"}
+"""The members that hold a table in JSON, and those that hold its exact types; see tables.py."""
 
 
 class WrongDefinitions(Exception):
@@ -67,15 +70,23 @@ class Section:
 
     def named(self, thing: Thing) -> Named:
         """The name of a thing."""
-        return Named(self.name, tuple([_hashable(thing[key]) for key in self.identity]))
+        return Named(self.name, tuple([_hashable(thing, key) for key in self.identity]))
 
 
-def _hashable(value: Any) -> Any:
-    if isinstance(value, dict):
-        return frozenset([(key, _hashable(inner)) for key, inner in value.items()])
-    if isinstance(value, list):
-        return tuple([_hashable(inner) for inner in value])
-    return str(value) if isinstance(value, bool) else value  # for Python, True is 1
+def canonical(value: Any) -> str:
+    """A text that is equal for equal JSON. For Python itself, 1, 1.0 and true are equal."""
+    return json.dumps(value, sort_keys=True)
+
+
+def without_exact(thing: Thing) -> Thing:
+    """A thing as a file has it that knows only the types of JSON."""
+    return {key: value for key, value in thing.items() if key not in EXACT.values()}
+
+
+def _hashable(thing: Thing, key: str) -> Any:
+    if key not in EXACT:
+        return thing[key]
+    return (canonical(thing[key]), thing.get(EXACT[key])) if thing[key] else ()
 
 
 # Values of a thing

@@ -6,14 +6,18 @@ from typing import Any
 from node.broker.topology import changes
 from node.broker.topology.accounts.limits import KNOWN
 from node.broker.topology.machine import TopologyMachine
+from node.broker.topology.policies.parameter import JsonText
 from node.broker.topology.policies.policy import Policy
 from node.broker.topology.records import Scope
 from node.definitions.section import Command, Named, Section, Thing, WrongDefinitions, shown, table, text
+from node.definitions.tables import exact_table, read_table, write_table
 
 OPERATOR_POLICY = "operator_policy"
 LIMITS = "vhost-limits"
 LOADED = "warren_definitions_loaded"
 """The global parameter with the checksum of the file that a node has imported at its start. No export has it."""
+IS_TEXT = "warren_value_is_json"
+"""True: `value` is a text with the JSON of the real value, which nests too deep to stand in the file itself."""
 
 
 class PolicySection(Section):
@@ -58,7 +62,7 @@ class ParameterSection(Section):
     def read(self, written: Thing) -> Thing:
         """A parameter."""
         vhost, component, name = [text(written, key) for key in self.identity]
-        value = written.get("value")
+        value = _read_value(written)
         if component == OPERATOR_POLICY:
             value = _read(table(written, "value"))
         elif component == LIMITS:
@@ -88,11 +92,11 @@ class GlobalParameterSection(Section):
         """All of them."""
         for parameter in topology.parameters(""):
             if parameter.name != LOADED:
-                yield {"name": parameter.name, "value": parameter.value}
+                yield {"name": parameter.name, **_value(parameter.value)}
 
     def read(self, written: Thing) -> Thing:
         """A global parameter."""
-        return {"name": text(written, "name"), "value": written.get("value")}
+        return {"name": text(written, "name"), **_value(_read_value(written))}
 
     def commands(self, thing: Thing) -> list[Command]:
         """Set it."""
@@ -104,14 +108,22 @@ class GlobalParameterSection(Section):
 
 
 def _parameter(vhost: str, component: str, name: str, value: Any) -> Thing:
-    return {"vhost": vhost, "component": component, "name": name, "value": value}
+    return {"vhost": vhost, "component": component, "name": name, **_value(value)}
+
+
+def _value(value: Any) -> Thing:
+    return {"value": value, IS_TEXT: True} if isinstance(value, JsonText) else {"value": value}
+
+
+def _read_value(written: Thing) -> Any:
+    return JsonText(text(written, "value")) if written.get(IS_TEXT) else written.get("value")
 
 
 def _show(policy: Policy) -> Thing:
     return {
         "pattern": policy.pattern,
         "apply-to": policy.apply_to,
-        "definition": dict(policy.definition),
+        **write_table("definition", policy.definition),
         "priority": policy.priority,
     }
 
@@ -123,7 +135,7 @@ def _read(written: Thing) -> Thing:
     return {
         "pattern": text(written, "pattern"),
         "apply-to": text(written, "apply-to", "all"),
-        "definition": table(written, "definition"),
+        **read_table(written, "definition"),
         "priority": priority,
     }
 
@@ -134,7 +146,7 @@ def _setting(vhost: str, name: str, thing: Thing, *, is_operator: bool) -> Comma
         vhost,
         name,
         pattern=thing["pattern"],
-        definition=thing["definition"],
+        definition=exact_table(thing, "definition"),
         apply_to=thing["apply-to"],
         priority=thing["priority"],
         is_operator=is_operator,

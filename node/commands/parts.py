@@ -1,0 +1,55 @@
+"""Splits definitions that are too large for one request into parts, which are imported one after the other."""
+
+import json
+from collections.abc import Iterator
+from typing import Any, Final
+
+WHOLE_BYTES_MAX: Final = 32 << 20
+WHOLE_VALUES_MAX: Final = 1_000_000
+"""Every node takes a body within these two limits from an administrator."""
+PART_BYTES_MAX: Final = 16 << 20
+PART_VALUES_MAX: Final = 250_000
+"""An import of so many values takes about 100 MB of the node's memory."""
+ORDER: Final = (
+    "vhosts", "users", "permissions", "topic_permissions", "policies",
+    "exchanges", "queues", "bindings", "parameters", "global_parameters",
+)  # fmt: skip
+"""The sections in the order in which a node imports them: each thing comes after those that it needs."""
+LOGINS: Final = ORDER[1:4]
+"""The sections that can change the password or the tags of whoever imports. No other section needs them."""
+
+
+def in_parts(definitions: dict[str, Any]) -> Iterator[dict[str, Any]]:
+    """The definitions as they are if one request can carry them, and otherwise their things in several parts.
+
+    Users and their permissions go together in the last part, because no request may be possible after it.
+    """
+    sections = {name: definitions.get(name) or [] for name in ORDER}
+    size_bytes, values = _measure(definitions)
+    fits = size_bytes <= WHOLE_BYTES_MAX and values <= WHOLE_VALUES_MAX
+    if fits or not all(isinstance(things, list) for things in sections.values()):
+        yield definitions
+        return
+    # A node takes a binding without exact types for one with them that it has already. So those without go first.
+    sections["bindings"] = sorted(
+        sections["bindings"], key=lambda each: isinstance(each, dict) and "warren_arguments" in each
+    )
+    part: dict[str, Any] = {}
+    part_bytes = part_values = 0
+    for name in [name for name in ORDER if name not in LOGINS]:
+        for thing in sections[name]:
+            size_bytes, values = _measure(thing)
+            if part and (part_bytes + size_bytes > PART_BYTES_MAX or part_values + values > PART_VALUES_MAX):
+                yield part
+                part, part_bytes, part_values = {}, 0, 0
+            part.setdefault(name, []).append(thing)
+            part_bytes += size_bytes
+            part_values += values
+    yield part
+    yield {name: sections[name] for name in LOGINS}
+
+
+def _measure(value: Any) -> tuple[int, int]:
+    """The bytes of a value in a request, and an upper bound for the number of values in it."""
+    text = json.dumps(value)
+    return len(text), 1 + text.count(",") + text.count("[") + text.count("{")
