@@ -14,7 +14,7 @@ from node.broker.topology import changes
 from node.broker.topology.news import PolicyChanged
 from node.broker.topology.policies.policy import Policy
 from node.broker.topology.records import QueueRecord
-from node.broker.values import encode_table
+from node.broker.values import check_unframed
 from node.broker.version import Behaviour
 from node.core import NodeCore
 from node.errors import AmqpError, PreconditionFailed
@@ -116,7 +116,7 @@ class Administration:
     ) -> None:
         """Change arguments of a queue while it runs; they are in force when this returns."""
         await self.require(Behaviour.ONLINE_ARGUMENTS)
-        encode_table(arguments)  # raises for what no command can carry, before anybody waits for a reply
+        check_unframed(arguments)
         change = f"queue {queue!r} in vhost {vhost!r}: {dict(arguments)}"
         record = await self.change(
             caller, change, lambda ticket: changes.change_queue(ticket, vhost, queue, arguments)

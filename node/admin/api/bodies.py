@@ -9,7 +9,9 @@ import re
 from collections.abc import Generator
 from typing import Any, Final
 
+from node.limits import JSON_DEPTH_MAX
 from node.pace import rest
+from node.wire.extent import is_deeper
 
 SHORT_BYTES: Final = 32 << 10
 """Python's parser needs less than a millisecond for that."""
@@ -17,8 +19,6 @@ VALUES_MAX: Final = 20_000
 """Each takes up to 230 bytes of memory, and some microseconds."""
 VALUES_OF_ADMINISTRATOR_MAX: Final = 1_000_000
 """Definitions with 80,000 queues have fewer."""
-DEPTH_MAX: Final = 500
-"""About what Python's parser takes."""
 STEP: Final = 100
 """So many values are read before somebody looks at the clock."""
 
@@ -30,18 +30,28 @@ class TooManyValues(Exception):
     """The text may be right, but it is too much."""
 
 
-async def read_json(raw: bytes, values_max: int = VALUES_MAX) -> Any:
+class TooDeep(ValueError):
+    """Lists and objects nest deeper than the limit."""
+
+    def __init__(self) -> None:
+        super().__init__(f"the JSON is nested too deep: the limit is {JSON_DEPTH_MAX} levels")
+
+
+async def read_json(raw: bytes | bytearray, values_max: int = VALUES_MAX) -> Any:
     """Read a text in JSON. Args: values_max: a short text may have more.
 
     Raises:
-        ValueError: it is none, or its values are too deep inside each other.
-        TooManyValues
+        ValueError: it is none.
+        TooDeep, TooManyValues
     """
     if len(raw) <= SHORT_BYTES:
         try:
-            return json.loads(raw)
+            value = json.loads(raw)
         except RecursionError:
-            raise ValueError("values are too deep inside each other") from None
+            raise TooDeep from None
+        if is_deeper(value, JSON_DEPTH_MAX):
+            raise TooDeep
+        return value
     steps = _read(raw.decode(json.detect_encoding(raw), "surrogatepass"), values_max)
     while True:
         try:
@@ -94,8 +104,8 @@ def _read(text: str, values_max: int) -> Generator[None, None, Any]:
             opened[-1].put(value)
             opened.append(_Open(value, end))
             at = _skip(text, at + 1)
-            if len(opened) > DEPTH_MAX:
-                raise ValueError("values are too deep inside each other")
+            if len(opened) - 1 > JSON_DEPTH_MAX:
+                raise TooDeep
             if text[at : at + 1] != end:
                 at = opened[-1].begin(text, at)
                 continue

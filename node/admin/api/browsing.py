@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 from cluster.ports import Awaited, LostEntry
 from cluster.types import Entry
 from node.admin.api import refusals
-from node.admin.api.values import whole
+from node.admin.api.values import check_unicode, whole
 from node.broker.queues import commands_read
 from node.broker.queues.looking import START, Seen, Spot, State, spot_after
 from node.broker.topology.records import QueueRecord
@@ -108,7 +108,7 @@ class Filters:
             texts["routing_key"],
             texts["exchange"],
             (name, value if equals else None) if name else None,
-            text.encode(errors="surrogateescape") if text else None,
+            check_unicode("text", text) if text else None,
             1000 * whole("age_s_min", given.get("age_s_min", 0)),
             None if oldest is None else 1000 * whole("age_s_max", oldest),
             whole("position", given.get("position", 1)),

@@ -9,6 +9,7 @@ from collections.abc import Iterable
 from typing import Any, NamedTuple
 
 from node.errors import AmqpError, InternalError, PreconditionFailed
+from node.limits import INITIAL_FRAME_MAX_BYTES
 from node.wire.codec import ACK, BODY, HEADER, METHOD, Item, scan
 from node.wire.methods import (
     BasicAck,
@@ -27,7 +28,7 @@ from node.wire.methods import (
     frame,
     method_frame,
 )
-from node.wire.properties import BasicProperties, decode_header, encode_header
+from node.wire.properties import BasicProperties, encode_header
 
 PROTOCOL = b"AMQP\x00\x00\x09\x01"
 RUN_BYTES_MAX = 1 << 20
@@ -36,10 +37,10 @@ CHANNEL = 1
 
 
 class Told(NamedTuple):
-    """What the node says. `properties` and `body` belong to methods with content."""
+    """What the node says. `header` and `body` belong to methods with content."""
 
     method: Any
-    properties: BasicProperties | None = None
+    header: bytes = b""
     body: bytes = b""
 
 
@@ -55,7 +56,7 @@ class InnerClient(asyncio.Transport):
         super().__init__({"peername": (host, 0)})
         self._peer = peer
         self._told: asyncio.Queue[Told] = asyncio.Queue()
-        self._frame_max = 0
+        self._frame_max = INITIAL_FRAME_MAX_BYTES
         self._rest = b""
         self._begun: Method | None = None  # its content has not come yet
         self._content: list[bytes] = []
@@ -71,25 +72,22 @@ class InnerClient(asyncio.Transport):
         start = ConnectionStartOk(
             {"product": "HTTP API", "capabilities": {"authentication_failure_close": True}},
             "PLAIN",
-            f"\0{user}\0{password}".encode(),
+            f"\0{user}\0{password}".encode(errors="surrogateescape"),
         )
-        self._send(PROTOCOL, method_frame(0, start))
+        opening = self._framed(0, ConnectionOpen(vhost))
+        self._send(PROTOCOL, self._framed(0, start))
         tune = await self.wait_for(ConnectionTune)
         self._frame_max = tune.frame_max or RUN_BYTES_MAX
         self._send(
             method_frame(0, ConnectionTuneOk(tune.channel_max, tune.frame_max, 0)),
-            method_frame(0, ConnectionOpen(vhost)),
+            opening,
             method_frame(CHANNEL, ChannelOpen()),
         )
         await self.wait_for(ChannelOpenOk)
 
     def tell(self, method: Method) -> None:
         """Say something that has no answer. Raises 406 for what AMQP cannot carry, such as a name that is too long."""
-        try:
-            said = method_frame(CHANNEL, method)
-        except (ValueError, RecursionError) as error:
-            raise PreconditionFailed(f"invalid arguments: {error}") from None
-        self._send(said)
+        self._send(self._framed(CHANNEL, method))
 
     async def ask(self, method: Method) -> Told:
         """Say something, and return the answer. Raises AmqpError."""
@@ -112,8 +110,10 @@ class InnerClient(asyncio.Transport):
                 return told.method
 
     def publish(self, method: BasicPublish, properties: BasicProperties, body: bytes) -> None:
-        """Publish a message. Raises ValueError if a property does not fit its field."""
+        """Publish a message. Raises ValueError if a property does not fit its field, or all not a frame."""
         header = encode_header(len(body), properties)
+        if len(header) > self._frame_max:
+            raise ValueError(f"the properties have {len(header)} bytes, and a frame has {self._frame_max}")
         size = self._frame_max - FRAME_OVERHEAD_BYTES
         bodies = [frame(3, CHANNEL, body[at : at + size]) for at in range(0, len(body), size)]
         self._send(method_frame(CHANNEL, method), frame(2, CHANNEL, header), *bodies)
@@ -122,6 +122,15 @@ class InnerClient(asyncio.Transport):
         """Say goodbye. Everything that was said before is done when this returns."""
         self._send(method_frame(0, ConnectionClose(200, "Goodbye")))
         await self.wait_for(ConnectionCloseOk)
+
+    def _framed(self, channel: int, method: Method) -> bytes:
+        try:
+            framed = method_frame(channel, method)
+        except ValueError as error:
+            raise PreconditionFailed(f"invalid arguments: {error}") from None
+        if len(framed) - FRAME_OVERHEAD_BYTES > self._frame_max:
+            raise PreconditionFailed(f"invalid arguments: larger than a frame of {self._frame_max} bytes")
+        return framed
 
     def _send(self, *parts: bytes) -> None:
         if self._unsent is not None:
@@ -193,4 +202,4 @@ class InnerClient(asyncio.Transport):
         self._content.append(payload)
         if not self._missing_bytes:
             header, *bodies = self._content
-            self._told.put_nowait(Told(self._begun, decode_header(header)[1], b"".join(bodies)))
+            self._told.put_nowait(Told(self._begun, header, b"".join(bodies)))

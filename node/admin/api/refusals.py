@@ -5,6 +5,9 @@ RabbitMQ's tools know 400, 401 and 404. Some of them fail on 403, so nothing her
 
 from collections.abc import Mapping
 
+REASON_SIZE_MAX = 2000
+"""Characters of a reason. It may quote a value of the request, which can have megabytes."""
+
 
 class RequestRefused(Exception):
     """A request is refused.
@@ -15,6 +18,8 @@ class RequestRefused(Exception):
     """
 
     def __init__(self, status: int, error: str, reason: str, fields: Mapping[str, str] | None = None) -> None:
+        if len(reason) > REASON_SIZE_MAX:
+            reason = f"{reason[: REASON_SIZE_MAX // 2]} ... {reason[-REASON_SIZE_MAX // 2 :]}"
         super().__init__(status, error, reason)
         self.status = status
         self.error = error

@@ -71,6 +71,8 @@ class Resource:
         sees: what a user must be for GET.
         changes: what a user must be for the other methods.
         is_long: its answers can take many megabytes. A user gets one at a time.
+        is_bulk: it carries all definitions. So its body may be as large as the node's memory allows, and a request
+            may take as long as it needs.
     """
 
     registered: ClassVar[list["Resource"]] = []
@@ -78,6 +80,7 @@ class Resource:
     sees: ClassVar[Tag]
     changes: ClassVar[Tag]
     is_long: ClassVar[bool]
+    is_bulk: ClassVar[bool]
 
     def __init_subclass__(
         cls,
@@ -86,12 +89,14 @@ class Resource:
         changes: Tag = Tag.MANAGEMENT,
         *,
         is_long: bool = False,
+        is_bulk: bool = False,
     ) -> None:
         """Register the class."""
         cls.parts = tuple(path.split("/"))
         cls.sees = sees
         cls.changes = changes
         cls.is_long = is_long
+        cls.is_bulk = is_bulk
         Resource.registered.append(cls())
         # A word goes before a name: `users/without-permissions` is no user.
         Resource.registered.sort(key=lambda each: [part.startswith("{") for part in each.parts])

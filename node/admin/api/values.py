@@ -5,6 +5,7 @@ from typing import Any
 
 from node.admin.api import refusals
 from node.admin.api.call import Call
+from node.limits import TAG_SIZE_MAX, TAGS_MAX
 from node.wire.properties import BasicProperties
 
 NUMBERS = ("delivery_mode", "priority", "timestamp")
@@ -24,7 +25,18 @@ def tags_of(value: Any) -> tuple[str, ...]:
     parts = value.split(",") if isinstance(value, str) else value
     if not isinstance(parts, list) or not all(isinstance(part, str) and "," not in part for part in parts):
         raise refusals.bad_request("tags must be a list of texts, or a text with commas between")
+    if len(parts) > TAGS_MAX or any(len(part) > TAG_SIZE_MAX for part in parts):
+        raise refusals.bad_request(f"there may be {TAGS_MAX} tags, each with {TAG_SIZE_MAX} characters")
+    check_unicode("tags", "".join(parts))
     return tuple([part.strip() for part in parts if part.strip()])
+
+
+def check_unicode(name: str, text: str) -> bytes:
+    """The bytes of a text. Raises 400 for half of a surrogate pair, which JSON can say and UTF-8 cannot."""
+    try:
+        return text.encode("utf-8", "surrogateescape")
+    except UnicodeEncodeError:
+        raise refusals.bad_request(f"{name} is not valid Unicode") from None
 
 
 def whole(name: str, value: Any) -> int:
@@ -34,6 +46,12 @@ def whole(name: str, value: Any) -> int:
     if not isinstance(value, int) or isinstance(value, bool) or value < 0:
         raise refusals.bad_request(f"{name} must be a whole number, and not negative")
     return value
+
+
+def shown_properties(properties: BasicProperties) -> dict[str, Any]:
+    """The properties that a message has, by their names. The headers are not copied: they may be very wide."""
+    values = {each.name: getattr(properties, each.name) for each in fields(properties)}
+    return {name: value for name, value in values.items() if value is not None}
 
 
 def properties_of(given: Any) -> BasicProperties:

@@ -3,7 +3,7 @@
 from base64 import b64encode
 from collections.abc import Mapping
 from contextlib import aclosing
-from dataclasses import asdict, replace
+from dataclasses import replace
 from typing import Any
 
 from node.admin.api import refusals
@@ -12,7 +12,7 @@ from node.admin.api.call import Call
 from node.admin.api.described import COUNT, TEXT, one_of, takes
 from node.admin.api.resource import Payload, Resource
 from node.admin.api.resources.connections import consumers_seen
-from node.admin.api.values import whole
+from node.admin.api.values import shown_properties, whole
 from node.broker.queues.looking import State
 from node.broker.topology.records import QueueRecord
 from node.errors import ResourceLocked
@@ -117,7 +117,6 @@ def end_of(search: Search) -> dict[str, Any]:
 
 def _show(found: FoundMessage, now_ms: int, size_max: int) -> dict[str, Any]:
     seen, message = found.seen, found.record
-    properties = {name: value for name, value in asdict(message.properties).items() if value is not None}
     shown_message: dict[str, Any] = {
         "id": found.id,
         "state": seen.state.name.lower(),
@@ -125,7 +124,7 @@ def _show(found: FoundMessage, now_ms: int, size_max: int) -> dict[str, Any]:
         "redelivered": seen.returns > 0,
         "exchange": message.exchange,
         "routing_key": message.routing_key,
-        "properties": shown(properties),
+        "properties": shown(shown_properties(message.properties)),
         "payload_bytes": len(message.body),
         **_payload(message.body, size_max),
     }

@@ -23,7 +23,7 @@ SECTIONS = dict.fromkeys(
 )  # fmt: skip
 
 
-class AllDefinitions(Resource, path="definitions", sees=ONLY, changes=ONLY):
+class AllDefinitions(Resource, path="definitions", sees=ONLY, changes=ONLY, is_bulk=True):
     """The definitions of the cluster."""
 
     async def get(self, call: Call) -> dict[str, Any]:
@@ -36,7 +36,7 @@ class AllDefinitions(Resource, path="definitions", sees=ONLY, changes=ONLY):
         return await _import(call, None)
 
 
-class DefinitionsOfVhost(Resource, path="definitions/{vhost}", sees=ONLY, changes=ONLY):
+class DefinitionsOfVhost(Resource, path="definitions/{vhost}", sees=ONLY, changes=ONLY, is_bulk=True):
     """The definitions of a virtual host."""
 
     async def get(self, call: Call) -> dict[str, Any]:

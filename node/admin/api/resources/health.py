@@ -153,4 +153,4 @@ class AlivenessTest(Resource, path="aliveness-test/{vhost}"):
             await client.hear()
             told = await client.ask(BasicGet(queue=ALIVENESS_QUEUE, no_ack=True))
         # Another test of the same moment may have taken the message, and left its own to us.
-        return WELL if told.properties is not None else _failed("the message did not come back")
+        return WELL if told.header else _failed("the message did not come back")

@@ -1,7 +1,6 @@
 """`.../get` and `.../publish`: single messages over HTTP, for people who want to look or to try something out."""
 
 from base64 import b64decode, b64encode
-from dataclasses import asdict
 from typing import Any
 
 from node.admin.api import refusals
@@ -13,9 +12,10 @@ from node.admin.api.resource import LargeRows, Resource
 from node.admin.api.resources.exchanges import exchange_name
 from node.admin.api.resources.queues import find_queue
 from node.admin.api.resources.ways import BINDINGS_MAX, way_of
-from node.admin.api.values import properties_of, whole
+from node.admin.api.values import properties_of, shown_properties, whole
 from node.errors import AccessRefused, SoftError
 from node.wire.methods import BasicAck, BasicGet, BasicNack, BasicPublish, BasicReturn, ConfirmSelect
+from node.wire.properties import decode_header
 
 ACK_MODES = ("ack_requeue_true", "ack_requeue_false", "reject_requeue_true", "reject_requeue_false")
 GET_BYTES_MAX = 16 << 20
@@ -44,10 +44,10 @@ class QueueGet(Resource, path="queues/{vhost}/{queue}/get", is_long=True):
         async with call.amqp(call.vhost) as client:
             while len(got) < count and size_bytes < GET_BYTES_MAX:
                 told = await client.ask(BasicGet(queue=call["queue"]))
-                if told.properties is None:
+                if not told.header:
                     break
                 got.append(told)
-                size_bytes += len(told.body)
+                size_bytes += len(told.header) + len(told.body)
             if got:
                 last = got[-1].method.delivery_tag
                 is_kept = mode.endswith("true")
@@ -103,15 +103,13 @@ class ExchangePublish(Resource, path="exchanges/{vhost}/{exchange}/publish"):
 def _show(told: Told, encoding: str, truncate: int | None) -> dict[str, Any]:
     payload = told.body[:truncate]
     text = _as_text(payload) if encoding == "auto" else None
-    assert told.properties is not None, "get-ok has content"
-    properties = {name: value for name, value in asdict(told.properties).items() if value is not None}
     return {
         "payload_bytes": len(told.body),
         "redelivered": told.method.redelivered,
         "exchange": told.method.exchange,
         "routing_key": told.method.routing_key,
         "message_count": told.method.message_count,
-        "properties": properties,
+        "properties": shown_properties(decode_header(told.header)[1]),
         "payload": b64encode(payload).decode() if text is None else text,
         "payload_encoding": "base64" if text is None else "string",
     }

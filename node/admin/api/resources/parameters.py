@@ -13,6 +13,7 @@ from node.admin.api.described import ANYTHING, takes
 from node.admin.api.listing import Listing
 from node.admin.api.resource import Created, Resource
 from node.broker.topology import changes
+from node.broker.topology.policies.machine import NAME_SIZE_MAX
 from node.broker.topology.policies.parameter import Parameter
 from node.broker.version import Behaviour
 
@@ -116,6 +117,8 @@ async def _set(call: Call, vhost: str, component: str) -> Created | None:
     await call.require(Behaviour.GOVERNED)
     if component in ELSEWHERE:
         raise refusals.bad_request(f"{component} is no parameter: use {ELSEWHERE[component]}")
+    if len(component) > NAME_SIZE_MAX:
+        raise refusals.bad_request(f"component has more than {NAME_SIZE_MAX} characters")
     (value,) = call.needed("value")
     if component == UPSTREAM and not (isinstance(value, dict) and value.get("uri")):
         # There is no federation here. But RabbitMQ, which may import this, would refuse all of the definitions.

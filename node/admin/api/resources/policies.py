@@ -17,7 +17,7 @@ from node.broker.topology.permissions import check_pattern
 from node.broker.topology.policies.definition import effective_definition, explain, flaw_of
 from node.broker.topology.policies.policy import Policy
 from node.broker.topology.records import ExchangeRecord, QueueRecord
-from node.broker.values import EMPTY
+from node.broker.values import EMPTY, check_unframed
 from node.broker.version import Behaviour
 from node.errors import PreconditionFailed
 
@@ -131,7 +131,7 @@ class OneOperatorPolicy(
 
 
 def read_policy(written: dict[str, Any]) -> dict[str, Any]:
-    """What `changes.set_policy` takes, out of a policy in JSON. Raises 400 for a value of a wrong kind."""
+    """What `changes.set_policy` takes, out of a policy in JSON. Raises 400 for a value of a wrong kind or size."""
     pattern, definition = written["pattern"], written["definition"]
     apply_to, priority = written.get("apply-to") or "all", written.get("priority") or 0
     if not isinstance(pattern, str) or not isinstance(apply_to, str):
@@ -140,6 +140,7 @@ def read_policy(written: dict[str, Any]) -> dict[str, Any]:
         raise refusals.bad_request("definition must be an object")
     if not isinstance(priority, int) or isinstance(priority, bool):
         raise refusals.bad_request("priority must be a whole number")
+    check_unframed(definition)
     return {"pattern": pattern, "definition": definition, "apply_to": apply_to, "priority": priority}
 
 

@@ -10,10 +10,11 @@ from node.admin.api.listing import Listing
 from node.admin.api.resource import Created, Resource
 from node.admin.api.resources.permissions import user_and_vhost
 from node.admin.api.resources.users import find_user
-from node.admin.api.values import texts_of
+from node.admin.api.values import check_unicode, texts_of
 from node.broker.topology import changes
 from node.broker.topology.records import TopicPermission
 from node.broker.version import Behaviour
+from node.limits import NAME_BYTES_MAX
 
 ONLY = Tag.ADMINISTRATOR
 Row = tuple[str, str, str, TopicPermission]
@@ -58,6 +59,8 @@ class TopicPermissionsThere(Resource, path="topic-permissions/{vhost}/{user}", s
         exchange, write, read = texts_of(call, "exchange", "write", "read")
         if not exchange:
             raise refusals.bad_request("exchange must name a topic exchange")
+        if len(check_unicode("exchange", exchange)) > NAME_BYTES_MAX:
+            raise refusals.bad_request(f"exchange has more than {NAME_BYTES_MAX} bytes")
         user, vhost = user_and_vhost(call)
         await call.require(Behaviour.GOVERNED)
         is_new = all(row[2] != exchange for row in _there(call))

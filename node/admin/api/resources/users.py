@@ -9,7 +9,7 @@ from node.admin.api.call import Call, Tag
 from node.admin.api.described import TAGS, TEXT, TEXTS, takes
 from node.admin.api.listing import Listing
 from node.admin.api.resource import Created, Resource
-from node.admin.api.values import tags_of
+from node.admin.api.values import check_unicode, tags_of
 from node.broker.topology import changes
 from node.broker.topology.passwords import (
     SALT_SIZE_BYTES,
@@ -20,6 +20,7 @@ from node.broker.topology.passwords import (
 )
 from node.broker.topology.records import Scope, UserRecord
 from node.broker.version import Behaviour
+from node.limits import PASSWORD_BYTES_MAX
 
 ONLY = Tag.ADMINISTRATOR
 
@@ -101,11 +102,10 @@ async def read_password(body: dict[str, Any]) -> tuple[bytes, bytes]:
         raise refusals.bad_request("password, password_hash and hashing_algorithm must be texts")
     if not password:
         return import_hash(exported, algorithm or algorithm_of(exported))
+    if len(check_unicode("the password", password)) > PASSWORD_BYTES_MAX:
+        raise refusals.bad_request(f"the password has more than {PASSWORD_BYTES_MAX} bytes")
     salt = secrets.token_bytes(SALT_SIZE_BYTES)
-    try:
-        return salt, await asyncio.to_thread(hash_password, password, salt)
-    except UnicodeEncodeError:
-        raise refusals.bad_request("the password is not valid Unicode") from None
+    return salt, await asyncio.to_thread(hash_password, password, salt)
 
 
 def show_user(call: Call, user: UserRecord) -> dict[str, Any]:

@@ -8,12 +8,13 @@ from node.admin.api.described import FLAG, TAGS, TEXT, takes
 from node.admin.api.listing import Listing
 from node.admin.api.resource import Created, Resource
 from node.admin.api.resources.queues import count_vhost, show_counts
-from node.admin.api.values import tags_of
+from node.admin.api.values import check_unicode, tags_of
 from node.broker.topology import changes
 from node.broker.topology.records import VhostNotes
 from node.broker.version import Behaviour
 from node.facts.everywhere import ClusterTraffic
 from node.facts.stats import message_stats
+from node.limits import DESCRIPTION_SIZE_MAX
 
 PROTECTION = "protected_from_deletion"
 """The global parameter `protected_from_deletion:NAME` protects a virtual host. So it moves with the definitions."""
@@ -50,6 +51,9 @@ class OneVhost(Resource, path="vhosts/{vhost}", sees=Tag.ADMINISTRATOR, changes=
         tags = tags_of(body["tags"]) if "tags" in body else before.tags
         if not isinstance(description, str):
             raise refusals.bad_request("description must be a text")
+        if description != before.description and len(description) > DESCRIPTION_SIZE_MAX:
+            raise refusals.bad_request(f"description has more than {DESCRIPTION_SIZE_MAX} characters")
+        check_unicode("description", description)
         notes = VhostNotes(description, tags)
         if notes != before:
             await call.require(Behaviour.GOVERNED)

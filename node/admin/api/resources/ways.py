@@ -14,11 +14,13 @@ from node.admin.api.listing import Listing
 from node.admin.api.resource import Resource
 from node.admin.api.resources.bindings import list_bindings, show_binding
 from node.admin.api.resources.exchanges import exchange_name, find_exchange
-from node.admin.api.values import properties_of, whole
+from node.admin.api.values import check_unicode, properties_of, whole
 from node.broker.topology.message import Opened
 from node.broker.topology.records import BindingRecord, Way
 from node.pace import each, rest
 from node.session.publishing.asked import further_keys
+from node.wire.extent import is_deeper
+from node.wire.primitives import TABLE_DEPTH_MAX, encode_shortstr
 from node.wire.properties import BasicProperties, decode_header, encode_header
 
 BINDINGS_MAX = 500
@@ -96,6 +98,10 @@ def way_of(call: Call, routing_key: str, properties: BasicProperties) -> tuple[W
         PreconditionFailed: 406, a header has a value that it must not have.
     """
     # As the message would come: for example, each number has a type then.
+    check_unicode("routing_key", routing_key)
+    encode_shortstr(routing_key)
+    if is_deeper(properties.headers, TABLE_DEPTH_MAX):
+        raise ValueError(f"headers are nested deeper than {TABLE_DEPTH_MAX}")
     _, came = decode_header(encode_header(0, properties))
     keys = (routing_key, *further_keys(came.headers or {}))
     message = Opened(came, call.node.core.draw)
