@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import struct
-import time
 from types import ModuleType
 
 import pytest
@@ -11,11 +10,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from node.errors import AmqpError, AmqpSyntaxError, FrameError, UnexpectedFrame
-from node.wire import codec
+from node.wire import codec, reference
 from node.wire.content_header import header_adds_up
 from node.wire.items import ACK, BODY, ERROR, HEADER, HEARTBEAT, METHOD, PUBLISH
 from node.wire.methods import BasicAck, BasicNack, BasicPublish, ChannelOpen, frame, method_frame
 from node.wire.properties import BasicProperties, decode_header, encode_header
+from tests.counting import counted
 from tests.wire.streams import (
     CODECS,
     PROPERTIES,
@@ -265,18 +265,18 @@ def test_scan_means_the_same_however_the_stream_is_cut(
 def test_scan_of_a_dribbled_stream_costs_no_more_than_in_proportion(piece: int) -> None:
     """Ten times the body must not cost a hundred times as much when every recv brings a few bytes."""
 
-    def cost(body_bytes: int) -> float:
+    def cost(body_bytes: int) -> int:
+        """In lines of the reference codec; other tests hold the compiled one to the same steps."""
         stream = message(1, b"a" * body_bytes, piece=piece)
-        began = time.process_time()
         buffer = b""
-        for start in range(0, len(stream), 509):
-            buffer += stream[start : start + 509]
-            buffer = buffer[codec.scan(buffer, 131072, RUN_MAX)[1] :]
+        with counted() as work:
+            for start in range(0, len(stream), 509):
+                buffer += stream[start : start + 509]
+                buffer = buffer[reference.scan(buffer, 131072, RUN_MAX)[1] :]
         assert not buffer
-        return time.process_time() - began
+        return work.lines
 
-    cost(2000)
-    assert min(cost(60000) for _ in range(3)) < 40 * max(min(cost(6000) for _ in range(3)), 0.0005)
+    assert cost(60000) < 40 * cost(6000)
 
 
 @settings(max_examples=300)
