@@ -31,6 +31,7 @@ from node.assembly import TICK_MS, make_core
 from node.bootstrap import Bootstrap
 from node.config import Config, ConfigError
 from node.default_user import DefaultUser
+from node.descriptors import clients_max, raise_limit
 from node.facts.everywhere import Everywhere, answer_peer
 from node.facts.here import Here
 from node.facts.process import Process
@@ -91,6 +92,7 @@ def run(config: Config) -> int:
     """
     levels, lines = logs.begin(config.log_level, config.log_format, config.name), remember()
     return_large()
+    raise_limit()
     definitions = read_definitions(config.definitions) if config.definitions is not None else None
     gc.disable()  # until `look_for_garbage`: restoring the saved state makes many objects and no garbage
     try:
@@ -263,7 +265,7 @@ class Node:
         process = Process(
             config.name,
             core,
-            sockets_max=config.connections_max,
+            sockets_max=clients_max(config.connections_max),
             memory_bytes_max=config.memory_bytes_max or usable_bytes(),
             disk_bytes_min=config.disk_free_bytes_min,
             disk_free_bytes=self._environment.free_bytes,

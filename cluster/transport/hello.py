@@ -30,8 +30,6 @@ KEEPALIVE_TIMEOUT_MS = 3_000
 """A silent peer's link breaks at most 4 s after its last sign of life; a dead process breaks it at once. A thread of
 gRPC answers the pings, so a peer whose event loop is busy keeps its links."""
 
-CONNECTIONS_MAX = 256
-"""Connections at the same time. A peer has two. Without a limit, strangers could take all file descriptors."""
 STRANGER_MS_MAX = 5_000
 """A connection without a call is closed after this. A peer always has a call; a stranger's call ends at once."""
 
@@ -62,7 +60,6 @@ SERVER_OPTIONS: list[tuple[str, int]] = [
     ("grpc.so_reuseport", 0),
     ("grpc.http2.min_ping_interval_without_data_ms", KEEPALIVE_MS // 2),
     ("grpc.http2.max_ping_strikes", 0),
-    ("grpc.max_allowed_incoming_connections", CONNECTIONS_MAX),
     ("grpc.server_handshake_timeout_ms", STRANGER_MS_MAX),
     ("grpc.max_connection_idle_ms", STRANGER_MS_MAX),
 ]

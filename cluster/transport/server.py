@@ -1,6 +1,7 @@
 """The port on which a node takes the calls of its peers."""
 
 import contextlib
+import resource
 from collections.abc import Callable
 
 import grpc
@@ -20,6 +21,16 @@ from cluster.wire import peer_pb2 as pb
 
 Endpoint = tuple[str, int]
 
+CONNECTIONS_MIN, CONNECTIONS_MAX = 24, 256
+
+
+def incoming_connections_max(descriptors: int) -> int:
+    """Connections to the port at one time, under a limit of open files: strangers must not take them all.
+
+    A peer has two, and for a moment a probe.
+    """
+    return min(max(descriptors // 16, CONNECTIONS_MIN), CONNECTIONS_MAX)
+
 
 class PeerServer:
     """Serves a `PeerServicer`, which explains the arguments."""
@@ -34,7 +45,9 @@ class PeerServer:
     ) -> None:
         self.port = 0
         self._identity = identity
-        self._server = grpc.aio.server(options=SERVER_OPTIONS)
+        connections = incoming_connections_max(resource.getrlimit(resource.RLIMIT_NOFILE)[0])
+        options = [*SERVER_OPTIONS, ("grpc.max_allowed_incoming_connections", connections)]
+        self._server = grpc.aio.server(options=options)
         self._servicer = PeerServicer(identity, peers, receive, on_news, answers)
         exchange: grpc.RpcMethodHandler[bytes, pb.Answer] = grpc.stream_stream_rpc_method_handler(
             self._servicer.exchange,

@@ -6,13 +6,15 @@ The page has no data of its own (page.py). guard.py says who needs a login for t
 
 import asyncio
 import socket
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import asdict
-from typing import Final
+from functools import partial
+from typing import Final, cast
 
 from aiohttp import web
 from aiohttp.typedefs import Middleware
 
+from node.addresses import Address
 from node.admin import malformed
 from node.admin.api.call import ManagedNode
 from node.admin.api.encoding import encode_json
@@ -21,10 +23,11 @@ from node.admin.guard import Guard, Handler, keep_sites_out
 from node.admin.page import Page
 from node.admin.ports import StatusSource
 from node.admin.scrapes import Scrapes
-from node.callers import RefusedLogins
+from node.callers import Refusals, RefusedLogins
+from node.descriptors import Budget, budget
 from node.errors import forget_frames
 from node.pace import each
-from node.tls.layer import Protect
+from node.tls.layer import Make, Protect
 
 PROBED: Final = frozenset({"/health/live", "/health/ready", "/health/stoppable"})
 QUEUES_USUAL: Final = 1000
@@ -32,9 +35,9 @@ QUEUES_MAX: Final = 10_000
 SHUTDOWN_S: Final = 1.0
 CONNECTION_S_MAX: Final = 30.0
 """A connection has so long for its one request and the answer, and is cut then."""
-CONNECTIONS_MAX: Final = 500
-"""One more cuts the oldest: whoever sends half requests must not keep out the probes, or the node is killed."""
 SWEEP_S: Final = 1.0
+SHARE: Final = web.AppKey[Callable[[Budget], int]]("share")
+"""Says how many connections the server of an application may have."""
 BODY_BYTES_MAX: Final = 32 << 20
 """A message may be published over HTTP, and takes a third more there."""
 
@@ -49,7 +52,9 @@ class AdminServer:
             app, access_log=None, logger=malformed.logger, shutdown_timeout=SHUTDOWN_S, auto_decompress=False
         )
         self._servers: list[asyncio.Server] = []
-        self._connections: dict[_Connection, float] = {}  # since when each is open
+        self._share = app[SHARE]
+        self._connections: dict[_Socket, float] = {}  # since when each is open
+        self._refusals = Refusals("HTTP connections")
         self._sweeping: asyncio.TimerHandle | None = None
 
     async def start(
@@ -67,9 +72,10 @@ class AdminServer:
         await self._runner.setup()
         # Not by a site of aiohttp: that would wait for the rest of a request for ever.
         loop = asyncio.get_running_loop()
-        self._servers = [await loop.create_server(self._accept, sock=each) for each in listening]
+        accept = partial(self._accept, self._serve)
+        self._servers = [await loop.create_server(accept, sock=each) for each in listening]
         if protect is not None:
-            accept = protect(self._accept)
+            accept = partial(self._accept, protect(self._serve))
             self._servers += [await loop.create_server(accept, sock=each) for each in protected]
         self._sweep()
 
@@ -81,12 +87,20 @@ class AdminServer:
             self._sweeping.cancel()
         await self._runner.cleanup()
 
-    def _accept(self) -> asyncio.Protocol:
+    def _accept(self, make: Make) -> asyncio.Protocol:
+        """Above the bound the oldest is cut: half requests must not keep out a probe, or the node is killed."""
+        most = self._share(budget())
+        while len(self._connections) >= most:
+            oldest = next(iter(self._connections))
+            reason = f"it is the oldest of {most}, and a new one needs its file descriptor"
+            self._refusals.tell(f"the HTTP connection of {oldest.peer}", reason)
+            oldest.cut()
+        return _Socket(make(), self._connections)
+
+    def _serve(self) -> asyncio.Protocol:
         server = self._runner.server
         assert server is not None, "it is made by setup"
-        if len(self._connections) >= CONNECTIONS_MAX:
-            next(iter(self._connections)).cut()
-        return _Connection(server(), self._connections)
+        return _Connection(server())
 
     def _sweep(self) -> None:
         loop = asyncio.get_running_loop()
@@ -97,22 +111,51 @@ class AdminServer:
         self._sweeping = loop.call_later(SWEEP_S, self._sweep)
 
 
+class _Socket(asyncio.Protocol):
+    """One socket, from before its TLS handshake. While it is open, it is in `opened`, which has the oldest first."""
+
+    def __init__(self, inner: asyncio.Protocol, opened: "dict[_Socket, float]") -> None:
+        self._inner = inner
+        self._opened = opened
+        self._transport: asyncio.Transport | None = None
+        self.peer = ""
+        self.data_received = inner.data_received  # type: ignore[method-assign]  # it gets these directly
+        self.eof_received = inner.eof_received  # type: ignore[method-assign]
+        self.pause_writing = inner.pause_writing  # type: ignore[method-assign]
+        self.resume_writing = inner.resume_writing  # type: ignore[method-assign]
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast("asyncio.Transport", transport)  # uvloop's do not derive from asyncio's
+        self.peer = str(Address(*(transport.get_extra_info("peername") or ("", 0))[:2]))
+        self._opened[self] = asyncio.get_running_loop().time()
+        self._inner.connection_made(transport)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._opened.pop(self, None)
+        self._transport = None
+        self._inner.connection_lost(exc)
+
+    def cut(self) -> None:
+        """Close at once."""
+        self._opened.pop(self, None)
+        if self._transport is not None:
+            self._transport.abort()
+
+
 class _Connection(asyncio.Protocol):
-    """One HTTP connection. While it is open, it is in `opened`, which has the oldest connection first.
+    """One HTTP connection.
 
     When a client disconnects or sends invalid HTTP, aiohttp makes an error that refers to itself through its traceback.
     Such an error would keep the request and its answer in memory. This class prevents that; see `forget_frames`.
     """
 
-    def __init__(self, handler: web.RequestHandler, opened: "dict[_Connection, float]") -> None:
+    def __init__(self, handler: web.RequestHandler) -> None:
         self._handler = handler
-        self._opened = opened
         self.eof_received = handler.eof_received  # type: ignore[method-assign]  # aiohttp gets these directly
         self.pause_writing = handler.pause_writing  # type: ignore[method-assign]
         self.resume_writing = handler.resume_writing  # type: ignore[method-assign]
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._opened[self] = asyncio.get_running_loop().time()
         self._handler.connection_made(transport)
 
     def data_received(self, data: bytes) -> None:
@@ -123,20 +166,14 @@ class _Connection(asyncio.Protocol):
                 forget_frames(error)
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002
-        self._opened.pop(self, None)
         # Do not pass `exc` on: aiohttp would then keep the answer in memory. Its next write fails anyway.
         self._handler.connection_lost(None)
-
-    def cut(self) -> None:
-        """Close at once."""
-        self._opened.pop(self, None)
-        if self._handler.transport is not None:
-            self._handler.transport.abort()
 
 
 def build_metrics(source: StatusSource, managed: ManagedNode | None = None) -> web.Application:
     """Make the application of the port that serves nothing but metrics."""
     app = web.Application(middlewares=[keep_sites_out])
+    app[SHARE] = lambda shares: shares.metrics
     Scrapes(source, managed).add_to(app)
     return app
 
@@ -148,6 +185,7 @@ def build(source: StatusSource, managed: ManagedNode | None = None) -> web.Appli
     resources = _Resources(source)
     guard = Guard(source, refused_logins, PROBED | page.paths, is_managed=managed is not None)
     app = web.Application(middlewares=[resources.one_request, guard.check], client_max_size=BODY_BYTES_MAX)
+    app[SHARE] = lambda shares: shares.http
     app.router.add_get("/status", resources.status)
     app.router.add_get("/health/live", resources.live)
     app.router.add_get("/health/ready", resources.ready)

@@ -1,8 +1,10 @@
 """The socket of one client. Its bytes go to the frontend as they come. The output of a turn goes out in one call."""
 
 import asyncio
+from time import perf_counter
 from typing import TYPE_CHECKING, cast
 
+from node.addresses import Address
 from node.callers import is_loopback
 from node.server.octets import Octets
 
@@ -13,6 +15,9 @@ if TYPE_CHECKING:
 READ_BYTES_MAX = 1 << 20
 """Most bytes that are read from one client in a turn. It is less than one client may be sent in a turn
 (`output_bytes_max`). Otherwise a publisher without confirms would be faster than the consumers."""
+READ_S_MAX = 0.05
+"""Most time that the reads of one client take in a turn: 1 MiB can be 50,000 small requests. After a single read that
+takes longer, the client is not read for as long again, because the request of another client needs several turns."""
 BEHIND_BYTES = 64 << 10
 """If more bytes than this wait for a client to read them, the client is behind. A fast client has less in one turn."""
 LINGER_S = 5.0
@@ -23,8 +28,8 @@ class ClientSocket(asyncio.Protocol):
     """The socket of one client, as a protocol of asyncio."""
 
     __slots__ = (
-        "_is_behind", "_is_ending", "_listener", "_read_bytes", "_received", "_sent", "_transport", "_waiting",
-        "conn", "is_paused", "name", "peer",
+        "_is_behind", "_is_ending", "_listener", "_read_bytes", "_read_s", "_received", "_sent", "_transport",
+        "_waiting", "conn", "is_paused", "name", "peer",
     )  # fmt: skip
 
     def __init__(self, listener: "Listener", conn: int) -> None:
@@ -33,6 +38,7 @@ class ClientSocket(asyncio.Protocol):
         self._is_ending = False  # True: the node has closed its side, and drops what still comes
         self._is_behind = False  # True: more than `BEHIND_BYTES` wait for the client to read
         self._read_bytes = 0
+        self._read_s = 0.0
         now_s = asyncio.get_running_loop().time()
         self._received, self._sent = Octets(now_s), Octets(now_s)
         self._waiting: asyncio.TimerHandle | None = None  # runs until the client closes its side, too
@@ -47,10 +53,10 @@ class ClientSocket(asyncio.Protocol):
         self._transport = transport = cast("asyncio.Transport", transport)
         transport.set_write_buffer_limits(high=BEHIND_BYTES)
         peer = transport.get_extra_info("peername") or ("", 0)
-        self.peer = f"{peer[0]}:{peer[1]}"
+        self.peer = str(Address(*peer[:2]))
         own = transport.get_extra_info("sockname")
         if own and peer[1]:
-            self.name = f"{_address(*peer[:2])} -> {_address(*own[:2])}"
+            self.name = f"{self.peer} -> {Address(*own[:2])}"
         self._listener.opened(
             self,
             self.peer,
@@ -63,10 +69,13 @@ class ClientSocket(asyncio.Protocol):
         if self._is_ending:
             return
         self._received.add(len(data))
+        began_s = perf_counter()
         self._listener.received(self.conn, data)
+        spent_s = perf_counter() - began_s
         self._read_bytes += len(data)
-        if self._read_bytes >= READ_BYTES_MAX:
-            self._rest()
+        self._read_s += spent_s
+        if self._read_bytes >= READ_BYTES_MAX or self._read_s >= READ_S_MAX:
+            self._rest(spent_s if spent_s >= READ_S_MAX else 0.0)
 
     def facts(self) -> "Row | None":
         """What people are shown of the socket, by RabbitMQ's names; None: it is gone, or the client is this node."""
@@ -96,12 +105,12 @@ class ClientSocket(asyncio.Protocol):
             "ssl_cipher": tls.cipher()[0] if tls else None,
         }
 
-    def _rest(self) -> None:
-        """Stop reading until the next turn. Otherwise uvloop would read up to 32 times in a row, which is megabytes."""
-        self._read_bytes = 0
+    def _rest(self, rest_s: float) -> None:
+        """Stop reading for a time, or until the next turn. Otherwise uvloop would read up to 32 times in a row."""
+        self._read_bytes, self._read_s = 0, 0.0
         if self._transport is not None and not self.is_paused and not self._transport.is_closing():
             self._transport.pause_reading()
-            asyncio.get_running_loop().call_soon(self._read_on)
+            asyncio.get_running_loop().call_later(rest_s, self._read_on)
 
     def _read_on(self) -> None:
         if self._transport is not None and not self.is_paused and not self._transport.is_closing():
@@ -172,7 +181,3 @@ class ClientSocket(asyncio.Protocol):
         """Close at once."""
         if self._transport is not None:
             self._transport.abort()
-
-
-def _address(host: str, port: int) -> str:
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

@@ -1,12 +1,12 @@
 """The listener accepts the sockets of clients, numbers them, and carries out what the frontend wants done with them."""
 
-import asyncio
 import logging
 import socket
 from collections.abc import Callable
 from typing import assert_never
 
-from node.callers import RefusedLogins
+from node.callers import Refusals, RefusedLogins
+from node.server.acceptor import Acceptor
 from node.server.connection import ClientSocket
 from node.session.amqp.session import AmqpSession
 from node.session.client import Row
@@ -25,10 +25,6 @@ from node.session.ports import (
 from node.tls.layer import Protect
 
 logger = logging.getLogger(__name__)
-
-ACCEPTED_MAX = 16
-"""Clients that are accepted on one address in one turn. The event loop takes one for each file descriptor that listens,
-so there are so many of them. After the failure of a node thousands of clients come at once."""
 
 
 class Listener:
@@ -56,20 +52,22 @@ class Listener:
         self._refused_logins = RefusedLogins()
         self._behind: dict[int, ClientSocket] = {}  # clients that are behind with reading
         self._count = 0
-        self._servers: list[asyncio.Server] = []
+        self._refusals = Refusals("clients")
+        self._acceptor = Acceptor(self._refusals)
 
     async def start(self, listening: list[socket.socket], protect: Protect | None = None) -> None:
         """Accept clients on sockets that are bound already. Args: protect: puts TLS before each client."""
-        loop = asyncio.get_running_loop()
         accept = self.accept if protect is None else protect(self.accept)
         for each in listening:
-            for same in (each, *(each.dup() for _ in range(ACCEPTED_MAX - 1))):
-                self._servers.append(await loop.create_server(accept, sock=same, backlog=4096))
+            self._acceptor.start(each, accept)
 
     def stop_accepting(self) -> None:
         """Refuse new clients. Connected ones stay."""
-        for server in self._servers:
-            server.close()
+        self._acceptor.close()
+
+    def alarm(self) -> str | None:
+        """Says that clients are refused for want of file descriptors; None: they are not."""
+        return self._acceptor.alarm()
 
     def close(self) -> None:
         """Cut every connection."""
@@ -85,6 +83,8 @@ class Listener:
     def opened(self, client: ClientSocket, peer: str, *, loopback: bool, certified_user: str | None) -> None:
         """Take a new client in, or refuse it. Args: certified_user: whom its certificate names; see ClientSession."""
         if len(self._sockets) >= self._connections_max:
+            reason = f"this node has {self._connections_max} connections: raise connections_max"
+            self._refusals.tell(f"a client from {peer}", reason)
             client.abort()
             return
         self._sockets[client.conn] = client

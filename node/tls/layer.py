@@ -9,6 +9,7 @@ import ssl
 from collections.abc import Callable, Iterable
 from typing import Any, cast
 
+from node.addresses import Address
 from node.tls.handshakes import PATIENCE_S, Handshakes, TooBusyError, describe
 
 Make = Callable[[], asyncio.Protocol]
@@ -156,7 +157,7 @@ class TlsTransport(asyncio.Protocol, asyncio.Transport):
     def peer(self) -> str:
         """Address and port of the client."""
         peer = self.get_extra_info("peername") or ("", 0)
-        return f"{peer[0]}:{peer[1]}"
+        return str(Address(*peer[:2]))
 
     # Bytes
 

@@ -13,6 +13,7 @@ import aiohttp
 import pytest
 from aiohttp.web import Application
 
+from node import descriptors
 from node.addresses import Address
 from node.admin import guard, http, login
 from node.admin.http import AdminServer, build, build_metrics
@@ -238,7 +239,7 @@ def test_half_a_request_is_cut_off_in_time(monkeypatch: pytest.MonkeyPatch) -> N
 
 def test_half_requests_do_not_keep_out_a_probe(monkeypatch: pytest.MonkeyPatch) -> None:
     """There is a bound, and beyond it the oldest connection goes."""
-    monkeypatch.setattr(http, "CONNECTIONS_MAX", 3)
+    monkeypatch.setattr(descriptors, "HTTP_CONNECTIONS_MAX", 3)
 
     async def ask(url: str) -> None:
         port = int(url.rpartition(":")[2])

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import errno
 import logging
 import socket
 from collections.abc import Awaitable, Callable
@@ -11,11 +12,15 @@ from typing import cast
 import pytest
 import uvloop
 
+from node.addresses import Address
+from node.descriptors import Budget
 from node.errors import InternalError
+from node.server import acceptor
 from node.server.connection import BEHIND_BYTES, READ_BYTES_MAX
 from node.server.listener import Listener
 from node.session.frontend import Frontend
 from node.session.ports import CheckLogin, Close, Cut, Fault, PauseReading, ResumeReading, Write
+from node.sockets import listen
 from tests.leftovers import nothing_left_of
 
 
@@ -168,6 +173,50 @@ async def _connections_are_bounded() -> None:
     server.listener.close()
 
 
+async def _reserve_is_kept_from_clients() -> None:
+    """Above the share of clients one is refused at once, and let in again when another one has gone."""
+    server = Server()
+    await server.listener.start([server.socket])
+    first, second, third = [socket.socket() for _ in range(3)]
+    with socket.socket() as lowest_free:
+        shares = Budget(999, 8, 8, reserve_from=lowest_free.fileno() + 1)
+    with first, second, third, pytest.MonkeyPatch.context() as patch:
+        patch.setattr(acceptor, "budget", lambda: shares)
+        first.connect(("127.0.0.1", server.port))
+        await server.until(lambda: bool(server.frontend.calls))
+        assert server.listener.alarm() is None
+        second.connect(("127.0.0.1", server.port))
+        second.setblocking(False)
+        assert await asyncio.get_running_loop().sock_recv(second, 1) == b""
+        assert "999 file descriptors" in (server.listener.alarm() or "")
+        first.shutdown(socket.SHUT_RDWR)
+        await server.until(lambda: ("disconnect", 1) in server.frontend.calls)
+        third.connect(("127.0.0.1", server.port))
+        await server.until(lambda: ("connect", 2, "127.0.0.1", True) in server.frontend.calls)
+    server.listener.close()
+
+
+async def _client_waits_while_the_system_cannot_accept_it() -> None:
+    """As when the whole machine is out of descriptors. The listener goes on afterwards."""
+
+    class Failing(socket.socket):
+        is_failing = True
+
+        def accept(self) -> tuple[socket.socket, object]:
+            if self.is_failing:
+                raise OSError(errno.ENFILE, "Too many open files in system")
+            return super().accept()
+
+    server = Server()
+    failing = Failing(fileno=server.socket.detach())
+    await server.listener.start([failing])
+    with socket.create_connection(("127.0.0.1", server.port)):
+        await server.until(lambda: "Too many open files" in (server.listener.alarm() or ""))
+        failing.is_failing = False
+        await server.until(lambda: bool(server.frontend.calls))
+    server.listener.close()
+
+
 async def _exception_is_answered_on_its_connection() -> None:
     """The event loop would cut the client off without a word."""
     server = Server()
@@ -232,6 +281,8 @@ SCENARIOS = [
     _paused_reading_holds_bytes_back,
     _who_sends_without_pause_leaves_room,
     _connections_are_bounded,
+    _reserve_is_kept_from_clients,
+    _client_waits_while_the_system_cannot_accept_it,
     _exception_is_answered_on_its_connection,
 ]
 
@@ -257,3 +308,41 @@ def test_fault_of_the_node_goes_to_the_log(caplog: pytest.LogCaptureFixture) -> 
         server.listener.carry_out([Fault(99, error)])
     for fact in ("fault of this node", "entry 7 is missing", "KeyError: 7", "client 10.0.0.1:4242"):
         assert fact in caplog.text
+
+
+def _has_ipv6() -> bool:
+    with contextlib.suppress(OSError), socket.create_server(("::1", 0), family=socket.AF_INET6):
+        return True
+    return False
+
+
+@pytest.mark.skipif(not _has_ipv6(), reason="this machine has no IPv6")
+@pytest.mark.parametrize("host", ["0.0.0.0", "::"])
+@pytest.mark.parametrize(("caller", "shown"), [("127.0.0.1", "127.0.0.1"), ("::1", "[::1]")])
+def test_every_address_means_both_families(host: str, caller: str, shown: str) -> None:
+    """A client of IPv4 has its own address, and no mapped one."""
+
+    async def run() -> None:
+        server = Server()
+        server.socket.close()
+        await server.listener.start(listen(Address(host, server.port), "amqp"))
+        with socket.create_connection((caller, server.port)):
+            await server.until(lambda: bool(server.frontend.calls))
+        assert server.frontend.calls == [("connect", 1, shown, True)]
+        server.listener.close()
+
+    uvloop.run(run())
+
+
+@pytest.mark.parametrize("host", ["0.0.0.0", "::"])
+def test_every_address_is_ipv4_on_a_kernel_without_ipv6(host: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    class OnlyIpv4(socket.socket):
+        def __init__(self, family: int, kind: int) -> None:
+            if family == socket.AF_INET6:
+                raise OSError(errno.EAFNOSUPPORT, "Address family not supported by protocol")
+            super().__init__(family, kind)
+
+    monkeypatch.setattr(socket, "socket", OnlyIpv4)
+    (opened,) = listen(Address(host, 0), "amqp")
+    with opened:
+        assert opened.family == socket.AF_INET

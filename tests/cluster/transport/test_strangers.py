@@ -120,12 +120,12 @@ def test_who_asks_and_does_not_answer_is_logged(
 def test_silent_connections_are_few_and_short(monkeypatch: pytest.MonkeyPatch) -> None:
     """They would take the descriptors that clients and files need."""
     bounds = {
-        "grpc.max_allowed_incoming_connections": 2,
         "grpc.server_handshake_timeout_ms": 300,
         "grpc.max_connection_idle_ms": 300,
     }
     assert bounds.keys() <= dict(server.SERVER_OPTIONS).keys()
     monkeypatch.setattr(server, "SERVER_OPTIONS", [*bounds.items()])
+    monkeypatch.setattr(server, "CONNECTIONS_MAX", 2)
 
     async def run() -> None:
         async with node() as (_, _channel, port):
