@@ -2,42 +2,35 @@
 
 A node that was away leads its groups again when it has been well for a while. A node that stops first hands its groups
 over to others, so nobody has to wait for an election.
+
+Every node needs the leader of every group. Raft keeps a leader that reaches a majority, so a leader at one end of a
+broken link hands over to a voter that reaches more nodes.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 
+from cluster.connectivity import Connectivity
 from cluster.group import Group
+from cluster.peer import Peer as Peer  # noqa: PLC0414
 
 SETTLED_MS = 5_000
-"""A peer must have been up for this long before leadership is handed back to it."""
+"""A peer must have been up, with all its links, for this long before leadership is handed back to it."""
 HAND_BACK_MS = 30_000
 """After a hand-back that failed, the next try waits this long: each try can block the group for an election timeout."""
-
-
-@dataclass(slots=True)
-class Peer:
-    """What is known of another node."""
-
-    boot: int = 0
-    # The highest that its store has told; if a lower one comes later, the store has lost something.
-    mark: int = 0
-    up: bool = False
-    ended: bool = False  # the process with the epoch `boot` is known to have ended
-    heard_ms: int = 0
-    told_ms: int = 0
-    since_ms: int = 0  # when it came up
-    version: int = 0  # the newest version that its program knows; 0: the program has not said so yet
 
 
 class Balance:
     """The leaderships of one node."""
 
-    def __init__(self, node: int, groups: Mapping[int, Group], peers: Mapping[int, Peer]) -> None:
-        """Args: groups, peers: of the host, which keeps them up to date."""
+    def __init__(
+        self, node: int, groups: Mapping[int, Group], peers: Mapping[int, Peer], connectivity: Connectivity
+    ) -> None:
+        """Args: groups, peers, connectivity: of the host, which keeps them up to date."""
         self._node = node
         self._groups = groups
         self._peers = peers
+        self._connectivity = connectivity
+        self._yielded_ms: dict[int, int] = {}  # when each group was last offered to a better connected voter
 
     def preferred_leader(self, group: Group) -> int:
         """The node that should lead a group. This rule spreads the leaders over the nodes."""
@@ -53,12 +46,11 @@ class Balance:
             preferred = self.preferred_leader(group)
             if preferred == self._node:
                 # Only if no campaign is under way: one may still wait for votes, or for the own vote to be durable.
-                if group.raft.is_idle and self._majority_up(group):
+                if group.raft.is_idle and self._connectivity.has_majority(group.raft.configuration.voters):
                     group.raft.campaign()
                     group.touch()
                 continue
-            peer = self._peers.get(preferred)
-            if not group.leads or peer is None or not peer.up or now_ms - peer.since_ms < SETTLED_MS:
+            if not group.leads or not self._is_settled(preferred, now_ms):
                 continue
             if now_ms - group.offered_ms >= HAND_BACK_MS and group.raft.keeps_up(preferred):
                 group.offered_ms = now_ms
@@ -66,25 +58,42 @@ class Balance:
                 group.touch()
                 return
 
+    def _is_settled(self, node: int, now_ms: int) -> bool:
+        if node not in self._connectivity.contacts:
+            return False
+        return now_ms - max(self._peers[node].since_ms, self._connectivity.suspected_ms(node)) >= SETTLED_MS
+
+    def avoid_broken_links(self, now_ms: int) -> None:
+        """Offer each group that this node leads to a voter with fewer broken links, if there is one."""
+        connectivity = self._connectivity
+        own = connectivity.broken_count(self._node)
+        if not own:
+            return
+        for gid, group in self._groups.items():
+            # An offer that fails blocks the group for an election timeout.
+            if not group.leads or now_ms - self._yielded_ms.get(gid, 0) < connectivity.grace_ms:
+                continue
+            best = self._successor(group)
+            if best and connectivity.broken_count(best) < own and group.raft.keeps_up(best):
+                self._yielded_ms[gid] = now_ms
+                group.raft.transfer_leader(best)
+                group.touch()
+
     def hand_over(self) -> bool:
         """This node will stop: offer each group that it leads to another voter. False when nothing is left to offer."""
         leads = False
         for group in self._groups.values():
             raft = group.raft
-            if not raft.is_leader:
-                continue
-            voters, progress = raft.configuration.voters, raft.progress
-            up = [node for node in voters if node != self._node and self._peers[node].up]
-            others = [node for node in up if not progress[node].in_doubt]
-            if not others:
-                continue
-            leads = True
-            if not raft.transferee:
-                raft.transfer_leader(max(others, key=lambda node: progress[node].match_index))
-                group.touch()
+            if raft.is_leader and (best := self._successor(group)):
+                leads = True
+                if not raft.transferee:
+                    raft.transfer_leader(best)
+                    group.touch()
         return leads
 
-    def _majority_up(self, group: Group) -> bool:
+    def _successor(self, group: Group) -> int:
+        """The voter in contact with the fewest broken links and, among those, the longest log; 0: there is none."""
+        connectivity, progress = self._connectivity, group.raft.progress
         voters = group.raft.configuration.voters
-        up = sum(1 for node in voters if node == self._node or self._peers[node].up)
-        return up * 2 > len(voters)
+        able = [node for node in connectivity.contacts if node in voters and not progress[node].in_doubt]
+        return max(able, key=lambda n: (-connectivity.broken_count(n), progress[n].match_index), default=0)

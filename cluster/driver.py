@@ -53,6 +53,9 @@ class Core(Protocol):
     def take_output(self) -> list[Any]:
         """What clients can be told at once, without any work of the groups."""
 
+    def revoke_stale(self, outputs: list[Any], now_ms: int) -> list[Any]:
+        """Those of the outputs that may still be carried out: the process may have stood still since they were made."""
+
     def flush(self, now_ms: int) -> Turn:
         """Everything there is to do since the last turn."""
 
@@ -191,7 +194,7 @@ class Driver:
         try:
             # Clients go first: a consumer works on its next message while the groups hear of its ack.
             if outputs := self._core.take_output():
-                self._carry_out(outputs)
+                self._carry_out(self._core.revoke_stale(outputs, self._clock.now_ms()))
             if self._core.has_news():
                 self._take_turn()
         except Exception as error:  # noqa: BLE001 - the root of a task
@@ -225,7 +228,7 @@ class Driver:
             if self._looking is None:
                 self._looking = self._loop.call_later(LATE_S, self._look)
         if turn.outputs:
-            self._carry_out(turn.outputs)
+            self._carry_out(self._core.revoke_stale(turn.outputs, self._clock.now_ms()))
         for group, node, reason in turn.endings:
             logger.info("group %d: the sessions of node %d end: %s", group, node, reason)
         for found in turn.disagreements:

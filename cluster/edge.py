@@ -19,6 +19,7 @@ from cluster.envelope import (
     Expect,
     Found,
     Rare,
+    Report,
     Senseless,
     SnapshotAccept,
     SnapshotOffer,
@@ -41,7 +42,7 @@ from cluster.raft.rpc import (
     RaftMessage,
 )
 from cluster.sums import Sum, is_question
-from cluster.types import Entry, EntryKind, owner_of
+from cluster.types import Entry, EntryKind, memory_of, owner_of
 
 LEAP_MAX = 1 << 40
 """No sound peer names a term or an index further ahead than this. If a group took one over, it could exceed a u64."""
@@ -86,6 +87,7 @@ class Edge:
             Sum: self._sum,
             Wanted: lambda wanted: self.group(wanted.group, 0),
             Found: self._found,
+            Report: self._report,
         }
 
     def process(self, envelope: Envelope) -> None:
@@ -151,17 +153,17 @@ class Edge:
         return all(node in self._nodes for _, node in change.operations)
 
     def batch(self, sender: int, boot: int, batch: Batch) -> None:
-        """Check commands of a peer's stream into a group of the cluster, or into this node's memory."""
-        machine: StateMachine
-        if batch.group == self._memory.id:
-            machine = self._memory.machine
-        else:
-            machine = self.group(batch.group, 0).machine
+        """Check commands of a peer's stream into a group of the cluster, or into the memory of a node."""
+        is_for_memory = batch.group == self._memory.id or batch.group in self._links
+        machine: StateMachine = self._memory.machine if is_for_memory else self.group(batch.group, 0).machine
         if len(batch.data) < HEADER.size:
             raise Senseless("a batch without a head")
         node, epoch, _ = HEADER.unpack_from(batch.data)
-        if node != sender or epoch >> EPOCH_SHIFT != boot:
+        is_relayed = batch.group == self._memory.id and node != sender and memory_of(node) in self._links
+        if not is_relayed and (node != sender or epoch >> EPOCH_SHIFT != boot):
             raise Senseless(f"a batch of node {node} in epoch {epoch}, from another process")
+        if owner_of(batch.group) == sender:
+            raise Senseless(f"a batch of node {sender} for its own memory")
         if not machine.understands(batch.data, HEADER.size):
             raise Senseless(f"commands that group {batch.group} does not know")
 
@@ -171,16 +173,24 @@ class Edge:
         if not owner:
             self.group(expect.group, expect.term)
             return
-        if link is None or owner != sender:
+        is_relayed = expect.origin == self._memory.node
+        if link is None or (owner != sender and not is_relayed):
             raise Senseless(f"group {expect.group} is not the memory of node {sender}")
-        if expect.epoch == link.stream.epoch and expect.seq > link.stream.next_seq:
+        if expect.origin and not is_relayed:
+            if expect.origin not in self._nodes or expect.origin == sender:
+                raise Senseless(f"nothing can be passed on to node {expect.origin}")
+        elif expect.epoch == link.stream.epoch and expect.seq > link.stream.next_seq:
             raise Senseless(f"group {expect.group} had no batch {expect.seq - 1}")
 
     def rare(self, said: Rare) -> None:
-        """Check what a peer says about snapshots, comparisons and damaged rows."""
+        """Check what a peer says about snapshots, comparisons, damaged rows and its links."""
         check = self._rare.get(said.__class__)
         if check is not None:
             check(said)
+
+    def _report(self, report: Report) -> None:
+        if not self._nodes.issuperset([*report.contacts, *(node for node, _ in report.shortages)]):
+            raise Senseless("a report of nodes that the cluster does not have")
 
     def _sum(self, told: Sum) -> None:
         self.group(told.group, 0)

@@ -2,10 +2,15 @@
 
 from collections.abc import Mapping
 
-from cluster.balance import Peer
+from cluster.connectivity import Connectivity
 from cluster.group import Group
 from cluster.memory import MemoryLink
-from cluster.origin import EPOCH_SHIFT
+from cluster.origin import ENDED, EPOCH_SHIFT
+from cluster.peer import Peer
+from cluster.types import METADATA_GROUP
+
+VOUCHED_GRACES = 2
+"""A node that others still reach gets so many grace periods. By then the lead has moved, or it has no clients."""
 
 
 class Endings:
@@ -16,13 +21,13 @@ class Endings:
         groups: Mapping[int, Group],
         peers: Mapping[int, Peer],
         links: Mapping[int, MemoryLink],
-        silent_ms_max: int,
+        connectivity: Connectivity,
     ) -> None:
-        """Args: groups, peers, links: of the host, which keeps them up to date; silent_ms_max: see `HostOptions`."""
+        """Args: all of the host, which keeps them up to date."""
         self._groups = groups
         self._peers = peers
         self._links = links
-        self._silent_ms_max = silent_ms_max
+        self._connectivity = connectivity
         self._proposed: dict[tuple[int, int], tuple[int, int]] = {}  # (group, node) -> epoch, own term
 
     def end_origins(self, now_ms: int) -> list[tuple[int, int, str]]:
@@ -36,8 +41,7 @@ class Endings:
             if not group.leads:
                 continue
             for node, epoch in group.origins.alive():
-                peer = self._peers.get(node)
-                reason = self._end_of(peer, epoch >> EPOCH_SHIFT, now_ms) if peer is not None else ""
+                reason = self._end_of(node, epoch >> EPOCH_SHIFT, now_ms) if node in self._peers else ""
                 if not reason:
                     continue
                 mark = (epoch, group.raft.term)
@@ -46,24 +50,39 @@ class Endings:
                     ended.append((group.id, node, reason))
         return ended
 
-    def give_up_links(self, now_ms: int) -> list[int]:
-        """Give up the commands for memory groups whose process has ended: nobody will ever answer them.
+    def give_up_links(self, now_ms: int) -> tuple[list[int], list[int]]:
+        """Give up the commands for memory groups that are out of reach: nobody will answer them.
+
+        Only the metadata says whether the queues of such a group have ended. This node may be the one that is cut off.
 
         Returns:
-            The memory groups that are lost.
+            The memory groups whose queues have ended, and those that may still have them.
         """
         lost: list[int] = []
+        unreachable: list[int] = []
+        connectivity = self._connectivity
         for link in self._links.values():
-            peer = self._peers[link.owner]
-            if link.stream.submitted > link.stream.applied and self._end_of(peer, peer.boot, now_ms):
-                link.stream.restart()
+            if not link.stream.pending or link.owner in connectivity.contacts:
+                continue
+            if self._groups[METADATA_GROUP].origins.get(link.owner)[1] == ENDED:
                 lost.append(link.id)
-        return lost
+            elif now_ms - link.progress_ms > VOUCHED_GRACES * connectivity.grace_ms:
+                unreachable.append(link.id)
+            else:
+                continue
+            link.stream.restart()
+        return lost, unreachable
 
-    def _end_of(self, peer: Peer, boot: int, now_ms: int) -> str:
+    def _end_of(self, node: int, boot: int, now_ms: int) -> str:
         """Why this node takes a peer's process for dead. Empty if it does not."""
+        peer, grace_ms = self._peers[node], self._connectivity.grace_ms
         if boot < peer.boot:
             return "it has started anew"
-        if peer.ended and boot == peer.boot:
-            return "its address refuses connections"
-        return "it is silent" if now_ms - peer.heard_ms > self._silent_ms_max else ""
+        is_refusing = peer.ended and boot == peer.boot
+        silent_ms = now_ms - peer.heard_ms
+        if not is_refusing and silent_ms <= grace_ms:
+            return ""
+        # A firewall between two nodes may refuse connections, too.
+        if self._connectivity.relay_to(node):
+            return "it is silent, though others reach it" if silent_ms > VOUCHED_GRACES * grace_ms else ""
+        return "its address refuses connections" if is_refusing else "it is silent"

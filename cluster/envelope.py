@@ -6,6 +6,7 @@ tells the processes of a node apart: a node ignores envelopes for an earlier pro
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from enum import IntFlag
 from typing import Any, NamedTuple
 
 from cluster.raft.rpc import RaftMessage
@@ -18,22 +19,33 @@ class Senseless(ValueError):
 
 
 class Batch(NamedTuple):
-    """A batch of an origin stream on its way to the group's leader. `data` becomes the data of an entry (origin.py)."""
+    """A batch of an origin stream on its way to the group's leader. `data` becomes the data of an entry (origin.py).
+
+    A batch for a memory group may travel through a third node (memory.py). `pending_from` is the oldest batch of such a
+    stream whose `Expect` the origin still lacks; 0: its release does not say, and takes no replies.
+    """
 
     group: int
     data: bytes
+    pending_from: int = 0
 
 
 class Expect(NamedTuple):
     """The leader of `group` in `term` is ready, and wants the receiver's stream from (epoch, seq) on.
 
     For a memory group its owner says this, in term 0. The owner has then carried out all batches before `seq`.
+
+    Args:
+        replies: of a memory group: (seq, what its machine has replied to this batch), ascending.
+        origin: whose stream is meant, if the message travels through a third node; else 0.
     """
 
     group: int
     term: int
     epoch: int
     seq: int
+    replies: tuple[tuple[int, bytes], ...] = ()
+    origin: int = 0
 
 
 class SnapshotOffer(NamedTuple):
@@ -106,7 +118,34 @@ class Anew(NamedTuple):
     is_consent: bool
 
 
-Rare = SnapshotOffer | SnapshotAccept | SnapshotPart | SnapshotPartReply | Sum | Wanted | Found | Anew
+class Health(IntFlag):
+    """What a node says of itself."""
+
+    LOW_ON_DISK = 1
+    LOW_ON_MEMORY = 2
+    RECOVERING = 4  # it gets back what its disk has lost, and does not vote in all its groups
+    LEASED = 8  # it has its lease in every group (leases.py)
+    SHORTAGE = LOW_ON_DISK | LOW_ON_MEMORY
+
+
+class Report(NamedTuple):
+    """How the sender and its links are (connectivity.py).
+
+    Args:
+        echo_ms: the receiver's clock in the newest envelope that the sender has got from it.
+        contacts: the peers that the sender is in contact with.
+        shortages: (node, what it is low on) of these peers.
+    """
+
+    echo_ms: int
+    contacts: tuple[int, ...]
+    health: Health
+    shortages: tuple[tuple[int, Health], ...]
+
+
+Rare = (
+    SnapshotOffer | SnapshotAccept | SnapshotPart | SnapshotPartReply | Sum | Wanted | Found | Anew | Report
+)
 """What few envelopes have. A `Sum` has the checksums of the sender's replica, for a comparison of states."""
 Taker = Callable[[int, Any], None]
 """Takes one kind of rare message. Its arguments are the node that sent the message, and the message."""

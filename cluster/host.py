@@ -9,15 +9,19 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from cluster.balance import Balance, Peer
+from cluster.availability import Availability
+from cluster.balance import Balance
 from cluster.clock import Clock, LogTime
+from cluster.connectivity import Connectivity
 from cluster.edge import Edge
 from cluster.endings import Endings
-from cluster.envelope import Envelope, Expect, Taker
+from cluster.envelope import Batch, Envelope, Expect, Health, Report, Taker
 from cluster.group import Group
+from cluster.leases import Leases
 from cluster.machine import StateMachine
 from cluster.memory import MemoryGroup, MemoryLink
 from cluster.origin import EPOCH_SHIFT, OriginStream
+from cluster.peer import Peer
 from cluster.ports import AnyGroup, DamagedRow, LogStore, Stream
 from cluster.raft.core import Raft, RaftOptions
 from cluster.raft.rpc import HeartbeatReply, RaftMessage
@@ -25,12 +29,10 @@ from cluster.replicas.comparison import Comparison
 from cluster.replicas.mending import Mending
 from cluster.replicas.transfers import Transfers
 from cluster.turn import Outcome, Turn
-from cluster.types import memory_of
+from cluster.types import memory_of, owner_of
 from cluster.upgrade import Upgrade
 from cluster.version import FIRST
 
-PING_MS = 500
-"""A peer that was told nothing for this long gets an empty envelope. So silence means trouble."""
 RESEND_MS = 1_000
 """If the oldest batch of a stream makes no progress for this long, the stream is sent again."""
 PAUSE_MS_MAX = 1_000
@@ -104,20 +106,24 @@ class Host:
         self._turn = Turn(0)
         self._durable = self._written = 0
         self._waiting: deque[_Waiting] = deque()
-        self.balance = Balance(self.node, self.groups, self.peers)
+        self.connectivity = Connectivity(self.node, self.peers, options.silent_ms_max)
+        self.shortage = Health(0)  # set from outside: what this node is low on
+        self.has_stalled = False  # it stood still for so long that it may count as dead; cleared from outside
+        self.balance = Balance(self.node, self.groups, self.peers, self.connectivity)
         self.comparison = Comparison(self.node, self.groups, self.peers, self.clock, self._envelope)
         self.upgrade = Upgrade(options.version, self.groups, self.peers)
-        self._endings = Endings(self.groups, self.peers, self.links, options.silent_ms_max)
+        self._endings = Endings(self.groups, self.peers, self.links, self.connectivity)
         shared: Any = {"envelope": self._envelope, "dispatch": self._dispatch}
         self.mending = Mending(self.node, self.groups, self.peers, store, self.clock, **shared)
         shared["entry"] = self.mending.entry
         self._transfers = Transfers(self.node, self.groups, store, self.clock, **shared)
-        self._takers: dict[type, Taker] = {}
+        self._takers: dict[type, Taker] = {Report: self._receive_report}
         for part in (self.comparison, self.mending, self._transfers):
             self._takers.update(part.takers())
         self._later: dict[int, list[tuple[int, RaftMessage]]] = {}  # heartbeat replies that can wait, by peer
         self._answered: dict[tuple[int, int], int] = {}  # (group, leader) -> last token
         self._ticks = 0
+        self._pause_ms_max = min(PAUSE_MS_MAX, options.silent_ms_max // 2)
         epoch = options.boot << EPOCH_SHIFT
         time = LogTime(self.clock, now_ms)
         self.memory = MemoryGroup(machines[memory_of(options.node)], options.node, epoch, time)
@@ -129,6 +135,8 @@ class Host:
                 self._open_group(gid, machines[gid], epoch, draw)
         self.all.update({**self.groups, **self.links, self.memory.id: self.memory})
         self._edge = Edge(options.nodes, self.groups, self.memory, self.links, options.version)
+        self.leases = Leases(options.nodes, self.groups, self.connectivity)
+        self.availability = Availability(options.nodes, self.groups, self.connectivity, self.leases, now_ms)
         self._turn = Turn(1)
 
     def _open_group(
@@ -185,33 +193,33 @@ class Host:
 
     def tick(self, now_ms: int) -> None:
         """About 50 ms have passed. After a pause it may be more, but it is still one tick."""
-        self._set_clock(now_ms)
+        self.set_clock(now_ms)
         self._ticks += 1
         for group in self.groups.values():
             self._send(group, group.tick())
             if group.stream.pending and group.raft.leader:
                 self._resend_overdue(group)
         self.memory.hurry()
+        self._check_links()
         # Replies that wait leave together with the heartbeats. So in a calm cluster one envelope has both.
-        is_beat = self._ticks % self.options.heartbeat_ticks == 0
-        for node, peer in self.peers.items():
-            if (is_beat and node in self._later) or now_ms - peer.told_ms >= PING_MS:
+        if self._ticks % self.options.heartbeat_ticks == 0:
+            for node in list(self._later):
                 self._envelope(node)
         for link in self.links.values():
             if link.overdue(now_ms):
-                for batch in link.resend(now_ms):
-                    self._envelope(link.owner).batches.append(batch)
+                self._send_batches(link, link.resend(now_ms))
         self.mending.tick()
         self.upgrade.tick()
         if self._ticks % TICK_DUTIES == 0:
             self._end_what_is_gone()
+            self.balance.avoid_broken_links(self.now_ms)
             self.balance.hand_back(self.now_ms)
             self._transfers.drop_stalled()
             self.comparison.tick()
 
     def ask_all_if_late(self, now_ms: int) -> bool:
         """Make sure that no commit waits for a slow member. Returns whether to call this again in some milliseconds."""
-        self._set_clock(now_ms)
+        self.set_clock(now_ms)
         is_waiting = False
         for group in self.groups.values():
             if group.raft.ask_all_if_late():
@@ -220,14 +228,57 @@ class Host:
                     group.touch()
         return is_waiting
 
-    def _set_clock(self, now_ms: int) -> None:
-        if now_ms - self.now_ms > PAUSE_MS_MAX:
-            # A turn or a tick may run first after the pause. Neither must take the pause for silence of the others.
-            for peer in self.peers.values():
-                peer.heard_ms = now_ms
+    def set_clock(self, now_ms: int) -> None:
+        """Take the present time. A tick or a turn does so, too."""
+        pause_ms = now_ms - self.now_ms
         self.now_ms = max(self.now_ms, now_ms)
         # Even if no time has passed: the clocks that others have told must count before this node can lead.
         self.clock.advance(self.now_ms)
+        if pause_ms > self._pause_ms_max:
+            self._resume(pause_ms)
+
+    def _resume(self, pause_ms: int) -> None:
+        """This node stood still. That is no silence of the others, but they may have taken it for dead."""
+        connectivity = self.connectivity
+        if self.peers and pause_ms > connectivity.grace_ms - 2 * connectivity.report_ms:
+            self.has_stalled = True
+        self.availability.resume(self.now_ms)
+        self._check_links()
+        for peer in self.peers.values():
+            peer.heard_ms = self.now_ms
+        for link in self.links.values():
+            link.progress_ms = self.now_ms
+
+    def _check_links(self) -> None:
+        """Judge the links again, act on what follows from them, and tell the peers."""
+        connectivity, now_ms = self.connectivity, self.now_ms
+        connectivity.update(now_ms)
+        self.leases.update()
+        connectivity.health = self._health()
+        self.availability.update(now_ms)
+        for node, report in connectivity.due_reports(now_ms):
+            self._envelope(node).rare.append(report)
+        for link in self.links.values():
+            via = link.owner if link.owner in connectivity.contacts else connectivity.relay_to(link.owner)
+            if via != link.via:
+                link.via = via
+                self._send_batches(link, link.resend(now_ms))
+
+    def _health(self) -> Health:
+        health = self.shortage
+        if any([group.raft.in_doubt for group in self.groups.values()]):  # noqa: C419 - a generator is slower
+            health |= Health.RECOVERING
+        return health if self.leases.lapsed else health | Health.LEASED
+
+    def _receive_report(self, node: int, report: Report) -> None:
+        known = self.peers[node].report
+        self.connectivity.receive(node, report, self.now_ms)
+        if known is None or known.contacts != report.contacts:
+            self._end_what_is_gone()  # this peer may have been the last one to vouch for a dead node
+
+    def _send_batches(self, link: MemoryLink, batches: list[Batch]) -> None:
+        if batches:
+            self._envelope(link.via).batches += batches
 
     def _resend_overdue(self, group: Group) -> None:
         stream = group.stream
@@ -250,11 +301,9 @@ class Host:
         if boot < peer.boot:
             return
         peer.up, peer.ended, peer.version = True, False, version
-        peer.heard_ms = peer.since_ms = self.now_ms
-        link = self.links[memory_of(node)]
-        link.up = True
-        for batch in link.resend(self.now_ms):
-            self._envelope(node).batches.append(batch)
+        peer.heard_ms = peer.since_ms = peer.contact_ms = self.now_ms
+        self.connectivity.forget_reported(node)
+        self._check_links()
         for group in self.groups.values():
             if group.leads:
                 self._envelope(node).expects.append(group.expect_of(node))
@@ -264,17 +313,19 @@ class Host:
         peer = self.peers[node]
         if peer.up:
             peer.up = False
-            self.links[memory_of(node)].up = False
             for group in self.groups.values():
                 group.raft.peer_lost(node)
                 group.touch()
+            self._check_links()
         if refused and not peer.ended:
             peer.ended = True
             self._end_what_is_gone()
 
     def _end_what_is_gone(self) -> None:
         self._turn.endings += self._endings.end_origins(self.now_ms)
-        self._turn.lost += self._endings.give_up_links(self.now_ms)
+        lost, unreachable = self._endings.give_up_links(self.now_ms)
+        self._turn.lost += lost
+        self._turn.unreachable += unreachable
 
     def _meet(self, node: int, boot: int) -> None:
         """A process of the peer has spoken, perhaps a new one."""
@@ -282,6 +333,7 @@ class Host:
         if boot <= peer.boot:
             return
         known, peer.boot, peer.ended, peer.version = peer.boot, boot, False, 0
+        peer.report, peer.clock_ms = None, 0
         link = self.links[memory_of(node)]
         if known and link.stream.submitted:
             link.stream.restart()
@@ -299,7 +351,10 @@ class Host:
         self._meet(node, envelope.boot)
         peer.heard_ms = self.now_ms
         peer.mark = max(peer.mark, envelope.mark)
+        if peer.report is None:
+            peer.contact_ms = self.now_ms  # an older release echoes nothing, so to hear it must be enough
         if envelope.clock_ms:
+            peer.clock_ms = envelope.clock_ms
             self.clock.hear(node, envelope.clock_ms)
         for gid, message in envelope.messages:
             group = edge.message(gid, message)
@@ -307,7 +362,9 @@ class Host:
         for batch in envelope.batches:
             edge.batch(node, envelope.boot, batch)
             if batch.group == self.memory.id:
-                self._emit(batch.group, self.memory.receive_batch(node, batch.data, self.memory.time.stamp()))
+                self._emit(batch.group, self.memory.receive_batch(node, batch, self.memory.time.stamp()))
+            elif batch.group in self.links:
+                self._relay_batch(batch)
             else:
                 group = self.groups[batch.group]
                 outcome = Outcome()
@@ -320,10 +377,19 @@ class Host:
             edge.rare(said)
             self._takers[said.__class__](node, said)
 
+    def _relay_batch(self, batch: Batch) -> None:
+        """Pass on a batch for the memory of a third node. An older release would take it for a fault."""
+        owner = owner_of(batch.group)
+        if self.peers[owner].report is not None:
+            self._envelope(owner).batches.append(batch)
+
     def _receive_expect(self, node: int, expect: Expect) -> None:
         link = self.links.get(expect.group)
         if link is not None:
-            link.receive_expect(expect)
+            if expect.origin in self.peers:
+                self._envelope(expect.origin).expects.append(expect)
+            else:
+                self._emit(link.id, link.receive_expect(expect, self.now_ms))
             return
         group = self.groups[expect.group]
         outcome = Outcome()
@@ -358,7 +424,7 @@ class Host:
 
     def collect(self, now_ms: int) -> Turn:
         """Put everything there is to do into the open turn. New commands that its effects cause can still join it."""
-        self._set_clock(now_ms)
+        self.set_clock(now_ms)
         turn = self._turn
         # Twice: what the first pass applies makes room for the next batch. The new commit index then travels with this
         # batch, and not in an envelope of its own.
@@ -379,7 +445,7 @@ class Host:
             for node, expect in expects:
                 self._envelope(node).expects.append(expect)
         for link in self._dirty_links.values():
-            self._envelope(link.owner).batches.extend(link.collect(turn.number, self.now_ms))
+            self._send_batches(link, link.collect(turn.number, self.now_ms))
         self._dirty_links.clear()
         self._transfers.send()
         self._release_idle()
@@ -418,7 +484,7 @@ class Host:
             return True
         turn = self._turn
         told = turn.envelopes or turn.effects or turn.writes or turn.passed or turn.lost or turn.endings
-        return bool(told) or self._transfers.is_sending
+        return bool(told or turn.unreachable) or self._transfers.is_sending
 
     def _release_idle(self) -> None:
         """Finish what waited for a turn that is durable now. What waits for no write is finished at once."""
@@ -453,11 +519,13 @@ class Host:
                 group.receive_expect(self.node, expect, self.now_ms, again)
                 self._dispatch(group, again)
         self._emit(group.id, outcome.effects)
-        self._turn.passed += outcome.passed
+        if outcome.passed:
+            self._turn.passed += self.leases.renew(group.id, outcome.passed)
         for one in outcome.sums:
             self.comparison.applied(group, one)
         if outcome.reset:
             self._turn.resets.append(group.id)
+            self.leases.revoke(group.id)
         if outcome.goes_on:
             self._touched_next[group.id] = group
         for peer in outcome.snapshots_wanted:
@@ -484,7 +552,6 @@ class Host:
         envelope = self._turn.envelopes.get(node)
         if envelope is None:
             peer = self.peers[node]
-            peer.told_ms = self.now_ms
             envelope = Envelope(self.node, self.options.boot, peer.boot)
             envelope.messages = self._later.pop(node, [])
             self._turn.envelopes[node] = envelope

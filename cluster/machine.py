@@ -23,6 +23,15 @@ class Meta(NamedTuple):
     origin: int
 
 
+class RemoteReply(NamedTuple):
+    """An effect of a memory group's machine for the origin of a batch, if that is another node.
+
+    There it is an effect of the same group, no later than the news that the batch was carried out.
+    """
+
+    data: bytes
+
+
 Row = tuple[bytes, bytes | None]
 """A row of saved state: key and value. The value is None if the row was deleted."""
 

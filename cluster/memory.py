@@ -1,16 +1,18 @@
 """Groups without a log: queues that live in one node's memory and end with its process.
 
 The node that owns such a group applies each command at once. Other nodes send it their commands as they would to a
-leader. It answers with the number of the next batch that it expects. This also tells them what is done.
+leader. It answers with the number of the next batch that it expects. This also tells them what is done, and
+carries the replies of the machine. While the link between two nodes is broken, a third one relays both ways.
 """
 
 from collections import deque
+from collections.abc import Iterable
 from typing import Any
 
 from cluster.clock import LogTime
 from cluster.envelope import Batch, Expect
-from cluster.machine import Meta, StateMachine
-from cluster.origin import BATCH_BYTES_MAX, HEADER, Origins, OriginStream
+from cluster.machine import Meta, RemoteReply, StateMachine
+from cluster.origin import BATCH_BYTES_MAX, HEADER, Origins, OriginStream, PendingBatch
 from cluster.types import memory_of, owner_of
 
 RESEND_MS = 1_000
@@ -48,7 +50,11 @@ class MemoryGroup:
         self._origins = Origins()
         self._index = self._forgotten = 0
         self._fresh: list[int] = []  # entries that were applied in this turn
-        self._heard: list[int] = []  # nodes to which this one must tell how far their streams are applied
+        # Origins to which this node must tell how far their streams are applied, each with the peer to send it to.
+        self._heard: dict[int, int] = {}
+        self._replies: dict[
+            int, list[tuple[int, bytes]]
+        ] = {}  # by origin: (seq, reply) that it may still lack
         # (number of commands submitted up to its end, data).
         self._batches: deque[tuple[int, bytes]] = deque()
         self._parts: list[bytes] = []  # of the batch that is being gathered
@@ -87,17 +93,23 @@ class MemoryGroup:
         if self._parts:
             self.dirty = True
 
-    def receive_batch(self, node: int, data: bytes, ts: int) -> list[Any]:
-        """Apply a batch of another node's stream. Returns its effects."""
-        sender, epoch, seq = HEADER.unpack_from(data)
-        effects: list[Any] = []
-        if sender == node and self._origins.accepts(node, epoch, seq):
-            self._origins.advance(node, epoch, seq)
-            effects = self._apply(node, data, HEADER.size, ts)
-        if node not in self._heard:
-            self._heard.append(node)
+    def receive_batch(self, sender: int, batch: Batch, ts: int) -> list[Any]:
+        """Apply a batch of another node's stream, which that node or a relay has sent. Returns its effects here."""
+        node, epoch, seq = HEADER.unpack_from(batch.data)
+        self._heard[node] = sender
         self.dirty = True
-        return effects
+        if not self._origins.accepts(node, epoch, seq):
+            return []
+        self._origins.advance(node, epoch, seq)
+        effects = self._apply(node, batch.data, HEADER.size, ts)
+        # Number 1 begins a new epoch.
+        replies = [
+            reply for reply in self._replies.pop(node, ()) if seq > 1 and reply[0] >= batch.pending_from
+        ]
+        replies += [(seq, effect.data) for effect in effects if type(effect) is RemoteReply]
+        if replies and batch.pending_from:
+            self._replies[node] = replies
+        return [effect for effect in effects if type(effect) is not RemoteReply]
 
     def collect(self, ts: int) -> tuple[list[Any], list[tuple[int, Expect]]]:
         """This turn's effects, and what to tell other nodes."""
@@ -113,9 +125,13 @@ class MemoryGroup:
         self.dirty = bool(self._batches)
         if not self._heard:
             return effects, []
-        expects = [(node, Expect(self.id, 0, *self._origins.get(node))) for node in self._heard]
+        expects = [(sender, self._expect(node, sender)) for node, sender in self._heard.items()]
         self._heard.clear()
         return effects, expects
+
+    def _expect(self, node: int, sender: int) -> Expect:
+        replies = tuple(self._replies.get(node, ()))
+        return Expect(self.id, 0, *self._origins.get(node), replies, 0 if sender == node else node)
 
     def _apply(self, node: int, data: bytes, offset: int, ts: int) -> list[Any]:
         self._index += 1
@@ -137,7 +153,12 @@ class MemoryGroup:
 
 
 class MemoryLink:
-    """This node's stream into the memory group of another node."""
+    """This node's stream into the memory group of another node.
+
+    Attributes:
+        via: the peer that gets the batches: the owner, or a relay; 0: there is no way now.
+        progress_ms: when the owner last reported a batch as done, or when a batch came while none was pending.
+    """
 
     leads = False
 
@@ -147,7 +168,8 @@ class MemoryLink:
         self.owner = owner_of(stream.group)
         self.stream = stream
         self._dirty = dirty
-        self.up = False
+        self.via = 0
+        self.progress_ms = 0
 
     def submit(self, parts: tuple[bytes, ...], *, is_patient: bool = False) -> None:  # noqa: ARG002 - here no command is
         """Submit one command for the owner."""
@@ -155,23 +177,34 @@ class MemoryLink:
         self._dirty[self.id] = self
 
     def collect(self, turn: int, now_ms: int) -> list[Batch]:
-        """Batches to send to the owner now."""
+        """Batches to send to `via` now."""
+        if not self.stream.pending:
+            self.progress_ms = now_ms
         formed = self.stream.form(turn)
         if formed:
             self.stream.resent_at_ms = now_ms
-        return [Batch(self.id, batch.data) for batch in formed] if self.up else []
+        return self._batches(formed)
 
     def resend(self, now_ms: int) -> list[Batch]:
         """The batches that the owner has not reported as carried out, to be sent again."""
         self.stream.resent_at_ms = now_ms
-        return [Batch(self.id, batch.data) for batch in self.stream.pending] if self.up else []
+        return self._batches(self.stream.pending)
+
+    def _batches(self, batches: Iterable[PendingBatch]) -> list[Batch]:
+        pending = self.stream.pending
+        return [Batch(self.id, batch.data, pending[0].seq) for batch in batches] if self.via else []
 
     def overdue(self, now_ms: int) -> bool:
         """Whether the owner has been silent about sent batches for too long."""
         return bool(self.stream.pending) and now_ms - self.stream.resent_at_ms >= RESEND_MS
 
-    def receive_expect(self, expect: Expect) -> None:
-        """The owner has carried out everything below `expect.seq`."""
-        if expect.epoch == self.stream.epoch:
-            self.stream.accept_applied(expect.seq - 1)
-            self._dirty[self.id] = self
+    def receive_expect(self, expect: Expect, now_ms: int) -> list[RemoteReply]:
+        """The owner has carried out everything below `expect.seq`. Returns its replies that are new."""
+        stream = self.stream
+        if expect.epoch != stream.epoch or not stream.pending or expect.seq <= stream.pending[0].seq:
+            return []
+        first = stream.pending[0].seq
+        stream.accept_applied(expect.seq - 1)
+        self.progress_ms = now_ms
+        self._dirty[self.id] = self
+        return [RemoteReply(data) for seq, data in expect.replies if seq >= first]

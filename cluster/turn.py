@@ -50,7 +50,8 @@ class Turn:
         effects: (group, its effects in order), for the sessions of this node.
         passed: tickets of barriers that this replica has reached.
         resets: groups in which this node's epoch has ended. Sessions with state there have lost it.
-        lost: memory groups of other nodes that ended with their process.
+        lost: memory groups of other nodes whose queues have ended. Commands for them are not answered.
+        unreachable: memory groups of other nodes that may still have their queues. Commands for them were given up.
         outputs: what the sessions want done with the sockets of clients.
         endings: (group, node, reason) of each process that this node, as the group's leader, declared dead.
         disagreements: replicas that turned out to differ.
@@ -65,6 +66,7 @@ class Turn:
     passed: list[int] = field(default_factory=list)
     resets: list[int] = field(default_factory=list)
     lost: list[int] = field(default_factory=list)
+    unreachable: list[int] = field(default_factory=list)
     endings: list[tuple[int, int, str]] = field(default_factory=list)
     disagreements: list[Disagreement] = field(default_factory=list)
     begin_anew: str = ""

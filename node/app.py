@@ -17,7 +17,7 @@ from functools import partial
 import uvloop
 
 from cluster.driver import Driver, ProcessClock
-from cluster.envelope import Envelope
+from cluster.envelope import Envelope, Health
 from cluster.ports import GroupWrite
 from cluster.transport.hello import TransportError
 from cluster.transport.link import LinkEvents
@@ -27,9 +27,10 @@ from node import __version__, logs
 from node.admin.api.call import ManagedNode, OpenPort
 from node.admin.http import AdminServer, build, build_metrics
 from node.administration import Administration
-from node.assembly import TICK_MS, make_core
+from node.assembly import make_core
 from node.bootstrap import Bootstrap
 from node.config import Config, ConfigError
+from node.core import TICK_MS
 from node.default_user import DefaultUser
 from node.descriptors import clients_max, raise_limit
 from node.facts.everywhere import Everywhere, answer_peer
@@ -39,7 +40,7 @@ from node.facts.recording import record
 from node.healing import begin_anew
 from node.loading import DefinitionsFile, load, read_definitions
 from node.logins import Logins
-from node.memory import Slack, look_for_garbage, return_large, trim, usable_bytes
+from node.memory import MemoryAlarm, Slack, look_for_garbage, return_large, trim, usable_bytes
 from node.oauth.keys import KeysError
 from node.oauth.tokens import Tokens, make_tokens
 from node.recent_lines import RecentLines, remember
@@ -49,7 +50,7 @@ from node.session.ports import CheckLogin, Output
 from node.shortage import give_room_back
 from node.sockets import listen
 from node.startup import DataDirectory, StartupError, claim
-from node.status import CoreStatus
+from node.status import CoreStatus, LocalAlarm
 from node.store.environment import Environment
 from node.store.errors import DamagedStore, StoreError
 from node.store.writer import Writer
@@ -63,7 +64,9 @@ logger = logging.getLogger(__name__)
 HAND_OVER_S = 3.0
 """A node that stops waits at most this long until others lead its groups and its clients have said goodbye."""
 WATCH_S = 1.0
-"""Between two looks at the disk and the alarms: at 200 MB/s less than the usual minimum is written in between."""
+"""Between two rounds of a node's housekeeping."""
+POLL_S = 0.25
+"""Between two measurements of disk and memory: at 200 MB/s, a fifth of the usual minimum is written in between."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -91,6 +94,8 @@ def run(config: Config) -> int:
         ConfigError: it is the wrong program for these data, so that another start would not help.
     """
     levels, lines = logs.begin(config.log_level, config.log_format, config.name), remember()
+    for note in config.notes:
+        logger.warning("%s", note)
     return_large()
     raise_limit()
     definitions = read_definitions(config.definitions) if config.definitions is not None else None
@@ -164,6 +169,9 @@ class Node:
         self._failure: Exception | None = None
         self._stop = asyncio.Event()
         self._disk_text: str | None = None
+        self._memory_text: str | None = None
+        self._memory_alarm = MemoryAlarm(config.memory_bytes_max or usable_bytes())
+        self._polling: asyncio.TimerHandle | None = None
         self._watching: asyncio.TimerHandle | None = None
         self._comparing: asyncio.Task[None] | None = None
         self._slack = Slack(trim)
@@ -208,7 +216,7 @@ class Node:
         core = self._core = make_core(config, store, environment.boot, marks, self._clock.now_ms())
         self._healing = bootstrap.attach(core.host)
         self._logins = Logins(lambda: core.topology, self._claimed.tokens)
-        names = {index: member.name for index, member in enumerate(config.members, start=1)}
+        names = core.names
         self._watch = Watch(core.host.groups, names)
         self._driver = driver = Driver(
             core,
@@ -238,8 +246,12 @@ class Node:
             config,
             core,
             self._logins.identify,
-            disk_alarm=lambda: self._disk_text,
-            certificate_alarm=self._claimed.tls.alarm,
+            local_alarms=[
+                LocalAlarm("disk", lambda: self._disk_text),
+                LocalAlarm("memory", lambda: self._memory_text),
+                LocalAlarm("descriptors", self._listener.alarm),
+                LocalAlarm("certificate", self._claimed.tls.alarm),
+            ],
             log_bytes=store.log_bytes,
             refusals=self._network.refusals,
             flushes_ms=self._writer.flushes_ms,
@@ -284,6 +296,7 @@ class Node:
         """Open the doors, inner ones first, and wait until it is time to stop."""
         config = self._config
         await self._network.start()
+        self._poll_resources()
         self._driver.start()
         if self._bootstrap.is_new:
             await self._default_user.found()
@@ -315,7 +328,7 @@ class Node:
     async def _close(self) -> None:
         """Close the doors, outer ones first; what was handed to the writer is still written."""
         self._status.serving = False
-        for work in (self._watching, self._comparing, self._loading, self._recording):
+        for work in (self._polling, self._watching, self._comparing, self._loading, self._recording):
             if work is not None:
                 work.cancel()
         self._listener.close()
@@ -376,11 +389,15 @@ class Node:
             return None
         return f"{free >> 20} MiB are free for {environment.path}, less than {wanted >> 20} MiB"
 
+    def _poll_resources(self) -> None:
+        """Hold publishers back early enough that consuming and deleting, which write too, still work."""
+        self._disk_text, self._memory_text = self._disk_alarm(self._environment), self._memory_alarm.poll()
+        disk = Health.LOW_ON_DISK if self._disk_text else Health(0)
+        self._core.host.shortage = disk | Health.LOW_ON_MEMORY if self._memory_text else disk
+        self._polling = asyncio.get_running_loop().call_later(POLL_S, self._poll_resources)
+
     def _look_around(self) -> None:
-        """Refuse publishes early enough that consuming and deleting, which write too, still work."""
-        self._disk_text = alarm = self._disk_alarm(self._environment)
-        self._core.frontend.set_shortage(None if alarm is None else "low on disk")
-        if alarm is not None:
+        if self._disk_text is not None:
             give_room_back(self._core.host.groups.values(), self._environment, self._writer)
         self._driver.wake()
         self._healing.look()

@@ -4,7 +4,6 @@ import random
 import secrets
 import sys
 from collections.abc import Mapping
-from typing import Final
 
 from cluster.host import HostOptions
 from cluster.ports import LogStore
@@ -12,12 +11,10 @@ from node import __version__
 from node.amqp import AmqpOptions
 from node.broker.version import NEWEST
 from node.config import Config
-from node.core import NodeCore
+from node.core import TICK_MS, NodeCore
 from node.limits import HANDED_IN_BYTES_MAX, MEMORY_SHARES
 from node.memory import usable_bytes
 from node.session.shared import SessionOptions
-
-TICK_MS: Final = 50
 
 
 def make_core(config: Config, store: LogStore, boot: int, marks: Mapping[int, int], now_ms: int) -> NodeCore:
@@ -38,7 +35,7 @@ def make_core(config: Config, store: LogStore, boot: int, marks: Mapping[int, in
         version=NEWEST,
     )
     chance = random.SystemRandom()
-    return NodeCore(
+    core = NodeCore(
         host,
         _session_options(config),
         config.shards,
@@ -47,6 +44,8 @@ def make_core(config: Config, store: LogStore, boot: int, marks: Mapping[int, in
         draw_bytes=secrets.token_bytes,
         now_ms=now_ms,
     )
+    core.names = {node: member.name for node, member in enumerate(config.members, start=1)}
+    return core
 
 
 def _session_options(config: Config) -> SessionOptions:

@@ -6,9 +6,9 @@ what sessions submit goes to the host's origin streams, what the groups apply he
 """
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
-from cluster.envelope import Envelope
+from cluster.envelope import Envelope, Health
 from cluster.host import Host, HostOptions
 from cluster.machine import StateMachine
 from cluster.ports import LogStore
@@ -17,7 +17,7 @@ from cluster.types import METADATA_GROUP, GroupId, memory_of
 from node.broker.effects import Reply
 from node.broker.queues import commands
 from node.broker.queues.machine import QueueMachine
-from node.broker.queues.memory_queues import MemoryQueueMachine
+from node.broker.queues.memory_queues import MemoryQueueMachine, decode_refusal
 from node.broker.topology import changes
 from node.broker.topology.accounts.limits import STORED_BYTES, is_reached
 from node.broker.topology.machine import TopologyMachine
@@ -29,6 +29,7 @@ from node.session.ports import Output
 from node.session.rules import creation, follow
 from node.session.shared import SessionOptions
 
+TICK_MS = 50
 DUTY_TICKS = 20
 """How often a leader compares its shard with the metadata: about once a second."""
 WEIGH_TICKS = 5
@@ -43,6 +44,7 @@ class NodeCore:
     """One node, pure. Implements `node.session.ports.NodePort`.
 
     Attributes:
+        names: of the nodes, for texts. Without a name, a node is called by its number.
         topology: the replica of the metadata.
         shards: the replicas of the shards.
         queues: all machines with queues by their group: those of the shards, and that of this node's memory.
@@ -61,6 +63,7 @@ class NodeCore:
     ) -> None:
         """Args: shards: how many there are; draw: an integer within bounds; draw_bytes: for names."""
         self.node_id = options.node
+        self.names: Mapping[int, str] = {}
         self.topology = TopologyMachine(options.node)
         self.shards = {GroupId(gid): QueueMachine(options.node) for gid in range(1, shards + 1)}
         self.queues: dict[int, QueueMachine] = dict(self.shards.items())
@@ -68,6 +71,7 @@ class NodeCore:
         machines: dict[int, StateMachine] = {METADATA_GROUP: self.topology, **self.queues}
         self.host = Host(options, store, machines, draw, now_ms)
         self.frontend = Frontend(sessions, self)
+        self.frontend.fence(self.host.leases.lapsed)
         self._reviews = Reviews(self.host.mending.entry, self.host.submit)
         self._draw_bytes = draw_bytes
         self._asked: dict[int, tuple[int, int]] = {}  # group and uid that somebody asked for, by ticket
@@ -179,6 +183,7 @@ class NodeCore:
     def tick(self, now_ms: int) -> None:
         """About 50 ms have passed."""
         self.host.tick(now_ms)
+        self._follow_cluster()
         self.frontend.tick()
         self._watch_lags()
         self._do_what_is_due()
@@ -202,6 +207,19 @@ class NodeCore:
         """What clients can be told at once, without any work of the groups."""
         return self.frontend.take_output()
 
+    def revoke_stale(self, outputs: list[Output], now_ms: int) -> list[Output]:
+        """Return outputs without the deliveries that a long pause has made stale. Call this just before they are sent.
+
+        They were made under a lease, but meanwhile other consumers may have got the same messages.
+        """
+        host = self.host
+        if now_ms - host.now_ms > TICK_MS:
+            host.set_clock(now_ms)
+        if not host.has_stalled:
+            return outputs
+        host.has_stalled = False
+        return self.frontend.revoke_deliveries(outputs)
+
     def flush(self, now_ms: int) -> Turn:
         """Everything there is to do since the last turn."""
         resets: list[int] = []
@@ -216,11 +234,26 @@ class NodeCore:
         if self.frontend.lags.levelled:
             self._tell_flows()
         outputs = self.frontend.take_output()
+        if self.host.has_stalled:
+            outputs = self.revoke_stale(outputs, now_ms)
         self.host.memory.forget_dead()
         turn = self.host.close_turn()
         turn.resets, turn.outputs = resets, outputs
         turn.more = turn.more or self.frontend.has_work
         return turn
+
+    def _follow_cluster(self) -> None:
+        """Send clients away while this node is cut off, and hold publishers back while any node is low on something."""
+        host = self.host
+        self.frontend.set_cut_off(is_cut_off=host.availability.service.is_cut_off)
+        shortages = {self.node_id: host.shortage} | host.connectivity.shortages()
+        short = next((node for node, shortage in shortages.items() if shortage), 0)
+        reason = None
+        if short:
+            reason = "low on disk" if shortages[short] & Health.LOW_ON_DISK else "low on memory"
+            reason += "" if short == self.node_id else f" on node {self.names.get(short, short)}"
+        is_low_on_memory = any(shortage & Health.LOW_ON_MEMORY for shortage in shortages.values())
+        self.frontend.set_shortage(reason, is_low_on_memory=is_low_on_memory)
 
     def _watch_lags(self) -> None:
         """Decide which queues have a level. For the shards of these queues, this node must not be a spare member."""
@@ -241,6 +274,9 @@ class NodeCore:
         for group in turn.lost:
             self._handed_over.pop(group, None)
             frontend.on_group_lost(group)
+        for group in turn.unreachable:
+            self._handed_over.pop(group, None)
+            frontend.on_group_unreachable(group)
         for group in turn.resets:
             self._asked = {ticket: asked for ticket, asked in self._asked.items() if asked[0] != group}
             frontend.on_group_reset(group)
@@ -249,6 +285,8 @@ class NodeCore:
                 for effect in effects:
                     if isinstance(effect, QueueDeleted):
                         self._drop_queue(effect.record)
+            elif group in self.host.links:
+                effects = list(map(decode_refusal, effects))
             frontend.on_effects(group, effects)
         if self._handed_over:
             self._reply_handed_over()
@@ -258,7 +296,7 @@ class NodeCore:
                 frontend.on_effects(group, (Reply(ticket, self.queues[group].state(uid)),))
             else:
                 frontend.on_barrier(ticket)
-        turn.lost, turn.resets, turn.effects, turn.passed = [], [], [], []
+        turn.lost, turn.unreachable, turn.resets, turn.effects, turn.passed = [], [], [], [], []
 
     def _reply_handed_over(self) -> None:
         for group, handed_over in list(self._handed_over.items()):

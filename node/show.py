@@ -60,6 +60,7 @@ def render(status: Json) -> str:
     parts = [
         f"{here}, version {status['version']}",
         clients,
+        *_tolerance(status),
         "",
         _table("MEMBER ID ADDRESS STATE RTT_MS", [_member(member) for member in _list(status, "members")]),
         "",
@@ -78,6 +79,14 @@ def render(status: Json) -> str:
         else ["", "no alarms"]
     )
     return "\n".join(parts)
+
+
+def _tolerance(status: Json) -> list[str]:
+    """A node of an older release does not say."""
+    count = status.get("failures_tolerated")
+    if count is None:
+        return []
+    return [f"survives the failure of {count or 'no'} more node{'' if count in (0, 1) else 's'}"]
 
 
 def _list(status: Json, key: str) -> list[Json]:

@@ -7,9 +7,9 @@ import os
 import sys
 import time
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict
-from typing import Any
+from typing import Any, NamedTuple
 
 import node
 from cluster.clock import CLOSE_MS
@@ -31,6 +31,7 @@ from node.broker.topology.records import QueueRecord
 from node.callers import is_loopback
 from node.config import Config
 from node.core import NodeCore
+from node.health import ClusterHealth
 from node.pace import each
 from node.session.grant import Identity
 from node.session.ports import FROM_AFAR
@@ -46,6 +47,13 @@ LOST_MS = 24 * 3600 * 1000
 """The alarm about lost messages stays on for this time."""
 
 
+class LocalAlarm(NamedTuple):
+    """An alarm about this node's machine. `text` says what is wrong, or returns None."""
+
+    name: str
+    text: Callable[[], str | None]
+
+
 class CoreStatus:
     """Implements `node.admin.ports.StatusSource`."""
 
@@ -55,8 +63,7 @@ class CoreStatus:
         core: NodeCore,
         login: Callable[[str, str, str], Awaitable[Identity | str]],
         *,
-        disk_alarm: Callable[[], str | None],
-        certificate_alarm: Callable[[], str | None],
+        local_alarms: Sequence[LocalAlarm],
         log_bytes: Callable[[int], int],
         refusals: Callable[[], Mapping[int, str]],
         flushes_ms: Histogram,
@@ -65,7 +72,6 @@ class CoreStatus:
 
         Args:
             login: says whose password it is, or why it is refused. It is slow.
-            disk_alarm, certificate_alarm: what is wrong, or None.
             log_bytes: of a group.
             refusals: why there will be no link to a peer, by peer, as it goes on after the peer's name.
             flushes_ms: how long the disk takes to make a record durable.
@@ -73,16 +79,15 @@ class CoreStatus:
         self._config = config
         self._core = core
         self._login = login
-        self._disk_alarm = disk_alarm
-        self._certificate_alarm = certificate_alarm
+        self._local_alarms = local_alarms
         self._log_bytes = log_bytes
         self._refusals = refusals
         self._flushes_ms = flushes_ms
         self._started_s = time.monotonic()
         self._names = {index: peer.name for index, peer in enumerate(config.members, start=1)}
+        self._health = ClusterHealth(core.host, self._names)
         self._leaderless: dict[int, int] = {}
-        self._disk_since_ms = 0
-        self._certificate_since_ms = 0
+        self._local_since_ms: dict[str, int] = {}
         self._healing_since_ms = 0
         self._full_since_ms = 0
         self._lead_since_ms = 0
@@ -109,11 +114,12 @@ class CoreStatus:
             connections=core.frontend.connection_count,
             channels=core.frontend.channel_count,
             uptime_s=int(time.monotonic() - self._started_s),
+            failures_tolerated=core.host.availability.failures_tolerated(),
         )
 
     def _members(self) -> Iterator[MemberStatus]:
         for index, peer in enumerate(self._config.members, start=1):
-            is_up = index == self._core.node_id or self._core.host.peers[index].up
+            is_up = index == self._core.node_id or index in self._core.host.connectivity.contacts
             yield MemberStatus(index, peer.name, str(peer.address), is_up)
 
     def _shard(self, group: Group, queues: int) -> ShardStatus:
@@ -153,9 +159,9 @@ class CoreStatus:
         return [*self._alarms(), *self._time_alarms()]
 
     def attention(self) -> dict[str, Any]:
-        """What the other nodes tell people of this one: its alarms, and the copies of its shards that are behind."""
+        """What the other nodes tell people of this one: its alarms, its broken links, and replicas that are behind."""
         # How far a node is that does not answer, nobody knows.
-        up = [self._names[node] for node, peer in self._core.host.peers.items() if peer.up]
+        up = [self._names[node] for node in self._core.host.connectivity.contacts]
         behind = [
             {"group": gid, "node": replica.node, "lag": replica.lag}
             for gid, group in self._core.host.groups.items()
@@ -163,7 +169,8 @@ class CoreStatus:
             for replica in self._replicas(group)
             if replica.lag and replica.node in up
         ]
-        return {"alarms": [asdict(alarm) for alarm in self.alarms()], "behind": behind}
+        alarms = [asdict(alarm) for alarm in self.alarms()]
+        return {"alarms": alarms, "behind": behind, "partitions": self._health.partitions()}
 
     def _time_alarms(self) -> Iterator[AlarmStatus]:
         host = self._core.host
@@ -187,22 +194,21 @@ class CoreStatus:
 
     def _alarms(self) -> Iterator[AlarmStatus]:
         now = self._core.host.now_ms
+        yield from self._health.alarms()
         yield from self._leaderless_alarms(now)
         yield from self._healing(now)
         for found in self._core.host.comparison.disagreements:
             yield AlarmStatus("replicas_differ", self.tell(found), found.since_ms)
         yield from self._damaged()
-        disk = self._disk_alarm()
-        self._disk_since_ms = (self._disk_since_ms or now) if disk else 0
-        if disk:
-            yield AlarmStatus("disk", disk, self._disk_since_ms)
-        certificate = self._certificate_alarm()
-        self._certificate_since_ms = (self._certificate_since_ms or now) if certificate else 0
-        if certificate:
-            yield AlarmStatus("certificate", certificate, self._certificate_since_ms)
-        yield from self._memory(now)
+        for name, ask in self._local_alarms:
+            if text := ask():
+                yield AlarmStatus(name, text, self._local_since_ms.setdefault(name, now))
+            else:
+                self._local_since_ms.pop(name, None)
+        if "memory" not in self._local_since_ms:
+            yield from self._unfinished_messages(now)
 
-    def _memory(self, now_ms: int) -> Iterator[AlarmStatus]:
+    def _unfinished_messages(self, now_ms: int) -> Iterator[AlarmStatus]:
         frontend = self._core.frontend
         waiting = frontend.waiting_count
         self._full_since_ms = (self._full_since_ms or now_ms) if waiting else 0
@@ -293,14 +299,14 @@ class CoreStatus:
 
     def _leaderless_alarms(self, now: int) -> Iterator[AlarmStatus]:
         """One for all groups that lack the same voters."""
-        peers = self._core.host.peers
+        peers, contacts = self._core.host.peers, self._core.host.connectivity.contacts
         lacking: dict[str, list[int]] = {}
         for gid, group in self._core.host.groups.items():
             if group.raft.leader:
                 self._leaderless.pop(gid, None)
             elif now - self._leaderless.setdefault(gid, now) > LEADERLESS_MS_MAX:
                 voters = group.raft.configuration.voters
-                down = [self._names[voter] for voter in voters if voter in peers and not peers[voter].up]
+                down = [self._names[voter] for voter in voters if voter in peers and voter not in contacts]
                 lacking.setdefault(", ".join(down) or "none", []).append(gid)
         for down_names, gids in lacking.items():
             which = f"groups {', '.join(map(str, gids))} have" if len(gids) > 1 else f"group {gids[0]} has"
@@ -330,21 +336,14 @@ class CoreStatus:
         if any(group.raft.in_doubt for group in self._core.host.groups.values()):
             # A rolling restart must not go on to the next node while this one cannot stand in for it.
             return "gets back from the other nodes what its disk has lost"
-        refusals = self._refusals()
-        reached = 1 + sum([peer.up for peer in self._core.host.peers.values()])
-        if not refusals or reached > len(self._names) // 2:
-            return None
-        return "; ".join([f"node {self._names[node]} {why}" for node, why in refusals.items()])
+        host, refusals = self._core.host, self._refusals()
+        if refusals and not host.connectivity.has_majority(host.options.nodes):
+            return "; ".join([f"node {self._names[node]} {why}" for node, why in refusals.items()])
+        return self._health.unready_reason()
 
     def unstoppable_reason(self) -> str | None:
         """None if the others keep a majority without this node, or if it gives them none."""
-        peers = self._core.host.peers
-        for group in self._core.host.groups.values():
-            voters = group.raft.configuration.voters
-            away = [self._names[voter] for voter in voters if voter in peers and not peers[voter].up]
-            if away and self._core.node_id in voters and len(voters) - len(away) == len(voters) // 2 + 1:
-                return f"without this node there is no majority until {', '.join(away)} is back"
-        return None
+        return self._health.unstoppable_reason()
 
     def metrics(self) -> list[Metric]:
         """Counters and gauges of the node's parts."""

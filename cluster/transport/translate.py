@@ -13,7 +13,9 @@ from cluster.envelope import (
     Envelope,
     Expect,
     Found,
+    Health,
     Rare,
+    Report,
     SnapshotAccept,
     SnapshotOffer,
     SnapshotPart,
@@ -43,12 +45,15 @@ def to_bytes(envelope: Envelope) -> bytes:
         else:
             _WRITERS[message.KIND](made, message)
     for batch in envelope.batches:
-        out.batches.add(group=batch.group)
+        out.batches.add(group=batch.group, pending_from=batch.pending_from)
         data.append(batch.data)
     for expect in envelope.expects:
-        out.expects.add(group=expect.group, term=expect.term, epoch=expect.epoch, seq=expect.seq)
+        _write_expect(out.expects, expect)
     for said in envelope.rare:
-        _write_rare(out.rare.add(), said, data)
+        if isinstance(said, Report):
+            _write_report(out.reports, said)
+        else:
+            _write_rare(out.rare.add(), said, data)
     return join(frame, data)
 
 
@@ -67,8 +72,8 @@ def from_bytes(raw: bytes, *, sender: int, boot: int, receiver: int) -> Envelope
             boot,
             made.to_boot,
             [(m.group, _read_message(m, sender, receiver, take)) for m in made.messages],
-            [Batch(m.group, take()) for m in made.batches] if made.batches else [],
-            [Expect(m.group, m.term, m.epoch, m.seq) for m in made.expects] if made.expects else [],
+            [Batch(m.group, take(), m.pending_from) for m in made.batches] if made.batches else [],
+            [_read_expect(m) for m in made.expects] if made.expects else [],
             [_read_rare(m, take) for m in made.rare] if made.rare else [],
             made.mark,
             made.clock_ms,
@@ -77,7 +82,37 @@ def from_bytes(raw: bytes, *, sender: int, boot: int, receiver: int) -> Envelope
         raise ValueError("a frame with less data than it names") from error
     if data:
         raise ValueError("a frame with more data than it names")
+    if made.reports:
+        envelope.rare += map(_read_report, made.reports)
     return envelope
+
+
+def _write_expect(out: Any, expect: Expect) -> None:
+    group, term, epoch, seq, replies, origin = expect
+    made = out.add(group=group, term=term, epoch=epoch, seq=seq, origin=origin)
+    for replied, content in replies:
+        made.replies.add(seq=replied, content=content)
+
+
+def _read_expect(m: pb.Expect) -> Expect:
+    replies = tuple([(reply.seq, reply.content) for reply in m.replies]) if m.replies else ()
+    return Expect(m.group, m.term, m.epoch, m.seq, replies, m.origin)
+
+
+def _write_report(out: Any, report: Report) -> None:
+    made = out.add(echo_ms=report.echo_ms, contacts=report.contacts, health=report.health)
+    for node, health in report.shortages:
+        made.shortages.add(node=node, health=health)
+
+
+def _read_report(m: pb.Report) -> Report:
+    shortages = tuple([(each.node, _health(each.health)) for each in m.shortages])
+    return Report(m.echo_ms, tuple(m.contacts), _health(m.health), shortages)
+
+
+def _health(bits: int) -> Health:
+    """Bits of a newer release are passed over."""
+    return Health(bits & sum(Health))
 
 
 # -- rare messages: most have the field names of their values; those with entries or a position do not -------------

@@ -83,7 +83,7 @@ class Answer(_message.Message):
     def __init__(self, node: _Optional[int] = ..., boot: _Optional[int] = ..., refusal: _Optional[str] = ..., remembered_mark: _Optional[int] = ..., remembered_boot: _Optional[int] = ..., store: _Optional[str] = ..., founding: _Optional[str] = ..., founders: _Optional[_Iterable[str]] = ..., version: _Optional[int] = ...) -> None: ...
 
 class Envelope(_message.Message):
-    __slots__ = ("to_boot", "messages", "batches", "expects", "mark", "clock_ms", "rare")
+    __slots__ = ("to_boot", "messages", "batches", "expects", "mark", "clock_ms", "rare", "reports")
     TO_BOOT_FIELD_NUMBER: _ClassVar[int]
     MESSAGES_FIELD_NUMBER: _ClassVar[int]
     BATCHES_FIELD_NUMBER: _ClassVar[int]
@@ -91,6 +91,7 @@ class Envelope(_message.Message):
     MARK_FIELD_NUMBER: _ClassVar[int]
     CLOCK_MS_FIELD_NUMBER: _ClassVar[int]
     RARE_FIELD_NUMBER: _ClassVar[int]
+    REPORTS_FIELD_NUMBER: _ClassVar[int]
     to_boot: int
     messages: _containers.RepeatedCompositeFieldContainer[Rpc]
     batches: _containers.RepeatedCompositeFieldContainer[Batch]
@@ -98,7 +99,28 @@ class Envelope(_message.Message):
     mark: int
     clock_ms: int
     rare: _containers.RepeatedCompositeFieldContainer[Rare]
-    def __init__(self, to_boot: _Optional[int] = ..., messages: _Optional[_Iterable[_Union[Rpc, _Mapping]]] = ..., batches: _Optional[_Iterable[_Union[Batch, _Mapping]]] = ..., expects: _Optional[_Iterable[_Union[Expect, _Mapping]]] = ..., mark: _Optional[int] = ..., clock_ms: _Optional[int] = ..., rare: _Optional[_Iterable[_Union[Rare, _Mapping]]] = ...) -> None: ...
+    reports: _containers.RepeatedCompositeFieldContainer[Report]
+    def __init__(self, to_boot: _Optional[int] = ..., messages: _Optional[_Iterable[_Union[Rpc, _Mapping]]] = ..., batches: _Optional[_Iterable[_Union[Batch, _Mapping]]] = ..., expects: _Optional[_Iterable[_Union[Expect, _Mapping]]] = ..., mark: _Optional[int] = ..., clock_ms: _Optional[int] = ..., rare: _Optional[_Iterable[_Union[Rare, _Mapping]]] = ..., reports: _Optional[_Iterable[_Union[Report, _Mapping]]] = ...) -> None: ...
+
+class Report(_message.Message):
+    __slots__ = ("echo_ms", "contacts", "health", "shortages")
+    ECHO_MS_FIELD_NUMBER: _ClassVar[int]
+    CONTACTS_FIELD_NUMBER: _ClassVar[int]
+    HEALTH_FIELD_NUMBER: _ClassVar[int]
+    SHORTAGES_FIELD_NUMBER: _ClassVar[int]
+    echo_ms: int
+    contacts: _containers.RepeatedScalarFieldContainer[int]
+    health: int
+    shortages: _containers.RepeatedCompositeFieldContainer[Shortage]
+    def __init__(self, echo_ms: _Optional[int] = ..., contacts: _Optional[_Iterable[int]] = ..., health: _Optional[int] = ..., shortages: _Optional[_Iterable[_Union[Shortage, _Mapping]]] = ...) -> None: ...
+
+class Shortage(_message.Message):
+    __slots__ = ("node", "health")
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    HEALTH_FIELD_NUMBER: _ClassVar[int]
+    node: int
+    health: int
+    def __init__(self, node: _Optional[int] = ..., health: _Optional[int] = ...) -> None: ...
 
 class Rare(_message.Message):
     __slots__ = ("offer", "accept", "part", "part_reply", "sum", "wanted", "found", "anew")
@@ -311,22 +333,36 @@ class SnapshotMeta(_message.Message):
     def __init__(self, index: _Optional[int] = ..., term: _Optional[int] = ..., ts: _Optional[int] = ..., configuration: _Optional[_Union[Configuration, _Mapping]] = ..., machine_version: _Optional[int] = ...) -> None: ...
 
 class Batch(_message.Message):
-    __slots__ = ("group",)
+    __slots__ = ("group", "pending_from")
     GROUP_FIELD_NUMBER: _ClassVar[int]
+    PENDING_FROM_FIELD_NUMBER: _ClassVar[int]
     group: int
-    def __init__(self, group: _Optional[int] = ...) -> None: ...
+    pending_from: int
+    def __init__(self, group: _Optional[int] = ..., pending_from: _Optional[int] = ...) -> None: ...
 
 class Expect(_message.Message):
-    __slots__ = ("group", "term", "epoch", "seq")
+    __slots__ = ("group", "term", "epoch", "seq", "replies", "origin")
     GROUP_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
     EPOCH_FIELD_NUMBER: _ClassVar[int]
     SEQ_FIELD_NUMBER: _ClassVar[int]
+    REPLIES_FIELD_NUMBER: _ClassVar[int]
+    ORIGIN_FIELD_NUMBER: _ClassVar[int]
     group: int
     term: int
     epoch: int
     seq: int
-    def __init__(self, group: _Optional[int] = ..., term: _Optional[int] = ..., epoch: _Optional[int] = ..., seq: _Optional[int] = ...) -> None: ...
+    replies: _containers.RepeatedCompositeFieldContainer[BatchReply]
+    origin: int
+    def __init__(self, group: _Optional[int] = ..., term: _Optional[int] = ..., epoch: _Optional[int] = ..., seq: _Optional[int] = ..., replies: _Optional[_Iterable[_Union[BatchReply, _Mapping]]] = ..., origin: _Optional[int] = ...) -> None: ...
+
+class BatchReply(_message.Message):
+    __slots__ = ("seq", "content")
+    SEQ_FIELD_NUMBER: _ClassVar[int]
+    CONTENT_FIELD_NUMBER: _ClassVar[int]
+    seq: int
+    content: bytes
+    def __init__(self, seq: _Optional[int] = ..., content: _Optional[bytes] = ...) -> None: ...
 
 class SnapshotOffer(_message.Message):
     __slots__ = ("group", "term", "meta", "transfer")

@@ -71,6 +71,8 @@ def _families(status: NodeStatus) -> list[Family]:
     here = status.node
     return [
         _gauge("ready", "1 if the node serves clients.", [], [([], float(status.is_ready))]),
+        _gauge("failures_tolerated", "How many more nodes may fail now while all queues go on.", [],
+               [([], status.failures_tolerated)]),
         _gauge("uptime_seconds", "Seconds since the node started.", [], [([], status.uptime_s)]),
         _gauge("connections", "Open client connections.", [], [([], status.connections)]),
         _gauge("channels", "Open channels.", [], [([], status.channels)]),

@@ -79,7 +79,11 @@ class AlarmStatus:
 
 @dataclass(slots=True, frozen=True)
 class NodeStatus:
-    """The answer of `/status`, without the queues."""
+    """The answer of `/status`, without the queues.
+
+    Args:
+        failures_tolerated: how many more nodes may fail now, whichever they are, while all queues go on.
+    """
 
     node: str
     pid: int
@@ -93,6 +97,7 @@ class NodeStatus:
     connections: int
     channels: int
     uptime_s: int
+    failures_tolerated: int = 0
 
 
 @dataclass(slots=True, frozen=True)
@@ -124,11 +129,10 @@ class StatusSource(Protocol):
         """At most `count` queues from the `start`-th in the order of vhost and name."""
 
     def unready_reason(self) -> str | None:
-        """None if the node serves clients: its listeners are open, its store answers, and no peers shut it out.
+        """None if the node serves clients: its listeners are open, and it reaches a majority and the groups' leaders.
 
-        A peer that is away does not count: a node that waits for others to be ready would keep them from becoming
-        ready. But a node is not ready while it gets back what its disk has lost. It is not ready either if peers refuse
-        to talk to it and it has no majority without them.
+        Whether peers are ready does not count, so that nodes can start in any order. A node is not ready either while
+        it gets back what its disk has lost.
         """
 
     def unstoppable_reason(self) -> str | None:

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
+from cluster.envelope import Health
 from node import __version__
 from node.amqp.handshake import AmqpOptions
 from node.core import NodeCore
@@ -60,6 +61,7 @@ class Process:
     def row(self) -> Row:
         """What is to be told now."""
         frontend, disk_free_bytes = self._core.frontend, self._disk_free_bytes()
+        shortage = self._core.host.shortage
         return {
             "name": self._name,
             "type": "disc",
@@ -73,10 +75,10 @@ class Process:
             "sockets_used": frontend.connection_count,
             "mem_limit": self._memory_bytes_max,
             "mem_used": resident_bytes(),
-            "mem_alarm": frontend.waiting_count > 0,
+            "mem_alarm": frontend.waiting_count > 0 or Health.LOW_ON_MEMORY in shortage,
             "disk_free_limit": self._disk_bytes_min,
             "disk_free": disk_free_bytes,
-            "disk_free_alarm": disk_free_bytes < self._disk_bytes_min,
+            "disk_free_alarm": Health.LOW_ON_DISK in shortage,
             "proc_total": threads_max(resource.getrlimit(resource.RLIMIT_NPROC)[0]),
             "proc_used": sum(1 for _ in (_PROC / "task").iterdir()),
             "processors": os.cpu_count() or 1,

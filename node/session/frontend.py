@@ -10,7 +10,7 @@ turn depends on its runs and effects, and not on the number of connections.
 from typing import TYPE_CHECKING
 
 from cluster.types import METADATA_GROUP, memory_of
-from node.broker.effects import AskedBack, Cancelled, Deliver, Probed, Reply, Rewound
+from node.broker.effects import AskedBack, Cancelled, Deliver, Probed, Refused, Reply, Rewound
 from node.broker.queues import commands
 from node.broker.topology.news import LimitsChanged, QueueDeleted, UserChanged, VhostDeleted
 from node.broker.topology.records import Scope
@@ -22,12 +22,16 @@ from node.session.ports import Close, NodePort, Output, Write
 from node.session.shared import SessionOptions, Shared
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
+    from collections.abc import Callable, Container, Iterable, Mapping
 
     from node.session.client import ClientSession
     from node.session.opening import CatchUp
     from node.session.tickets import Waiter
     from node.session.traffic import Ledger
+
+CUT_OFF = "the node is cut off from its cluster; connect to another node"
+LOST_PLACE = "the node lost its place in the cluster; connect again"
+_ALL_REFUSED = Refused(((0, 1 << 32),))
 
 
 class Frontend:
@@ -38,7 +42,7 @@ class Frontend:
         node: answers what the sessions ask of the node.
     """
 
-    __slots__ = ("_node", "_sessions", "_shared", "lags", "letters")
+    __slots__ = ("_is_cut_off", "_node", "_sessions", "_shared", "lags", "letters")
 
     def __init__(self, options: SessionOptions, node: NodePort) -> None:
         self._node = node
@@ -46,6 +50,7 @@ class Frontend:
         self.lags = self._shared.lags
         self.letters = Outlets(self._shared)
         self._sessions = self._shared.sessions
+        self._is_cut_off = False
 
     # The shell's side: sockets and time
 
@@ -70,7 +75,12 @@ class Frontend:
         session = self._sessions[conn] = speaks(
             self._shared, conn, peer=peer, is_loopback=loopback, certified_user=certified_user
         )
-        session.look(self._node.now_ms())
+        if self._is_cut_off and not session.is_inner:
+            # Before the handshake: some clients take an end during the login for a wrong password, and give up.
+            self.disconnect(conn)
+            self._shared.outputs.append(Close(conn))
+        else:
+            session.look(self._node.now_ms())
 
     def disconnect(self, conn: int) -> None:
         """End the session of a socket that is gone, for whatever reason. The shell also calls this after a Close."""
@@ -142,9 +152,29 @@ class Frontend:
         if session is not None:
             session.login_result(answer)
 
-    def set_shortage(self, reason: str | None) -> None:
-        """Stop reading from publishers, because the node is short of something. None: read from them again."""
+    def set_shortage(self, reason: str | None, *, is_low_on_memory: bool = False) -> None:
+        """Stop reading from publishers, because a node is short of something. None: read from them again."""
+        self._shared.pressure.is_low_on_memory = is_low_on_memory
         self._shared.pressure.set_shortage(reason)
+
+    def set_cut_off(self, *, is_cut_off: bool) -> None:
+        """While the node is cut off from its cluster, it has no clients: they are closed with 320, or refused."""
+        self._is_cut_off = is_cut_off
+        if is_cut_off and self._sessions:
+            self.close_all(CUT_OFF)
+
+    def fence(self, groups: "Container[int]") -> None:
+        """Deliver no message of a group while it is among these. The caller keeps them up to date."""
+        self._shared.locator.fenced = groups
+
+    def revoke_deliveries(self, outputs: list[Output]) -> list[Output]:
+        """Return outputs without what is written to clients that consume. These clients are closed with 320."""
+        sessions = [self._sessions.get(output.conn) for output in outputs if isinstance(output, Write)]
+        revoked = {
+            each.conn: each for each in sessions if each is not None and each.consumes and not each.ended
+        }
+        self._force(revoked.values(), LOST_PLACE)
+        return [output for output in outputs if not (isinstance(output, Write) and output.conn in revoked)]
 
     def set_full(self, limits: "Mapping[str, int]") -> None:
         """Stop reading from the publishers of these vhosts. Args: limits: how many bytes each of them may store."""
@@ -170,7 +200,7 @@ class Frontend:
         self._force([self._sessions[conn]] if conn in self._sessions else [], text)
 
     def close_all(self, text: str) -> None:
-        """Close every connection with 320, because the node stops."""
+        """Close every connection with 320, because the node stops or is cut off."""
         self.lags.release_all()  # without its confirm, a publisher would send a stored message again
         self._force(self._sessions.values(), text)
 
@@ -277,12 +307,17 @@ class Frontend:
         for session in self._sessions.values():
             if (group == METADATA_GROUP and session.may_own) or session.is_known_to(group):
                 found[session.id] = session
-        self._force(found.values(), "the node lost its place in the cluster; connect again")
+        self._force(found.values(), LOST_PLACE)
 
     def on_group_lost(self, group: int) -> None:
         """Drop all questions to a memory group: its node has ended, and its queues are gone."""
         for waiter in self._shared.tickets.take_group(group):
             waiter.answered(0)
+
+    def on_group_unreachable(self, group: int) -> None:
+        """Give up all commands for a memory group that may still have its queues: no message counts as stored."""
+        for waiter in self._shared.tickets.take_group(group):
+            waiter.answered(_ALL_REFUSED)
 
     # Output
 

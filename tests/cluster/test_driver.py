@@ -52,6 +52,9 @@ class RecordingCore:
         outputs, self.outputs = self.outputs, []
         return outputs
 
+    def revoke_stale(self, outputs: list[str], now_ms: int) -> list[str]:
+        return [output for output in outputs if output != "stale"]
+
     def flush(self, now_ms: int) -> Turn:
         self._record("flush")
         return self.turns.pop(0) if self.turns else Turn(0)
@@ -154,18 +157,35 @@ def test_clients_are_told_what_is_at_hand_before_the_groups_work(turns: int) -> 
     assert asyncio.run(run()) == (["carry out ['x']", *["send [2]"] * turns], ["flush"] * turns)
 
 
+def test_outputs_that_a_pause_has_made_stale_are_not_carried_out() -> None:
+    async def run() -> list[str]:
+        core = RecordingCore()
+        core.outputs, core.turns = ["stale", "x"], [Turn(1, outputs=["y", "stale"])]
+        shells = Shells(core)
+        shells.driver.wake()
+        await asyncio.sleep(0)
+        return shells.done
+
+    assert asyncio.run(run()) == ["carry out ['x']", "carry out ['y']"]
+
+
 def test_commits_of_what_was_written_are_looked_after_until_they_came() -> None:
     async def run() -> list[str]:
         core = RecordingCore()
         core.news = False
         core.turns = [Turn(1), Turn(2, [GroupWrite(1)]), Turn(3, [GroupWrite(1)])]
         core.late = [True, True, False]
+        loop, now_s = asyncio.get_running_loop(), 0.0
+        loop.time = lambda: now_s  # however busy the machine is
         driver = Shells(core).driver
         for _ in range(3):
             driver.wake()
             await asyncio.sleep(0)
             await asyncio.sleep(0)
-        await asyncio.sleep(LATE_S * 6)
+        for _ in range(6):
+            now_s += LATE_S
+            await asyncio.sleep(0)
+            await asyncio.sleep(0)
         return core.calls
 
     assert asyncio.run(run()) == ["flush"] * 3 + ["late?"] * 3

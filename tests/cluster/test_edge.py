@@ -140,7 +140,10 @@ def test_batch_is_taken_from_its_own_process_only(peers: Peers) -> None:
     for group, data, text in (
         (1, b"", "without a head"),
         (9, peers.batch(peers.member, boot), "there is no group 9"),
-        (MEMORY_GROUP + peers.member, peers.batch(peers.member, boot), "there is no group"),
+        (MEMORY_GROUP + peers.member, peers.batch(peers.member, boot), "for its own memory"),
+        (MEMORY_GROUP + 9, peers.batch(peers.member, boot), "there is no group"),
+        (MEMORY_GROUP + peers.other, peers.batch(peers.other, boot), "from another process"),
+        (MEMORY_GROUP + peers.leader, peers.batch(peers.leader, boot), "from another process"),
         (1, peers.batch(peers.other, boot), "from another process"),
         (1, peers.batch(peers.member, boot + 1), "from another process"),
         (1, peers.batch(peers.member, boot, b"odd"), "does not know"),
@@ -161,6 +164,8 @@ def test_expect_of_what_was_never_sent_is_senseless(peers: Peers) -> None:
         (Expect(MEMORY_GROUP + peers.other, 0, epoch, 1), "is not the memory of node"),
         (Expect(MEMORY_GROUP + 9, 0, epoch, 1), "is not the memory of node"),
         (Expect(MEMORY_GROUP + peers.leader, 0, epoch, 1 << 20), "had no batch"),
+        (Expect(MEMORY_GROUP + peers.other, 0, epoch, 1 << 20, (), peers.member), "had no batch"),
+        (Expect(MEMORY_GROUP + peers.leader, 0, epoch, 1, (), 9), "passed on to node 9"),
     ):
         envelope = peers.said(peers.leader, peers.member)
         envelope.expects = [expect]

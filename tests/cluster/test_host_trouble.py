@@ -64,15 +64,16 @@ class CountingMachine:
 
 
 class OneHost:
-    """Node 1 of two, the only voter of its one group, so that it leads by itself."""
+    """Node 1 of two, the only voter of the metadata and of its one shard, so that it leads by itself."""
 
     def __init__(self) -> None:
         self.disk = Disk()
+        self.disk.form(0, Configuration((1,), (2,)))
         self.disk.form(1, Configuration((1,), (2,)))
         self.now_ms = START_MS
         self.machine = CountingMachine()
         self.memory = CountingMachine()
-        machines = {GroupId(1): self.machine, GroupId(MEMORY_GROUP + 1): self.memory}
+        machines = {0: CountingMachine(), 1: self.machine, MEMORY_GROUP + 1: self.memory}
         options = HostOptions(1, (1, 2), boot=START_MS, election_ticks=4)
         self.host = Host(options, self.disk, machines, random.Random(1).randint, START_MS)  # type: ignore[arg-type]
         self.lost: list[int] = []
@@ -107,7 +108,7 @@ class OneHost:
         stream = OriginStream(2, 1, START_MS << 16)
         stream.submit((b"x",))
         batch = stream.form(1)[0]
-        self.host.receive(Envelope(2, START_MS, START_MS, batches=[_batch(1, batch.data)]))
+        self.host.receive(Envelope(2, START_MS, START_MS, batches=[_batch(0, batch.data), _batch(1, batch.data)]))
         self.run(500)
         assert (2, START_MS << 16) in self.group.origins.alive()
 

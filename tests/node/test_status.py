@@ -31,8 +31,7 @@ def status_of(cluster: SimCluster, node: int, refusals: Mapping[int, str]) -> Co
         config,
         cluster.cores[node],
         identify,
-        disk_alarm=lambda: None,
-        certificate_alarm=lambda: None,
+        local_alarms=[],
         log_bytes=lambda _group: 0,
         refusals=lambda: refusals,
         flushes_ms=Histogram(LATENCIES_MS),
@@ -44,19 +43,20 @@ def status_of(cluster: SimCluster, node: int, refusals: Mapping[int, str]) -> Co
 @pytest.mark.parametrize(
     ("up", "refusals", "reason"),
     [
-        ((), {}, None),  # the first of a cluster that starts: nobody else would come if it were not ready
+        ((), {}, "has no majority: it does not reach n2, n3"),
         ((2,), {3: "says no"}, None),  # the odd one out is node 3
         ((), {2: "says no"}, "node n2 says no"),
         ((), {2: "says no", 3: "too"}, "node n2 says no; node n3 too"),
     ],
 )
-def test_node_is_not_ready_when_refusals_leave_it_no_majority(
+def test_node_is_not_ready_without_a_majority(
     up: tuple[int, ...], refusals: dict[int, str], reason: str | None
 ) -> None:
-    """A node that its peers shut out serves nobody; one whose peers are away may be the first to start."""
+    """If peers shut the node out, their reasons are its reason."""
     cluster = SimCluster(1, shards=1)
-    for node, peer in cluster.cores[1].host.peers.items():
-        peer.up = node in up
+    for node in {2, 3}.difference(up):
+        cluster.crash(node)
+    cluster.world.run(until_ms=cluster.world.now_ms + 2_000)
     assert status_of(cluster, 1, refusals).unready_reason() == reason
 
 
@@ -203,6 +203,7 @@ def test_groups_without_a_leader_are_one_alarm() -> None:
     assert status.alarms() == []
     cluster.world.run(until_ms=cluster.world.now_ms + LEADERLESS_MS_MAX + 100)
     assert [alarm.text for alarm in status.alarms()] == [
+        "this node has no majority: it does not reach n2, n3; it sends its clients to other nodes",
         "groups 0, 1, 2, 3 have no leader; voters that cannot be reached: n2, n3"
     ]
 
@@ -219,7 +220,7 @@ def test_leader_tells_which_copies_are_behind_once_their_node_is_back() -> None:
         node for node, core in cluster.cores.items() if core.host.groups[1].raft.is_leader and node != old
     )
     status = status_of(cluster, new, {})
-    assert status.attention() == {"alarms": [], "behind": []}
-    cluster.cores[new].host.peers[old].up = True
+    assert status.attention() == {"alarms": [], "behind": [], "partitions": []}
+    cluster.cores[new].peer_up(old, world.nodes[old].boot, world.nodes[old].version)
     (behind,) = [each for each in status.attention()["behind"] if each["group"] == 1]
     assert (behind["node"], behind["lag"] > 0) == (f"n{old}", True)

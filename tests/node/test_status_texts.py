@@ -14,6 +14,7 @@ class Core:
 
     def __init__(self, topology: Topology) -> None:
         self.topology = topology.machine
+        self.host = None
 
 
 async def nobody(_user: str, _password: str, _address: str) -> bool:
@@ -30,8 +31,7 @@ def status(topology: Topology) -> CoreStatus:
         config,
         core,
         nobody,
-        disk_alarm=lambda: None,
-        certificate_alarm=lambda: None,
+        local_alarms=[],
         log_bytes=lambda group: 0,
         refusals=dict,
         flushes_ms=Histogram(LATENCIES_MS),

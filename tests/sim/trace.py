@@ -8,6 +8,7 @@ from cluster.envelope import (
     Anew,
     Envelope,
     Rare,
+    Report,
     SnapshotAccept,
     SnapshotOffer,
     SnapshotPart,
@@ -80,6 +81,8 @@ def _rare(said: Rare) -> str:
             return f"g{said.group}:part({said.index},{said.number})"
         case SnapshotPartReply():
             return f"g{said.group}:parted({said.number},{said.ok})"
+        case Report():
+            return f"report({list(said.contacts)},{said.health.value})"
         case Anew():
             return "agrees" if said.is_consent else "asks to begin anew"
         case _:

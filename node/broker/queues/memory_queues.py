@@ -1,14 +1,35 @@
-"""The queue machine of a memory group. Other nodes ask by a command whether it has a queue.
+"""The queue machine of a memory group. Other nodes publish to it, and ask by a command whether it has a queue.
 
-Only the owner of the group hears the replies of this machine. So a question of another node becomes an effect, and the
-owner answers by a command into the memory group of the node that asked (see `node.core`).
+Only the owner of the group hears the replies of this machine. Another node learns that its commands were carried out,
+and which of its messages were refused. Its question becomes an effect, and the owner answers by a command into the
+memory group of the node that asked (see `node.core`).
 """
 
-from cluster.machine import Meta
-from node.broker.effects import Probed, QueueState, Refusal, Reply
+import struct
+from itertools import chain
+
+from cluster.machine import Meta, RemoteReply
+from node.broker.effects import GetResult, Probed, QueueState, Refusal, Refused, Reply
 from node.broker.queues import commands_read
 from node.broker.queues.commands import CommandKind
+from node.broker.queues.intake import merged
 from node.broker.queues.machine import QueueMachine
+from node.broker.queues.sources import Range
+
+_NUMBER = struct.Struct(">Q")
+
+
+def encode_refusal(ticket: int, refused: Refused) -> RemoteReply:
+    """Make the reply for a publisher on another node."""
+    return RemoteReply(b"".join(map(_NUMBER.pack, [ticket, *chain.from_iterable(refused.ranges)])))
+
+
+def decode_refusal(reply: RemoteReply) -> Reply:
+    """Read what `encode_refusal` has made. Bytes that make no sense are a reply to nothing."""
+    if len(reply.data) % (2 * _NUMBER.size) != _NUMBER.size:
+        return Reply(0, None)
+    ticket, *numbers = [number for (number,) in _NUMBER.iter_unpack(reply.data)]
+    return Reply(ticket, Refused(tuple(zip(numbers[::2], numbers[1::2], strict=True))))
 
 
 class MemoryQueueMachine(QueueMachine):
@@ -18,6 +39,9 @@ class MemoryQueueMachine(QueueMachine):
         super().__init__(local_node)
         self._handlers[CommandKind.PROBE] = self._probe
         self._handlers[CommandKind.ANSWER] = self._answer
+        self._unheard_origins: set[int] = (
+            set()
+        )  # messages of a command of theirs without a ticket were refused
 
     def idle_consumer(self, uid: int) -> tuple[int, int] | None:
         """Who would get a plain message of a queue at once and for good; see `NodePort.idle_consumer`."""
@@ -26,6 +50,24 @@ class MemoryQueueMachine(QueueMachine):
             return None
         (consumer,) = queue.consumers.values()
         return (consumer.key[1], consumer.next_id) if consumer.no_ack and consumer.is_in_service else None
+
+    def _reply_refused(self, meta: Meta, ticket: int, refused: list[Range]) -> None:
+        if meta.origin == self._local_node:
+            super()._reply_refused(meta, ticket, refused)
+            return
+        if refused:
+            self._unheard_origins.add(meta.origin)
+        self._reply(meta, ticket, Refused(merged(refused)))
+
+    def _reply(
+        self, meta: Meta, ticket: int, value: int | Refusal | Refused | GetResult | None = None
+    ) -> None:
+        if ticket and meta.origin == self._local_node:
+            self._effects.append(Reply(ticket, value))
+        elif ticket and meta.origin in self._unheard_origins:
+            self._unheard_origins.remove(meta.origin)
+            reply = encode_refusal(ticket, value if isinstance(value, Refused) else Refused(()))
+            self._effects.append(reply)  # type: ignore[arg-type]  # the memory group takes it out; no session sees it
 
     def _probe(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
         ticket, uid = commands_read.decode_pair(data, body, end)

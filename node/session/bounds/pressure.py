@@ -7,7 +7,7 @@ socket is not switched for every run.
 
 What transactions keep is bounded in the same way, but a transaction over the bound ends with an error.
 
-While the node is short of something, such as disk space, it tells so to each client that publishes, and does not read
+While any node is short of disk or memory, this one tells so to each client that publishes, and does not read
 this client until the shortage is over. Consumers that do not publish notice nothing. A vhost that stores as many bytes
 as it may is short of room in the same way, for its own clients only.
 """
@@ -33,7 +33,7 @@ class Pressure:
 
     __slots__ = (
         "_connection_bytes_max", "_full", "_is_short", "_node_bytes_max", "_outputs", "_told", "_vhosts",
-        "kept_bytes", "paused", "pending_bytes", "shortage",
+        "is_low_on_memory", "kept_bytes", "paused", "pending_bytes", "shortage",
     )  # fmt: skip
 
     def __init__(self, connection_bytes_max: int, node_bytes_max: int, outputs: list[Output]) -> None:
@@ -43,6 +43,9 @@ class Pressure:
         self._full = False
         self._told: dict[int, ClientSession] = {}  # clients that were told of the shortage
         self.shortage: str | None = None
+        self.is_low_on_memory = (
+            False  # this node or another one is; every node stores all queues and bindings
+        )
         self._vhosts: Mapping[str, int] = {}  # those that store as many bytes as they may
         self._is_short = False  # the node or a vhost is
         self.pending_bytes = 0

@@ -6,12 +6,15 @@ next slice of the run usually begins there.
 
 from typing import TYPE_CHECKING
 
+from cluster.ports import Awaited
 from node.broker.queues import commands_read
 from node.wire import codec
 from node.wire.primitives import Long
 from node.wire.records import with_header
 
 if TYPE_CHECKING:
+    from collections.abc import Container
+
     from node.broker.effects import Slice
     from node.session.ports import NodePort
 
@@ -23,12 +26,17 @@ RUNS_MAX = 1024
 
 
 class Locator:
-    """See the module. All consumers of a node share one locator."""
+    """See the module. All consumers of a node share one locator.
 
-    __slots__ = ("_entry", "_node", "_runs")
+    Attributes:
+        fenced: groups in which the node has no lease now (cluster/leases.py). Their messages wait.
+    """
+
+    __slots__ = ("_entry", "_node", "_runs", "fenced")
 
     def __init__(self, node: "NodePort") -> None:
         self._node = node
+        self.fenced: Container[int] = ()
         # By run: the offset of record 0, and the number and offset of the record after the last slice.
         self._runs: dict[tuple[int, int, int], tuple[int, int, int]] = {}
         self._entry = _NO_ENTRY  # group, index and data of the entry that was read last
@@ -52,8 +60,11 @@ class Locator:
             frame_max: the largest frame that the client takes.
 
         Raises:
+            Awaited: the group is fenced, or the entry must come from another node. Try again after a tick.
             KeyError: the entry is gone.
         """
+        if group in self.fenced:
+            raise Awaited
         index, command_offset, record, count, _, redelivered, attempts = piece
         flags = _FLAG[redelivered]
         read_group, read_index, data = self._entry

@@ -3,6 +3,7 @@
 import datetime as dt
 from typing import Any
 
+from cluster.envelope import Health
 from cluster.types import METADATA_GROUP
 from node.admin.api import refusals
 from node.admin.api.call import Call
@@ -12,7 +13,7 @@ from node.wire.properties import BasicProperties
 
 WELL = {"status": "ok"}
 ALIVENESS_QUEUE = "aliveness-test"
-SHORTAGES = ("disk", "memory")
+SHORTAGES = {"disk": Health.LOW_ON_DISK, "memory": Health.LOW_ON_MEMORY}
 """Alarms for which publishers wait."""
 UNIT_DAYS = {"days": 1.0, "weeks": 7.0, "months": 365 / 12, "years": 365.0}
 
@@ -25,24 +26,29 @@ class ClusterAlarms(Resource, path="health/checks/alarms"):
     """Whether publishers have to wait."""
 
     async def get(self, call: Call) -> dict[str, Any] | Failed:
-        """Well if no alarm is on that stops publishers."""
-        return _alarms(call, "There are alarms in effect in the cluster")
+        """Well if no node has an alarm that stops publishers."""
+        core = call.node.core
+        alarms = _own_alarms(call) + [
+            {"node": core.names[node], "resource": name}
+            for node, shortage in core.host.connectivity.shortages().items()
+            for name, resource in SHORTAGES.items()
+            if resource in shortage
+        ]
+        return _failed("There are alarms in effect in the cluster", alarms=alarms) if alarms else WELL
 
 
 class LocalAlarms(Resource, path="health/checks/local-alarms"):
-    """Whether publishers at this node have to wait."""
+    """Whether publishers have to wait for this node."""
 
     async def get(self, call: Call) -> dict[str, Any] | Failed:
-        """Well if no alarm is on that stops publishers."""
-        return _alarms(call, "There are alarms in effect on the node")
+        """Well if this node has no alarm that stops publishers."""
+        alarms = _own_alarms(call)
+        return _failed("There are alarms in effect on the node", alarms=alarms) if alarms else WELL
 
 
-def _alarms(call: Call, reason: str) -> dict[str, Any] | Failed:
+def _own_alarms(call: Call) -> list[dict[str, str]]:
     status = call.node.status.status()
-    alarms = [
-        {"node": status.node, "resource": each.name} for each in status.alarms if each.name in SHORTAGES
-    ]
-    return _failed(reason, alarms=alarms) if alarms else WELL
+    return [{"node": status.node, "resource": each.name} for each in status.alarms if each.name in SHORTAGES]
 
 
 class InService(Resource, path="health/checks/is-in-service"):
@@ -75,12 +81,11 @@ class QuorumCritical(Resource, path="health/checks/node-is-quorum-critical"):
         core = call.node.core
         if not core.host.peers:
             return WELL
-        up = {node for node, peer in core.host.peers.items() if peer.up}
         groups = [
             int(gid)
             for gid, group in core.host.groups.items()
             if core.node_id in (voters := group.raft.configuration.voters)
-            and 2 * len(up.intersection(voters)) <= len(voters)
+            and not core.host.connectivity.has_quorum(voters, without=(core.node_id,))
         ]
         if not groups:
             return WELL
