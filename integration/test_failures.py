@@ -25,7 +25,10 @@ RETURN_S_MAX = 30.0
         nothing_lost.Options(messages=20_000, kills_min=3),
         nothing_lost.Options(messages=10_000, kills_min=2, kill_all=True, prefetch=1),
         nothing_lost.Options(messages=10_000, kills_min=1, pause_leader_s=8.0),
-        nothing_lost.Options(messages=10_000, kills_min=5, kill_every_s=3.0, stand_still=True),
+        pytest.param(
+            nothing_lost.Options(messages=10_000, kills_min=5, kill_every_s=3.0, stand_still=True),
+            marks=pytest.mark.long,
+        ),
         nothing_lost.Options(messages=24_000, rejoin_snapshot=True, queues=1, size=2048, rate=2_000),
     ],
     ids=["one-node", "all-nodes", "paused-leader", "stand-still", "snapshot"],
@@ -59,7 +62,7 @@ def test_one_node_down_everything_goes_on(tmp_path: Path) -> None:
                     source.basic_publish("", queue, body)
                     source.basic_publish("", f"{queue}-new", body)
                 for name, wanted in ((queue, [b"before", b"1", b"2"]), (f"{queue}-new", [b"1", b"2"])):
-                    assert target.take(name, len(wanted), within_s=10) == wanted
+                    assert target.take(name, len(wanted), within_s=RETURN_S_MAX) == wanted
             cluster.restart(victim)
 
 

@@ -123,6 +123,7 @@ def _listener(node: Node) -> Raw:
     return client
 
 
+@pytest.mark.long
 def test_clients_that_do_not_read_are_cut_off(node: Node, stack: contextlib.ExitStack) -> None:
     """What they were sent is bounded, and who reads gets everything."""
     publisher = stack.enter_context(_publisher(node))

@@ -9,6 +9,7 @@ from integration.stories import needs_browser, play
 
 @pytest.mark.timeout(600)  # axe looks at each page four times
 @needs_browser
+@pytest.mark.long
 def test_each_page_can_be_read_in_all_looks(cluster: Cluster) -> None:
     """Light and dark, wide and narrow: nothing sticks out, and everybody can read it."""
     with shop.opened(cluster.nodes):

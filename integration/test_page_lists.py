@@ -10,6 +10,7 @@ QUEUES = 5000
 
 @pytest.mark.timeout(300)
 @needs_browser
+@pytest.mark.long
 def test_people_use_long_lists(cluster: Cluster) -> None:
     """A list is there in less than a second, and all that a search finds can be saved as a file."""
     node = cluster.nodes[0]

@@ -9,6 +9,7 @@ from integration.stories import needs_browser, play
 
 @pytest.mark.timeout(300)  # axe looks at the pages, each in three looks
 @needs_browser
+@pytest.mark.long
 def test_people_see_which_queue_waits(cluster: Cluster) -> None:
     """They find the queue with the oldest message."""
     node = cluster.nodes[0]

@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 import grpc
+import pytest
 
 from cluster.envelope import Batch, Envelope, Expect
 from cluster.raft.rpc import TimeoutNow
@@ -200,6 +201,7 @@ def test_an_impostor_at_the_address_of_a_node_gains_nothing(cluster: Cluster) ->
     assert wait_for(lambda: all(member["is_up"] for member in caller.status()["members"]), 20)
 
 
+@pytest.mark.long
 def test_a_node_without_the_secret_says_what_to_do(tmp_path: Path) -> None:
     """One has none, one has another: the cluster goes on with two, and the third comes in with the right one."""
     with Cluster(tmp_path) as cluster:

@@ -3,6 +3,7 @@
 from pathlib import Path
 
 import pika.exceptions
+import pytest
 
 from integration.harness import END_S_MAX, PROGRAM, Cluster, Node, wait_for
 from integration.nothing_lost import connected
@@ -31,6 +32,7 @@ def can_declare_what_is_new(node: Node) -> bool:
     return True
 
 
+@pytest.mark.long
 def test_upgrade_node_by_node(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path)
     for node in cluster.nodes:

@@ -39,7 +39,9 @@ def build(directory: Path, compiler: str) -> Path:
     return wheel
 
 
-@pytest.mark.parametrize("compiler", ["cc", "false"], ids=["compiled", "without a compiler"])
+@pytest.mark.parametrize(
+    "compiler", ["cc", pytest.param("false", marks=pytest.mark.long)], ids=["compiled", "without a compiler"]
+)
 def test_node_starts_from_the_wheel_alone(tmp_path: Path, compiler: str) -> None:
     """The wheel has all files. Unpacked as pip does it, it serves a client; without a compiler it is slower."""
     wheel = build(tmp_path, compiler)
