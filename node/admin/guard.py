@@ -1,7 +1,8 @@
-"""Who may ask a node over HTTP without a login.
+"""Who may see what of a node over HTTP, outside of `/api`, which asks for a login by itself (api/).
 
-Everybody may see the page and the health, and read metrics, because probes and scrapers carry no password. `/api`
-always asks for a login by itself (api/). Everything else answers to this machine, or to a user with a password.
+Everybody may see the page and the health, and read metrics, because probes and scrapers carry no password. But a proxy
+brings callers from outside of the network: through one, the metrics that name queues need a login. Everything else
+answers to this machine, or to a login. A user needs the tag `monitoring`, and sees the queues that `/api` would show.
 """
 
 from collections.abc import Awaitable, Callable, Set
@@ -9,9 +10,11 @@ from collections.abc import Awaitable, Callable, Set
 from aiohttp import web
 from aiohttp.typedefs import Middleware
 
-from node.admin.login import BY_DOMAIN, address_of, is_asked_by_own_name, parse_login
+from node.admin.api.call import Call, ManagedNode, Tag
+from node.admin.login import address_of, is_asked_by_own_name, is_asked_here_by_domain, parse_login
 from node.admin.ports import StatusSource
-from node.admin.scrapes import PATHS
+from node.admin.proxies import is_forwarded
+from node.admin.scrapes import PATHS, QUEUE_PATHS, VISIBLE_VHOSTS
 from node.callers import RefusedLogins, is_loopback
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
@@ -31,7 +34,7 @@ class Guard:
     Args:
         refused_logins: is told of each refused login.
         open_paths: are for everybody, besides the metrics.
-        is_managed: `/api` asks for a login by itself.
+        managed: None while the node has no groups yet, and so neither users nor queues.
     """
 
     def __init__(
@@ -39,13 +42,12 @@ class Guard:
         source: StatusSource,
         refused_logins: RefusedLogins,
         open_paths: Set[str],
-        *,
-        is_managed: bool,
+        managed: ManagedNode | None,
     ) -> None:
         self._source = source
         self._refused_logins = refused_logins
         self._open_paths = open_paths
-        self._is_managed = is_managed
+        self._managed = managed
 
     @property
     def check(self) -> Middleware:
@@ -53,37 +55,49 @@ class Guard:
 
         @web.middleware
         async def check(request: web.Request, handler: Handler) -> web.StreamResponse:
-            address = address_of(request.remote, request.headers)
-            if not self._is_open(request, address) and not await self._has_login(request, address):
-                return web.Response(
-                    status=401, text="a user and a password are needed\n",
-                    headers={"WWW-Authenticate": 'Basic realm="warren"'},
-                )  # fmt: skip
-            return await _answer(request, handler)
+            refusal = None if self._is_open(request) else await self._log_in(request)
+            return refusal if refusal is not None else await _answer(request, handler)
 
         return check
 
-    def _is_open(self, request: web.Request, address: str) -> bool:
+    def _is_open(self, request: web.Request) -> bool:
         path = request.path
-        if path in self._open_paths or (self._is_managed and path.startswith("/api/")):
+        if path in self._open_paths or (self._managed is not None and path.startswith("/api/")):
             return True
-        return is_loopback(address) or (path in PATHS and not _is_by_site(request))
+        if is_loopback(address_of(request)):
+            return True
+        return (
+            path in PATHS and not _is_by_site(request) and not (path in QUEUE_PATHS and is_forwarded(request))
+        )
 
-    async def _has_login(self, request: web.Request, address: str) -> bool:
-        login = parse_login(request.headers.get("Authorization", ""))
+    async def _log_in(self, request: web.Request) -> web.Response | None:
+        """Check the login, and note what its user may see. Returns the refusal, if there is one."""
+        login, address = parse_login(request.headers.get("Authorization", "")), address_of(request)
         if login is None:
-            return False
-        found = await self._source.identify(*login, address)
-        if isinstance(found, str):
-            self._refused_logins.note(login[0], f"{address} (HTTP)", found)
-            return False
-        return True
+            return _ask_for_login()
+        identity = await self._source.identify(*login, address)
+        if isinstance(identity, str):
+            self._refused_logins.note(login[0], f"{address} (HTTP)", identity)
+            return _ask_for_login()
+        if self._managed is None:
+            return None
+        caller = self._managed.changes.caller(identity)
+        call = Call(self._managed, "GET", caller, login[1], address, {}, request.query, request.headers)
+        if not call.has(Tag.MONITORING):
+            return web.Response(status=401, text="the user needs the tag monitoring or administrator\n")
+        if not call.has(Tag.ADMINISTRATOR):
+            VISIBLE_VHOSTS.set(frozenset(call.open_vhosts()))
+        return None
+
+
+def _ask_for_login() -> web.Response:
+    headers = {"WWW-Authenticate": 'Basic realm="warren"'}
+    return web.Response(status=401, text="a user and a password are needed\n", headers=headers)
 
 
 def _is_by_site(request: web.Request) -> bool:
     """Whether a site may be behind it, which reads through a browser here what the network keeps from it."""
-    by_domain = address_of(request.remote, request.headers) == BY_DOMAIN
-    return by_domain and not is_asked_by_own_name(request.headers)
+    return is_asked_here_by_domain(request) and not is_asked_by_own_name(request.headers)
 
 
 async def _answer(request: web.Request, handler: Handler) -> web.StreamResponse:

@@ -7,7 +7,7 @@ The page has no data of its own (page.py). guard.py says who needs a login for t
 import asyncio
 import socket
 from collections.abc import Callable, Sequence
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from functools import partial
 from typing import Final, cast
 
@@ -22,11 +22,11 @@ from node.admin.api.server import Api
 from node.admin.guard import Guard, Handler, keep_sites_out
 from node.admin.page import Page
 from node.admin.ports import StatusSource
-from node.admin.scrapes import Scrapes
+from node.admin.scrapes import VISIBLE_VHOSTS, Scrapes
 from node.callers import Refusals, RefusedLogins
 from node.descriptors import Budget, budget
 from node.errors import forget_frames
-from node.pace import each
+from node.pace import each, those
 from node.tls.layer import Make, Protect
 
 PROBED: Final = frozenset({"/health/live", "/health/ready", "/health/stoppable"})
@@ -183,7 +183,7 @@ def build(source: StatusSource, managed: ManagedNode | None = None) -> web.Appli
     refused_logins = RefusedLogins()
     page = Page()
     resources = _Resources(source)
-    guard = Guard(source, refused_logins, PROBED | page.paths, is_managed=managed is not None)
+    guard = Guard(source, refused_logins, PROBED | page.paths, managed)
     app = web.Application(middlewares=[resources.one_request, guard.check], client_max_size=BODY_BYTES_MAX)
     app[SHARE] = lambda shares: shares.http
     app.router.add_get("/status", resources.status)
@@ -224,8 +224,14 @@ class _Resources:
             return web.Response(status=400, text="start and queues are numbers\n")
         if start < 0 or not 0 <= count <= QUEUES_MAX:
             return web.Response(status=400, text=f"start is not negative, queues is at most {QUEUES_MAX}\n")
-        queues = await each(asdict, await self._source.queues(start, count))
-        told = {**asdict(self._source.status()), "queues": queues}
+        status, vhosts = self._source.status(), VISIBLE_VHOSTS.get()
+        if vhosts is None:
+            queues = await self._source.queues(start, count)
+        else:
+            everybodys = await self._source.queues(0, status.queue_count)
+            visible = await those(lambda queue: queue.vhost in vhosts, everybodys)
+            status, queues = replace(status, queue_count=len(visible)), visible[start : start + count]
+        told = {**asdict(status), "queues": await each(asdict, queues)}
         return web.Response(body=await encode_json(told), content_type="application/json", charset="utf-8")
 
     async def live(self, _request: web.Request) -> web.Response:

@@ -67,13 +67,13 @@ async def totals(core: NodeCore) -> dict[str, int]:
 
 
 async def lines(
-    core: NodeCore, prefix: str, columns: Collection[Column], vhosts: Collection[str] = ()
+    core: NodeCore, prefix: str, columns: Collection[Column], vhosts: Collection[str] | None = None
 ) -> AsyncIterator[bytes]:
     """The text of some metrics for each queue that this node leads.
 
     Args:
         prefix: of all names.
-        vhosts: only queues in these; empty: in all.
+        vhosts: only queues in these; None: in all.
     """
     led = await each(lambda queue: (*queue, _labels(core, queue[1], vhosts)), led_queues(core))
     named = await those(itemgetter(2), led)
@@ -88,9 +88,9 @@ async def lines(
             await rest()
 
 
-def _labels(core: NodeCore, uid: int, vhosts: Collection[str]) -> str:
+def _labels(core: NodeCore, uid: int, vhosts: Collection[str] | None) -> str:
     """Name a queue. "": it is gone, or nobody asks for its vhost."""
     record = core.topology.queue_by_uid(uid)
-    if record is None or (vhosts and record.vhost not in vhosts):
+    if record is None or (vhosts is not None and record.vhost not in vhosts):
         return ""
     return f'{{vhost="{record.vhost.translate(_ESCAPED)}",queue="{record.name.translate(_ESCAPED)}"}}'

@@ -4,6 +4,7 @@ The first three are RabbitMQ's. They are open on the port for HTTP, and on a por
 """
 
 from collections.abc import AsyncIterator, Collection, Iterable
+from contextvars import ContextVar
 from typing import Final
 
 from aiohttp import web
@@ -17,9 +18,15 @@ from node.admin.rabbitmq_metrics import node_families as rabbitmq_families
 from node.pace import give_way, rest
 
 METRICS_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
-PATHS: Final = frozenset({"/metrics", "/metrics/per-object", "/metrics/detailed", "/metrics/queues"})
+QUEUE_PATHS: Final = frozenset({"/metrics/per-object", "/metrics/detailed", "/metrics/queues"})
+"""Those that name queues."""
+PATHS: Final = QUEUE_PATHS | {"/metrics"}
+VISIBLE_VHOSTS: Final = ContextVar[frozenset[str] | None]("visible_vhosts", default=None)
+"""The vhosts whose queues the caller may see; None: all. Each request runs in a task of its own, and so has its own."""
 
 Parts = AsyncIterator[bytes]
+Vhosts = frozenset[str] | None
+"""Whose queues are told. None: those of all vhosts."""
 
 
 class Scrapes:
@@ -38,23 +45,23 @@ class Scrapes:
 
     async def _node(self, request: web.Request) -> web.StreamResponse:
         """Everything, and of the queues their sums."""
-        return await _stream(request, self._of_node(is_aggregated=True))
+        return await _stream(request, self._of_node(None, is_aggregated=True))
 
     async def _per_object(self, request: web.Request) -> web.StreamResponse:
         """Everything, with a line for each queue."""
-        return await _stream(request, self._of_node(is_aggregated=False))
+        return await _stream(request, self._of_node(_vhosts(), is_aggregated=False))
 
     async def _detailed(self, request: web.Request) -> web.StreamResponse:
         """Only the families of metrics that the query names, of all vhosts or of those that it names."""
         families = request.query.getall("family", [])
         columns = [column for family in families for column in queue_metrics.DETAILED.get(family, ())]
-        return await _stream(request, self._of_queues(columns, request.query.getall("vhost", [])))
+        return await _stream(request, self._of_queues(columns, _vhosts(request.query.getall("vhost", []))))
 
     async def _queues(self, request: web.Request) -> web.StreamResponse:
         """Warren's own metrics of each queue."""
-        return await _stream(request, self._lines("warren_", queue_metrics.WARREN))
+        return await _stream(request, self._lines("warren_", queue_metrics.WARREN, _vhosts()))
 
-    async def _of_node(self, *, is_aggregated: bool) -> Parts:
+    async def _of_node(self, vhosts: Vhosts, *, is_aggregated: bool) -> Parts:
         yield await render(node_families(self._source))
         managed = self._managed
         if managed is None:
@@ -64,10 +71,10 @@ class Scrapes:
         await rest()  # the next step begins with a look at the process, which takes a while
         yield await render(rabbitmq_families(managed, totals, is_aggregated=is_aggregated))
         if not is_aggregated:
-            async for part in self._lines(PREFIX, queue_metrics.RABBITMQ):
+            async for part in self._lines(PREFIX, queue_metrics.RABBITMQ, vhosts):
                 yield part
 
-    async def _of_queues(self, columns: Iterable[queue_metrics.Column], vhosts: list[str]) -> Parts:
+    async def _of_queues(self, columns: Iterable[queue_metrics.Column], vhosts: Vhosts) -> Parts:
         if self._managed is None:
             return
         yield await render(identity(self._managed, "detailed"))
@@ -76,12 +83,17 @@ class Scrapes:
         async for part in self._lines(f"{PREFIX}detailed_", unique, vhosts):
             yield part
 
-    async def _lines(
-        self, prefix: str, columns: Collection[queue_metrics.Column], vhosts: Collection[str] = ()
-    ) -> Parts:
+    async def _lines(self, prefix: str, columns: Collection[queue_metrics.Column], vhosts: Vhosts) -> Parts:
         if self._managed is not None:
             async for part in queue_metrics.lines(self._managed.core, prefix, columns, vhosts):
                 yield part
+
+
+def _vhosts(asked: Collection[str] = ()) -> Vhosts:
+    visible = VISIBLE_VHOSTS.get()
+    if not asked:
+        return visible
+    return frozenset(asked) if visible is None else visible.intersection(asked)
 
 
 async def _stream(request: web.Request, parts: Parts) -> web.StreamResponse:

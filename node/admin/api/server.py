@@ -60,15 +60,14 @@ class Api:
             return web.Response(status=405, headers={"Allow": ", ".join(resource.allowed)})
         if method == "OPTIONS":
             return web.Response(headers={"Allow": ", ".join(resource.allowed)})
-        if method != "GET" and is_from_other_site(request.headers):
+        if method != "GET" and is_from_other_site(request):
             raise refusals.not_allowed("a page of another site may not change anything here")
         login = parse_login(request.headers.get("Authorization", ""))
         if login is None:
             return web.Response(status=401, headers=REALM)
         # Somebody may have changed on another node what this request is about, and be here a moment later.
         await self._node.changes.be_current()
-        host = request.remote or ""
-        address = address_of(request.remote, request.headers)
+        address = address_of(request)
         identity = await self._node.status.identify(*login, address)
         if isinstance(identity, str):
             self._refused_logins.note(login[0], f"{address} (HTTP)", identity)
@@ -76,7 +75,7 @@ class Api:
                 raise refusals.not_allowed("User can only log in via localhost")
             raise refusals.RequestRefused(401, "not_authorized", "Login failed")
         caller = self._node.changes.caller(identity)
-        call = Call(self._node, method, caller, login[1], host, names, request.query, request.headers)
+        call = Call(self._node, method, caller, login[1], address, names, request.query, request.headers)
         call.must_be(Tag.MANAGEMENT)
         call.must_be(resource.sees if method == "GET" else resource.changes)
         # Nobody else's body is read.
@@ -106,7 +105,7 @@ class Api:
         """Answer the questions of a stream. The caller may have lost his login or his rights since it began."""
         login = parse_login(request.headers.get("Authorization", ""))
         assert login is not None, "the stream began with it"
-        identity = await self._node.status.identify(*login, address_of(request.remote, request.headers))
+        identity = await self._node.status.identify(*login, address_of(request))
         if isinstance(identity, str):
             return None
         call = replace(call, caller=self._node.changes.caller(identity))

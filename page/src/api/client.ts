@@ -72,7 +72,8 @@ async function send(url: string, authorization: string, question: Question): Pro
   try {
     return await fetch(url, {
       method: question.method ?? "GET",
-      headers: { Authorization: authorization },
+      // No page of another site can send the second header. By it the node knows this page behind any proxy.
+      headers: { Authorization: authorization, "X-Requested-With": "warren" },
       // Without it, the browser would ask for a password in a window of its own, and remember it.
       credentials: "omit",
       body: question.body instanceof Blob ? question.body : question.body === undefined ? null : JSON.stringify(question.body),
