@@ -5,6 +5,7 @@ The page has no data of its own (page.py). guard.py says who needs a login for t
 """
 
 import asyncio
+import math
 import socket
 from collections.abc import Callable, Sequence
 from dataclasses import asdict, replace
@@ -18,7 +19,7 @@ from node.addresses import Address
 from node.admin import malformed
 from node.admin.api.call import ManagedNode
 from node.admin.api.encoding import encode_json
-from node.admin.api.server import Api
+from node.admin.api.server import UNTIMED, Api
 from node.admin.guard import Guard, Handler, keep_sites_out
 from node.admin.page import Page
 from node.admin.ports import StatusSource
@@ -47,6 +48,7 @@ class AdminServer:
 
     def __init__(self, app: web.Application) -> None:
         """Args: app: see `build` and `build_metrics`."""
+        app[UNTIMED] = self._lift_time_limit
         # A body is never unpacked, not even to throw it away: a megabyte can become a gigabyte, and clients would wait.
         self._runner = web.AppRunner(
             app, access_log=None, logger=malformed.logger, shutdown_timeout=SHUTDOWN_S, auto_decompress=False
@@ -102,12 +104,17 @@ class AdminServer:
         assert server is not None, "it is made by setup"
         return _Connection(server())
 
+    def _lift_time_limit(self, request: web.Request) -> None:
+        peer = str(Address(*request.get_extra_info("peername", ("", 0))[:2]))
+        for connection in self._connections:
+            if connection.peer == peer:
+                self._connections[connection] = math.inf
+
     def _sweep(self) -> None:
         loop = asyncio.get_running_loop()
         for connection, since_s in list(self._connections.items()):
-            if loop.time() - since_s < CONNECTION_S_MAX:
-                break
-            connection.cut()
+            if loop.time() - since_s >= CONNECTION_S_MAX:
+                connection.cut()
         self._sweeping = loop.call_later(SWEEP_S, self._sweep)
 
 

@@ -1,7 +1,7 @@
 """From an HTTP request to a resource and back: login, tags and the shape of answers are the same for all resources."""
 
 import asyncio
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import nullcontext, suppress
 from dataclasses import replace
 from functools import partial
@@ -15,12 +15,9 @@ import node.admin.api.resources  # noqa: F401  # they register
 from node.admin.api import refusals
 from node.admin.api.bodies import (
     SHORT_BYTES,
-    VALUES_MAX,
-    VALUES_OF_ADMINISTRATOR_MAX,
-    TooManyValues,
-    read_json,
 )
-from node.admin.api.call import NO_JSON, Call, ManagedNode, Tag
+from node.admin.api.call import Call, ManagedNode, Tag
+from node.admin.api.content import read_content
 from node.admin.api.encoding import encode_json, stream_json
 from node.admin.api.listing import Listing, columns_of
 from node.admin.api.resource import Answer, Created, Failed, LargeRows, News, Payload, Resource, find
@@ -29,10 +26,12 @@ from node.admin.api.telling import tell
 from node.admin.login import address_of, is_from_other_site, parse_login
 from node.admin.ports import UnansweredError
 from node.callers import RefusedLogins
-from node.errors import AccessRefused, AmqpError, NotAllowed, NotFound, forget_frames
+from node.errors import AccessRefused, AmqpError, NotAllowed, NotFound, ResourceError
 from node.session.ports import FROM_AFAR
 
 REALM: Final = {"WWW-Authenticate": 'Basic realm="RabbitMQ Management"'}
+UNTIMED: Final = web.AppKey[Callable[[web.Request], None]]("untimed")
+"""Lifts the time limit of a connection: a large export or import takes minutes."""
 
 
 class Api:
@@ -79,15 +78,16 @@ class Api:
         call.must_be(Tag.MANAGEMENT)
         call.must_be(resource.sees if method == "GET" else resource.changes)
         # Nobody else's body is read.
+        if resource.is_bulk:
+            request.app.get(UNTIMED, lambda _request: None)(request)
         return await self._in_turn(request, resource, call)
 
     async def _in_turn(self, request: web.Request, resource: Resource, call: Call) -> web.StreamResponse:
         """Carry out a request. What takes much memory goes one after the other for each user."""
-        values_max = VALUES_OF_ADMINISTRATOR_MAX if call.has(Tag.ADMINISTRATOR) else VALUES_MAX
         takes_much = resource.is_long or _has_long_body(request)
         turn = self._turns.setdefault(call.caller.name, asyncio.Lock()) if takes_much else nullcontext()
         async with turn:
-            call = replace(call, content=await _content_of(request, values_max))
+            call = replace(call, content=await read_content(request, resource, call))
             answer = await _carry_out(resource, call.method, call)
             if isinstance(answer, News):
                 return await tell(request, partial(self._answers, request, call, answer.questions))
@@ -161,25 +161,6 @@ def _parts(raw_path: str, query: Mapping[str, str]) -> list[str]:
     return parts[:-1] if len(parts) > 1 and not parts[-1] else parts
 
 
-async def _content_of(request: web.Request, values_max: int) -> Any:
-    """See `Call.content`. A body that is packed is refused: a small one can have the node unpack gigabytes."""
-    if request.headers.get("Content-Encoding", "identity").lower() != "identity":
-        raise refusals.RequestRefused(415, "bad_request", "the body must not be compressed")
-    try:
-        raw = await request.read()
-    except web.HTTPRequestEntityTooLarge as error:
-        raise refusals.RequestRefused(413, "bad_request", str(error.text)) from None
-    except ConnectionError as error:
-        forget_frames(error)
-        raise refusals.bad_request("the connection ended before the body did") from None
-    try:
-        return await read_json(raw, values_max) if raw.strip() else None
-    except ValueError:
-        return NO_JSON
-    except TooManyValues as error:
-        raise refusals.RequestRefused(413, "bad_request", str(error)) from None
-
-
 async def _carry_out(resource: Resource, method: str, call: Call) -> Answer:
     try:
         answer: Answer = await getattr(resource, method.lower())(call)
@@ -187,6 +168,8 @@ async def _carry_out(resource: Resource, method: str, call: Call) -> Answer:
         raise refusals.not_allowed("Access refused.") from None
     except NotFound as error:
         raise refusals.RequestRefused(404, "not_found", error.text) from None
+    except ResourceError as error:
+        raise refusals.RequestRefused(503, "unanswered", error.text) from None
     except AmqpError as error:
         raise refusals.bad_request(error.text) from None
     except UnansweredError as error:

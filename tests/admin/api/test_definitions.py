@@ -265,7 +265,7 @@ def test_definitions_that_make_no_sense_change_nothing(ask: Asking, wanted: Any,
         assert ask("GET", "exchanges/%2F/news").status == 404
 
 
-@pytest.mark.parametrize("body", [b"", b"{", b"[]", b"[" * 100_000])
+@pytest.mark.parametrize("body", [b"", b"{", b"[]"])
 def test_import_of_what_is_no_object_is_refused(ask: Asking, body: bytes) -> None:
     answer = ask("POST", "definitions", body)
     assert (answer.status, answer.json["reason"]) == (400, "failed_to_parse_json")

@@ -117,7 +117,7 @@ def test_options_and_head_are_answered(ask: Asking) -> None:
         (b"no json", "not_json"),
         (b"[1]", "not_json"),
         (b"false", "not_json"),
-        (100_000 * b"[", "not_json"),
+        (100_000 * b"[", "the JSON is nested too deep: the limit is 100 levels"),
         (
             b'"{}"',
             "invalid payload: the request body JSON-decoded to a string. Is the input doubly-JSON-encoded?",

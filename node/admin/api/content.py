@@ -1,0 +1,62 @@
+"""Reads the body of a request, within the limits of its caller and its resource."""
+
+from typing import Any, Final
+
+from aiohttp import web
+
+from node.admin.api import refusals
+from node.admin.api.bodies import VALUES_MAX, VALUES_OF_ADMINISTRATOR_MAX, TooDeep, TooManyValues, read_json
+from node.admin.api.call import NO_JSON, Call, Tag
+from node.admin.api.resource import Resource
+from node.errors import forget_frames
+
+BULK_BYTES_PER_VALUE: Final = 100
+"""An import takes some 400 bytes of memory for each value. Its body may have a tenth of the node's memory, so with one
+value for each 100 bytes of that it stays below half."""
+IN_PARTS: Final = "; `warren definitions import` sends definitions of any size, in parts"
+
+
+async def read_content(request: web.Request, resource: Resource, call: Call) -> Any:
+    """See `Call.content`. A compressed body is refused: a small one can have the node unpack gigabytes.
+
+    Raises:
+        RequestRefused: 413, the body is too large; 415, it is compressed; 400, it nests too deep or is cut short.
+    """
+    if request.headers.get("Content-Encoding", "identity").lower() != "identity":
+        raise refusals.RequestRefused(415, "bad_request", "the body must not be compressed")
+    bytes_max = request.client_max_size
+    values_max = VALUES_OF_ADMINISTRATOR_MAX if call.has(Tag.ADMINISTRATOR) else VALUES_MAX
+    advice = ""
+    if resource.is_bulk:
+        # An export grows with what the cluster holds, and that grows with the memory of its nodes.
+        share_bytes = call.node.core.frontend.room_bytes_max
+        bytes_max = max(bytes_max, share_bytes)
+        values_max = max(values_max, share_bytes // BULK_BYTES_PER_VALUE)
+        advice = IN_PARTS
+    raw = await _read(request, bytes_max)
+    if raw is None:
+        raise refusals.RequestRefused(413, "bad_request", f"the body has more than {bytes_max} bytes{advice}")
+    try:
+        return await read_json(raw, values_max) if raw and not raw.isspace() else None
+    except TooDeep as error:
+        raise refusals.bad_request(str(error)) from None
+    except ValueError:
+        return NO_JSON
+    except TooManyValues as error:
+        raise refusals.RequestRefused(413, "bad_request", f"{error}{advice}") from None
+
+
+async def _read(request: web.Request, bytes_max: int) -> bytearray | None:
+    """The body. None: it is too large."""
+    if (request.content_length or 0) > bytes_max:
+        return None
+    raw = bytearray()
+    try:
+        async for chunk in request.content.iter_any():
+            raw += chunk
+            if len(raw) > bytes_max:
+                return None
+    except ConnectionError as error:
+        forget_frames(error)
+        raise refusals.bad_request("the connection ended before the body did") from None
+    return raw
