@@ -13,9 +13,7 @@ from aiohttp import web
 
 import node.admin.api.resources  # noqa: F401  # they register
 from node.admin.api import refusals
-from node.admin.api.bodies import (
-    SHORT_BYTES,
-)
+from node.admin.api.bodies import SHORT_BYTES
 from node.admin.api.call import Call, ManagedNode, Tag
 from node.admin.api.content import read_content
 from node.admin.api.encoding import encode_json, stream_json
