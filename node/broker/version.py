@@ -23,7 +23,7 @@ class Behaviour(IntEnum):
     ONE_KIND = 11  # a second declaration may have another x-queue-type, because it means the same queue
     FITTED_AHEAD = 12  # messages lie ahead under a limit of stored bytes, but not in a short queue of jobs
     IN_TURN = 13  # the next single active consumer waits for all messages that the last one was not sent
-    BLOCKS = 14  # ready runs, delayed runs and dead letters are saved in packed blocks
+    BLOCKS = 14  # waiting runs are saved in packed blocks; due retries wait while very many are ready
 
 
 NEWEST = max(Behaviour)

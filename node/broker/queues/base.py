@@ -40,6 +40,8 @@ STALE_TIMERS_MAX = 10_000
 """Timers that no queue needs any more stay in the heap. When there are more than this, the heap is made anew."""
 RELEASED_RUNS_MAX = 8192
 """Most delayed runs of a queue that one `apply` makes ready. If more are due, they wait for the next entry."""
+RETRIED_RUNS_MAX = 100_000
+"""Runs that came back are not packed. While so many are ready in a queue with delayed retries, no more become ready."""
 UNSAVED_RUNS_MAX = 65_536
 """When time, a purge or new arguments have moved so many runs, a checkpoint is due, however short the log is."""
 DEAD_MAX = 65_536
@@ -329,7 +331,7 @@ class QueueBase:
         if unused_ms and not queue.attached_count and queue.used_ts + unused_ms <= now:
             self._end_queue(queue)
             return
-        self._note_moved(queue.release_delayed(now, RELEASED_RUNS_MAX))
+        self._note_moved(queue.release_delayed(now, self._releasable(queue)))
         overdue = [
             consumer
             for consumer in queue.consumers.values()
@@ -340,6 +342,13 @@ class QueueBase:
         if not (overdue and self._ends_unused(queue)):
             # A replica that has restarted has fewer timers without work. So a timer alone must change nothing.
             self._follow_up(queue, may_fill=False)
+
+    def _releasable(self, queue: Queue) -> int:
+        """Return how many delayed runs of a queue this `apply` may make ready."""
+        settings = queue.settings
+        if self.version < Behaviour.BLOCKS or not (settings.retries_failed or settings.retries_returned):
+            return RELEASED_RUNS_MAX
+        return min(RELEASED_RUNS_MAX, RETRIED_RUNS_MAX - sum([len(lane.returned) for lane in queue.in_order]))
 
     def time_out(self, consumer: Consumer, queue: Queue) -> None:
         """Cancel a consumer that held a message for too long, and take all its messages back."""

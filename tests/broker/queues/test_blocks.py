@@ -195,6 +195,22 @@ def test_checkpoint_is_due_when_many_messages_have_become_due(monkeypatch: pytes
     assert not driver.machine.is_save_due
 
 
+def test_due_retries_stay_packed_while_many_are_ready(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Millions may become due when no consumer is there. They follow as the ready ones leave."""
+    monkeypatch.setattr(base, "RETRIED_RUNS_MAX", 3)
+    driver = Driver()
+    driver.queue(Q, config(x_delayed_retry_type="all", x_delayed_retry_min=40))
+    for _ in range(5):
+        driver.run(enqueue([Q], 1), commands.get_one(1, 1, 1, Q))
+    driver.run(commands.give_back(1, [(1, 5)], failed=True))
+    driver.wait(100)
+    driver.wait(100)
+    assert (driver.machine.counts(Q)[0], driver.machine.waiting(Q)[0]) == (3, 2)
+    driver.run(commands.get_one(1, 1, 1, Q))
+    driver.wait(1)
+    assert (driver.machine.counts(Q)[0], driver.machine.waiting(Q)[0]) == (3, 1)
+
+
 def test_dead_entries_are_handed_over_in_parts(monkeypatch: pytest.MonkeyPatch) -> None:
     """The group keeps them in a list until it has trimmed them."""
     monkeypatch.setattr(base, "DEAD_MAX", MANY // 2)
