@@ -8,7 +8,7 @@ from collections.abc import Iterator, KeysView, Sequence
 from itertools import chain, islice
 
 from node.broker.topology.arguments import exchange_title, locked, queue_title
-from node.broker.topology.graph import IMPLIED, Binding, ExchangeNode, QueueNode
+from node.broker.topology.graph import IMPLIED, Binding, BindingKey, ExchangeNode, QueueNode
 from node.broker.topology.message import Message
 from node.broker.topology.policies.view import PoliciesView
 from node.broker.topology.records import BindingRecord, ExchangeRecord, Owner, QueueRecord, Way
@@ -95,6 +95,12 @@ class TopologyView(PoliciesView):
     ) -> Iterator[BindingRecord]:
         """The same of one queue, or of one exchange in both directions."""
         return map(_record, self._at(vhost, name, most, is_exchange=is_exchange))
+
+    def has_binding(self, vhost: str, source: str, key: BindingKey) -> bool:
+        """Whether an exchange has this binding."""
+        found = self._vhosts.get(vhost)
+        exchange = found.exchanges.get(source) if found is not None else None
+        return exchange is not None and key in exchange.outgoing
 
     def search_bindings(
         self, vhost: str, text: str, name: str | None = None, *, is_exchange: bool = False

@@ -4,9 +4,11 @@ The metadata says which queues there should be, and the groups of the queues fol
 declaration (node/broker/topology/arguments.py), and it is answered when that group has it. The first node that uses the
 queue tells the queue's group of it, just before the command that uses it. A deletion goes to the group of the queue
 first, because only that group knows whether the queue is empty or in use.
+
+Every node keeps the whole topology in memory. So while any node is low on memory, nothing new is declared or bound.
 """
 
-from collections.abc import Generator
+from collections.abc import Callable, Generator
 from typing import TYPE_CHECKING, Any
 
 from cluster.types import METADATA_GROUP
@@ -18,7 +20,8 @@ from node.broker.topology.changes import strip_name
 from node.broker.topology.exchanges.exchange_type import ExchangeType
 from node.broker.topology.news import QueueDeclared
 from node.broker.topology.records import QueueRecord
-from node.errors import AccessRefused, AmqpError, NotFound
+from node.broker.values import encode_table
+from node.errors import AccessRefused, AmqpError, NotFound, ResourceError
 from node.session.amqp import reply_queue
 from node.session.amqp.lookup import (
     current,
@@ -60,6 +63,9 @@ def exchange_declare(channel: "ChannelSession", method: methods.ExchangeDeclare)
         if isinstance(alternate, str):
             check_access(session, "read", "exchange", name)
             check_access(session, "write", "exchange", alternate)
+        yield from _check_memory(
+            channel, "exchange", lambda: session.node.topology.exchange(session.vhost, name)
+        )
         command = changes.declare_exchange(
             channel.ask(METADATA_GROUP),
             session.vhost,
@@ -125,6 +131,7 @@ def queue_declare(channel: "ChannelSession", method: methods.QueueDeclare) -> Sc
         name = made_name(session, str(prefix)) if is_server_named else strip_name(method.queue)
         check_access(session, "configure", "queue", name)
         _check_dead_letters(session, name, method.arguments)
+        yield from _check_memory(channel, "queue", lambda: session.node.topology.queue(session.vhost, name))
         record, state = yield from _declare(channel, method, name, is_server_named=is_server_named)
         session.shared.ledger.churn.queue_declared += 1
     channel.last_queue = record.name
@@ -197,6 +204,20 @@ def _check_dead_letters(session: "ClientSession", name: str, arguments: "Table")
         check_access(session, "write", "exchange", exchange)
 
 
+def _check_memory(
+    channel: "ChannelSession", kind: str, find: Callable[[], object]
+) -> Generator[None, Any, None]:
+    """Raise 506 if a node is low on memory and `find` finds nothing. Consumers declare again what exists."""
+    if not channel.session.shared.pressure.is_low_on_memory or find():
+        return
+    yield from current(channel)  # another node may have made it a moment ago
+    if not find():
+        raise ResourceError(
+            f"low on memory: no new {kind} until the memory alarm ends; "
+            "consume or purge messages, or delete queues or bindings"
+        )
+
+
 def _declare(
     channel: "ChannelSession", method: methods.QueueDeclare, name: str, *, is_server_named: bool
 ) -> Generator[None, Any, tuple[QueueRecord, QueueState]]:
@@ -257,6 +278,14 @@ def _bind_exchange(
     check_access(session, "write", "exchange", destination)
     check_access(session, "read", "exchange", source)
     check_topic(session, "read", source, method.routing_key)
+    if isinstance(method, methods.ExchangeBind):
+        yield from _check_memory(
+            channel,
+            "binding",
+            lambda: session.node.topology.has_binding(
+                session.vhost, source, (True, destination, method.routing_key, encode_table(method.arguments))
+            ),
+        )
     ticket = channel.ask(METADATA_GROUP)
     parts = command(ticket, session.vhost, destination, source, method.routing_key, method.arguments)
     yield from _change(channel, parts)
@@ -273,6 +302,14 @@ def _bind_queue(
     check_access(session, "read", "exchange", exchange)
     check_topic(session, "read", exchange, routing_key)
     reply_queue.check_bindable(queue)
+    if isinstance(method, methods.QueueBind):
+        yield from _check_memory(
+            channel,
+            "binding",
+            lambda: session.node.topology.has_binding(
+                session.vhost, exchange, (False, queue, routing_key, encode_table(method.arguments))
+            ),
+        )
     ticket = channel.ask(METADATA_GROUP)
     parts = command(ticket, session.vhost, queue, exchange, routing_key, method.arguments, session.id)
     yield from _change(channel, parts)
