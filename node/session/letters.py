@@ -39,6 +39,8 @@ OPEN_MAX = 512
 """Most letters of a queue that are under way at once. Their new queues must remember so many numbers."""
 OPEN_BYTES_MAX = 4 << 20
 """When so many bytes of letters of a queue are under way, no more letters are sent."""
+PROPERTIES_WEIGHT = 8
+"""A byte of properties counts so many times for that bound, because it is decoded and encoded again."""
 RETRY_MS = 1000
 """If no queue takes a letter that must not get lost, it is tried again after this time."""
 
@@ -101,11 +103,11 @@ class Parcel:
         self.is_refused = False
         self.is_void = False  # True: its letters are sent again, so answers do not matter
 
-    def add(self, packed: bytes) -> None:
+    def add(self, packed: bytes, properties_bytes: int) -> None:
         """Add a letter."""
         self.last = self.first + len(self.packed)
         self.packed.append(packed)
-        self.size_bytes += len(packed)
+        self.size_bytes += len(packed) + (PROPERTIES_WEIGHT - 1) * properties_bytes
 
     def answered(self, value: object) -> None:
         """Count the answer of a group: it has taken the letters, or one of its queues is full."""
@@ -221,7 +223,7 @@ class Outlet:
             if parcel is None or parcel.plan is not plan or parcel.asks != asks:
                 self._submit(parcel, low)
                 parcel = Parcel(self, number, plan, asks, is_moved=letter.target > 0)
-            parcel.add(packed)
+            parcel.add(packed, len(prepared.properties))
             number += 1
         self._submit(parcel, low)
         return more

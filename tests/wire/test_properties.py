@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 from hypothesis import given, settings
+from hypothesis import strategies as st
 
 from node.errors import UnexpectedFrame
 from node.wire.properties import (
@@ -13,6 +16,7 @@ from node.wire.properties import (
     decode_only_headers,
     encode_header,
 )
+from node.wire.records import pack_record, with_header
 from tests.wire.streams import ASKING_NAMES, PROPERTIES
 
 # AMQP 1.8.1, typed in: name and flag
@@ -82,3 +86,10 @@ def test_header_of_another_class_is_refused() -> None:
 def test_octet_out_of_range_is_refused() -> None:
     with pytest.raises(ValueError, match="300"):
         encode_header(0, BasicProperties(priority=300))
+
+
+@given(PROPERTIES, st.sampled_from(["x-delivery-count", "CC"]))
+def test_one_header_is_set_and_all_else_stays(properties: BasicProperties, name: str) -> None:
+    wanted = replace(properties, headers={**(properties.headers or {}), name: 7})
+    packed = pack_record("e", "k", properties, b"body")
+    assert with_header(packed * 2, 0, 2, name, 7) == pack_record("e", "k", wanted, b"body") * 2
