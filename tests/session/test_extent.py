@@ -1,14 +1,11 @@
 """Wide, deep and odd tables over AMQP: each is taken or gets the specification's error, and never a 541."""
 
-import os
-import random
 from dataclasses import replace
 from typing import Any
 
 import pytest
 
 from node.broker.queue_arguments import QUEUE_ARGUMENTS
-from node.broker.topology.exchanges.exchange_type import ExchangeType
 from node.limits import ARGUMENT_VALUES_MAX, COPY_KEYS_MAX
 from node.session.publishing import asked
 from node.wire import methods as m
@@ -20,7 +17,6 @@ from tests.session.client import Client
 from tests.session.loopback import Loopback
 from tests.session.ready import declare, ready
 
-SEEDS = int(os.environ.get("ODD_SEEDS", "1"))
 WITH_ARGUMENTS: list[Any] = [
     m.QueueDeclare(queue="new"),
     m.ExchangeDeclare(exchange="new", type="headers"),
@@ -38,6 +34,14 @@ KEYS = [
     "hash-header", "hash-property", "x-delayed-type", "CC", "BCC", "x-delay", "x-deliver-at", "x-dedup-id", "x-death",
     "x-delivery-count",
 ]  # fmt: skip
+ALWAYS = ("hash-header", "x-dead-letter-routing-key", "x-death", "CC")
+EXCHANGE_TYPES = {
+    "hash-header": "x-consistent-hash",
+    "hash-property": "x-consistent-hash",
+    "x-delayed-type": "x-delayed-message",
+    "CC": "topic",
+    "BCC": "x-rtopic",
+}
 
 
 def codes(client: Client) -> list[int]:
@@ -107,23 +111,21 @@ def test_odd_method_is_no_fault_of_the_node() -> None:
                 assert 541 not in codes(client), (kind.name, name)
 
 
-@pytest.mark.parametrize("seed", range(SEEDS))
-def test_odd_values_are_no_fault_of_the_node(seed: int) -> None:
-    """Each goes into a declaration, and into a message that is routed, rejected and dead-lettered."""
-    chance, broker = random.Random(seed), Loopback()
-    ready(broker)
-    for number in range(100):
-        name, table = f"n{number}", {chance.choice(KEYS): chance.choice(ODD)}
-        kind = chance.choice(list(ExchangeType.by_name))
+@pytest.mark.parametrize(
+    "key", [key if key in ALWAYS else pytest.param(key, marks=pytest.mark.long) for key in KEYS]
+)
+def test_odd_values_are_no_fault_of_the_node(key: str) -> None:
+    """Each goes into declarations, and into a message that is routed, rejected and dead-lettered."""
+    broker = Loopback()
+    kind = EXCHANGE_TYPES.get(key, "headers")
+    for number, value in enumerate(ODD):
+        name, table = f"n{number}", {key: value}
         steps: list[Any] = [
-            m.QueueDeclare(
-                queue=chance.choice([name, name, ""]), arguments={"x-dead-letter-exchange": name} | table
-            ),
+            m.QueueDeclare(queue="", arguments=table),
+            m.QueueDeclare(queue=name, arguments={"x-dead-letter-exchange": name} | table),
             m.QueueDeclare(queue=name, arguments={"x-dead-letter-exchange": name}),
             m.ExchangeDeclare(exchange=name, type=kind, arguments=table),
-            m.QueueBind(
-                queue=name, exchange=name, routing_key=chance.choice(["1", "9" * 255]), arguments=table
-            ),
+            m.QueueBind(queue=name, exchange=name, routing_key="9" * 255, arguments=table),
             BasicProperties(headers=table),
             BasicProperties(headers={"k": 1}),
             m.BasicConsume(queue=name, arguments=table),

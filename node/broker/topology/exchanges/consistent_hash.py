@@ -71,7 +71,8 @@ class ConsistentHash(ExchangeType, name="x-consistent-hash"):
             return ()
         value: Any = routing_keys[0]
         if self._header is not None:
-            value = message.headers().get(self._header, "")
+            # A declaration may have any value there, and only a text names a header.
+            value = message.headers().get(self._header, "") if isinstance(self._header, str) else ""
         elif self._property is not None:
             value = getattr(message.properties(), self._property)
         digest = blake2b(_bytes(value), digest_size=8).digest()
