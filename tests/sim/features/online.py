@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from cluster.types import METADATA_GROUP, GroupId
-from node.broker.queues import commands_read, online
+from node.broker.queues import commands_read, online, packed
 from node.broker.topology import changes
 from node.broker.topology.news import PolicyChanged
 from node.broker.topology.records import QueueRecord
@@ -101,7 +101,8 @@ class Administrator(Actor):
         queue = core.shards[GroupId(record.group)]._queues.get(record.uid) if record is not None else None
         if queue is None or record is None or queue.unreviewed[1]:
             return
-        for run in list(online._runs(queue))[:20]:
+        unpacked = [run for block in queue.blocks(has_letters=False) for run in packed.unpack(block)]
+        for run in unpacked[:10] + queue.loose_runs(has_letters=False)[:10]:
             try:
                 entry = core.host.mending.entry(record.group, run[0])
             except Exception:  # its row is damaged, and comes from another node
