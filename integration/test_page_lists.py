@@ -12,7 +12,7 @@ QUEUES = 5000
 @needs_browser
 @pytest.mark.long
 def test_people_use_long_lists(cluster: Cluster) -> None:
-    """A list is there in less than a second, and all that a search finds can be saved as a file."""
+    """Only one page of a list is drawn, and all that a search finds can be saved as a file."""
     node = cluster.nodes[0]
     names = ["=1+1", *[f"orders.{number}" for number in range(1, QUEUES)]]
     node.api(

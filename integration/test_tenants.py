@@ -13,7 +13,8 @@ from integration.harness import HOST, Cluster, Node, wait_for
 from integration.scene import ANSWER_S_MAX, confirming, declare, drain
 
 LOUD, QUIET = "loud", "quiet"
-MANY = 2000
+MANY = 10_000
+"""At the limited rate, half of them take longer than a test may."""
 
 
 @pytest.fixture(scope="module")

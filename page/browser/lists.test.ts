@@ -1,4 +1,4 @@
-/** Long lists: how soon they are there, and what can be taken along. integration/test_page_lists.py makes the queues. */
+/** Long lists: how much of them is drawn, and what can be taken along. integration/test_page_lists.py makes the queues. */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
@@ -10,27 +10,11 @@ async function saved(button: string): Promise<string> {
   return readFileSync(await download.path(), "utf8");
 }
 
-/** How long a page takes from the click to its list, in ms. */
-async function timeOf(link: string, there: string): Promise<number> {
-  await page.getByRole("link", { name: "Overview" }).click();
-  await page.getByRole("rowheader", { name: "n3" }).waitFor();
-  const beginning = performance.now();
-  await page.getByRole("link", { name: link, exact: true }).click();
-  await page.getByText(there, { exact: true }).waitFor();
-  return performance.now() - beginning;
-}
-
-test("a list of thousands is there as soon as a short one", async () => {
+test("of a list of thousands, the browser draws one page", async () => {
   await enter("#/overview");
-  const [short, long]: [number[], number[]] = [[], []];
-  for (let i = 0; i < 5; i++) {
-    short.push(await timeOf("Exchanges", "(default exchange)"));
-    long.push(await timeOf("Queues", "5,000 of 5,000"));
-  }
-  const told = `short lists took ${short.map(Math.round)} ms, long ones ${long.map(Math.round)} ms`;
-  console.log(told);
-  // Whatever else the machine does, it does to both. The quickest times are those with the least of it.
-  assert.ok(Math.min(...long) < 3 * Math.min(...short), told);
+  await page.getByRole("link", { name: "Queues", exact: true }).click();
+  await page.getByText("5,000 of 5,000", { exact: true }).waitFor();
+  assert.equal(await page.getByRole("rowheader").count(), 50 + 1); // and the row of the sums
 });
 
 test("what the search finds is saved as CSV, also what other pages have", async () => {
