@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 
 CHANNEL = 1
 UNCONFIRMED_MAX = 60
+BURST_MAX = 8
 BODY_BYTES = (0, 0, 0, 40, 40, 400, 5000)
 DRAIN_MS = 60
 """Those that empty the queues at the end act rarely, and do much at once: they are not what is tested."""
@@ -42,6 +43,7 @@ class Actor:
         self.client: SimClient | None = None
         self.is_open = False  # the channel
         self.stopped = False
+        self.connections = 0
         run.world.after(self.rng.randint(0, 50), self._act)
 
     @property
@@ -78,6 +80,7 @@ class Actor:
         ]
         if up:
             self.is_open = False
+            self.connections += 1
             self.client = SimClient(self.run.cluster, self.rng.choice(up), self._on_event, self._on_gone)
             self.run.world.note(f"n{self.client.node}", "connect", self.name, self.client.conn)
 
@@ -177,7 +180,7 @@ class Publisher(Actor):
             self.is_open = False
             return
         if len(self.sent) < UNCONFIRMED_MAX:
-            for _ in range(self.rng.choice((1, 1, 2, 8))):
+            for _ in range(self.rng.choice((1, 1, 2, BURST_MAX))):
                 self.publish()
 
     def publish(self) -> None:
@@ -450,7 +453,9 @@ class Owner(Consumer):
         self.queue = f"{self.name}-{self.run.new_number()}"
         self.run.history.may_lose[self.queue] = None
         self.run.history.memory_queues[self.queue] = None
-        self.amqp.declare(CHANNEL, self.queue, exclusive=True)
+        is_small = self.run.seed % 2
+        arguments: Table = {"x-max-length": 1, "x-overflow": "reject-publish"} if is_small else {}
+        self.amqp.declare(CHANNEL, self.queue, arguments, exclusive=True)
 
     def act(self) -> None:
         if self.rng.random() < 0.01 and self.client is not None:

@@ -3,6 +3,7 @@
 import random
 from typing import TYPE_CHECKING
 
+from cluster.envelope import Health
 from tests.sim.disk import Copy
 from tests.sim.world import LinkRules, SimNode
 
@@ -96,6 +97,12 @@ class Faults:
             self.world.pause(node)
             self._later((1, 50, 400, 2_000, 6_000), lambda: self.world.resume(node))
 
+    def low_on_disk(self, node: int) -> None:
+        host = self.run.cluster.cores[node].host
+        self.world.note(f"n{node}", "low on disk")
+        host.shortage = Health.LOW_ON_DISK
+        self._later((50, 400), lambda: setattr(host, "shortage", Health(0)))
+
     def clock_jump(self, _: int) -> None:
         self.run.clocks.jump(self.rng.choice((-3_600_000, -500, 500, 7_000, 3_600_000)))
 
@@ -187,6 +194,18 @@ class Faults:
     def cut_one_way(self, node: int) -> None:
         self._set_rules(node, LinkRules(cut=True))
 
+    def cut_link(self, node: int, *, is_refused: bool = False) -> None:
+        """One link passes nothing in either direction, and all others work."""
+        other = self._other(node)
+        for a, b in ((node, other), (other, node)) if other else ():
+            self.world.cut(a, b)
+            if is_refused:
+                self.world.refuse(a, b)
+            self._later((400, 3_000, 8_000), lambda a=a, b=b: self._mend(a, b))
+
+    def refuse_link(self, node: int) -> None:
+        self.cut_link(node, is_refused=True)
+
     def cut_off(self, node: int) -> None:
         for other in self.world.nodes:
             if other != node:
@@ -271,14 +290,31 @@ class Faults:
         """A node works again."""
         sim = self.world.nodes[node]
         sim.sync_ms, sim.sync_fails, sim.doom = (0, 5), False, None
+        self.run.cluster.cores[node].host.shortage = Health(0)
         self.world.resume(node)
         self.start(node)
 
 
 class BadTopology:
-    """One fault that stays, which leaves a quorum in good health: that quorum must get on."""
+    """One fault that stays, which leaves a quorum in good health: that quorum must get on.
 
-    KINDS = ("down", "paused", "cut off", "deaf", "mute", "half", "stalled")
+    Attributes:
+        served: nodes at which clients must be served.
+        closed: nodes that must send their clients away.
+        blocked: nodes whose publishers must wait.
+    """
+
+    KINDS = (
+        "down",
+        "paused",
+        "cut off",
+        "deaf",
+        "mute",
+        "broken link",
+        "one-way link",
+        "stalled",
+        "low on disk",
+    )
 
     def __init__(self, run: "Run") -> None:
         world, rng = run.world, run.rng
@@ -288,7 +324,7 @@ class BadTopology:
         ill = [sim.id for sim in world.nodes.values() if sim.disk.in_doubt or sim.disk.has_damage]
         self.node = node = rng.choice(ill or list(world.nodes))
         others = [other for other in world.nodes if other != node]
-        self.served = others  # nodes at which clients must be served
+        self.served, self.closed, self.blocked = others, [], []
         world.note(f"n{node}", "stays bad", self.kind)
         if self.kind == "down":
             world.crash(node)
@@ -297,14 +333,19 @@ class BadTopology:
         elif self.kind == "stalled":
             # Slow, not dead: it may lead, and then its own share of the work sets the pace.
             world.nodes[node].sync_ms = (300, 1_500)
-        elif self.kind == "half":
-            # Whoever sees both may follow the bad node, as Raft goes; it at least must be served.
+        elif self.kind == "low on disk":
+            run.cluster.cores[node].host.shortage = Health.LOW_ON_DISK
+            self.served, self.blocked = [], list(world.nodes)
+        elif self.kind in ("broken link", "one-way link"):
             other = rng.choice(others)
             world.cut(node, other)
-            world.cut(other, node)
-            self.served = [third for third in others if third != other]
-        for other in others:
-            if self.kind in ("cut off", "mute"):
-                world.cut(node, other)
-            if self.kind in ("cut off", "deaf"):
+            if self.kind == "broken link":
                 world.cut(other, node)
+            self.served = others if ill else list(world.nodes)
+        else:
+            self.closed = [node]
+            for other in others:
+                if self.kind != "deaf":
+                    world.cut(node, other)
+                if self.kind != "mute":
+                    world.cut(other, node)

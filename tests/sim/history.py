@@ -34,7 +34,6 @@ class History:
         self.acked: dict[tuple[str, Message], None] = {}  # an ack or a reject was sent
         self.settled: dict[tuple[str, Message], None] = {}  # and is known to be applied
         self.delivered: dict[tuple[str, Message], int] = {}
-        self.first: dict[tuple[str, Message], None] = {}  # delivered without the redelivered flag
         self.purges: dict[str, int] = {}  # messages that purges reported
         self.is_purged: dict[str, bool] = {}  # a purge was asked for and not answered
         self.may_lose: dict[str, None] = {}  # queues whose consumers do not ack, or that are purged
@@ -97,7 +96,7 @@ class History:
         require(
             message in self.targets and home in self.targets[message], "unexpected", f"{message} in {queue}"
         )
-        if queue == home:
+        if queue == home and queue not in self.memory_queues:  # of those, a nack may mean "out of reach"
             require(message not in self.refused, "refused and delivered", f"{message} in {queue}")
         require(len(body) == self.sizes[message], "body is cut", f"{message} has {len(body)} bytes")
         if queue not in self.memory_queues and not self.is_known(queue, message):
@@ -105,8 +104,7 @@ class History:
         key = (queue, message)
         self.delivered[key] = self.delivered.get(key, 0) + 1
         if not redelivered:
-            require(key not in self.first, "duplicate without redelivered", f"{message} of {queue}")
-            self.first[key] = None
+            require(self.delivered[key] == 1, "duplicate without redelivered", f"{message} of {queue}")
             place = (consumer, queue, message[0])
             if self._last.get(place, 0) < message[1]:
                 self._last[place] = message[1]

@@ -13,7 +13,15 @@ from tests.cluster import upgrade_mutants
 from tests.cluster.raft import mutants as raft_mutants
 from tests.cluster.raft.simulation import Simulation
 from tests.cluster.upgrades import failure as upgrade_failure
-from tests.sim import ahead_mutants, clock_mutants, disk_mutants, drift_mutants, mutants, queue_mutants
+from tests.sim import (
+    ahead_mutants,
+    clock_mutants,
+    disk_mutants,
+    drift_mutants,
+    mutants,
+    partition_mutants,
+    queue_mutants,
+)
 from tests.sim.run import EVENTS, Run
 
 MUTANTS = {
@@ -23,7 +31,9 @@ MUTANTS = {
         *disk_mutants.MUTANTS,
         *clock_mutants.MUTANTS,
         *ahead_mutants.MUTANTS,
+        *partition_mutants.MUTANTS,
     ],
+    "liveness": partition_mutants.LIVENESS_MUTANTS,
     "core": raft_mutants.MUTANTS,
     "upgrade": upgrade_mutants.MUTANTS,
     "replica": drift_mutants.MUTANTS,
@@ -73,6 +83,7 @@ def _replica_failure(seed: int) -> str:
 
 RUNS = {
     "cluster": _cluster_failure,
+    "liveness": lambda seed: Run(seed, EVENTS, "liveness").execute().failure,
     "core": _core_failure,
     "upgrade": upgrade_failure,
     "replica": _replica_failure,

@@ -114,6 +114,8 @@ FAULTS: dict[str, int] = {
     "client_is_slow": 2,
 }
 """Kinds of faults (methods of `Faults`) and how often each comes, relative to the others."""
+PARTIAL_FAULTS: dict[str, int] = {"cut_link": 2, "refuse_link": 1, "low_on_disk": 1}
+"""More of them, which a seed draws apart."""
 
 
 @dataclass(slots=True)
@@ -150,6 +152,9 @@ class Limits:
         limits.raft = {name: rng.choice(values) for name, values in RAFT.items()}
         limits.faults = {
             name: weight * rng.choice((0, 1, 1, 3)) for name, weight in FAULTS.items() if rng.random() < 0.6
+        }
+        limits.faults |= {
+            name: weight * apart.choice((0, 0, 1, 3)) for name, weight in PARTIAL_FAULTS.items()
         }
         limits.fault_ms = rng.choice((10, 30, 80))
         limits.actor_ms = rng.choice((10, 30, 80))

@@ -11,7 +11,7 @@ from cluster.envelope import Senseless
 from node.broker.errors import UnknownCommand
 from node.wire.primitives import Table
 from tests.amqp_client import Received
-from tests.sim.actors import Actor, Consumer, Founder, Owner, Publisher, Purger, Replier
+from tests.sim.actors import BURST_MAX, Actor, Consumer, Founder, Owner, Publisher, Purger, Replier
 from tests.sim.clocks import Clocks
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.declarer import Declarer
@@ -79,7 +79,6 @@ class Run:
         self._shared_uids: dict[str, int] = {}  # of durable queues whose consumers may work side by side
         self.replies: dict[str, str] = {}  # exclusive queues in use, by owner
         self.actors: list[Actor] = []
-        self.given_up: dict[int, None] = {}
         self.watchers: dict[str, Watcher] = {}  # by queue: look at what its consumers are given
         self.features = chosen(self)
         self.clocks = Clocks(self)
@@ -152,7 +151,6 @@ class Run:
         world.on_step.append(self._check_touched)
         world.on_send.append(self.raft_checks.sent)
         world.on_crash.append(self.raft_checks.crashed)
-        world.on_crash.append(lambda sim: self._note_given_up(sim.id))
         # Before the clients hear of a turn: what they are told of must be known to be committed.
         world.on_turn.insert(0, lambda sim, turn: self._check_node(sim))
         world.on_turn.insert(0, self._count_installs)
@@ -163,12 +161,6 @@ class Run:
         return uid is not None and self.takeovers.has(
             uid, self.model.groups[self.groups[queue]].messages[message]
         )
-
-    def _note_given_up(self, node: int) -> None:
-        """Owners of exclusive queues that a node took for dead: it drops and confirms what is for them."""
-        for link in self.cluster.cores[node].host.links.values():
-            if link.stream.epoch & 0xFFFF:
-                self.given_up[link.owner] = None
 
     def _count_installs(self, _: SimNode, turn: object) -> None:
         self.installs += sum(1 for write in turn.writes if write.install is not None)  # type: ignore[attr-defined]
@@ -285,6 +277,31 @@ class Run:
                     limit_ms,
                 )
                 probe.stop()
+        for node in topology.closed:
+            self._demand_closing(topology, node)
+        for node in topology.blocked:
+            self._demand_blocking(topology, node)
+
+    def _demand_closing(self, topology: BadTopology, node: int) -> None:
+        """A node that is cut off lets no client wait."""
+        client = SimClient(self.cluster, node)
+        self._until(
+            lambda: not client.is_open,
+            f"({topology.kind} n{node}) its client is sent away",
+            2 * self.limits.silent_ms_max + 1_000,
+        )
+
+    def _demand_blocking(self, topology: BadTopology, node: int) -> None:
+        """While any node is low on disk, a publisher gets no more in than what the node has read at once."""
+        self.world.run(until_ms=self.world.now_ms + 300)
+        probe = Publisher(self, f"probe{node}", self.routes()[:1], (node,))
+        self.actors.append(probe)
+        self.world.run(until_ms=self.world.now_ms + 1_000)
+        probe.stop()
+        if probe.confirms > BURST_MAX * probe.connections:
+            raise Violation(
+                "not blocked", f"n{node} confirmed {probe.confirms} while n{topology.node} was low"
+            )
 
     # -- the end ---------------------------------------------------------------------------------------
 
@@ -334,7 +351,7 @@ class Run:
                 for actor in self.actors
                 if isinstance(actor, Owner)
                 for queue, client in actor.lives
-                if client.is_open and client.node not in self.given_up
+                if client.is_open
             }
             return [
                 (queue, message)
@@ -343,8 +360,6 @@ class Run:
                 if queue in open_queues and (queue, message) not in self.history.delivered
             ]
 
-        for node in self.world.nodes:
-            self._note_given_up(node)
         for _ in range(40):
             if not missing():
                 return

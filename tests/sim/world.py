@@ -384,6 +384,16 @@ class World:
             self._plan_lost(self.nodes[a], b, refused=False)
             self.after(10, lambda a=a, b=b: self._plan_connect(a, b))  # type: ignore[misc]
 
+    def refuse(self, source: int, target: int) -> None:
+        """A firewall rejects the connections of source: to it, the process of target seems to have ended."""
+        sim = self.nodes[source]
+        if sim.process is not None and not sim.paused and target in sim.links_up:
+            sim.links_up.discard(target)
+            self.note(f"n{source}", "link down", f"n{target}", "rejected")
+            self.touched[source] = sim
+            sim.process.peer_down(target, refused=True)
+            self.wake(sim)
+
     def heal(self) -> None:
         """All links work as new."""
         self.note("-", "heal")

@@ -9,7 +9,9 @@ from cluster.envelope import (
     Envelope,
     Expect,
     Found,
+    Health,
     Rare,
+    Report,
     SnapshotAccept,
     SnapshotOffer,
     SnapshotPart,
@@ -49,6 +51,7 @@ RARE: list[Rare] = [
     SnapshotPart(4, 5, 6, 7, ENTRIES, ((b"k", b"v"), (b"", b"")), last=True, transfer=8),
     Found(4, 5, ENTRIES[:1]),
     Found(4, 6, (), is_applied=False),
+    Report(1 << 41, (2, 3), Health.LEASED | Health.LOW_ON_DISK, ((3, Health.LOW_ON_MEMORY),)),
 ]
 
 
@@ -59,8 +62,8 @@ def full_envelope() -> Envelope:
         77,
         78,
         list(enumerate(MESSAGES)),
-        [Batch(3, b"batch"), Batch(1 << 16, b"")],
-        [Expect(3, 0, 1 << 50, 9)],
+        [Batch(3, b"batch"), Batch(1 << 16, b"", 7)],
+        [Expect(3, 0, 1 << 50, 9), Expect(1 << 16, 0, 1, 9, ((7, b"no"), (8, b"")), 3)],
         list(RARE),
         mark=1 << 60,
         clock_ms=1_700_000_000_000,

@@ -1,0 +1,61 @@
+"""Planted bugs of nodes that are alive and do not all reach each other."""
+
+import pytest
+
+from cluster.balance import Balance
+from cluster.connectivity import Connectivity
+from cluster.leases import Leases
+from cluster.memory import MemoryLink
+from node.session.frontend import Frontend
+
+Patch = pytest.MonkeyPatch
+
+
+def a_lease_never_lapses(patch: Patch) -> None:
+    """A node that comes back delivers what it was assigned before it went away."""
+    patch.setattr(Leases, "update", lambda leases: leases.lapsed.clear())
+
+
+def a_refusal_stays_with_the_owner(patch: Patch) -> None:
+    """A publisher on another node is not told that an exclusive queue is full."""
+    original = MemoryLink.receive_expect
+    patch.setattr(
+        MemoryLink, "receive_expect", lambda link, expect, now_ms: original(link, expect, now_ms)[:0]
+    )
+
+
+def a_leader_stays_at_a_broken_link(patch: Patch) -> None:
+    """The node at the other end has no leader."""
+    patch.setattr(Balance, "avoid_broken_links", lambda balance, now_ms: None)
+
+
+def to_hear_a_peer_is_contact(patch: Patch) -> None:
+    """A link that works in one direction counts as whole."""
+    original = Connectivity.receive
+    patch.setattr(
+        Connectivity,
+        "receive",
+        lambda links, node, report, now_ms: original(links, node, report._replace(echo_ms=now_ms), now_ms),
+    )
+
+
+def a_node_that_is_cut_off_keeps_its_clients(patch: Patch) -> None:
+    """They wait for ever."""
+    patch.setattr(Frontend, "set_cut_off", lambda frontend, is_cut_off: None)
+
+
+def a_shortage_is_kept_secret(patch: Patch) -> None:
+    """Publishers of other nodes fill the disk of a node that is low on it."""
+    patch.setattr(Connectivity, "shortages", lambda links: {})
+
+
+MUTANTS = [
+    (a_lease_never_lapses, 0),
+    (a_refusal_stays_with_the_owner, 0),
+]
+LIVENESS_MUTANTS = [
+    (a_leader_stays_at_a_broken_link, 0),
+    (to_hear_a_peer_is_contact, 0),
+    (a_node_that_is_cut_off_keeps_its_clients, 0),
+    (a_shortage_is_kept_secret, 0),
+]
