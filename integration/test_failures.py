@@ -1,7 +1,9 @@
 """Nodes that die, stop or stay away: nothing confirmed is lost, and what cannot be done is said."""
 
 import asyncio
-import time
+import contextlib
+import http.client
+import socket
 from pathlib import Path
 
 import aio_pika
@@ -9,11 +11,9 @@ import aio_pika.exceptions
 import pytest
 
 from integration import nothing_lost
-from integration.harness import Cluster, wait_for
+from integration.harness import HOST, Cluster, Node, wait_for
 from integration.nothing_lost import connected
 
-NO_CONFIRM_S = 4.0
-ERROR_S_MAX = 15.0
 RETURN_S_MAX = 30.0
 
 
@@ -68,38 +68,43 @@ def test_one_node_down_everything_goes_on(tmp_path: Path) -> None:
 
 @pytest.mark.timeout(180)
 def test_two_nodes_down_nothing_is_promised(tmp_path: Path) -> None:
-    """Without a majority no confirm is given and a declaration fails clearly; both go on when a node returns."""
+    """Without a majority no confirm is given and clients are sent away; the node serves again when a peer returns."""
     with Cluster(tmp_path) as cluster:
-        asyncio.run(_two_nodes_down(cluster))
-
-
-async def _two_nodes_down(cluster: Cluster) -> None:
-    survivor, other, third = cluster.nodes
-    connection = await aio_pika.connect(survivor.url)
-    async with connection:
-        channel = await connection.channel(publisher_confirms=True)
-        queue = await channel.declare_queue("two-down", durable=True)
-        message = aio_pika.Message(b"confirmed", delivery_mode=aio_pika.DeliveryMode.PERSISTENT)
-        await channel.default_exchange.publish(message, queue.name)
-        other.kill()
-        third.kill()
-        waiting = aio_pika.Message(b"waiting", delivery_mode=aio_pika.DeliveryMode.PERSISTENT)
-        publish = asyncio.create_task(channel.default_exchange.publish(waiting, queue.name))
-        declaring = await connection.channel()
-        started = time.monotonic()
-        with pytest.raises(aio_pika.exceptions.ChannelClosed, match=r"NOT_FOUND|INTERNAL_ERROR|timeout"):
-            await asyncio.wait_for(declaring.declare_queue("cannot", durable=True), ERROR_S_MAX)
-        assert time.monotonic() - started < ERROR_S_MAX
-        await asyncio.sleep(max(0.0, NO_CONFIRM_S - (time.monotonic() - started)))
-        assert not publish.done(), "a confirm without a majority"
-        other.start()
-        await asyncio.wait_for(publish, RETURN_S_MAX)
-        again = await connection.channel()
-        await asyncio.wait_for(again.declare_queue("can-again", durable=True), RETURN_S_MAX)
-        await asyncio.to_thread(cluster.restart, third)
+        survivor, other, third = cluster.nodes
+        assert survivor.status()["failures_tolerated"] == 1
+        asyncio.run(_publish_without_majority(cluster))
+        assert [_probe(survivor, name) for name in ("live", "ready")] == [200, 503]
+        assert "no_majority" in [alarm["name"] for alarm in survivor.status()["alarms"]]
+        with socket.create_connection((HOST, survivor.amqp), RETURN_S_MAX) as refused:
+            assert refused.recv(1) == b""
+        other.resume()
+        cluster.wait_ready([survivor, other])
+        assert wait_for(lambda: _probe(survivor, "stoppable") == 503, RETURN_S_MAX)
+        cluster.restart(third)
+        assert wait_for(lambda: _probe(survivor, "stoppable") == 200, RETURN_S_MAX)
         with connected(third) as channel:
-            bodies = [channel.basic_get(queue.name, auto_ack=True)[2] for _ in range(3)]
-    assert bodies == [b"confirmed", b"waiting", None]
+            assert channel.basic_get("two-down", auto_ack=True)[2] == b"confirmed"
+
+
+async def _publish_without_majority(cluster: Cluster) -> None:
+    survivor, other, third = cluster.nodes
+    async with await aio_pika.connect(survivor.url) as connection:
+        channel = await connection.channel(publisher_confirms=True)
+        await channel.declare_queue("two-down", durable=True)
+        await channel.default_exchange.publish(aio_pika.Message(b"confirmed"), "two-down")
+        other.pause()
+        third.kill()
+        with pytest.raises(aio_pika.exceptions.ConnectionClosed, match="cut off from its cluster") as closed:
+            await channel.default_exchange.publish(
+                aio_pika.Message(b"waits"), "two-down", timeout=RETURN_S_MAX
+            )
+        assert closed.value.args[0] == 320
+
+
+def _probe(node: Node, name: str) -> int:
+    with contextlib.closing(http.client.HTTPConnection(HOST, node.http, timeout=RETURN_S_MAX)) as connection:
+        connection.request("GET", f"/health/{name}")
+        return connection.getresponse().status
 
 
 def test_all_nodes_stopped_and_started(tmp_path: Path) -> None:

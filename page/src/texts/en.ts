@@ -234,6 +234,12 @@ export const en = {
     /** What to do, by the name of the alarm. */
     advice: {
       no_leader: "Start the nodes that are down. A majority of the nodes must be up.",
+      no_majority: "Start the nodes that are down, or repair the network. Clients use other nodes meanwhile.",
+      cut_off: "Repair the links of this node. Clients use other nodes meanwhile.",
+      partition: "Check firewalls and DNS between these nodes. Queues go on, but stop no other node until then.",
+      peer_disk: "Consume or delete messages, or make the disk of that node larger.",
+      peer_memory: "Consume or delete messages, or give that node more memory.",
+      descriptors: "Raise the limit of open files, or spread the clients over more nodes.",
       disk: "Consume or delete messages, or make the disk larger. Publishers wait until then.",
       memory: "Publishers wait until consumers have caught up. Add consumers, or give the node more memory.",
       certificate: "Put a new certificate in place of the old one. The node takes it without a restart.",
