@@ -15,6 +15,7 @@ from node.broker.queues import commands
 from node.broker.topology.news import LimitsChanged, QueueDeleted, UserChanged, VhostDeleted
 from node.broker.topology.records import Scope
 from node.errors import ConnectionForced, InternalError
+from node.session.bounds.holdings import Holdings
 from node.session.entries import count_open
 from node.session.grant import Identity
 from node.session.letters import Outlets
@@ -42,7 +43,7 @@ class Frontend:
         node: answers what the sessions ask of the node.
     """
 
-    __slots__ = ("_is_cut_off", "_node", "_sessions", "_shared", "lags", "letters")
+    __slots__ = ("_holdings", "_is_cut_off", "_node", "_sessions", "_shared", "lags", "letters")
 
     def __init__(self, options: SessionOptions, node: NodePort) -> None:
         self._node = node
@@ -50,6 +51,7 @@ class Frontend:
         self.lags = self._shared.lags
         self.letters = Outlets(self._shared)
         self._sessions = self._shared.sessions
+        self._holdings = Holdings(self._shared.consumers, self._shared.pressure)
         self._is_cut_off = False
 
     # The shell's side: sockets and time
@@ -138,6 +140,7 @@ class Frontend:
     def tick(self) -> None:
         """Do what is due. Call this a few times a second."""
         self._shared.tickets.expire()
+        self._holdings.tick()
         self._shared.consumers.tick()
         self._shared.locator.tick()
         getting, self._shared.getting = self._shared.getting, []

@@ -199,7 +199,7 @@ class ClientConsumer:
         if self.no_ack:
             return
         node = self._consumers.node
-        if is_late:
+        if is_late and self.window:  # without a prefetch, nothing lies ahead: all is sent at once
             self._set_ahead(self._pace.ahead(self._settled_count, node.now_ms(), node.round_ms(self.group)))
         else:  # the client may have been idle, so this time says nothing about its pace
             self._pace.begin(self._settled_count, node.now_ms())

@@ -80,6 +80,11 @@ class Stock:
         self._arrivals: list[tuple[int, int]] = []  # (id, ms): all lower ids had come by this time
 
     @property
+    def slice_count(self) -> int:
+        """How many slices hold these messages."""
+        return len(self._slices)
+
+    @property
     def next_id(self) -> int:
         """The delivery id of the next message. No message from this id on was sent."""
         return self._slices[0].first_id if self.count else self._end_id
