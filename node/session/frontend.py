@@ -253,6 +253,11 @@ class Frontend:
         return self._shared.options.room_bytes_max
 
     @property
+    def is_low_on_memory(self) -> bool:
+        """Whether some node of the cluster has a memory alarm."""
+        return self._shared.pressure.is_low_on_memory
+
+    @property
     def unread_bytes(self) -> int:
         """Bytes that were sent to clients and that they have not read yet."""
         return self._shared.unread.size_bytes

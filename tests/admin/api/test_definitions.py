@@ -292,3 +292,11 @@ def test_no_binding_is_exported_whose_queue_was_deleted_meanwhile() -> None:
     assert gone is not None
     topology.run(changes.delete_queue(0, gone.uid))
     assert list(found) == []
+
+
+def test_import_adds_no_queue_while_memory_is_low(ask: Asking) -> None:
+    ask.core.frontend.set_shortage("low on memory", is_low_on_memory=True)
+    answer = ask("POST", "definitions", {"queues": [QUEUE | {"name": "new"}]})
+    assert (answer.status, answer.json["reason"][:13]) == (503, "low on memory")
+    assert ask("GET", "queues/%2F/new").status == 404
+    assert ask("POST", "definitions", {"policies": [POLICY]}).status == 204

@@ -10,9 +10,12 @@ from node.broker.version import Behaviour
 from node.definitions.definitions import Definitions
 from node.definitions.importing import carry_out
 from node.definitions.section import WrongDefinitions
+from node.errors import ResourceError
 from node.pace import drop
 
 ONLY = Tag.ADMINISTRATOR
+GROWING = ("queues", "exchanges", "bindings")
+"""Every node keeps all of these in memory. An import never changes one, so each of their steps adds one."""
 DRY_RUN = {"dry_run": FLAG}
 SECTIONS = dict.fromkeys(
     [
@@ -60,6 +63,8 @@ async def _import(call: Call, vhost: str | None) -> dict[str, Any] | None:
         raise refusals.bad_request(str(error)) from None
     if call.asks_for("dry_run"):
         return plan.show()
+    if call.node.core.frontend.is_low_on_memory and any(step.section.name in GROWING for step in plan.steps):
+        raise ResourceError("low on memory: no new queues, exchanges or bindings until the memory alarm ends")
     text = f"definitions: {len(plan.steps)} things"
     refused = await carry_out(plan, lambda wanted: call.node.changes.change_all(call.caller, text, wanted))
     for things in (plan.steps, *call.content.values()):
