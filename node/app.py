@@ -216,8 +216,7 @@ class Node:
         core = self._core = make_core(config, store, environment.boot, marks, self._clock.now_ms())
         self._healing = bootstrap.attach(core.host)
         self._logins = Logins(lambda: core.topology, self._claimed.tokens)
-        names = core.names
-        self._watch = Watch(core.host.groups, names)
+        self._watch = Watch(core.host.groups, core.names)
         self._driver = driver = Driver(
             core,
             self._clock,
@@ -242,6 +241,11 @@ class Node:
             events,
             answers=partial(answer_peer, here),
         )
+        self._build_management(here)
+
+    def _build_management(self, here: Here) -> None:
+        """Wire what operators see and change: status, metrics and the HTTP API."""
+        config, core, names = self._config, self._core, self._core.names
         self._status = CoreStatus(
             config,
             core,
@@ -252,12 +256,12 @@ class Node:
                 LocalAlarm("descriptors", self._listener.alarm),
                 LocalAlarm("certificate", self._claimed.tls.alarm),
             ],
-            log_bytes=store.log_bytes,
+            log_bytes=self._store.log_bytes,
             refusals=self._network.refusals,
             flushes_ms=self._writer.flushes_ms,
         )
-        self._administration = Administration(core, driver.wake)
-        self._facts = Everywhere(here, {node: names[node] for node in bootstrap.peers}, self._network.ask)
+        self._administration = Administration(core, self._driver.wake)
+        self._facts = Everywhere(here, {node: names[node] for node in core.host.peers}, self._network.ask)
         managed = ManagedNode(
             core,
             self._status,
