@@ -14,7 +14,7 @@ test("of a list of thousands, the browser draws one page", async () => {
   await enter("#/overview");
   await page.getByRole("link", { name: "Queues", exact: true }).click();
   await page.getByText("5,000 of 5,000", { exact: true }).waitFor();
-  assert.equal(await page.getByRole("rowheader").count(), 50 + 1); // and the row of the sums
+  assert.equal(await page.locator("tbody tr").count(), 50);
 });
 
 test("what the search finds is saved as CSV, also what other pages have", async () => {
