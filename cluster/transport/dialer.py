@@ -88,8 +88,7 @@ class Dialer:
     def called_from(self, address: str) -> bool:
         """Note that the peer has called this node from an IP address. Returns whether the address is new."""
         is_new, self._caller = address != self._caller, address
-        if is_new:
-            self._wrong.clear()
+        self._wrong = set() if is_new else self._wrong - {address}  # it may have been put right since
         return is_new
 
     def seen_at(self, address: str) -> bool:

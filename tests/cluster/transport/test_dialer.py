@@ -7,6 +7,7 @@ import socket
 import threading
 from collections import Counter
 from collections.abc import AsyncIterator, Iterator
+from dataclasses import replace
 
 import pytest
 
@@ -14,6 +15,7 @@ from cluster.founding import Standing
 from cluster.transport import dialer, link, resolver
 from cluster.transport.hints import decode_hints, encode_hints
 from cluster.transport.meeting import Meeting
+from tests.cluster.transport.caller import SECRET
 from tests.cluster.transport.test_meeting import identity
 from tests.cluster.transport.test_network import End, free_ports, until
 
@@ -156,6 +158,25 @@ def test_link_goes_to_the_caller_when_another_node_has_its_old_address(dns: Dns)
             assert one.network.refusals() == {}
         await one.network.close()
         await three.close()
+
+    asyncio.run(run())
+
+
+@pytest.mark.usefixtures("dns")
+def test_address_of_a_caller_counts_again_when_the_peer_calls_again() -> None:
+    """Meanwhile the peer ran there with a wrong secret."""
+    own, port = free_ports(2)
+
+    async def run() -> None:
+        one = Meeting(identity(1), {2: ("n2", port)})
+        await one.listen(HERE, own)
+        for secret in (SECRET, b"wrong", SECRET):
+            two = Meeting(replace(identity(2), secret=secret), {1: (HERE, own)})
+            await two.listen(HERE, port)
+            await two.ask()
+            assert isinstance((await one.ask())[2], Standing) == (secret == SECRET)
+            await two.close()
+        await one.close()
 
     asyncio.run(run())
 
