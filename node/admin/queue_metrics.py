@@ -15,7 +15,9 @@ from node.pace import each, rest, those
 TOGETHER: Final = 100
 """So many lines are sent together."""
 
-_ESCAPED: Final = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n"})
+_NOT_UTF8 = {0xDC00 + octet: f"\\\\x{octet:02x}" for octet in range(0x80, 0x100)}
+"""A name may have such bytes, and a label may not."""
+_ESCAPED: Final = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n"}) | _NOT_UTF8
 
 
 class Column(NamedTuple):
