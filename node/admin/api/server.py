@@ -24,7 +24,7 @@ from node.admin.api.telling import tell
 from node.admin.login import address_of, is_from_other_site, parse_login
 from node.admin.ports import UnansweredError
 from node.callers import RefusedLogins
-from node.errors import AccessRefused, AmqpError, NotAllowed, NotFound, ResourceError
+from node.errors import AccessRefused, AmqpError, ConnectionForced, NotAllowed, NotFound, ResourceError
 from node.session.ports import FROM_AFAR
 
 REALM: Final = {"WWW-Authenticate": 'Basic realm="RabbitMQ Management"'}
@@ -166,7 +166,7 @@ async def _carry_out(resource: Resource, method: str, call: Call) -> Answer:
         raise refusals.not_allowed("Access refused.") from None
     except NotFound as error:
         raise refusals.RequestRefused(404, "not_found", error.text) from None
-    except ResourceError as error:
+    except (ResourceError, ConnectionForced) as error:
         raise refusals.RequestRefused(503, "unanswered", error.text) from None
     except AmqpError as error:
         raise refusals.bad_request(error.text) from None

@@ -1,5 +1,6 @@
 """Who is let in, how paths and bodies are read, and what every answer looks like."""
 
+import asyncio
 import gzip
 from dataclasses import replace
 
@@ -204,3 +205,17 @@ def test_infinite_number_is_a_text(ask: Asking) -> None:
     assert ask("PUT", "queues/%2F/endless", b'{"arguments": {"x-much": 1e400}}').status == 201
     assert ask("GET", "queues/%2F/endless").json["arguments"]["x-much"] == "inf"
     assert "Infinity" not in str(ask("GET", "queues").json)
+
+
+def test_request_is_unanswered_if_the_node_closes_its_clients_meanwhile() -> None:
+    """As when it is cut off. 400 would tell the caller that another node cannot help."""
+    asking = Asking()
+
+    def force(_request: object) -> None:
+        asking.core.frontend.close_all("this node is cut off")
+        asyncio.get_running_loop().call_soon(asking.alone.turn)
+
+    listener = asking.alone.listener = Listener(asking.core.frontend, asking.alone.turn, force, 10)
+    asking.node = replace(asking.node, accept=listener.accept)
+    answer = asking("GET", "aliveness-test/%2F")
+    assert (answer.status, answer.json["error"]) == (503, "unanswered")
