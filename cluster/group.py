@@ -18,6 +18,7 @@ from cluster.raft import doubt
 from cluster.raft.core import Raft
 from cluster.raft.ready import Ready
 from cluster.raft.rpc import RaftMessage
+from cluster.raft.throttle import CatchUpThrottle
 from cluster.sums import Trail, answer
 from cluster.turn import Outcome
 from cluster.types import Entry, EntryKind, SnapshotMeta
@@ -80,6 +81,7 @@ class Group:
         self.origins = Origins()
         self.intake = Intake()
         self.trail = Trail()
+        self.throttle = CatchUpThrottle(raft)
         self.applied = 0
         self.applied_term = 0
         self.last_ts = 0
@@ -233,8 +235,11 @@ class Group:
     def step(self, message: RaftMessage) -> list[RaftMessage]:
         """Take a Raft message of another member. Returns the messages to send."""
         raft = self.raft
-        raft.step(message)
-        messages = raft.take_messages()
+        if self._store.is_full:
+            messages = self.throttle.step(message)
+        else:
+            raft.step(message)
+            messages = raft.take_messages()
         if raft.has_ready():
             self.touch()
         return messages
@@ -483,6 +488,11 @@ class Group:
         """Save the state soon, and let the log begin later, because an entry in it cannot be read any more."""
         self._entries_since = CHECKPOINT_ENTRIES
         self.touch()
+
+    def compact_soon(self) -> None:
+        """Take a step towards a log without applied entries, because a disk is nearly full. It takes two steps."""
+        if self.applied >= self.raft.log.first_index:
+            self.forget_soon()
 
     def saved(self) -> None:
         """The checkpoint is durable."""

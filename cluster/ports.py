@@ -109,6 +109,10 @@ class LogStore(Protocol):
     def mark(self) -> int:
         """A number that rises with each durable write and never falls. It shows what this node may have promised."""
 
+    @property
+    def is_full(self) -> bool:
+        """Whether the rest of the disk's space must be kept for the writes that make space (raft/throttle.py)."""
+
     def view(self, group: int) -> LogView:
         """The log of one group."""
 

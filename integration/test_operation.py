@@ -176,39 +176,6 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
     subprocess.run(["umount", str(place)], check=True)
 
 
-@pytest.mark.timeout(180)
-def test_full_disk(tmp_path: Path, small_disk: Path) -> None:
-    """One node's disk fills up: that node ends with one line and code 1; the cluster goes on and has everything.
-
-    With room again the node comes back and has it too.
-    """
-    cluster = Cluster(tmp_path / "cluster", settings={"disk_free_bytes_min": 0})
-    victim, other, third = cluster.nodes
-    victim.home.mkdir(parents=True, exist_ok=True)
-    (victim.home / "data").symlink_to(small_disk)
-    with cluster:
-        confirmed = []
-        with connected(other) as channel:
-            channel.queue_declare("full-disk", durable=True)
-            group = cluster.group_of("full-disk")
-            channel.confirm_delivery()
-            for number in range(400):
-                body = b"%d:" % number + b"x" * 300_000
-                channel.basic_publish("", "full-disk", body, pika.BasicProperties(delivery_mode=2))
-                confirmed.append(body)
-        assert wait_for(lambda: not victim.is_running, 30), "the node with the full disk still runs"
-        assert victim.process is not None and victim.process.returncode == 1
-        lines = [line for line in victim.log().splitlines() if line.startswith("warren: ")]
-        assert len(lines) == 1 and "full" in lines[0] and str(victim.home / "data") in lines[0], victim.log()
-        assert "Traceback" not in victim.log()
-        subprocess.run(["mount", "-o", "remount,size=400m", str(small_disk)], check=True)
-        cluster.restart(victim)
-        assert cluster.wait_level(0, victim) and cluster.wait_level(group, victim)
-        third.kill()
-        with connected(victim) as channel:
-            assert channel.take("full-disk", len(confirmed), within_s=15) == confirmed
-
-
 def test_emptied_queue_lets_publishers_go_on(tmp_path: Path) -> None:
     """While they wait, nothing new comes that would push the deleted messages out of the store."""
     settings = {"store_size_bytes_max": "300MiB", "disk_free_bytes_min": "200MiB"}

@@ -6,9 +6,9 @@ import logging
 import socket
 from collections.abc import Callable, Mapping
 
-from cluster.balance import Peer
 from cluster.founding import Standing, offered_store
 from cluster.host import Host
+from cluster.peer import Peer
 from cluster.placement import first_configuration
 from cluster.transport.hello import PeerIdentity
 from node.admin.http import AdminServer, build
@@ -22,8 +22,9 @@ from node.store.errors import DiskFull
 from node.store.faults import FAULTS
 from node.store.folder import pass_over
 from node.store.log_store import LmdbStore
-from node.store.quarantine import sync_folder
+from node.store.quarantine import quarantined, sync_folder
 from node.store.relations import Relations
+from node.store.space import release_reserve
 from node.tls.guard import TlsGuard
 from node.waiting import WaitingStatus
 
@@ -74,7 +75,7 @@ class Bootstrap:
         """From now on the running host knows the peers and the versions. Returns what watches the store's repair."""
         self.known = host.peers
         self._reached = lambda: host.upgrade.reached
-        return Healing(host.groups, self._path, self._relations, self.known)
+        return Healing(host, self.store, self._relations)
 
     def identity(self) -> PeerIdentity:
         """This process, as its peers get to know it."""
@@ -129,6 +130,9 @@ class Bootstrap:
         return False
 
     def _open(self) -> None:
+        for place in quarantined(self._path):
+            with contextlib.suppress(OSError):
+                release_reserve(place)
         if self._past.is_trusted:
             logger.warning("%s is used as it is, because it has the file %r", self._path, TRUST)
             (self._path / FAULTS).unlink(missing_ok=True)

@@ -4,22 +4,24 @@ The other nodes then give it back what it lacks (ADR 27). If they cannot, an ope
 """
 
 import asyncio
+import contextlib
 import logging
 import os
 import sys
 import time
-from collections.abc import Callable, Mapping
-from pathlib import Path
+from collections.abc import Callable
+from itertools import islice
 from typing import NoReturn
 
-from cluster.balance import Peer
 from cluster.founding import is_replaced
-from cluster.group import Group
+from cluster.host import Host
 from node.config import Config
 from node.startup import DataDirectory, Past, StartupError, stored_cluster_id
-from node.store.errors import DamagedStore, StoreError
+from node.store.errors import DamagedStore, DiskFull, StoreError
+from node.store.log_store import LmdbStore
 from node.store.quarantine import cluster_of, discard, quarantine, quarantined
 from node.store.relations import Relations
+from node.store.salvage import salvage
 
 logger = logging.getLogger(__name__)
 
@@ -27,6 +29,8 @@ AGAIN_S_MIN = 30
 """A disk that damages a new store within this time damages the next one too."""
 REMEMBER_LOOKS = 10
 """So many looks lie between two times at which what is remembered of other nodes is written down."""
+SALVAGED_MAX = 16
+"""Damaged entries that one look copies: each may have megabytes."""
 TRUST = "trust"
 """An operator makes this file in a store to have it used, although it is older than what other nodes remember."""
 
@@ -35,22 +39,21 @@ class Healing:
     """Looks, about once a second, after what may have to heal: this node's store, and those of others.
 
     Args:
-        groups: the node's.
-        store: path of its store.
+        host, store: the node's.
         relations: where the marks of the other nodes' stores are written down.
-        peers: the other nodes as the host knows them.
     """
 
-    def __init__(
-        self, groups: Mapping[int, Group], store: Path, relations: Relations, peers: Mapping[int, Peer]
-    ) -> None:
-        self._groups = groups
-        self._path = store
+    def __init__(self, host: Host, store: LmdbStore, relations: Relations) -> None:
+        self._groups = host.groups
+        self._peers = host.peers
+        self._mending = host.mending
+        self._store = store
+        self._path = store.environment.path
         self._relations = relations
-        self._peers = peers
+        self._salvaged: set[tuple[int, int]] = set()  # (group, index)
         self._marks: dict[int, int] = {}  # as written down
         self._looks = 0
-        self._is_ill = bool(quarantined(store)) or self._in_doubt > 0
+        self._is_ill = bool(quarantined(self._path)) or self._in_doubt > 0
         self._work: asyncio.Future[None] | None = None
 
     def look(self) -> None:
@@ -62,6 +65,8 @@ class Healing:
             self._is_ill = False
             logger.info("all %d groups of this node are whole", len(self._groups))
             self._begin(self._end_quarantines)
+        elif rows := self._rows_to_salvage():
+            self._begin(salvage, self._path, rows)
         elif self._looks % REMEMBER_LOOKS == 0:
             self._begin(self._remember)
 
@@ -75,6 +80,16 @@ class Healing:
 
     def _begin(self, work: Callable[..., None], *args: object) -> None:
         self._work = asyncio.get_running_loop().run_in_executor(None, work, *args)
+
+    def _rows_to_salvage(self) -> dict[tuple[int, int], bytes]:
+        """Rows of entries that are given up, or will be in some seconds, because every member lacks them."""
+        hopeless = [(each.group, each.index) for each in self._mending.overdue() if not each.away]
+        new = (key for key in (*hopeless, *self._mending.lost) if key not in self._salvaged)
+        rows = {
+            (group, index): self._store.view(group).raw(index) for group, index in islice(new, SALVAGED_MAX)
+        }
+        self._salvaged.update(rows)
+        return {key: row for key, row in rows.items() if row}
 
     def _end_quarantines(self) -> None:
         founding = self._relations.founding
@@ -93,8 +108,9 @@ class Healing:
     def _remember(self) -> None:
         marks = {node: peer.mark for node, peer in self._peers.items()}
         if marks != self._marks:
-            self._relations.remember(marks)
-            self._marks = marks
+            with contextlib.suppress(DiskFull):  # the disk alarm says so, and the next time they are written
+                self._relations.remember(marks)
+                self._marks = marks
 
 
 def past_of(directory: DataDirectory) -> Past:

@@ -10,8 +10,8 @@ A node whose disk is damaged has no choice and does not ask.
 
 from collections.abc import Callable, Mapping
 
-from cluster.balance import Peer
 from cluster.envelope import Anew, Envelope
+from cluster.peer import Peer
 
 
 class Consent:

@@ -9,10 +9,10 @@ those that agree with a majority of the members are taken to be right. A node wi
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 
-from cluster.balance import Peer
 from cluster.clock import Clock
 from cluster.envelope import Anew, Envelope, Taker
 from cluster.group import Group
+from cluster.peer import Peer
 from cluster.replicas.anew import Consent
 from cluster.sums import Disagreement, Question, Sum
 from cluster.turn import Turn

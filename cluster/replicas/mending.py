@@ -10,10 +10,10 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from itertools import islice
 
-from cluster.balance import Peer
 from cluster.clock import Clock
 from cluster.envelope import Envelope, Found, Taker, Wanted
 from cluster.group import Group
+from cluster.peer import Peer
 from cluster.ports import Awaited, DamagedRow, GroupWrite, LogStore, LostEntry
 from cluster.raft import damage
 from cluster.turn import Outcome

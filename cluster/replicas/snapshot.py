@@ -116,6 +116,7 @@ class SnapshotReceiver:
     parts: int = 0
     complete: bool = False
     rows: list[tuple[bytes, bytes]] = field(default_factory=list)
+    entries: list[Entry] = field(default_factory=list)  # not handed to the store yet
 
     def matches(self, sender: int, part: SnapshotPart) -> bool:
         """Whether a part belongs to this transfer.
@@ -131,5 +132,6 @@ class SnapshotReceiver:
             return False
         self.parts += 1
         self.rows.extend(part.rows)
+        self.entries.extend(part.entries)
         self.complete = part.last
         return True

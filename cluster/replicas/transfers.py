@@ -17,8 +17,8 @@ from cluster.envelope import (
     Taker,
 )
 from cluster.group import Group
-from cluster.ports import GroupWrite, LogStore
-from cluster.raft import damage
+from cluster.ports import DamagedRow, GroupWrite, LogStore
+from cluster.raft import damage, throttle
 from cluster.raft.rpc import InstallSnapshot
 from cluster.replicas.snapshot import STALLED_MS_MAX, SnapshotReceiver, SnapshotSender
 from cluster.saved import is_state
@@ -126,13 +126,20 @@ class Transfers:
     def _receive_part(self, node: int, part: SnapshotPart) -> None:
         receiver = self._receivers.get(part.group)
         wanted = receiver is not None and receiver.matches(node, part) and receiver.add(part)
+        group = self._groups[part.group]
+        if receiver is not None and wanted and self.is_too_large(receiver):
+            del self._receivers[part.group]
+            group.throttle.back_off()
+            wanted = False
         reply = SnapshotPartReply(part.group, part.term, part.index, part.number, wanted, part.transfer)
         self._envelope(node).rare.append(reply)
         if receiver is None or not wanted:
             return
-        group = self._groups[part.group]
-        if part.entries:
-            self._dispatch(group, Outcome(write=GroupWrite(part.group, live_rows=list(part.entries))))
+        if receiver.entries and (receiver.complete or not self._store.is_full):
+            entries = [entry for entry in receiver.entries if not self._is_stored(part.group, entry)]
+            receiver.entries.clear()
+            if entries:
+                self._dispatch(group, Outcome(write=GroupWrite(part.group, live_rows=entries)))
         if receiver.complete:
             del self._receivers[part.group]
             if not is_state(receiver.rows, receiver.meta, group.machine):
@@ -142,6 +149,22 @@ class Transfers:
             group.staged = receiver.rows
             group.raft.step(InstallSnapshot(receiver.sender, self._node, receiver.term, receiver.meta))
             group.touch()
+
+    def _is_stored(self, gid: int, entry: Entry) -> bool:
+        """Whether a transfer that was given up has left this entry beside the log. A second copy would cost space."""
+        if entry.index <= self._store.view(gid).last_index():
+            return False  # a row of the log goes when the snapshot is installed
+        try:
+            return self._store.entry(gid, entry.index) == entry
+        except (KeyError, DamagedRow):
+            return False
+
+    def is_too_large(self, receiver: SnapshotReceiver) -> bool:
+        """Whether a snapshot brings more than this node can take, because its disk is full."""
+        return (
+            self._store.is_full
+            and sum(len(entry.data) for entry in receiver.entries) > throttle.SNAPSHOT_BYTES_MAX
+        )
 
     def _receive_reply(self, node: int, reply: SnapshotPartReply) -> None:
         key = (reply.group, node)

@@ -1,7 +1,7 @@
 """Carries the content of the journal into LMDB: at the start, and on the folder's thread, but never in the loop."""
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from itertools import islice
 from typing import Any, Protocol
 
@@ -59,8 +59,26 @@ class Carrier:
 
     def fold_all(self, unfolded: Unfolded) -> None:
         """Carry all deltas into LMDB, and do all trims."""
+        self.trim_ahead(unfolded.trims())
         while unfolded or self.has_trims:
             self.fold(unfolded.take() if unfolded else None)
+
+    def trim_ahead(self, trims: Iterable[tuple[int, int]]) -> None:
+        """Delete rows, by (group, index), before the deltas that trim them: earlier deltas may need their space.
+
+        The records of these trims are durable, so no start needs the rows any more.
+        """
+        ahead = ((live, group, index) for group, index in trims for live in (False, True))
+        self._trims = deque(
+            dict.fromkeys((*self._trims, *ahead))
+        )  # an attempt that failed has left the same ones
+        if not self._trims:
+            return
+        while self._trims:
+            self.fold(None)
+        # LMDB uses the pages that a transaction has freed only after one more has changed something.
+        with self._environment.lmdb.begin(write=True) as txn:
+            self._environment.put_carrying(txn)
 
     def fold(self, delta: Delta | None) -> None:
         """Carry a delta into LMDB, if there is one, and do a limited number of trims.

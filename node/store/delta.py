@@ -125,6 +125,23 @@ class Unfolded:
         """Remove the oldest delta and return it. Later writes do not change it any more."""
         return self._deltas.popleft()
 
+    def put_back(self, delta: Delta) -> None:
+        """The delta that was taken last could not be folded yet. Later trims make it smaller again."""
+        for later in self._deltas:
+            for group, changes in later.groups.items():
+                if group in delta.groups:
+                    delta.groups[group].leave_out(changes.trims)
+        self._deltas.appendleft(delta)
+
+    def trims(self) -> list[tuple[int, int]]:
+        """(group, index) of the rows that the waiting deltas will delete from LMDB."""
+        return [
+            (group, index)
+            for delta in self._deltas
+            for group, changes in delta.groups.items()
+            for index in changes.trims
+        ]
+
     def _trim(self, newest: GroupDelta, group: int, trims: Sequence[int]) -> None:
         left_out: set[int] = set()
         for delta in self._deltas:

@@ -24,6 +24,7 @@ from node.store.faults import Faults
 from node.store.former import take_over
 from node.store.journal import SEGMENT_BYTES, Journal
 from node.store.meta import JournalProgress, MetaTable
+from node.store.space import Space, check_space_to_open
 
 FORMAT = 6
 OLDER_FORMATS = ("3", "4", "5")
@@ -73,6 +74,7 @@ class Environment:
         with ExitStack() as opened:
             opened.callback(os.close, _locked(self.path))
             try:
+                check_space_to_open(self.path, segment_bytes)
                 self._faults = Faults(self.path)
                 opened.callback(self._faults.close)
                 self.lmdb, file_bytes = lmdb_file.opened(self.path, sync=sync, map_bytes=map_bytes)
@@ -82,6 +84,13 @@ class Environment:
                 self._load(file_bytes, now_ms)
                 self.journal = self._open_journal(segment_bytes)
                 opened.callback(self.journal.close)
+                self.space = Space(
+                    self.path,
+                    self.lmdb,
+                    segment_bytes,
+                    used_bytes=self.used_bytes,
+                    unfolded_bytes=lambda: self.journal.unfolded_bytes,
+                )
             except (lmdb.Error, OSError) as error:
                 raise described(error, self.path) from error
             self._opened: ExitStack | None = opened.pop_all()
@@ -198,28 +207,17 @@ class Environment:
     def used_bytes(self) -> int:
         """Bytes on LMDB's pages that hold data. LMDB uses the rest of its file before the file grows."""
         with self.lmdb.begin() as txn:
-            return sum(_pages(txn.stat(table)) for table in self.tables.values())
+            return sum(_pages(txn.stat(table)) for table in list(self.tables.values()))
 
     def log_bytes(self, group: int) -> int:
         """Bytes on LMDB's pages for a group's log, with the rows below the snapshot."""
         with self.lmdb.begin() as txn:
             return _pages(txn.stat(self.log(group)))
 
-    def file_bytes(self) -> int:
-        """Size of LMDB's file; it never shrinks."""
-        return (int(self.lmdb.info()["last_pgno"]) + 1) * int(self.lmdb.stat()["psize"])
-
     def free_bytes(self) -> int:
-        """Bytes that can still be written: free pages in the file, and what the disk or the map has left.
-
-        Records that only the journal has are subtracted, because LMDB will need room for them. The files of the journal
-        are on the disk already.
-        """
-        disk = os.statvfs(self.path)
-        file_bytes = self.file_bytes()
-        growth = min(disk.f_bavail * disk.f_frsize, int(self.lmdb.info()["map_size"]) - file_bytes)
-        free = max(0, file_bytes - self.used_bytes()) + max(0, growth)
-        return max(0, free - self.journal.unfolded_bytes)
+        """Measure the bytes that the store can still take (space.py)."""
+        self.space.refresh()
+        return self.space.free_bytes
 
     def _identify(self, cluster: str, node: str) -> None:
         """Check whose directory this is. A new one becomes this node's."""

@@ -11,13 +11,15 @@ from collections.abc import Callable, Iterable
 from node.store.carry import Carrier
 from node.store.delta import Delta, Unfolded
 from node.store.environment import Environment
-from node.store.errors import described
+from node.store.errors import described, lacks_space
 from node.store.journal import SEGMENTS
 from node.store.record import Journaled
 
 UNFOLDED_MAX = SEGMENTS - 2
 """Segments that may wait, with the one being written. Of the two others, one is being folded or released, and one is
 free. So the writer waits for the folder only if LMDB is slower than the input."""
+AGAIN_S = 1.0
+"""Between two attempts of a write for which the disk had no space."""
 
 
 def recover(environment: Environment) -> None:
@@ -40,6 +42,7 @@ def recover(environment: Environment) -> None:
     except Exception as error:
         raise described(error, environment.path) from error
     journal.begin(last + 1)
+    environment.space.refresh()
 
 
 def pass_over(environment: Environment, mark: int) -> None:
@@ -54,7 +57,7 @@ def pass_over(environment: Environment, mark: int) -> None:
 
 
 class Folder:
-    """The thread that folds.
+    """The thread that folds. If LMDB has no space, it waits for some: the journal keeps what LMDB lacks.
 
     Args:
         environment: its journal is folded. The journal must be empty now.
@@ -70,6 +73,7 @@ class Folder:
     ) -> None:
         self._carrier = Carrier(environment, environment.journal.read)
         self._journal = environment.journal
+        self._space = environment.space
         self._on_folded = on_folded
         self._on_failure = on_failure
         self._unfolded = Unfolded()
@@ -94,7 +98,7 @@ class Folder:
             self._wake.notify()
 
     def close(self) -> None:
-        """Fold all that was added, then end the thread."""
+        """Fold all that was added, as far as the disk has space, then end the thread."""
         with self._wake:
             self._is_ending = True
             self._wake.notify()
@@ -110,16 +114,46 @@ class Folder:
         try:
             while not self._is_abandoned:
                 delta = self._take()
-                if delta is not None:
-                    self._carrier.fold(delta)
+                if delta is None and not self._carrier.has_trims:
+                    if self._is_ending:
+                        return
+                elif self._fold(delta) and delta is not None:
                     self._journal.drop_pages(delta.segment)
                     self._on_folded(delta)
-                elif self._carrier.has_trims:
-                    self._carrier.fold(None)
-                elif self._is_ending:
-                    return
         except Exception as error:  # noqa: BLE001 - task root: whatever failed, nothing may be promised any more
             self._on_failure(error)
+
+    def _fold(self, delta: Delta | None) -> bool:
+        """False: LMDB had no space, and the delta waits again."""
+        try:
+            self._carrier.fold(delta)
+        except Exception as error:
+            if not lacks_space(error):
+                raise
+            self._make_space(delta)
+            return False
+        self._space.refresh()
+        self._space.stalled.discard("folder")
+        return True
+
+    def _make_space(self, delta: Delta | None) -> None:
+        """Wait a moment, and then delete what later records have trimmed. A folder that is to end gives up."""
+        self._space.stalled.add("folder")
+        with self._wake:
+            if delta is not None:
+                self._unfolded.put_back(delta)
+            if self._wake.wait_for(lambda: self._is_ending or self._is_abandoned, AGAIN_S):
+                self._is_abandoned = True
+                return
+            trims = self._unfolded.trims()
+        try:
+            self._carrier.trim_ahead(trims)
+        except Exception as error:
+            if not lacks_space(error):
+                raise
+        else:
+            if delta is None:  # only trims had failed, and they are done now
+                self._space.stalled.discard("folder")
 
     def _take(self) -> Delta | None:
         """The next delta. None if only trims are left to do, or if nothing is left at the end."""

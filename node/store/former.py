@@ -38,7 +38,7 @@ def take_over(path: Path, environment: Any, meta: MetaTable, new_format: str) ->
         for sequence, segment, writes in directory.records(rows[b"uuid"].encode(), int(rows[b"journal"])):
             unfolded.add(segment, sequence, writes)
         Carrier(directory, directory.read).fold_all(unfolded)
-    meta.put({**meta.plain(), b"journal": "", b"groups": str(len(directory.groups)), FORMAT: new_format})
+    meta.put({**rows, b"journal": "", b"groups": str(len(directory.groups)), FORMAT: new_format})
 
 
 class FormerDirectory:

@@ -147,6 +147,16 @@ class GroupLog:
                 raise KeyError(f"group {group} index {index}: no row")
             return keys.entry_time(group, index, row)
 
+    def raw(self, index: int) -> bytes:
+        """The bytes that are stored for an entry, not checked; empty if there are none."""
+        for table in (self._live, self._fresh):
+            if index in table and isinstance(spot := table[index][1], Spot):
+                return bytes(self._environment.journal.read(spot))
+        live = self._environment.tables[b"live"]
+        with self._environment.reading() as txn:
+            pieces = [*_pieces(txn, self._log, partial(keys.log_key, index))]
+            return b"".join(pieces or _pieces(txn, live, partial(keys.live_key, self._group, index)))
+
     def stored_below(self, index: int) -> Iterator[int]:
         """Indexes of all rows at or below `index`, ascending. Rows whose trim is under way are among them."""
         fresh = sorted(stored for stored in {*self._live, *self._fresh} if stored <= index)
@@ -362,6 +372,14 @@ class GroupLog:
 def _later(table: Mapping[RowKey, tuple[int, Value]], number: int) -> dict[RowKey, tuple[int, Value]]:
     """The part of a table that comes from later writes."""
     return {key: found for key, found in table.items() if found[0] > number}
+
+
+def _pieces(txn: Any, table: Any, key: Callable[[int], bytes]) -> Iterator[Buffer]:
+    """All pieces of a row, whatever length its head names."""
+    piece = 0
+    while (found := txn.get(key(piece), db=table)) is not None:
+        yield found
+        piece += 1
 
 
 def _further(txn: Any, table: Any, key: Callable[[int], bytes], count: int) -> Iterator[Buffer]:

@@ -24,7 +24,7 @@ from cluster.ports import GroupWrite
 from node.store import blocks, record
 from node.store.aio import AsyncWrite, PageMemory
 from node.store.blocks import BLOCK_BYTES, DATA_BYTES, Stamps
-from node.store.errors import DamagedStore, StoreError, damaged
+from node.store.errors import DamagedStore, StoreError, damaged, described, lacks_space
 from node.store.quarantine import sync_folder
 from node.store.record import Body, Journaled, Spot
 from node.store.scan import FoundRecord, Scan
@@ -103,6 +103,8 @@ class Journal:
             self._open_files(is_new=is_new, sync=sync)
         except OSError as error:
             self.close()
+            if lacks_space(error):
+                raise described(error, folder) from error
             raise StoreError(f"journal of data directory {folder} cannot be used: {error}") from error
         except DamagedStore:
             self.close()
@@ -133,6 +135,24 @@ class Journal:
             return True
         # At the end the file grows, because nobody releases segments any more.
         return self.leave_segment() or self._is_ending
+
+    def allocate(self, length: int) -> bool:
+        """After `make_room`, make the file long enough for a large record. False: the disk has no space for that.
+
+        Raises:
+            OSError: nothing may be promised any more.
+        """
+        segment = self._segment
+        before = self._sizes[segment]
+        try:
+            self._lengthen(segment, self._filled[segment] + blocks.file_bytes(length))
+        except OSError as error:
+            if not lacks_space(error):
+                raise
+            os.ftruncate(self._fds[segment], before)
+            self._sizes[segment] = before
+            return False
+        return True
 
     def leave_segment(self) -> bool:
         """Close the current segment, so that it can be folded. False: a record is under way, or no segment is free."""

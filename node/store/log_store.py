@@ -60,6 +60,11 @@ class LmdbStore:
         """Sequence of the last durable record. It never falls. `Writer` reports nothing above it as durable."""
         return self.environment.mark
 
+    @property
+    def is_full(self) -> bool:
+        """Whether the rest of the disk's space must be kept for the writes that make space."""
+        return self.environment.space.is_full
+
     def form(self, group: int, configuration: Configuration, *, in_doubt: bool = False) -> None:
         """Create a group with its first configuration, durably. Nothing happens if the group exists."""
         if group not in self._logs:

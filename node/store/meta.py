@@ -7,8 +7,10 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, NamedTuple, Self
 
+import lmdb
+
 from node.store.checksum import checksum
-from node.store.errors import damaged
+from node.store.errors import damaged, described
 
 FORMAT = b"format"
 _SUM_BYTES = 4
@@ -79,10 +81,13 @@ class MetaTable:
         return text
 
     def put(self, values: Mapping[bytes, str], txn: Any = None) -> None:
-        """Store texts by name. They are durable on return, or with the given transaction."""
+        """Store texts by name. They are durable on return, or with the given transaction. Raises StoreError."""
         if txn is None:
-            with self._lmdb.begin(write=True) as own:
-                self.put(values, own)
+            try:
+                with self._lmdb.begin(write=True) as own:
+                    self.put(values, own)
+            except lmdb.Error as error:
+                raise described(error, self._path) from error
             return
         for name, text in values.items():
             value = text.encode()

@@ -3,6 +3,7 @@
 While an append is under way, the loop gathers the next turns. So records are as large as the speed of the disk makes
 them, and no timer ever waits for more. After an error, here or in the folder, nothing is written or reported any more.
 The kernel may have dropped the pages that failed. So the process must end, and read again what the disk holds.
+Lack of space is no such error: it shows before a record is begun, and the writer waits.
 """
 
 import asyncio
@@ -15,7 +16,7 @@ from cluster.ports import GroupWrite
 from node.store import record
 from node.store.delta import Delta
 from node.store.errors import described
-from node.store.folder import Folder
+from node.store.folder import AGAIN_S, Folder
 from node.store.log_store import LmdbStore
 from node.store.record import Body
 
@@ -54,6 +55,8 @@ class Writer:
         self._store = store
         self._path = store.environment.path
         self._journal = store.environment.journal
+        self._space = store.environment.space
+        self._again: asyncio.TimerHandle | None = None  # while a large record waits for space
         self._loop = loop
         self._on_durable = on_durable
         self._on_failure = on_failure
@@ -92,6 +95,8 @@ class Writer:
         while self._journal.is_appending and not self._has_failed:
             self._journal.wait()
             self._advance()
+        if self._again is not None:
+            self._again.cancel()
         self._folder.close()
 
     # -- one record after the other ----------------------------------------------------------------------
@@ -99,7 +104,7 @@ class Writer:
     def _begin(self) -> None:
         """Begin the next record, if there is one, if none is under way, and if there is room."""
         self._is_planned = False
-        if self._journal.is_appending or self._has_failed:
+        if self._journal.is_appending or self._has_failed or self._again is not None:
             return
         if self._folds_soon and self._journal.leave_segment():
             self._folds_soon = False
@@ -108,11 +113,23 @@ class Writer:
             return
         try:
             next_one = self._prepared = self._prepared or self._prepare()
-            if self._journal.make_room(next_one.body.bytes):
+            if self._journal.make_room(next_one.body.bytes) and self._allocate(next_one.body.bytes):
                 self._begun_s = self._loop.time()
                 self._journal.append(next_one.body)
         except Exception as error:  # noqa: BLE001 - whatever failed, nothing may be promised any more
             self._fail(error)
+
+    def _allocate(self, length: int) -> bool:
+        if self._journal.allocate(length):
+            self._space.stalled.discard("writer")
+            return True
+        self._space.stalled.add("writer")
+        self._again = self._loop.call_later(AGAIN_S, self._try_again)
+        return False
+
+    def _try_again(self) -> None:
+        self._again = None
+        self._begin()
 
     def _prepare(self) -> _Prepared:
         writes: list[GroupWrite] = []

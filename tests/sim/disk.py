@@ -179,6 +179,7 @@ class Disk:
 
     def __init__(self, mark: int = 0) -> None:
         self.mark = mark
+        self.is_full = False
         self.forgotten: list[dict[int, GroupImage]] = []  # lost contents, until the node is whole again
         self.durable: dict[int, GroupImage] = {}
         self.images: dict[int, GroupImage] = {}

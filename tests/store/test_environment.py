@@ -13,7 +13,7 @@ from cluster.ports import GroupWrite
 from cluster.types import HardState
 from node.store.environment import Environment
 from node.store.errors import StoreError
-from tests.store.conftest import FIRST, MAP_BYTES, SEGMENT_BYTES, Harness, entries, entry
+from tests.store.conftest import FIRST, MAP_BYTES, SEGMENT_BYTES, Harness, entries
 
 
 def opened(
@@ -103,35 +103,12 @@ def test_used_bytes_follow_what_is_stored_and_free_bytes_the_rest(harness: Harne
     harness.write(GroupWrite(1, compact_to=99, compact_term=1, trims=list(range(1, 99))))
     harness = harness.reopen()
     assert harness.environment.used_bytes() < empty_used + 500_000
-    assert harness.environment.file_bytes() > 10_000_000
+    assert (harness.path / "data.mdb").stat().st_size > 10_000_000
     harness.close()
-
-
-def test_full_map_is_a_failure_told_apart_and_nothing_follows(tmp_path: Path) -> None:
-    """When LMDB cannot take what the journal holds, the writer reports once, and no later turn is durable."""
-    harness = Harness(tmp_path, sync=False)
-    harness.store.form(1, FIRST)
-    harness.environment.lmdb.set_mapsize(1 << 20)
-    turn = 0
-    while not harness.failures:
-        turn += 1
-        harness.write(GroupWrite(1, entries=[entry(turn, b"x" * 60_000)], hard_state=HardState(1, 1, turn)))
-        assert turn < 100
-    durable = harness.durable[-1]
-    number = harness.note(GroupWrite(1, hard_state=HardState(1, 1, 1)))
-    harness.writer.submit(number, [GroupWrite(1, hard_state=HardState(1, 1, 1))])
-    harness.close()
-    assert harness.durable[-1] == durable
-    assert len(harness.failures) == 1
-    assert isinstance(harness.failures[0], StoreError)
-    assert "MDB_MAP_FULL" in str(harness.failures[0])
-    again = Harness(tmp_path)
-    assert again.store.view(1).last_index() >= durable
-    again.close()
 
 
 def test_file_size_limit_is_a_failure(tmp_path: Path) -> None:
-    """A disk that takes no more: EFBIG here stands in for ENOSPC, which takes the same way."""
+    """A write that fails for another reason than lack of space ends the writer."""
     result = elsewhere("write_until_refused", tmp_path)
     assert "StoreError" in result.stdout, result.stderr
     assert "could not be written" in result.stdout or "full" in result.stdout

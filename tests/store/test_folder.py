@@ -48,7 +48,7 @@ def test_trimmed_entries_never_reach_lmdb(harness: Harness) -> None:
             write.compact_to, write.compact_term = last - 1, 1
             write.trims = [index for index in range(last - 12, last) if index > 0 and index != 5]
         harness.write(write)
-    assert harness.environment.file_bytes() < 40 * len(data)
+    assert (harness.path / "data.mdb").stat().st_size < 40 * len(data)
     assert harness.store.data(1, 5) == data
     again = harness.reopen()
     assert stored(again.environment) == [5, last]

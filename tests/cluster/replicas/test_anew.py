@@ -4,8 +4,8 @@ import random
 
 import pytest
 
-from cluster.balance import Peer
 from cluster.envelope import Anew, Envelope
+from cluster.peer import Peer
 from cluster.replicas.anew import Consent
 
 

@@ -1,0 +1,114 @@
+"""A disk without a free byte ends no node: the node starts, takes part in purges, and recovers."""
+
+import contextlib
+import os
+import shutil
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from integration.harness import ANSWER_S_MAX, Cluster, Node, wait_for
+from integration.nothing_lost import connected
+
+SETTINGS = {"shards": 1, "disk_free_bytes_min": "40MiB"}
+BODY = bytes(500_000)
+
+
+@pytest.fixture
+def small_disk(tmp_path: Path) -> Iterator[Path]:
+    """A file system of its own, with 80 MiB for the journal and 80 MiB for the rest."""
+    if os.geteuid() != 0 or shutil.which("mount") is None:
+        pytest.skip("a full disk needs root, to mount a small one")
+    place = tmp_path / "disk"
+    place.mkdir()
+    command = ["mount", "-t", "tmpfs", "-o", "size=160m", "warren-test", str(place)]
+    mounted = subprocess.run(command, capture_output=True, text=True)
+    if mounted.returncode:
+        pytest.skip(f"a full disk needs a small file system: {mounted.stderr.strip()}")
+    yield place
+    subprocess.run(["umount", str(place)], check=True)
+
+
+def fill_up(disk: Path) -> None:
+    """Another program takes every byte that it can get."""
+    with (disk / ".other").open("ab", buffering=0) as file, contextlib.suppress(OSError):
+        while True:
+            file.write(bytes(1 << 16))
+    assert shutil.disk_usage(disk).free == 0
+
+
+def publish(node: Node, count: int) -> None:
+    with connected(node) as channel:
+        channel.confirm_delivery()
+        channel.queue_declare("bulk", durable=True)
+        for _ in range(count):
+            channel.basic_publish("", "bulk", BODY)
+
+
+def disk_alarm(node: Node) -> str:
+    return "".join(alarm["text"] for alarm in node.status()["alarms"] if alarm["name"] == "disk")
+
+
+def test_node_starts_purges_and_recovers_without_a_free_byte(tmp_path: Path, small_disk: Path) -> None:
+    """It is killed with a journal that LMDB lacks. After the purge, the free pages of LMDB end the alarm."""
+    cluster = Cluster(tmp_path / "cluster", nodes=1, settings={**SETTINGS, "disk_free_bytes_min": 0})
+    (node,) = cluster.nodes
+    (node.home / "data").symlink_to(small_disk)
+    with cluster:
+        publish(node, 90)
+        node.kill()
+        (small_disk / "warren.pid").unlink()
+        fill_up(small_disk)
+        node.file.write_text(node.file.read_text().replace("bytes_min = 0", 'bytes_min = "40MiB"'))
+        cluster.restart(node)
+        assert wait_for(lambda: disk_alarm(node), ANSWER_S_MAX)
+        with connected(node) as channel:
+            assert channel.queue_purge("bulk").method.message_count == 90
+        assert wait_for(lambda: not disk_alarm(node), ANSWER_S_MAX)
+        publish(node, 20)
+        assert node.stop() == 0
+        assert "Traceback" not in node.log()
+
+
+@pytest.mark.long
+def test_node_that_has_missed_more_than_it_can_hold_lives_and_recovers(
+    tmp_path: Path, small_disk: Path
+) -> None:
+    """It stops catching up, can be restarted so, and makes a majority again after a purge."""
+    cluster = Cluster(tmp_path / "cluster", settings=SETTINGS)
+    one, two, small = cluster.nodes
+    (small.home / "data").symlink_to(small_disk)
+    with cluster:
+        small.stop()
+        publish(one, 240)
+        fill_up(small_disk)
+        for _ in range(2):
+            small.start()
+            assert wait_for(lambda: "does not catch up" in disk_alarm(small), ANSWER_S_MAX), small.log()
+            small.kill()
+        small.start()
+        assert wait_for(lambda: disk_alarm(small), ANSWER_S_MAX)
+        one.api("DELETE", "queues/%2F/bulk/contents")
+        assert wait_for(lambda: not disk_alarm(small), ANSWER_S_MAX), small.log()
+        assert cluster.wait_level(1, small)
+        two.kill()
+        publish(one, 2)
+        assert wait_for(lambda: cluster.counts("bulk", small) == (2, 0), ANSWER_S_MAX)
+
+
+@pytest.mark.long
+def test_member_without_space_for_a_new_store_waits_for_it(tmp_path: Path, small_disk: Path) -> None:
+    """It stays alive, says why it is not ready, and goes on by itself."""
+    cluster = Cluster(tmp_path / "cluster", settings=SETTINGS)
+    small = cluster.nodes[2]
+    (small.home / "data").symlink_to(small_disk)
+    with cluster:
+        small.stop()
+        shutil.rmtree(small_disk / "store")
+        fill_up(small_disk)
+        small.start()
+        assert wait_for(lambda: "waits for disk space" in str(small.status()["alarms"]), ANSWER_S_MAX)
+        (small_disk / ".other").unlink()
+        cluster.wait_ready()
