@@ -7,6 +7,8 @@ from typing import Any, TypeAlias
 
 from node.commands.api import VARIABLE, ApiClient
 from node.commands.request import RequestError
+from node.limits import JSON_DEPTH_MAX
+from node.wire.extent import is_deeper
 
 Commands: TypeAlias = "argparse._SubParsersAction[argparse.ArgumentParser]"
 """What `add_subparsers` returns; argparse has no public name for it."""
@@ -104,10 +106,18 @@ def pair(text: str) -> tuple[str, Any]:
     name, equals, value = text.partition("=")
     if not name or not equals:
         raise argparse.ArgumentTypeError(f"{text!r} is not name=value")
+    too_deep = argparse.ArgumentTypeError(
+        f"the value of {name} is nested deeper than {JSON_DEPTH_MAX} levels"
+    )
     try:
-        return name, json.loads(value, parse_constant=_refuse)
+        read = json.loads(value, parse_constant=_refuse)
     except ValueError:
         return name, value
+    except RecursionError:
+        raise too_deep from None
+    if is_deeper(read, JSON_DEPTH_MAX):
+        raise too_deep
+    return name, read
 
 
 def _refuse(word: str) -> None:

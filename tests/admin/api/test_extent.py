@@ -1,11 +1,13 @@
 """Each stated limit of HTTP: what is at the limit is taken, and one more gets a 400 that names the limit."""
 
+import argparse
 from collections.abc import Callable
 from typing import Any
 
 import pytest
 
 from node import limits
+from node.commands.grammar import pair
 from node.wire.primitives import TABLE_DEPTH_MAX
 from tests.admin.api.asking import Asking
 from tests.admin.api.odd import nested
@@ -80,3 +82,9 @@ def test_import_leaves_out_a_queue_that_no_client_could_name(name: str) -> None:
 def test_reason_does_not_repeat_a_long_value() -> None:
     answer = Asking()("PUT", "queues/%2F/q", {"durable": "x" * 1_000_000})
     assert (answer.status, len(answer.body) < 3000) == (400, True)
+
+
+@pytest.mark.parametrize("depth", [limits.JSON_DEPTH_MAX + 1, 50_000])
+def test_deep_option_of_a_command_is_refused_in_one_line(depth: int) -> None:
+    with pytest.raises(argparse.ArgumentTypeError, match="nested deeper"):
+        pair("k=" + "[" * depth + "]" * depth)

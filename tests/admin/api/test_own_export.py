@@ -226,3 +226,21 @@ def test_import_outlasts_the_time_limit_of_other_requests(monkeypatch: pytest.Mo
     monkeypatch.setattr(api_server, "read_content", read)
     monkeypatch.setattr(http, "SWEEP_S", 0.01)
     assert b"204" in asyncio.run(visit())
+
+
+def test_every_value_can_be_shown() -> None:
+    ask = Asking()
+    client, table = ask.connect(), {str(number): value for number, value in enumerate(VALUES)}
+    client.call(m.QueueDeclare(queue="q", arguments=table), m.QueueDeclareOk)
+    client.call(m.ExchangeDeclare(exchange="e", type="headers", arguments=table), m.ExchangeDeclareOk)
+    client.call(m.QueueBind(queue="q", exchange="e", arguments=table), m.QueueBindOk)
+    client.publish("q", b"one", b"two", headers=table)
+    got = ask("POST", "queues/%2F/q/get", {"count": 1, "ackmode": "ack_requeue_false", "encoding": "auto"})
+    client.send(1, m.BasicConsume(queue="q", arguments=table))
+    paths = ["queues/%2F/q", "queues/%2F/q/messages", "exchanges/%2F/e", "vhosts/%2F/topology"]
+    for name in ("queues", "exchanges", "bindings", "consumers"):
+        paths += [f"{name}?sort=arguments", f"{name}?format=csv&columns=arguments"]
+    answers = {"get": got} | {path: ask("GET", path) for path in paths}
+    assert [path for path, answer in answers.items() if answer.status != 200] == []
+    for path in [path for path in answers if "csv" not in path]:
+        json.loads(answers[path].body, parse_constant=pytest.fail)

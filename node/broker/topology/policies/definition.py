@@ -138,10 +138,12 @@ def explain(
     }
     own = {**sides["argument"], **changed}
     counts = _combine(own, _combine(sides["operator_policy"], sides["policy"]))
-    return {
-        name.removeprefix("x-"): (value, next(side for side in sides if sides[side].get(name) == value))
-        for name, value in counts.items()
-    }
+
+    def source(name: str) -> str:
+        # By identity: NaN is not equal to itself.
+        return next(side for side, table in sides.items() if name in table and table[name] is counts[name])
+
+    return {name.removeprefix("x-"): (value, source(name)) for name, value in counts.items()}
 
 
 def _renamed(definition: bytes) -> dict[str, Any]:
