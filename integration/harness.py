@@ -24,7 +24,7 @@ from typing import Any, Self
 
 HOST = "127.0.0.1"
 FIRST_PORT = int(os.environ.get("TEST_PORTS", "21000"))
-"""AMQP ports begin here, HTTP 1000 and cluster ports 2000 above."""
+"""AMQP ports begin here, HTTP 1000 and cluster ports 2000 above; those with TLS 3000 and 4000 above."""
 BLOCK = 30
 """Between the first ports of two clusters. `warren dev` also listens just below its first port, and 20 above it."""
 SECRET = "the-secret-of-a-test"
@@ -371,7 +371,7 @@ def claim_ports(nodes: int) -> tuple[Any, int]:
         lock = open(Path(tempfile.gettempdir()) / f"warren-ports-{base}.lock", "wb")  # noqa: SIM115 - kept open
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            for port in (base + kind + i for kind in (0, 1000, 2000) for i in range(nodes)):
+            for port in (base + kind + i for kind in range(0, 5000, 1000) for i in range(nodes)):
                 with socket.socket() as probe:
                     probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
                     probe.bind((HOST, port))
