@@ -8,7 +8,7 @@ the sender's own contacts. So every node learns of a broken link, also if it is 
 Invariant: a node loses contact with a peer after half a grace period, long before that peer may take it for dead.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 
 from cluster.envelope import Health, Report
 from cluster.peer import Peer
@@ -80,14 +80,19 @@ class Connectivity:
 
     # -- reports ---------------------------------------------------------------------------------------
 
-    def due_reports(self, now_ms: int) -> list[tuple[int, Report]]:
-        """The reports to send now, by peer: those that are periodic, and those that have news."""
+    def due_reports(self, now_ms: int, addressed: Container[int]) -> list[tuple[int, Report]]:
+        """The reports to send now, by peer: those that are periodic, and those that have news.
+
+        Args:
+            addressed: peers that get an envelope now anyway. Their reports go early, and save an envelope later.
+        """
         due = []
         shortages = tuple(self._shortages_at_first_hand())
         for node, peer in self._peers.items():
             report = Report(peer.clock_ms, self.contacts, self.health, shortages)
             sent_ms, sent = self._reported.get(node, (0, None))
-            if sent is None or now_ms - sent_ms >= self.report_ms or sent[1:] != report[1:]:
+            period_ms = self.report_ms // 2 if node in addressed else self.report_ms
+            if sent is None or now_ms - sent_ms >= period_ms or sent[1:] != report[1:]:
                 self._reported[node] = (now_ms, report)
                 due.append((node, report))
         return due

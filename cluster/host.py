@@ -200,11 +200,11 @@ class Host:
             if group.stream.pending and group.raft.leader:
                 self._resend_overdue(group)
         self.memory.hurry()
-        self._check_links()
         # Replies that wait leave together with the heartbeats. So in a calm cluster one envelope has both.
         if self._ticks % self.options.heartbeat_ticks == 0:
             for node in list(self._later):
                 self._envelope(node)
+        self._check_links()
         for link in self.links.values():
             if link.overdue(now_ms):
                 self._send_batches(link, link.resend(now_ms))
@@ -256,7 +256,7 @@ class Host:
         self.leases.update()
         connectivity.health = self._health()
         self.availability.update(now_ms)
-        for node, report in connectivity.due_reports(now_ms):
+        for node, report in connectivity.due_reports(now_ms, self._turn.envelopes):
             self._envelope(node).rare.append(report)
         for link in self.links.values():
             via = link.owner if link.owner in connectivity.contacts else connectivity.relay_to(link.owner)

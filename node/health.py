@@ -25,7 +25,11 @@ class ClusterHealth:
         if not host.connectivity.has_majority(host.options.nodes):
             return f"has no majority: it does not reach {self._named(self._out_of_contact())}"
         groups = ", ".join(map(str, sorted(host.leases.lapsed)))
-        return f"waits for the leaders of groups {groups}" if groups else "starting"
+        return (
+            f"does not reach the leaders of groups {groups}, or still catches up there"
+            if groups
+            else "starting"
+        )
 
     def unstoppable_reason(self) -> str | None:
         """None if the others keep their quorums without this node, or if no waiting could give them one."""

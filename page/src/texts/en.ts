@@ -235,7 +235,7 @@ export const en = {
     advice: {
       no_leader: "Start the nodes that are down. A majority of the nodes must be up.",
       no_majority: "Start the nodes that are down, or repair the network. Clients use other nodes meanwhile.",
-      cut_off: "Repair the links of this node. Clients use other nodes meanwhile.",
+      cut_off: "If this node does not catch up, repair its links. Clients use other nodes meanwhile.",
       partition: "Check firewalls and DNS between these nodes. Queues go on, but stop no other node until then.",
       peer_disk: "Consume or delete messages, or make the disk of that node larger.",
       peer_memory: "Consume or delete messages, or give that node more memory.",
