@@ -47,11 +47,10 @@ from node.recent_lines import RecentLines, remember
 from node.server.listener import Listener
 from node.session.grant import Identity
 from node.session.ports import CheckLogin, Output
-from node.shortage import give_room_back
+from node.shortage import disk_alarm, give_room_back
 from node.sockets import listen
 from node.startup import DataDirectory, StartupError, claim
 from node.status import CoreStatus, LocalAlarm
-from node.store.environment import Environment
 from node.store.errors import DamagedStore, StoreError
 from node.store.writer import Writer
 from node.tls.certificates import CertificateError
@@ -283,7 +282,7 @@ class Node:
             core,
             sockets_max=clients_max(config.connections_max),
             memory_bytes_max=config.memory_bytes_max or usable_bytes(),
-            disk_bytes_min=config.disk_free_bytes_min,
+            disk_bytes_min=max(config.disk_free_bytes_min, self._environment.space.low_bytes),
             disk_free_bytes=self._environment.free_bytes,
         )
         return Here(
@@ -387,21 +386,17 @@ class Node:
 
     # -- the rest of a node's life ---------------------------------------------------------------------
 
-    def _disk_alarm(self, environment: Environment) -> str | None:
-        free, wanted = environment.free_bytes(), self._config.disk_free_bytes_min
-        if free >= wanted:
-            return None
-        return f"{free >> 20} MiB are free for {environment.path}, less than {wanted >> 20} MiB"
-
     def _poll_resources(self) -> None:
         """Hold publishers back early enough that consuming and deleting, which write too, still work."""
-        self._disk_text, self._memory_text = self._disk_alarm(self._environment), self._memory_alarm.poll()
+        self._disk_text = disk_alarm(self._environment, self._config.disk_free_bytes_min)
+        self._memory_text = self._memory_alarm.poll()
         disk = Health.LOW_ON_DISK if self._disk_text else Health(0)
         self._core.host.shortage = disk | Health.LOW_ON_MEMORY if self._memory_text else disk
         self._polling = asyncio.get_running_loop().call_later(POLL_S, self._poll_resources)
 
     def _look_around(self) -> None:
-        if self._disk_text is not None:
+        of_peers = self._core.host.connectivity.shortages().values()
+        if self._disk_text is not None or any(each & Health.LOW_ON_DISK for each in of_peers):
             give_room_back(self._core.host.groups.values(), self._environment, self._writer)
         self._driver.wake()
         self._healing.look()
