@@ -1,13 +1,17 @@
-"""Planted bugs about disks that were lost, damaged or replaced by an older copy; see mutants.py."""
+"""Planted bugs about disks that were lost, damaged, full or replaced by an older copy; see mutants.py."""
 
 from typing import Any
 
 import pytest
 
+from cluster import founding
 from cluster.origin import HEADER
 from cluster.ports import Awaited
 from cluster.raft.core import Raft
 from cluster.raft.log import RaftLog
+from cluster.raft.rpc import AppendReply
+from cluster.raft.throttle import CatchUpThrottle
+from cluster.replicas.transfers import Transfers
 from cluster.types import EntryKind
 from node.session.delivery.locator import Locator
 from tests.cluster.raft.mutants import Mutant
@@ -73,11 +77,42 @@ def damaged_entry_is_not_applied(patch: Patch) -> None:
     patch.setattr(RaftLog, "take_committed", take_committed)
 
 
+def former_member_founds_again(patch: Patch) -> None:
+    """A node with an empty store offers it for a founding, whatever it has been."""
+    patch.setattr(founding, "offered_store", lambda store, member_of: store)
+
+
+def quarantined_store_goes_at_once(patch: Patch) -> None:
+    """A node deletes its old store when it has found its cluster, and not when it has the data back."""
+    patch.setattr(founding, "is_replaced", lambda quarantined, found, in_doubt: quarantined == found.cluster)
+
+
+def full_disk_takes_any_snapshot(patch: Patch) -> None:
+    """A member without space stores all that it has missed."""
+    patch.setattr(Transfers, "is_too_large", lambda transfers, receiver: False)
+
+
+def full_disk_acknowledges_what_it_declines(patch: Patch) -> None:
+    """To have peace, a member without space tells its leader that it has the entries."""
+    original = CatchUpThrottle.step
+
+    def step(throttle: Any, message: Any) -> Any:
+        if hasattr(message, "entries") and throttle.declines(message):
+            return [AppendReply(message.target, message.source, message.term, message.entries[-1].index)]
+        return original(throttle, message)
+
+    patch.setattr(CatchUpThrottle, "step", step)
+
+
 MUTANTS: list[tuple[Mutant, int]] = [
     (older_disk_goes_unnoticed, 184),
     (empty_disk_is_taken_for_a_new_one, 7),
     (doubt_ends_with_a_batch_of_an_earlier_process, 7),
     (damaged_message_is_passed_over, 33),
     (damaged_entry_is_not_applied, 4),
+    (former_member_founds_again, 5),
+    (quarantined_store_goes_at_once, 5),
+    (full_disk_takes_any_snapshot, 80),
+    (full_disk_acknowledges_what_it_declines, 26),
 ]
 """The mutants, each with a seed that told once."""

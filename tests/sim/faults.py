@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING
 
 from cluster.envelope import Health
 from tests.sim.disk import Copy
+from tests.sim.disk_faults import DiskFaults
 from tests.sim.world import LinkRules, SimNode
 
 if TYPE_CHECKING:
@@ -25,6 +26,7 @@ class Faults:
         self._chance = random.Random(run.seed)  # of what happens in every seed
         self.world.on_damage = self._replace_disk
         self._plan_damage()
+        self._disks = DiskFaults(run, self.counts)
         weights = {kind: weight for kind, weight in run.limits.faults.items() if weight}
         self._kinds, self._weights = list(weights), list(weights.values())
         if weights:
@@ -275,6 +277,7 @@ class Faults:
     def stop(self) -> None:
         """Nothing goes wrong any more: all links, disks and processes work."""
         self.stopped = True
+        self._disks.stop()
         world = self.world
         world.heal()
         for sim in world.nodes.values():

@@ -11,6 +11,7 @@ from cluster.envelope import Senseless
 from node.broker.errors import UnknownCommand
 from node.wire.primitives import Table
 from tests.amqp_client import Received
+from tests.sim import disk_faults
 from tests.sim.actors import BURST_MAX, Actor, Consumer, Founder, Owner, Publisher, Purger, Replier
 from tests.sim.clocks import Clocks
 from tests.sim.cluster import SimClient, SimCluster
@@ -68,6 +69,7 @@ class Run:
         self.seed, self.events, self.mode = seed, events, mode
         self.rng = rng = random.Random(seed)
         self.limits = Limits.drawn(rng)
+        self.limits.constants += disk_faults.CONSTANTS
         if mode == "liveness":
             # A refused batch is offered again a second later: with a small bound nothing would tell slow from stuck.
             self.limits.raft["uncommitted_bytes_max"] = 64 << 20
