@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 
 from node.broker.queues import commands_read
 from node.broker.queues.commands import MessageOptions
+from node.broker.queues.lane import BLOCK_RUNS
 from node.broker.queues.queue import Queue, Reason
 from node.broker.queues.runs import (
     COUNT,
@@ -72,6 +73,8 @@ def admit(  # noqa: PLR0917 - called per run and queue: no object, no keywords
     if names:
         refused += _note(queue, run, names, refused)
     follow_up(queue)
+    if queue.ready_count > BLOCK_RUNS:
+        queue.pack_backlog()
     return refused
 
 

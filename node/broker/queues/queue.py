@@ -140,6 +140,12 @@ class Queue:
             self.lane(traits[PRIORITY]).tail.append(run)
             self.ready_bytes += run[COUNT] * traits[SIZE]
 
+    def pack_backlog(self) -> None:
+        """Pack the lanes that have many loose runs, without waiting for a checkpoint."""
+        for lane in self.in_order:
+            if len(lane.tail) > 4 * BLOCK_RUNS:
+                lane.pack()
+
     def top(self) -> Lane:
         """Return the lane with the next message. The queue must not be empty."""
         lanes = self.in_order
@@ -275,9 +281,8 @@ class Queue:
             released += 1
             self.note_undelayed(run, due)
             self.end_delay(run, now)
-        for lane in self.in_order if released else ():
-            if len(lane.tail) > 2 * BLOCK_RUNS:
-                lane.pack()
+        if released:
+            self.pack_backlog()
         return released
 
     def end_delay(self, run: Run, now: int) -> None:

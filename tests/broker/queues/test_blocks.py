@@ -7,7 +7,19 @@ from collections.abc import Iterator
 import pytest
 
 from cluster.machine import Meta
-from node.broker.queues import base, commands, delayed, lane, live, looking, online, outbox, queue, saving
+from node.broker.queues import (
+    base,
+    commands,
+    delayed,
+    intake,
+    lane,
+    live,
+    looking,
+    online,
+    outbox,
+    queue,
+    saving,
+)
 from node.broker.queues.commands import Deed, Parts, Pick, QueueConfig
 from node.broker.queues.looking import START, State
 from node.broker.queues.machine import QueueMachine
@@ -27,7 +39,7 @@ CONFIGS = (
 
 def use_tiny_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
     """So that a few messages meet all edges."""
-    for module in (lane, queue, delayed):
+    for module in (lane, queue, delayed, intake):
         monkeypatch.setattr(module, "BLOCK_RUNS", 3)
     monkeypatch.setattr(outbox, "BLOCK_LETTERS", 2)
     monkeypatch.setattr(live, "PACK_ENTRIES_MIN", 1)
@@ -154,6 +166,16 @@ def test_waiting_message_takes_few_bytes(kind: str, per_entry: int) -> None:
     restarted = driver.restored()
     assert tracemalloc.get_traced_memory()[0] < 10 * MANY + 90_000
     assert sum(restarted.live().values()) == MANY
+
+
+@pytest.mark.parametrize("kind", ["delay", "ttl"])
+def test_runs_with_times_of_their_own_are_packed_before_a_checkpoint(kind: str) -> None:
+    """There is no checkpoint while a snapshot is under way."""
+    driver = Driver()
+    del driver.machines[2]
+    driver.queue()
+    driver.run(*[KINDS[kind](number) for number in range(MANY)])
+    assert len(driver.machine._queues[Q].loose_runs()) <= 5 * lane.BLOCK_RUNS
 
 
 def test_checkpoint_writes_no_old_block_of_delayed_messages_again() -> None:
