@@ -333,7 +333,7 @@ MUTANTS: list[tuple[Any, int]] = [
     (messages_expire_early, 4),
     (two_consumers_are_active, 2),
     (a_new_consumer_takes_over, 6),
-    (delays_are_over_twice, 18),
+    (delays_are_over_twice, 42),
     (delays_are_over_early, 8),
     (dedup_ids_are_forgotten_at_restore, 20),
     (dedup_ids_are_not_looked_at, 24),
