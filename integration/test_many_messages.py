@@ -15,13 +15,17 @@ MESSAGES = 10_000_000
 BURST = 2000
 QUEUE = "many"
 DAY_MS = 86_400_000
-CAP_AND_START = (
-    "import os, resource, sys;"
-    f"resource.setrlimit(resource.RLIMIT_DATA, ({CAP_BYTES}, {CAP_BYTES}));"
-    "os.execv(sys.executable, [sys.executable, '-P', *sys.argv[1:]])"
-)
-"""What `prlimit --data` does."""
 BEGIN, END = publish(1, QUEUE), frame(BODY, 1, bytes(16))
+
+
+def capped(data_bytes: int) -> tuple[str, ...]:
+    """The program of a node, started as by `prlimit --data`."""
+    script = (
+        "import os, resource, sys;"
+        f"resource.setrlimit(resource.RLIMIT_DATA, ({data_bytes}, {data_bytes}));"
+        "os.execv(sys.executable, [sys.executable, '-P', *sys.argv[1:]])"
+    )
+    return ("-c", script, *PROGRAM)
 
 
 def _time_ms(number: int) -> int:
@@ -34,20 +38,20 @@ def _delayed(number: int) -> bytes:
     return BEGIN + frame(CONTENT, 1, struct.pack(">HHQHI", 60, 0, 16, 0x2000, len(headers)) + headers) + END
 
 
-def _expiring(number: int) -> bytes:
+def expiring(number: int) -> bytes:
     return (
         BEGIN + frame(CONTENT, 1, struct.pack(">HHQH", 60, 0, 16, 0x100) + short(str(_time_ms(number)))) + END
     )
 
 
-def _fill(node: Node, message: Callable[[int], bytes]) -> None:
-    """Publish all messages, and wait for their confirms."""
+def fill(node: Node, message: Callable[[int], bytes], count: int) -> None:
+    """Publish messages to `QUEUE`, and wait for their confirms."""
     with Raw(node, timeout_s=120).open() as client:
         assert client.is_alive()
         confirmed = 0
-        for first in range(0, MESSAGES, BURST):
+        for first in range(0, count, BURST):
             client.send(b"".join(map(message, range(first, first + BURST))))
-            while confirmed < (first if first + BURST < MESSAGES else MESSAGES):
+            while confirmed < (first if first + BURST < count else count):
                 confirmed = max(confirmed, int.from_bytes(client.wait(60, 80)[:8]))
 
 
@@ -72,18 +76,18 @@ def _report(node: Node, what: str, began_s: float) -> None:
 
 @pytest.mark.long
 @pytest.mark.timeout(3600)
-@pytest.mark.parametrize("message", [_delayed, _expiring], ids=["delay", "ttl"])
+@pytest.mark.parametrize("message", [_delayed, expiring], ids=["delay", "ttl"])
 def test_ten_million_messages_with_distinct_times_fit_under_512_mib(
     tmp_path: Path, message: Callable[[int], bytes]
 ) -> None:
     """All are confirmed without an alarm, are there after a kill, and can be deleted."""
     cluster = Cluster(tmp_path, nodes=1, settings={"memory_bytes_max": CAP_BYTES})
     (node,) = cluster.nodes
-    node.program = ("-c", CAP_AND_START, *PROGRAM)
+    node.program = capped(CAP_BYTES)
     with cluster:
         node.api("PUT", f"queues/%2F/{QUEUE}", {"durable": True})
         _report(node, "empty", began_s := time.monotonic())
-        _fill(node, message)
+        fill(node, message, MESSAGES)
         _report(node, "filled", began_s)
         assert (_count(node), node.status(30)["alarms"]) == (MESSAGES, [])
         node.kill()
