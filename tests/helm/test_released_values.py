@@ -71,6 +71,7 @@ def test_settings_take_precedence_over_what_the_chart_sets() -> None:
     assert {name: installed.variable(f"WARREN_{name.upper()}") for name in settings} == {
         name: [value] for name, value in settings.items()
     }
+    assert {"serve", "--shards=8", "--default-password=12345"} <= set(installed.pod["containers"][0]["args"])
     assert installed.objects["ConfigMap/shop-warren-formation"]["data"]["cluster.shards"] == "8"
 
 

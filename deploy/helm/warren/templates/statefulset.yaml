@@ -1,4 +1,12 @@
 {{- $settings := .Values.settings | default dict -}}
+{{- /* The settings that the chart sets itself unless `settings` does. */ -}}
+{{- $own := list "name" "cluster_name" "peers" "shards" "replicas" "data" "amqp" "http" "cluster" "default_user" "default_password" -}}
+{{- $flags := list -}}
+{{- range $own -}}
+{{- if hasKey $settings . -}}
+{{- $flags = append $flags (printf "--%s=%s" (replace "_" "-" .) (include "warren.text" (get $settings .))) -}}
+{{- end -}}
+{{- end -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -43,6 +51,10 @@ spec:
           image: "{{ .Values.image.repository }}:{{ default .Chart.AppVersion .Values.image.tag }}"
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           securityContext: {{- toYaml .Values.securityContext | nindent 12 }}
+          {{- with $flags }}
+          # Chart 0.1.0 had these variables twice. The patch of an upgrade that removes one of the two removes both.
+          args: {{- prepend . "serve" | toYaml | nindent 12 }}
+          {{- end }}
           env:
             - name: WARREN_NAME
               {{- if $settings.name }}
@@ -106,10 +118,11 @@ spec:
               value: /definitions/definitions.json
             {{- end }}
             {{- /* Kubernetes refuses to apply a variable twice, and `rejoin` has no effect any more. */}}
-            {{- $rest := omit $settings "name" "cluster_name" "peers" "shards" "replicas" "data" "amqp" "http" "cluster" "default_user" "default_password" "rejoin" }}
-            {{- range $name, $value := $rest }}
+            {{- range $name, $value := omit $settings "rejoin" }}
+            {{- if not (has $name $own) }}
             - name: WARREN_{{ upper $name }}
               value: {{ include "warren.text" $value | quote }}
+            {{- end }}
             {{- end }}
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
