@@ -1,0 +1,118 @@
+"""A real Kubernetes of three machines on one Linux host, in a sandbox. No image is pulled.
+
+Each machine is a set of namespaces with a containerd, a kubelet and a kube-proxy of its own. So scheduling, draining,
+Services, DNS and cuts in the network are real. NetworkPolicies are not enforced.
+"""
+
+import contextlib
+import json
+import time
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from integration.kubernetes import control_plane, images, machines, network, programs
+from integration.kubernetes.network import MACHINES, Addresses
+from integration.kubernetes.sandbox import Sandbox
+
+Json = dict[str, Any]
+
+IMAGE = "warren:dev"
+WAIT_S_MAX = 240
+"""For what must happen. It only ends a test that hangs, and says nothing of speed."""
+POLL_S = 0.5
+VOLUMES = 20
+"""A volume that was used is not used again."""
+
+
+class Kubernetes:
+    """A running Kubernetes, with a default StorageClass."""
+
+    def __init__(self, sandbox: Sandbox, addresses: Addresses) -> None:
+        self.sandbox = sandbox
+        self.addresses = addresses
+
+    def kubectl(self, *arguments: str, stdin: str = "") -> str:
+        return self.sandbox.run("kubectl", *arguments, stdin=stdin)
+
+    def get(self, *arguments: str) -> Json:
+        return json.loads(self.kubectl("get", "--output=json", *arguments))
+
+    def wait_until(self, what: str, condition: Callable[[], object]) -> None:
+        deadline = time.monotonic() + WAIT_S_MAX
+        while not condition():
+            self.sandbox.check_daemons()
+            assert time.monotonic() < deadline, f"waited {WAIT_S_MAX} s until {what}\n{self.sandbox.logs()}"
+            time.sleep(POLL_S)
+
+    @contextlib.contextmanager
+    def cut(self, pod: Json, *others: Json) -> Iterator[None]:
+        """Drop all packets between a pod and other pods, in both directions. Clients and probes still reach it."""
+        own = pod["status"]["podIP"]
+        theirs = ",".join(other["status"]["podIP"] for other in others)
+        iptables = (*network.on(pod["spec"]["nodeName"]), self.addresses.iptables, "--table", "raw")
+        try:
+            self.sandbox.run(*iptables, "--append", "PREROUTING", "-s", own, "-d", theirs, "-j", "DROP")
+            self.sandbox.run(*iptables, "--append", "PREROUTING", "-s", theirs, "-d", own, "-j", "DROP")
+            yield
+        finally:
+            self.sandbox.run(*iptables, "--flush", "PREROUTING")
+
+
+@contextlib.contextmanager
+def running(addresses: Addresses) -> Iterator[Kubernetes]:
+    """Start a Kubernetes whose machines have IMAGE. Raises Missing if this host cannot."""
+    programs.check_system()
+    with Sandbox(programs.find_or_install()) as sandbox:
+        kubernetes = Kubernetes(sandbox, addresses)
+        network.connect(sandbox, addresses)
+        control_plane.start_api_server(sandbox, addresses)
+        images.write_pause(sandbox.directory / "pause.tar")
+        images.save(IMAGE, sandbox.directory / "warren.tar")
+        for name in MACHINES:
+            machines.start(sandbox, addresses, name)
+        kubernetes.wait_until(
+            "the API server answers",
+            lambda: sandbox.attempt("kubectl", "get", "--raw=/readyz").returncode == 0,
+        )
+        control_plane.start_controllers(sandbox, addresses)
+        (sandbox.directory / "api-ready").touch()
+        kubernetes.kubectl("create", "--validate=false", "--filename=-", stdin=json.dumps(_storage(sandbox)))
+        kubernetes.wait_until("all machines take pods", lambda: _schedulable(kubernetes) == len(MACHINES))
+        yield kubernetes
+
+
+def is_ready(pod_or_node: Json) -> bool:
+    conditions = pod_or_node["status"].get("conditions", [])
+    return any(each["type"] == "Ready" and each["status"] == "True" for each in conditions)
+
+
+def _schedulable(kubernetes: Kubernetes) -> int:
+    return sum(is_ready(node) and not node["spec"].get("taints") for node in kubernetes.get("nodes")["items"])
+
+
+def _storage(sandbox: Sandbox) -> Json:
+    """Volumes that every machine can mount, so that they follow their pods as network disks do."""
+    default = {"storageclass.kubernetes.io/is-default-class": "true"}
+    items: list[Json] = [
+        {
+            "apiVersion": "storage.k8s.io/v1",
+            "kind": "StorageClass",
+            "metadata": {"name": "local", "annotations": default},
+            "provisioner": "kubernetes.io/no-provisioner",
+            "volumeBindingMode": "WaitForFirstConsumer",
+        }
+    ]
+    anywhere = {"matchExpressions": [{"key": "kubernetes.io/os", "operator": "In", "values": ["linux"]}]}
+    for number in range(VOLUMES):
+        directory = sandbox.directory / "volumes" / str(number)
+        directory.mkdir(parents=True)
+        spec = {
+            "storageClassName": "local",
+            "capacity": {"storage": "8Gi"},
+            "accessModes": ["ReadWriteOnce"],
+            "local": {"path": str(directory)},  # unlike hostPath, it respects fsGroup
+            "nodeAffinity": {"required": {"nodeSelectorTerms": [anywhere]}},
+        }
+        metadata = {"name": f"volume-{number}"}
+        items.append({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": metadata, "spec": spec})
+    return {"apiVersion": "v1", "kind": "List", "items": items}

@@ -1,0 +1,51 @@
+"""One Kubernetes for each module, and the chart in it.
+
+Where Kubernetes cannot run, the tests end with one line that says what is missing.
+"""
+
+from collections.abc import Generator, Iterator
+
+import pytest
+
+from integration.kubernetes import cluster, network
+from integration.kubernetes.cluster import Kubernetes
+from integration.kubernetes.programs import Missing
+from integration.kubernetes.release import Release
+
+
+@pytest.fixture(scope="module")
+def addresses() -> network.Addresses:
+    return network.IPV4
+
+
+@pytest.fixture(scope="module")
+def kubernetes(addresses: network.Addresses) -> Iterator[Kubernetes]:
+    try:
+        with cluster.running(addresses) as running:
+            yield running
+    except Missing as error:
+        pytest.exit(str(error), returncode=1)
+
+
+@pytest.fixture(scope="module")
+def installed(kubernetes: Kubernetes) -> Release:
+    """The chart with its default values."""
+    release = Release(kubernetes, "sales")
+    release.deploy()
+    return release
+
+
+@pytest.fixture
+def release(installed: Release) -> Release:
+    """The same, after it has recovered from the test before."""
+    installed.wait_healthy()
+    return installed
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item: pytest.Function) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """The report of a failure has the pods' logs, which go with the Kubernetes."""
+    report = yield
+    if report.failed and report.when != "teardown" and (release := item.funcargs.get("installed")):
+        report.sections.append(("pods", release.describe()))
+    return report

@@ -1,0 +1,124 @@
+"""The chart, installed in a Kubernetes, and clients that use it."""
+
+import base64
+import contextlib
+import functools
+import json
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+from integration.kubernetes import network
+from integration.kubernetes.clients import Figures
+from integration.kubernetes.cluster import IMAGE, WAIT_S_MAX, Json, Kubernetes, is_ready
+from tests.helm.tool import CHART
+
+ROOT = Path(__file__).parents[2]
+NAME = "shop"
+FULL_NAME = "shop-warren"
+PODS = tuple(f"{FULL_NAME}-{number}" for number in range(3))
+SELECTOR = "--selector=app.kubernetes.io/name=warren"
+
+
+class Release:
+    """Three pods, in a new namespace that enforces the Pod Security Standard `restricted`."""
+
+    def __init__(self, kubernetes: Kubernetes, namespace: str) -> None:
+        self.kubernetes = kubernetes
+        self.namespace = namespace
+        self._scope = f"--namespace={namespace}"
+        kubernetes.kubectl("create", "namespace", namespace)
+        kubernetes.kubectl("label", "namespace", namespace, "pod-security.kubernetes.io/enforce=restricted")
+
+    def helm(self, action: str, *arguments: str) -> str:
+        return self.kubernetes.sandbox.run("helm", action, NAME, *arguments, self._scope)
+
+    def deploy(self, *arguments: str, chart: Path = CHART) -> str:
+        """Install or upgrade it with the image of this tree, and return the notes."""
+        tag = f"--set=image.tag={IMAGE.partition(':')[2]}"
+        return self.helm("upgrade", str(chart), "--install", tag, *arguments)
+
+    def kubectl(self, *arguments: str) -> str:
+        return self.kubernetes.kubectl(self._scope, *arguments)
+
+    def attempt(self, *arguments: str) -> subprocess.CompletedProcess[str]:
+        """Run a kubectl that may fail."""
+        return self.kubernetes.sandbox.attempt("kubectl", self._scope, *arguments)
+
+    def get(self, *arguments: str) -> Json:
+        return self.kubernetes.get(self._scope, *arguments)
+
+    def pods(self) -> dict[str, Json]:
+        return {pod["metadata"]["name"]: pod for pod in self.get("pods", SELECTOR)["items"]}
+
+    def ready(self) -> set[str]:
+        """The pods that are ready, and are not being deleted."""
+        pods = self.pods().items()
+        return {name for name, pod in pods if is_ready(pod) and "deletionTimestamp" not in pod["metadata"]}
+
+    def status(self, pod: Json) -> Json:
+        """What /status of a pod says; empty if it does not answer."""
+        curl = ("curl", "--silent", "--fail", "--max-time", "5", "--user", self._login)
+        return json.loads(
+            self.kubernetes.sandbox.attempt(*curl, f"http://{_host(pod)}:15672/status").stdout or "{}"
+        )
+
+    def wait_healthy(self) -> None:
+        """Wait until all pods are ready and up to date, each sees all others, and each shard has a leader."""
+
+        def is_healthy() -> bool:
+            stateful_set = self.get("statefulset", FULL_NAME)
+            state = stateful_set["status"]
+            if state.get("observedGeneration") != stateful_set["metadata"]["generation"]:
+                return False
+            if state.get("updatedReplicas") != len(PODS) or self.ready() != set(PODS):
+                return False
+            return all(_is_whole(self.status(pod)) for pod in self.pods().values())
+
+        self.kubernetes.wait_until("the cluster is healthy", is_healthy)
+
+    @contextlib.contextmanager
+    def traffic(self, scene: str) -> Iterator[Figures]:
+        """Run clients on the first machine while the block runs. The figures are filled in when it ends."""
+        hosts = [f"{FULL_NAME}.{self.namespace}.svc.cluster.local", *map(_host, self.pods().values())]
+        urls = [f"amqp://{self._login}@{host}/" for host in hosts]
+        program = ("env", f"--chdir={ROOT}", sys.executable, "-m", "integration.kubernetes.clients")
+        clients = self.kubernetes.sandbox.popen(
+            *network.on("m1"), *program, scene, *urls, stdin=subprocess.PIPE, stdout=subprocess.PIPE
+        )
+        assert clients.stdout is not None
+        figures = Figures()
+        try:
+            assert clients.stdout.readline() == "started\n"
+            yield figures
+        finally:
+            output, _ = clients.communicate(timeout=WAIT_S_MAX)
+            print(f"\n{scene}: {output.strip()}")
+        for name, value in json.loads(output).items():
+            setattr(figures, name, value)
+
+    def describe(self) -> str:
+        """What helps to understand a failure."""
+        logs = self.attempt("logs", SELECTOR, "--prefix", "--tail=60").stdout
+        events = self.attempt("get", "events", "--sort-by=.lastTimestamp").stdout.splitlines()[-25:]
+        return "\n".join([self.attempt("get", "pods", "--output=wide").stdout, logs, *events])
+
+    @functools.cached_property
+    def _login(self) -> str:
+        data = self.get("secret", f"{FULL_NAME}-auth")["data"]
+        return ":".join(base64.b64decode(data[key]).decode() for key in ("user", "password"))
+
+
+def _host(pod: Json) -> str:
+    return network.in_url(pod["status"]["podIP"])
+
+
+def _is_whole(status: Json) -> bool:
+    return (
+        bool(status)
+        and status["is_ready"]
+        and all(member["is_up"] for member in status["members"])
+        and all(shard["leader"] for shard in status["shards"])
+        and not {alarm["name"] for alarm in status["alarms"]} & {"no_majority", "partition"}
+    )

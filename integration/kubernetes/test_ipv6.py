@@ -1,0 +1,24 @@
+"""The chart with its default values, on a Kubernetes that has only IPv6."""
+
+import pytest
+
+from integration.kubernetes import network
+from integration.kubernetes.release import PODS, Release
+
+pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
+
+
+@pytest.fixture(scope="module")
+def addresses() -> network.Addresses:
+    return network.IPV6
+
+
+def test_chart_works_on_ipv6_alone(release: Release) -> None:
+    assert [[":" in each["ip"] for each in pod["status"]["podIPs"]] for pod in release.pods().values()] == [
+        [True]
+    ] * 3
+    with release.traffic("ipv6") as figures:
+        assert "one message" in release.helm("test", "--logs")
+        release.kubectl("delete", "pod", PODS[0])
+        release.wait_healthy()
+    assert (figures.lost, figures.unmarked_duplicates, figures.stalled) == (0, 0, 0)

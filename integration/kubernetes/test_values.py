@@ -1,0 +1,57 @@
+"""What only a real API server and scheduler can say of the chart's values."""
+
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from integration.kubernetes.cluster import Kubernetes
+from integration.kubernetes.release import ROOT, Release
+
+pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
+
+
+def placed(release: Release) -> list[str]:
+    """The machines of the three pods, once all are scheduled."""
+
+    def machines() -> list[str]:
+        return sorted(pod["spec"]["nodeName"] for pod in release.pods().values() if "nodeName" in pod["spec"])
+
+    release.kubernetes.wait_until("all pods are scheduled", lambda: len(machines()) == 3)
+    return machines()
+
+
+def test_hard_spreading_needs_no_zone_labels(kubernetes: Kubernetes) -> None:
+    release = Release(kubernetes, "hard")
+    release.deploy("--set=spread=hard")
+    assert placed(release) == ["m1", "m2", "m3"]
+    release.helm("uninstall")
+
+
+@pytest.mark.parametrize(
+    ("commit", "values", "must_restart_together"),
+    [
+        (
+            "2e7c351",
+            "settings.shards=8,settings.cluster_name=orders,settings.rejoin=false,persistence.whenScaled=Delete",
+            True,
+        ),
+        ("b6f3c69", "cluster.shards=8,labels.team=mq", False),
+    ],
+)
+def test_upgrade_from_the_chart_of_a_release(
+    kubernetes: Kubernetes, commit: str, values: str, must_restart_together: bool, tmp_path: Path
+) -> None:
+    """No immutable field changes. Only the charts are those of the releases, so no node runs before."""
+    archive = subprocess.check_output(["git", "-C", ROOT, "archive", commit, "deploy"])
+    subprocess.run(["tar", "--extract", "--directory", tmp_path], input=archive, check=True)
+    release = Release(kubernetes, f"from-{commit}")
+    old = ("--set", values, "--set=image.tag=absent,image.pullPolicy=Never")
+    # Helm 4's server-side apply refuses the variable that the first chart has twice for settings.shards.
+    release.deploy(*old, "--server-side=false", chart=tmp_path / "deploy/helm/warren")
+    notes = release.deploy("--reuse-values")
+    assert ("Restart all pods together" in notes) == must_restart_together
+    release.kubectl("delete", "pod", "--all")
+    release.wait_healthy()
+    assert [len(release.status(pod)["shards"]) for pod in release.pods().values()] == [1 + 8] * 3
+    release.helm("uninstall")
