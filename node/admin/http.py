@@ -27,7 +27,7 @@ from node.admin.scrapes import VISIBLE_VHOSTS, Scrapes
 from node.callers import Refusals, RefusedLogins
 from node.descriptors import Budget, budget
 from node.errors import forget_frames
-from node.pace import each, those
+from node.pace import each, give_way, those
 from node.tls.layer import Make, Protect
 
 PROBED: Final = frozenset({"/health/live", "/health/ready", "/health/stoppable"})
@@ -238,7 +238,9 @@ class _Resources:
             everybodys = await self._source.queues(0, status.queue_count)
             visible = await those(lambda queue: queue.vhost in vhosts, everybodys)
             status, queues = replace(status, queue_count=len(visible)), visible[start : start + count]
-        told = {**asdict(status), "queues": await each(asdict, queues)}
+        rows = await each(asdict, queues)
+        await give_way()  # the status of all shards is a piece of work by itself
+        told = {**asdict(status), "queues": rows}
         return web.Response(body=await encode_json(told), content_type="application/json", charset="utf-8")
 
     async def live(self, _request: web.Request) -> web.Response:
