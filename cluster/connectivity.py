@@ -8,7 +8,7 @@ the sender's own contacts. So every node learns of a broken link, also if it is 
 Invariant: a node loses contact with a peer after half a grace period, long before that peer may take it for dead.
 """
 
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Container, Mapping
 
 from cluster.envelope import Health, Report
 from cluster.peer import Peer
@@ -41,6 +41,10 @@ class Connectivity:
         self.contacts: tuple[int, ...] = ()
         self.broken: dict[tuple[int, int], int] = {}
         self.health = Health(0)
+        self._reports: dict[
+            int, Report
+        ] = {}  # the newest one of each contact; those of other peers are out of date
+        self._alive = {node}  # this node, its contacts, and theirs
         self._missing: dict[
             tuple[int, int], int
         ] = {}  # as `broken`, with the links that are not confirmed yet
@@ -65,8 +69,9 @@ class Connectivity:
                 if peer.up and now_ms - peer.contact_ms <= self.grace_ms // 2
             ]
         )
-        known = self._known_contacts()
-        alive = set(known).union(*known.values())
+        self._reports = {n: report for n in self.contacts if (report := self._peers[n].report) is not None}
+        known = {self._node: self.contacts} | {node: each.contacts for node, each in self._reports.items()}
+        alive = self._alive = set(known).union(*known.values())
         pairs = {(min(a, b), max(a, b)) for a in known for b in alive if a != b and b not in known[a]}
         if pairs or self._missing:
             self._missing = {pair: self._missing.get(pair, now_ms) for pair in sorted(pairs)}
@@ -97,17 +102,10 @@ class Connectivity:
                 due.append((node, report))
         return due
 
-    def _reports(self) -> dict[int, Report]:
-        """The newest report of each contact. Reports of other peers are out of date."""
-        return {node: report for node in self.contacts if (report := self._peers[node].report) is not None}
-
-    def _known_contacts(self) -> dict[int, tuple[int, ...]]:
-        return {self._node: self.contacts} | {node: each.contacts for node, each in self._reports().items()}
-
     def _shortages_at_first_hand(self) -> list[tuple[int, Health]]:
         return [
             (node, report.health & Health.SHORTAGE)
-            for node, report in self._reports().items()
+            for node, report in self._reports.items()
             if report.health & Health.SHORTAGE
         ]
 
@@ -117,14 +115,14 @@ class Connectivity:
         """Whether this node, or a peer that it is in contact with, says this of itself."""
         if node == self._node:
             return health in self.health
-        report = self._reports().get(node)
+        report = self._reports.get(node)
         return report is not None and health in report.health
 
     def shortages(self) -> dict[int, Health]:
         """The other nodes that are low on disk or memory, ascending. A contact tells of those behind a broken link."""
         found = {
             node: shortage
-            for report in self._reports().values()
+            for report in self._reports.values()
             for node, shortage in report.shortages
             if node != self._node and node not in self.contacts
         }
@@ -132,7 +130,7 @@ class Connectivity:
 
     def relay_to(self, node: int) -> int:
         """A contact that is in contact with a node; 0: there is none, so nobody vouches that the node is alive."""
-        return next((other for other, each in self._reports().items() if node in each.contacts), 0)
+        return next((other for other, each in self._reports.items() if node in each.contacts), 0)
 
     def has_majority(self, voters: tuple[int, ...]) -> bool:
         """Whether this node and its contacts are a majority of these nodes."""
@@ -151,14 +149,14 @@ class Connectivity:
         """When a link between this node and another one that is alive was last missing; 0: never."""
         return self._suspected_ms.get(node, 0)
 
-    def has_quorum(self, voters: tuple[int, ...], without: Iterable[int] = ()) -> bool:
+    def has_quorum(self, voters: tuple[int, ...], without: Container[int] = ()) -> bool:
         """Whether one of these voters could lead them now, if the nodes `without` failed.
 
         A node that still gets back what its disk has lost does not vote.
         """
-        known = self._known_contacts()
-        alive = set(known).union(*known.values()).difference(without)
-        able = [v for v in voters if v in alive and not self.says(v, Health.RECOVERING)]
+        able = [
+            v for v in voters if v in self._alive and v not in without and not self.says(v, Health.RECOVERING)
+        ]
         return any(
             sum([(min(leader, other), max(leader, other)) not in self._missing for other in able]) * 2
             > len(voters)
