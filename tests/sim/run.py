@@ -300,7 +300,8 @@ class Run:
         self.actors.append(probe)
         self.world.run(until_ms=self.world.now_ms + 1_000)
         probe.stop()
-        if probe.confirms > BURST_MAX * probe.connections:
+        is_low = self.cluster.cores[topology.node].host.shortage  # not if it has begun anew meanwhile
+        if is_low and probe.confirms > BURST_MAX * probe.connections:
             raise Violation(
                 "not blocked", f"n{node} confirmed {probe.confirms} while n{topology.node} was low"
             )
