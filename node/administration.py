@@ -18,7 +18,7 @@ from node.broker.values import check_unframed
 from node.broker.version import Behaviour
 from node.core import NodeCore
 from node.errors import AmqpError, PreconditionFailed
-from node.pace import give_way
+from node.pace import give_way, rest
 from node.session.grant import Identity
 from node.session.rules import follow
 
@@ -104,8 +104,11 @@ class Administration:
         logger.info("user %r asks for a change: %s", caller.name, text[:LOGGED_MAX])
         replies: list[Any] = []
         for start in range(0, len(wanted), TOGETHER_MAX):
-            some = wanted[start : start + TOGETHER_MAX]
-            replies += await asyncio.gather(*[self._ask(METADATA_GROUP, command) for command in some])
+            answers = []
+            for command in wanted[start : start + TOGETHER_MAX]:
+                answers.append(self._ask(METADATA_GROUP, command))
+                await rest()  # a command with large arguments takes milliseconds to make, and to apply
+            replies += await asyncio.gather(*answers)
         await self._follow(
             [policy for reply in replies if isinstance(reply, PolicyChanged) for policy in reply.policies]
         )
@@ -207,11 +210,11 @@ class Administration:
         self._wake()
         return await answer.future
 
-    async def _ask(self, group: int, command: Callable[[int], commands.Parts]) -> object:
+    def _ask(self, group: int, command: Callable[[int], commands.Parts]) -> asyncio.Future[object]:
         answer = _Answer()
         self._core.frontend.ask(answer, group, command)
         self._wake()
-        return await answer.future
+        return answer.future
 
 
 class _Answer:
