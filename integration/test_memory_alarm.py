@@ -1,5 +1,6 @@
-"""A topology that grows without end raises the memory alarm before a cap ends the node, and the node recovers."""
+"""What grows without end raises the memory alarm before a cap ends the node, and the node recovers."""
 
+import contextlib
 import struct
 from collections.abc import Callable
 from pathlib import Path
@@ -8,7 +9,7 @@ import pytest
 
 from integration.harness import Cluster, Node, wait_for
 from integration.raw import Raw, method, short
-from integration.test_many_messages import capped
+from integration.test_many_messages import QUEUE, capped, expiring, fill
 
 CAP_BYTES = 256 << 20
 BURST = 200
@@ -65,3 +66,34 @@ def test_node_refuses_more_starts_again_and_recovers(
         assert wait_for(lambda: not _alarms(node), 300, every_s=1)
         node.api("PUT", "vhosts/again", {})
         node.api("PUT", "queues/again/new", {"durable": True})
+
+
+@pytest.mark.long
+@pytest.mark.timeout(1800)
+def test_consumer_that_never_settles_gets_no_more_than_the_node_can_hold(tmp_path: Path) -> None:
+    """It has no prefetch. The node also outlives the return of all its messages, and a kill after that."""
+    messages = 300_000
+    cluster = Cluster(tmp_path, nodes=1)
+    (node,) = cluster.nodes
+    node.program = capped(CAP_BYTES)
+
+    def is_all_ready() -> bool:
+        return [queue["ready"] for queue in node.status(60)["queues"]] == [messages]
+
+    with cluster:
+        node.api("PUT", f"queues/%2F/{QUEUE}", {"durable": True})
+        fill(node, expiring, messages)
+        with Raw(node, timeout_s=5).open() as client:
+            client.send(method(1, 60, 20, b"\0\0" + short(QUEUE) + short("") + b"\0" + NO_TABLE))
+            while "alarm memory" not in node.log():
+                with contextlib.suppress(TimeoutError):
+                    assert client.socket.recv(1 << 20), node.log()[-2000:]
+            with contextlib.suppress(TimeoutError):
+                client.end()
+            print(node.status(60)["queues"])
+            assert node.status(60)["queues"][0]["ready"] > 0
+        assert wait_for(is_all_ready, 300, every_s=1), node.log()[-2000:]
+        node.kill()
+        node.start()
+        cluster.wait_ready(timeout_s=300)
+        assert wait_for(is_all_ready, 300, every_s=1), node.log()[-2000:]
