@@ -108,9 +108,9 @@ def claim(config: Config) -> DataDirectory:
     path = config.data
     lock = lock_directory(path)
     try:
-        _check_disk(path, config.disk_free_bytes_min)
         identity = _checked(path, DirectoryIdentity.of(config))
         write_pid(path, is_needed=not (path / IDENTITY).exists())
+        _check_disk(path, config.disk_free_bytes_min)
     except OSError as error:
         os.close(lock)
         raise StartupError(f"data directory {path}: {describe(error)}") from error
