@@ -447,14 +447,14 @@ class Owner(Consumer):
 
     def __init__(self, run: "Run", name: str) -> None:
         super().__init__(run, name, "", mode="no_ack")
+        self.is_small = run.seed % 2 == 1  # then the queue is full for a while, until its consumer begins
         self.lives: list[tuple[str, SimClient]] = []  # queues it had, and the connection of each
 
     def begin(self) -> None:
         self.queue = f"{self.name}-{self.run.new_number()}"
         self.run.history.may_lose[self.queue] = None
         self.run.history.memory_queues[self.queue] = None
-        is_small = self.run.seed % 2
-        arguments: Table = {"x-max-length": 1, "x-overflow": "reject-publish"} if is_small else {}
+        arguments: Table = {"x-max-length": 1, "x-overflow": "reject-publish"} if self.is_small else {}
         self.amqp.declare(CHANNEL, self.queue, arguments, exclusive=True)
 
     def act(self) -> None:
@@ -465,11 +465,16 @@ class Owner(Consumer):
         if isinstance(event, Replied) and isinstance(event.method, methods.QueueDeclareOk):
             assert self.client is not None
             self.lives.append((self.queue, self.client))
-            self.number = self.run.new_number()
-            self.amqp.consume(CHANNEL, self.queue, f"c{self.number}", no_ack=True)
-            self.run.replies[self.name] = self.queue
+            self.run.replies[self.name] = queue = self.queue
+            self.run.world.after(300 if self.is_small else 0, lambda: self._consume_own(queue))
         else:
             super().hear(event)
+
+    def _consume_own(self, queue: str) -> None:
+        if self.is_open and self.queue == queue:
+            self.number = self.run.new_number()
+            self.consume()
+            self.say()
 
     def gone(self) -> None:
         super().gone()

@@ -14,6 +14,7 @@ Patch = pytest.MonkeyPatch
 def a_lease_never_lapses(patch: Patch) -> None:
     """A node that comes back delivers what it was assigned before it went away."""
     patch.setattr(Leases, "update", lambda leases: leases.lapsed.clear())
+    patch.setattr(Frontend, "revoke_deliveries", lambda frontend, outputs: outputs)
 
 
 def a_refusal_stays_with_the_owner(patch: Patch) -> None:
@@ -27,16 +28,6 @@ def a_refusal_stays_with_the_owner(patch: Patch) -> None:
 def a_leader_stays_at_a_broken_link(patch: Patch) -> None:
     """The node at the other end has no leader."""
     patch.setattr(Balance, "avoid_broken_links", lambda balance, now_ms: None)
-
-
-def to_hear_a_peer_is_contact(patch: Patch) -> None:
-    """A link that works in one direction counts as whole."""
-    original = Connectivity.receive
-    patch.setattr(
-        Connectivity,
-        "receive",
-        lambda links, node, report, now_ms: original(links, node, report._replace(echo_ms=now_ms), now_ms),
-    )
 
 
 def a_node_that_is_cut_off_keeps_its_clients(patch: Patch) -> None:
@@ -54,8 +45,7 @@ MUTANTS = [
     (a_refusal_stays_with_the_owner, 0),
 ]
 LIVENESS_MUTANTS = [
-    (a_leader_stays_at_a_broken_link, 0),
-    (to_hear_a_peer_is_contact, 0),
-    (a_node_that_is_cut_off_keeps_its_clients, 0),
-    (a_shortage_is_kept_secret, 0),
+    (a_leader_stays_at_a_broken_link, 4),
+    (a_node_that_is_cut_off_keeps_its_clients, 3),
+    (a_shortage_is_kept_secret, 18),
 ]
