@@ -42,7 +42,7 @@ def a_shortage_is_kept_secret(patch: Patch) -> None:
 
 MUTANTS = [
     (a_lease_never_lapses, 0),
-    (a_refusal_stays_with_the_owner, 0),
+    (a_refusal_stays_with_the_owner, 1),
 ]
 LIVENESS_MUTANTS = [
     (a_leader_stays_at_a_broken_link, 4),
