@@ -13,9 +13,9 @@ PAGE = ROOT / "docs/operating/monitoring.md"
 
 
 def _rows(heading: str) -> list[str]:
-    """The first cells of the table below a heading of the page."""
+    """The names in the first cells of the table below a heading of the page."""
     section = PAGE.read_text().split(f"## {heading}\n")[1].split("\n## ")[0]
-    return re.findall(r"^\| `(\w+)` \|", section, re.MULTILINE)
+    return re.findall(r"`(\w+)`", " ".join(re.findall(r"^\|[^|]*", section, re.MULTILINE)))
 
 
 def test_page_says_what_each_alarm_asks_for() -> None:
@@ -24,11 +24,11 @@ def test_page_says_what_each_alarm_asks_for() -> None:
 
 
 def _alarms(file: Path) -> list[str]:
-    return re.findall(r'AlarmStatus\("(\w+)"', file.read_text())
+    return re.findall(r'(?:AlarmStatus|LocalAlarm)\("(\w+)"', file.read_text())
 
 
-def test_page_names_five_metrics() -> None:
-    assert len(_rows("Five metrics to watch")) == 5
+def test_page_names_a_few_metrics_to_watch() -> None:
+    assert len(_rows("Metrics to watch")) == 6
 
 
 @pytest.mark.parametrize(

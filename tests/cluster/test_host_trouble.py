@@ -108,7 +108,9 @@ class OneHost:
         stream = OriginStream(2, 1, START_MS << 16)
         stream.submit((b"x",))
         batch = stream.form(1)[0]
-        self.host.receive(Envelope(2, START_MS, START_MS, batches=[_batch(0, batch.data), _batch(1, batch.data)]))
+        self.host.receive(
+            Envelope(2, START_MS, START_MS, batches=[_batch(0, batch.data), _batch(1, batch.data)])
+        )
         self.run(500)
         assert (2, START_MS << 16) in self.group.origins.alive()
 

@@ -204,7 +204,7 @@ def test_groups_without_a_leader_are_one_alarm() -> None:
     cluster.world.run(until_ms=cluster.world.now_ms + LEADERLESS_MS_MAX + 100)
     assert [alarm.text for alarm in status.alarms()] == [
         "this node has no majority: it does not reach n2, n3; it sends its clients to other nodes",
-        "groups 0, 1, 2, 3 have no leader; voters that cannot be reached: n2, n3"
+        "groups 0, 1, 2, 3 have no leader; voters that cannot be reached: n2, n3",
     ]
 
 

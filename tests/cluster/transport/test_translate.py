@@ -103,6 +103,6 @@ def test_parting_and_merging_lose_nothing() -> None:
     assert parted.bulk_bytes > sum(len(entry.data) for entry in ENTRIES)
     merge(parted.bulk, parted.control)
     whole = full_envelope()
-    whole.rare = [*RARE[-3:], *RARE[:-3]]  # what is large goes with the bulk
+    whole.rare = [*RARE[-4:-1], *RARE[:-4], RARE[-1]]  # what is large goes with the bulk
     assert parted.bulk == whole
     assert part(Envelope(1, 77, 78)).bulk is None
