@@ -29,7 +29,7 @@ from cluster.replicas.comparison import Comparison
 from cluster.replicas.mending import Mending
 from cluster.replicas.transfers import Transfers
 from cluster.turn import Outcome, Turn
-from cluster.types import memory_of, owner_of
+from cluster.types import METADATA_GROUP, memory_of, owner_of
 from cluster.upgrade import Upgrade
 from cluster.version import FIRST
 
@@ -332,14 +332,15 @@ class Host:
         peer = self.peers[node]
         if boot <= peer.boot:
             return
-        known, peer.boot, peer.ended, peer.version = peer.boot, boot, False, 0
+        peer.boot, peer.ended, peer.version = boot, False, 0
         peer.report, peer.clock_ms = None, 0
-        link = self.links[memory_of(node)]
-        if known and link.stream.submitted:
-            link.stream.restart()
-            self._turn.lost.append(link.id)
+        self._follow_owner(self.links[memory_of(node)], boot)
         self._transfers.drop_peer(node)
         self._later.pop(node, None)
+
+    def _follow_owner(self, link: MemoryLink, boot: int) -> None:
+        if link.follow(boot):
+            self._turn.lost.append(link.id)
 
     def receive(self, envelope: Envelope) -> None:
         """An envelope of a peer arrived. Raises Senseless if it says what no sound peer can say."""
@@ -438,6 +439,11 @@ class Host:
                 outcome = Outcome()
                 group.collect(turn.number, self.now_ms, outcome)
                 self._dispatch(group, outcome)
+        if METADATA_GROUP in self.active:
+            # Behind a broken link, only the metadata tells of a new process, and it does so before it has its queues.
+            origins = self.groups[METADATA_GROUP].origins
+            for link in self.links.values():
+                self._follow_owner(link, origins.get(link.owner)[0] >> EPOCH_SHIFT)
         if self.memory.dirty:
             self.active[self.memory.id] = self.memory
             effects, expects = self.memory.collect(self.memory.time.stamp())

@@ -170,6 +170,15 @@ class MemoryLink:
         self._dirty = dirty
         self.via = 0
         self.progress_ms = 0
+        self._boot = 0  # of the owner's process for which the stream is
+
+    def follow(self, boot: int) -> bool:
+        """Note that the owner has, or had, this process. Returns whether commands for an earlier one were dropped."""
+        is_over = 0 < self._boot < boot and self.stream.submitted > 0
+        self._boot = max(self._boot, boot)
+        if is_over:
+            self.stream.restart()
+        return is_over
 
     def submit(self, parts: tuple[bytes, ...], *, is_patient: bool = False) -> None:  # noqa: ARG002 - here no command is
         """Submit one command for the owner."""

@@ -271,6 +271,23 @@ def test_message_for_an_exclusive_queue_of_a_dead_node_is_confirmed_once_the_que
     assert cluster.cores[2].topology.queue("/", "own") is None
 
 
+def test_exclusive_queue_of_a_node_that_restarts_behind_a_broken_link_gets_its_messages():
+    cluster = started()
+    owner, other = client_of(cluster, 1), client_of(cluster, 2)
+    declare(cluster, owner, "old", exclusive=True)
+    assert publish(cluster, other, "old") == [True]
+    cut(cluster, (1, 2))
+    cluster.crash(1)
+    cluster.world.start(1)
+    wait(cluster, 7_000)
+    owner = client_of(cluster, 1)
+    declare(cluster, owner, "new", exclusive=True)
+    owner.amqp.consume(1, "new")
+    step(cluster, owner)
+    assert publish(cluster, other, "new", 3) == [True] * 3
+    assert len(flags(owner)) == 3
+
+
 def test_message_for_an_exclusive_queue_out_of_reach_is_refused():
     """The owner lives, and no node can relay: its release does not know how."""
     cluster = started()
