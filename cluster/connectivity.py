@@ -152,7 +152,7 @@ class Connectivity:
     def has_quorum(self, voters: tuple[int, ...], without: Container[int] = ()) -> bool:
         """Whether one of these voters could lead them now, if the nodes `without` failed.
 
-        A node that still gets back what its disk has lost does not vote.
+        A node that is recovering does not count.
         """
         able = [
             v for v in voters if v in self._alive and v not in without and not self.says(v, Health.RECOVERING)

@@ -123,7 +123,7 @@ class Health(IntFlag):
 
     LOW_ON_DISK = 1
     LOW_ON_MEMORY = 2
-    RECOVERING = 4  # it gets back what its disk has lost, and does not vote in all its groups
+    RECOVERING = 4  # it lacks data that its disk has lost or has no space for, so no majority can count on it
     LEASED = 8  # it has its lease in every group (leases.py)
     SHORTAGE = LOW_ON_DISK | LOW_ON_MEMORY
 

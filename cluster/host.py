@@ -266,7 +266,8 @@ class Host:
 
     def _health(self) -> Health:
         health = self.shortage
-        if any([group.raft.in_doubt for group in self.groups.values()]):  # noqa: C419 - a generator is slower
+        is_stuck = self.leases.lapsed and self._store.is_full
+        if is_stuck or any(group.raft.in_doubt for group in self.groups.values()):
             health |= Health.RECOVERING
         return health if self.leases.lapsed else health | Health.LEASED
 

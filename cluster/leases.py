@@ -3,8 +3,8 @@
 A leader ends the sessions of a node that it does not hear (endings.py), and their messages go to other consumers. The
 node learns of this only when it applies that entry. Until then it would deliver its old assignments, and they would be
 duplicates without the mark `redelivered`. So its lease in a group lapses as soon as it loses contact with the leader or
-with a majority, which is before any leader may give up on it (connectivity.py). A barrier renews the lease: when it has
-passed, the node has applied whatever was decided about it meanwhile.
+with a majority, which is before any leader may give up on it for its silence (connectivity.py). A barrier renews the
+lease: when it has passed, the node has applied whatever was decided about it meanwhile.
 
 No confirm and no read depends on a lease.
 """
@@ -39,6 +39,8 @@ class Leases:
         """Let leases lapse, and ask for those that can be renewed."""
         has_majority = self._connectivity.has_majority(self._nodes)
         for gid, group in self._groups.items():
+            if group.throttle.is_backing_off:  # it falls behind, and its clients had better go elsewhere
+                self.lapsed.setdefault(gid, 0)
             if not (has_majority and self._follows_leader(group)):
                 self.lapsed[gid] = 0
             elif self.lapsed.get(gid) == 0:

@@ -2,7 +2,8 @@
 
 Entries that are committed already are stored on a majority without this member, so it can decline them. Entries that
 are not committed yet may wait for this very member, and a purge may stand behind them, so it takes those. They are few,
-because publishers wait long before a disk is full.
+because publishers wait long before a disk is full. A member that has declined something cannot take what follows, so
+it counts for no majority until it has caught up.
 
 To Raft, a declined message is a lost one. A leader sends it again after each answer to a heartbeat, so the member backs
 off by not answering for a while. Once the others have deleted the messages, a small snapshot replaces what it declined.
@@ -29,6 +30,11 @@ class CatchUpThrottle:
         self._raft = raft
         self._backoff_until = 0  # in ticks
 
+    @property
+    def is_backing_off(self) -> bool:
+        """Whether this member has declined something a moment ago."""
+        return self._raft.ticks < self._backoff_until
+
     def step(self, message: RaftMessage) -> list[RaftMessage]:
         """Let Raft take a message, unless it is one to decline. Returns the messages to send."""
         raft = self._raft
@@ -37,7 +43,7 @@ class CatchUpThrottle:
             return []
         raft.step(message)
         messages = raft.take_messages()
-        if raft.ticks < self._backoff_until:
+        if self.is_backing_off:
             return [each for each in messages if not isinstance(each, HeartbeatReply)]
         return messages
 

@@ -210,6 +210,24 @@ def test_node_may_stop_only_while_the_others_have_a_majority_without_it():
     assert status.unstoppable_reason() is None, "to wait would help nobody"
 
 
+def test_node_that_is_too_full_to_catch_up_counts_for_no_majority():
+    cluster = started()
+    client = client_of(cluster, 1)
+    declare(cluster, client, "q", durable=True)
+    cluster.crash(3)
+    for _ in range(3):
+        client.amqp.publish(1, "", "q", bytes(100_000))
+    step(cluster, client, 2_000)
+    cluster.world.nodes[3].disk.is_full = True
+    cluster.world.start(3)
+    wait(cluster, 7_000)
+    assert status_of(cluster, 2, {}).unstoppable_reason().endswith("n3 recovers its data")
+    assert cluster.cores[3].host.availability.service.is_cut_off
+    cluster.world.nodes[3].disk.is_full = False
+    wait(cluster, 3_000)
+    assert status_of(cluster, 2, {}).unstoppable_reason() is None
+
+
 @pytest.mark.parametrize("is_link_broken", [False, True])
 @pytest.mark.parametrize(
     ("shortage", "reason", "alarm"),
