@@ -29,6 +29,9 @@ class Endings:
         self._links = links
         self._connectivity = connectivity
         self._proposed: dict[tuple[int, int], tuple[int, int]] = {}  # (group, node) -> epoch, own term
+        self._led: dict[
+            int, tuple[int, int]
+        ] = {}  # group -> last term in which this node has led it, and since when
 
     def end_origins(self, now_ms: int) -> list[tuple[int, int, str]]:
         """As a leader, end the streams of processes that have ended, or were silent for too long.
@@ -40,8 +43,13 @@ class Endings:
         for group in self._groups.values():
             if not group.leads:
                 continue
+            if self._led.get(group.id, (0, 0))[0] != group.raft.term:
+                self._led[group.id] = (group.raft.term, now_ms)
+            led_ms = now_ms - self._led[group.id][1]
             for node, epoch in group.origins.alive():
-                reason = self._end_of(node, epoch >> EPOCH_SHIFT, now_ms) if node in self._peers else ""
+                reason = (
+                    self._end_of(node, epoch >> EPOCH_SHIFT, now_ms, led_ms) if node in self._peers else ""
+                )
                 if not reason:
                     continue
                 mark = (epoch, group.raft.term)
@@ -73,8 +81,8 @@ class Endings:
             link.stream.restart()
         return lost, unreachable
 
-    def _end_of(self, node: int, boot: int, now_ms: int) -> str:
-        """Why this node takes a peer's process for dead. Empty if it does not."""
+    def _end_of(self, node: int, boot: int, now_ms: int, led_ms: int) -> str:
+        """Why this node, which has led a group for `led_ms`, takes a peer's process for dead. Empty if it does not."""
         peer, grace_ms = self._peers[node], self._connectivity.grace_ms
         if boot < peer.boot:
             return "it has started anew"
@@ -84,5 +92,6 @@ class Endings:
             return ""
         # A firewall between two nodes may refuse connections, too.
         if self._connectivity.relay_to(node):
-            return "it is silent, though others reach it" if silent_ms > VOUCHED_GRACES * grace_ms else ""
+            is_over = min(silent_ms, led_ms) > VOUCHED_GRACES * grace_ms
+            return "it is silent, though others reach it" if is_over else ""
         return "its address refuses connections" if is_refusing else "it is silent"

@@ -157,6 +157,21 @@ def test_single_broken_link_is_an_alarm_everywhere_and_stalls_no_queue(way):
     assert [alarms(cluster, node) for node in cluster.cores] == [[]] * 3
 
 
+def test_end_of_a_broken_link_that_leads_for_a_moment_ends_no_session_of_the_other_end():
+    cluster = started()
+    clients = [client_of(cluster, node) for node in (1, 2)]
+    for client in clients:
+        declare(cluster, client, "q", durable=True)
+        client.amqp.consume(1, "q")
+        step(cluster, client, 50)
+    cut(cluster, (1, 2))
+    wait(cluster, 12_000)
+    cluster.cores[3].host.balance.hand_over()
+    wait(cluster, 6_000)
+    assert leaders(cluster) == {3}
+    assert [farewell(client) for client in clients] == [[], []]
+
+
 def test_node_that_dies_in_silence_is_no_partition():
     cluster = started()
     cluster.world.pause(2)
