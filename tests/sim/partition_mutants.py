@@ -40,12 +40,10 @@ def a_shortage_is_kept_secret(patch: Patch) -> None:
     patch.setattr(Connectivity, "shortages", lambda links: {})
 
 
-MUTANTS = [
-    (a_lease_never_lapses, 0),
-    (a_refusal_stays_with_the_owner, 1),
-]
+MUTANTS = [(a_refusal_stays_with_the_owner, 1)]
 LIVENESS_MUTANTS = [
-    (a_leader_stays_at_a_broken_link, 4),
-    (a_node_that_is_cut_off_keeps_its_clients, 3),
-    (a_shortage_is_kept_secret, 18),
+    (a_lease_never_lapses, 3),
+    (a_leader_stays_at_a_broken_link, 11),
+    (a_node_that_is_cut_off_keeps_its_clients, 4),
+    (a_shortage_is_kept_secret, 2),
 ]

@@ -256,6 +256,11 @@ class Run:
             self.actors += [Owner(self, "owner"), Replier(self, "replier")]
         if rng.random() < 0.6:
             self.actors.append(Declarer(self, "declarer"))
+        if self.mode == "liveness":
+            # The others leave a node that keeps them waiting. These are still there when it comes back.
+            self.actors += [
+                Consumer(self, f"steady{n}", "f1", mode="drain", nodes=(n,)) for n in self.world.nodes
+            ]
         for feature in self.features:
             self.actors += feature.cast()
 
