@@ -11,7 +11,7 @@ from collections.abc import Mapping
 
 from cluster.connectivity import Connectivity
 from cluster.group import Group
-from cluster.peer import Peer as Peer  # noqa: PLC0414
+from cluster.peer import Peer
 
 SETTLED_MS = 5_000
 """A peer must have been up, with all its links, for this long before leadership is handed back to it."""

@@ -6,8 +6,8 @@ still go back to the old program on every node while an upgrade is under way.
 
 from collections.abc import Mapping
 
-from cluster.balance import Peer
 from cluster.group import Group
+from cluster.peer import Peer
 
 
 class Upgrade:
