@@ -107,6 +107,10 @@ class Gate:
         challenge = self._challenges[connection] = secrets.token_bytes(CHALLENGE_BYTES)
         return challenge
 
+    def withdraw_challenges(self) -> None:
+        """Take back all challenges, because nobody can answer them any more."""
+        self._challenges.clear()
+
     def is_unanswered(self, connection: str, challenge: bytes) -> bool:
         """Whether nobody has called with this challenge yet."""
         return self._challenges.get(connection) == challenge

@@ -75,3 +75,4 @@ class PeerServer:
         """Close all connections."""
         with contextlib.suppress(grpc.aio.UsageError):
             await self._server.stop(grace=None)
+        self._servicer.close()

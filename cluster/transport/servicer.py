@@ -61,6 +61,10 @@ class PeerServicer:
         self._known: dict[str, int] = {}  # connections with a stream of a peer -> the peer
         self._callers: dict[int, str] = {}  # peer -> IP address from which it has called last
 
+    def close(self) -> None:
+        """The server has stopped. A caller that it has cut off in the middle of a proof is no stranger."""
+        self._gate.withdraw_challenges()
+
     async def exchange(self, _requests: object, context: Context) -> None:
         """Serve one call: turn away a stranger, or take the stream of a peer from its hello to its end."""
         claim = await self._let_in(context)

@@ -117,6 +117,23 @@ def test_who_asks_and_does_not_answer_is_logged(
     assert caplog.messages[0].endswith(": it did not answer the challenge")
 
 
+def test_who_is_cut_off_by_the_end_of_the_server_is_no_stranger(caplog: pytest.LogCaptureFixture) -> None:
+    """A node that has found its place closes the server of its first meeting, while peers may be calling it."""
+
+    async def run() -> None:
+        async with node() as (_, channel, _port):
+            await challenge(channel)
+        loop = asyncio.get_running_loop()
+        later_s = loop.time() + servicer.ANSWER_S_MAX
+        loop.time = lambda: later_s
+        for _ in range(2):
+            await asyncio.sleep(0)
+
+    with caplog.at_level(logging.WARNING):
+        asyncio.run(run())
+    assert caplog.messages == []
+
+
 def test_silent_connections_are_few_and_short(monkeypatch: pytest.MonkeyPatch) -> None:
     """They would take the descriptors that clients and files need."""
     bounds = {
