@@ -138,7 +138,8 @@ def test_a_killed_worker_loses_no_task(cluster: Cluster, tmp_path: Path) -> None
         assert asked.get(timeout=WAIT_S_MAX) == "done"
 
 
-@pytest.mark.parametrize("queues", ["moved", "quorum"])
+# With quorum queues, Celery calls the dead node for 18 s after it has reconnected, and sends no heartbeat meanwhile.
+@pytest.mark.parametrize("queues", ["moved", pytest.param("quorum", marks=pytest.mark.long)])
 def test_a_killed_node_loses_no_task(cluster: Cluster, tmp_path: Path, queues: str) -> None:
     """The worker's node dies with tasks waiting, under way and due later: each is done, and answered.
 

@@ -24,7 +24,6 @@ def make_app(brokers: str, queues: str) -> Celery:
         worker_prefetch_multiplier=1,
         worker_detect_quorum_queues=True,
         broker_connection_retry_on_startup=True,
-        broker_heartbeat=10,
         result_persistent=False,
     )
     if queues == "quorum":

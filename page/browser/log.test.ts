@@ -18,7 +18,10 @@ test("the log of all nodes is read in one place, and new lines appear by themsel
   await page.getByRole("link", { name: "Read the log" }).click();
   for (const node of ["n1", "n2", "n3"]) await lines().filter({ hasText: `node ${node} of cluster` }).waitFor();
   await addVhost(SCRIPT);
-  await lines().first().filter({ hasText: `vhost '${SCRIPT}'` }).waitFor();
+  await lines().filter({ hasText: `vhost '${SCRIPT}': added` }).waitFor();
+  // Newest first. Another node may have written an even newer line.
+  const texts = await lines().allTextContents();
+  assert.ok(texts.findIndex((text) => text.includes(SCRIPT)) < texts.findIndex((text) => text.includes("of cluster")));
   await look("log");
 });
 
