@@ -105,10 +105,10 @@ def full_disk_acknowledges_what_it_declines(patch: Patch) -> None:
 
 
 MUTANTS: list[tuple[Mutant, int]] = [
-    (older_disk_goes_unnoticed, 184),
+    (older_disk_goes_unnoticed, 1049),
     (empty_disk_is_taken_for_a_new_one, 7),
     (doubt_ends_with_a_batch_of_an_earlier_process, 7),
-    (damaged_message_is_passed_over, 33),
+    (damaged_message_is_passed_over, 4),
     (damaged_entry_is_not_applied, 4),
     (former_member_founds_again, 5),
     (quarantined_store_goes_at_once, 5),

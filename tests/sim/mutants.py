@@ -431,7 +431,7 @@ def connections_open_at_once(patch: Patch) -> None:
 
 MUTANTS: list[tuple[Mutant, int]] = [
     (everything_is_sent_before_it_is_durable, 1),
-    (failed_sync_is_tried_again, 9),
+    (failed_sync_is_tried_again, 6),
     (turns_are_durable_when_they_are_handed_over, 1),
     (boot_epoch_is_reused, 1),
     (messages_for_an_earlier_process_are_read, 1),
@@ -439,7 +439,7 @@ MUTANTS: list[tuple[Mutant, int]] = [
     (term_is_not_stored, 1),
     (append_after_nothing_is_accepted, 2),
     (new_leaders_append_nothing, 1),
-    (older_snapshot_is_installed, 49),
+    (older_snapshot_is_installed, 33),
     (checkpoint_lacks_the_streams, 2),
     (checkpoint_lacks_the_members, 2),
     (checkpoint_rows_are_lost, 2),
@@ -452,7 +452,7 @@ MUTANTS: list[tuple[Mutant, int]] = [
     (only_the_oldest_batch_is_sent_again, 2),
     (effects_run_on_replay, 1),
     (gone_streams_stay, 1),
-    (memory_batches_are_not_sent_again, 12),
+    (memory_batches_are_not_sent_again, 10),
     (consumers_stand_in_no_order, 1),
     (apply_looks_at_the_clock, 2),
     (unknown_commands_are_passed_over, 4),
@@ -460,9 +460,9 @@ MUTANTS: list[tuple[Mutant, int]] = [
     (windows_are_passed_by_one, 3),
     (a_settled_range_is_one_too_long, 5),
     (confirm_comes_before_commit, 1),
-    (confirm_comes_with_the_first_group, 4),
+    (confirm_comes_with_the_first_group, 1),
     (bursts_are_sorted_whatever_queues_they_share, 3),
-    (cancel_forgets_who_waits, 6),
+    (cancel_forgets_who_waits, 30),
     (connections_open_at_once, 186),
 ]
 """Each with a seed that told once: tried first, so that a test of it is quick. 0: look from seed 1 on."""
