@@ -84,9 +84,7 @@ def render(status: Json) -> str:
 def _tolerance(status: Json) -> list[str]:
     """A node of an older release does not say."""
     count = status.get("failures_tolerated")
-    if count is None:
-        return []
-    return [f"survives the failure of {count or 'no'} more node{'' if count in (0, 1) else 's'}"]
+    return [] if count is None else [f"nodes that may still fail while all queues go on: {count}"]
 
 
 def _list(status: Json, key: str) -> list[Json]:

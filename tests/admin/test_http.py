@@ -180,6 +180,7 @@ def test_status_is_shown_as_tables() -> None:
         status = await asyncio.to_thread(fetch, url, "/status?queues=1", timeout_s=5.0)
         lines = render(status).splitlines()
         assert lines[0] == "cluster warren, seen by n1 (ready), version 1.0"
+        assert lines[2] == "nodes that may still fail while all queues go on: 0"
         assert "n2      2   h2:7672  DOWN   0.5" in lines
         assert "1      NONE    n1        3     5       4        0     2       200" in lines
         assert "... and 1 more queues (--json shows the first 1)" in lines
