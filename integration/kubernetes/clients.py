@@ -24,7 +24,6 @@ import aio_pika
 from aio_pika.abc import AbstractChannel, AbstractIncomingMessage
 
 QUEUES = 12
-"""With 16 shards, each node leads some of them."""
 PUBLISH_EVERY_S = 0.5
 ACK_EVERY = 4
 """So a consumer holds messages without an ack when its node fails."""
@@ -67,6 +66,7 @@ class Clients:
     def __init__(self, prefix: str, service: str, pods: list[str]) -> None:
         self.figures = Figures()
         self._service = service
+        self._pods = pods
         # One client for each pod begins there, so that whatever hits a pod hits clients. All others, and all
         # reconnects, go through the Service.
         self._first_urls = [*pods, *[service] * len(pods)]
@@ -110,15 +110,22 @@ class Clients:
         self.figures.lost = len(self._confirmed - self._delivered)
 
     async def _declare(self) -> None:
+        """A queue goes to a shard that its declaring node leads. So each pod declares some, and any fault hits some."""
+        await self._await_service()
+        queues = [*self._queues, self._backlog]
+        for number, url in enumerate(self._pods):
+            async with await aio_pika.connect(url, timeout=CONNECT_S_MAX) as connection:
+                channel = await connection.channel()
+                for queue in queues[number :: len(self._pods)]:
+                    await channel.declare_queue(queue, durable=True)
+
+    async def _await_service(self) -> None:
         """Right after a start, the Service may not yet lead to a pod."""
         deadline = time.monotonic() + FINISH_S_MAX
         while True:
             try:
-                async with await aio_pika.connect(self._service, timeout=CONNECT_S_MAX) as connection:
-                    channel = await connection.channel()
-                    for queue in (*self._queues, self._backlog):
-                        await channel.declare_queue(queue, durable=True)
-                return
+                async with await aio_pika.connect(self._service, timeout=CONNECT_S_MAX):
+                    return
             except (aio_pika.exceptions.AMQPError, OSError):
                 if time.monotonic() > deadline:
                     raise
