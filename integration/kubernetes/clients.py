@@ -187,7 +187,8 @@ class Clients:
             await channel.default_exchange.publish(aio_pika.Message(body, delivery_mode=2), queue)
         self._confirmed.add(body)
         self._flowing.add((name, lane))
-        del self._unconfirmed_since[name, lane]
+        # The next message is due then, also if its publisher has no connection to send it on.
+        self._unconfirmed_since[name, lane] = time.monotonic() + PUBLISH_EVERY_S
         self.figures.largest_gap_s = max(self.figures.largest_gap_s, round(time.monotonic() - since, 1))
 
     async def _consume(self, name: str, queue: str, channel: AbstractChannel) -> None:
