@@ -24,6 +24,7 @@ class Behaviour(IntEnum):
     FITTED_AHEAD = 12  # messages lie ahead under a limit of stored bytes, but not in a short queue of jobs
     IN_TURN = 13  # the next single active consumer waits for all messages that the last one was not sent
     BLOCKS = 14  # waiting runs are saved in packed blocks; due retries wait while very many are ready
+    RABBITMQ_4 = 15  # queues and the topology take arguments, headers and patterns as RabbitMQ 4.2 does
 
 
 NEWEST = max(Behaviour)
