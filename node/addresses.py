@@ -1,11 +1,13 @@
 """The addresses in the settings: where a node listens, and where it finds the others."""
 
+import ipaddress
 import re
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple, cast
 
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}")
 """The name of a node or of a cluster."""
+Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 
 class Address(NamedTuple):
@@ -38,6 +40,19 @@ def parse_address(value: object) -> Address:
     if not host or not port.isascii() or not port.isdigit() or not 0 < int(port) < 65536:
         raise ValueError(f"{text!r} is not host:port")
     return Address(host, int(port))
+
+
+def parse_networks(value: object) -> tuple[Network, ...]:
+    """Read `10.0.0.0/8,::1`, or a list of such items. Raises ValueError with the reason."""
+    items = value if isinstance(value, list | tuple) else str(value).split(",")
+    return tuple(_parse_network(text) for item in items if (text := str(item).strip()))
+
+
+def _parse_network(text: str) -> Network:
+    try:
+        return ipaddress.ip_network(text, strict=False)
+    except ValueError:
+        raise ValueError(f"{text!r} is not an IP address or a network such as 10.0.0.0/8") from None
 
 
 def parse_peers(value: object) -> tuple[Member, ...]:
