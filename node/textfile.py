@@ -1,0 +1,90 @@
+"""Reads text as people save it: with a byte order mark, in UTF-16 or UTF-32, with CRLF, with blank lines at the end.
+
+Every file that a person gives to Warren is read through this module, so that it means the same as the clean file.
+"""
+
+import codecs
+import re
+from pathlib import Path
+from typing import Final
+
+# UTF-32 stands first, because its mark for little-endian begins with that of UTF-16.
+_MARKS: Final = (
+    (codecs.BOM_UTF32_LE, "UTF-32LE"),
+    (codecs.BOM_UTF32_BE, "UTF-32BE"),
+    (codecs.BOM_UTF16_LE, "UTF-16LE"),
+    (codecs.BOM_UTF16_BE, "UTF-16BE"),
+    (codecs.BOM_UTF8, "UTF-8"),
+)
+# Without a mark, an ASCII character shows the encoding by the zero bytes around it (RFC 4627, section 3).
+_ZEROS: Final = (
+    (re.compile(rb"(?:.{4})*?[^\0]\0\0\0", re.DOTALL), "UTF-32LE"),
+    (re.compile(rb"(?:.{4})*?\0\0\0[^\0]", re.DOTALL), "UTF-32BE"),
+    (re.compile(rb"(?:..)*?[\n\r -~]\0", re.DOTALL), "UTF-16LE"),
+    (re.compile(rb"(?:..)*?\0[\n\r -~]", re.DOTALL), "UTF-16BE"),
+)
+_PROBE_BYTES: Final = 64
+_PACKED: Final = ((b"\x1f\x8b", "gzip"), (b"PK\x03\x04", "zip"))
+_MARK: Final = "\ufeff"
+_END_OF_FILE: Final = "\x1a"
+"""Ctrl-Z, which `copy` of Windows appends when it joins files."""
+
+
+class TextError(ValueError):
+    """The bytes are no text, or the file cannot be read. The text is one line that names the cause."""
+
+
+def read_text(path: Path) -> str:
+    """Read a file; see `decode`.
+
+    Raises:
+        TextError: its text names the file.
+    """
+    try:
+        raw = path.read_bytes()
+    except OSError as error:
+        raise TextError(f"cannot read {path}: {error.strerror or error}") from error
+    return decode(raw, str(path))
+
+
+def decode(raw: bytes | bytearray, name: str) -> str:
+    """Return the text without byte order marks, and with a line feed for each line break.
+
+    Args:
+        raw: UTF-8, UTF-16 or UTF-32.
+        name: the subject of an error, such as a path or "the body".
+
+    Raises:
+        TextError: another encoding, which cannot be guessed safely, or no text at all.
+    """
+    for magic, packer in _PACKED:
+        if raw.startswith(magic):
+            raise TextError(f"{name} is packed with {packer}: unpack it")
+    encoding = encoding_of(raw)
+    try:
+        text = raw.decode(encoding)
+    except UnicodeDecodeError as error:
+        line = raw[: error.start].decode(encoding).count("\n") + 1
+        raise TextError(
+            f"{name} is not a text in {encoding} (byte 0x{raw[error.start]:02X} in line {line}): save it as UTF-8"
+        ) from None
+    text = text.replace("\r\n", "\n").replace("\r", "\n").removesuffix(_END_OF_FILE)
+    # Files that were joined, as the certificates of a chain are, have a mark at the start of each part.
+    return text.lstrip(_MARK).replace(f"\n{_MARK}", "\n")
+
+
+def encoding_of(raw: bytes | bytearray) -> str:
+    """The name of the encoding that the first bytes show; UTF-8 if they show none."""
+    for mark, encoding in _MARKS:
+        if raw.startswith(mark):
+            return encoding
+    found = [(match.end(), name) for zeros, name in _ZEROS if (match := zeros.match(raw, 0, _PROBE_BYTES))]
+    wide = [each for each in found if each[1].startswith("UTF-32")]
+    return min(wide or found)[1] if found else "UTF-8"
+
+
+def without_blank_lines(text: str) -> str:
+    """A password or a secret without the blank lines around it. Spaces in its own line belong to it."""
+    lines = text.split("\n")
+    filled = [number for number, line in enumerate(lines) if line.strip()]
+    return "\n".join(lines[filled[0] : filled[-1] + 1]) if filled else text.strip("\n")
