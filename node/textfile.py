@@ -6,7 +6,7 @@ Every file that a person gives to Warren is read through this module, so that it
 import codecs
 import re
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 # UTF-32 stands first, because its mark for little-endian begins with that of UTF-16.
 _MARKS: Final = (
@@ -34,17 +34,46 @@ class TextError(ValueError):
     """The bytes are no text, or the file cannot be read. The text is one line that names the cause."""
 
 
+class SecretFile(NamedTuple):
+    """A password or a secret that has a file of its own.
+
+    Args:
+        former: what releases up to 0.3 took for the secret, if that differs: they kept a byte order mark, blank lines
+            with spaces, and the zero bytes of UTF-16. Their nodes and their stored passwords still have that value.
+    """
+
+    text: str
+    former: str | None
+
+
 def read_text(path: Path) -> str:
     """Read a file; see `decode`.
 
     Raises:
         TextError: its text names the file.
     """
+    return decode(read_bytes(path), str(path))
+
+
+def read_secret_file(path: Path) -> SecretFile:
+    """Read a password or a secret. Raises TextError, also if the file is empty."""
+    raw = read_bytes(path)
+    text = without_blank_lines(decode(raw, str(path)))
+    if not text:
+        raise TextError(f"{path} is empty")
     try:
-        raw = path.read_bytes()
+        former = _with_line_feeds(raw.decode()).rstrip("\n")
+    except UnicodeDecodeError:
+        return SecretFile(text, None)
+    return SecretFile(text, None if former == text else former)
+
+
+def read_bytes(path: Path) -> bytes:
+    """Read a file for `decode`. Raises TextError."""
+    try:
+        return path.read_bytes()
     except OSError as error:
         raise TextError(f"cannot read {path}: {error.strerror or error}") from error
-    return decode(raw, str(path))
 
 
 def decode(raw: bytes | bytearray, name: str) -> str:
@@ -68,7 +97,7 @@ def decode(raw: bytes | bytearray, name: str) -> str:
         raise TextError(
             f"{name} is not a text in {encoding} (byte 0x{raw[error.start]:02X} in line {line}): save it as UTF-8"
         ) from None
-    text = text.replace("\r\n", "\n").replace("\r", "\n").removesuffix(_END_OF_FILE)
+    text = _with_line_feeds(text).removesuffix(_END_OF_FILE)
     # Files that were joined, as the certificates of a chain are, have a mark at the start of each part.
     return text.lstrip(_MARK).replace(f"\n{_MARK}", "\n")
 
@@ -88,3 +117,7 @@ def without_blank_lines(text: str) -> str:
     lines = text.split("\n")
     filled = [number for number, line in enumerate(lines) if line.strip()]
     return "\n".join(lines[filled[0] : filled[-1] + 1]) if filled else text.strip("\n")
+
+
+def _with_line_feeds(text: str) -> str:
+    return text.replace("\r\n", "\n").replace("\r", "\n")

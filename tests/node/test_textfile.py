@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from node.textfile import TextError, decode, read_text, without_blank_lines
+from node.textfile import TextError, decode, read_secret_file, read_text, without_blank_lines
 
 ENCODINGS = ["utf-8", "utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be"]
 
@@ -60,3 +60,21 @@ def test_read_text_names_a_missing_file(tmp_path: Path) -> None:
 def test_without_blank_lines_keeps_the_secret_whole(text: str, secret: str) -> None:
     """Only blank lines around it go."""
     assert without_blank_lines(text) == secret
+
+
+@pytest.mark.parametrize(
+    ("raw", "former"),
+    [
+        (b"ab\r\n\r\n", None),
+        (b"\xef\xbb\xbfab\r\n", "\ufeffab"),
+        (b"ab\n \n", "ab\n "),
+        ("ab".encode("utf-16-le"), "a\0b\0"),
+        ("ab".encode("utf-16"), None),
+    ],
+)
+def test_a_secret_file_has_the_value_of_earlier_releases_too(
+    tmp_path: Path, raw: bytes, former: str | None
+) -> None:
+    """Nodes that are not upgraded yet know only that value. They refused UTF-16 with a mark."""
+    (tmp_path / "secret").write_bytes(raw)
+    assert read_secret_file(tmp_path / "secret") == ("ab", former)
