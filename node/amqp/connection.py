@@ -79,6 +79,7 @@ class Connection:
         channel_max: the negotiated number of channels, 0 for no limit.
         client_properties, capabilities: what the client said of itself; empty until Login.
         mechanism: what the client logs in with.
+        client_closes_first: the server has sent close-ok. Who receives close-ok closes the socket (AMQP 2.2.4).
         reading_paused: set by whoever stops reading the socket, so that the silence is not held against the
             client.
     """
@@ -86,7 +87,7 @@ class Connection:
     __slots__ = (
         "_beats", "_buffer", "_certified_user", "_farewell", "_is_deaf", "_options", "_run_bytes_max", "_shared",
         "_until_ms",
-        "capabilities", "channel_max", "channels", "client_properties",
+        "capabilities", "channel_max", "channels", "client_closes_first", "client_properties",
         "frame_max", "mechanism", "reading_paused", "state",
     )  # fmt: skip
 
@@ -98,6 +99,7 @@ class Connection:
         self.capabilities: Table = {}
         self.mechanism = ""
         self.reading_paused = False
+        self.client_closes_first = False
         self._options = options
         self._certified_user = certified_user
         self._shared = ChannelsShared(options.message_size_bytes_max)
@@ -234,8 +236,7 @@ class Connection:
             self._close(farewell.error)
             return
         self._flush_confirms()
-        self._write(ConnectionCloseOk())
-        self._end(ConnectionState.CLOSED)
+        self._send_close_ok()
 
     def fail(self, error: AmqpError) -> None:
         """Close the connection. No event tells of it."""
@@ -397,8 +398,7 @@ class Connection:
 
     def _closed_by_client(self, close: ConnectionClose, events: list[Event]) -> None:
         if self.state is ConnectionState.CLOSING:  # both have closed at once
-            self._write(ConnectionCloseOk())
-            self._end(ConnectionState.CLOSED)
+            self._send_close_ok()
         elif self._farewell is not None:
             self._farewell.is_asked = True
         else:
@@ -432,13 +432,17 @@ class Connection:
         self._flush_confirms()
         self._write(ConnectionClose(error.reply_code, error.reply_text, error.class_id, error.method_id))
         if self._farewell is not None and self._farewell.is_asked:
-            self._write(ConnectionCloseOk())
-            self._end(ConnectionState.CLOSED)
+            self._send_close_ok()
         elif self._is_deaf:
             self._go_deaf()
         else:
             self._end(ConnectionState.CLOSING)
             self._until_ms = self._shared.now_ms + CLOSE_TIMEOUT_MS
+
+    def _send_close_ok(self) -> None:
+        self._write(ConnectionCloseOk())
+        self._end(ConnectionState.CLOSED)
+        self.client_closes_first = True
 
     def _go_deaf(self) -> None:
         """Nothing that comes is looked at; the client has a moment to read what it was sent."""

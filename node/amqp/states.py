@@ -20,7 +20,7 @@ the session (`AmqpSession`, `ChannelSession`).
 - `end`: the last step of each way. The session frees all that it held, here and in the groups.
 
 *A normal close.* The client sends close: `leave`. The last answer is sent: `finish`, with close-ok. The state is
-CLOSED.
+CLOSED. The client closes the socket: some take an end of the stream right after close-ok for a broken connection.
 
 *A close after a fault.* The fault is found: `leave`. The last answer is sent: `finish`, with close. The state is
 CLOSING. Now only the client's close-ok counts, and after it the state is CLOSED. If the frames themselves are

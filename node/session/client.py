@@ -43,6 +43,10 @@ class ProtocolCore(Protocol):
     def closing(self) -> bool:
         """True: close the socket when all output is sent."""
 
+    @property
+    def client_closes_first(self) -> bool:
+        """True: the client has asked for the end, and should be the one who closes the socket."""
+
     def data_to_send(self) -> list[bytes]:
         """Return all output since the last call, in order."""
 

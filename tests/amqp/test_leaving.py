@@ -219,7 +219,26 @@ def test_client_may_close_a_connection_whose_fault_it_was_not_told() -> None:
     pair.receive(pair.client.data_to_send() + method_frame(1, DECLARED) + closed)
     pair.server.finish()
     assert pair.to_client() == [UNKNOWN_METHOD, ConnectionGone(0, "")]
-    assert pair.server.closing
+    assert pair.server.closing and pair.server.client_closes_first
+
+
+@pytest.mark.parametrize("is_crossing", [False, True])
+def test_client_closes_the_socket_when_it_gets_close_ok(*, is_crossing: bool) -> None:
+    """Also when its close crosses that of the server."""
+    pair = Pair().opened(1)
+    if is_crossing:
+        pair.server.fail(ConnectionForced("shutdown"))
+    pair.receive(method_frame(0, ConnectionClose(200)))
+    pair.server.finish()
+    assert (pair.server.closing, pair.server.client_closes_first) == (True, True)
+
+
+def test_server_closes_the_socket_when_it_gets_close_ok() -> None:
+    pair = Pair().opened(1)
+    pair.server.fail(ConnectionForced("shutdown"))
+    pair.to_client()
+    pair.to_server()
+    assert (pair.server.closing, pair.server.client_closes_first) == (True, False)
 
 
 @pytest.mark.parametrize("is_wished", [True, False])
