@@ -8,7 +8,8 @@ from typing import Any, NoReturn
 from urllib.parse import quote, urlencode
 
 from node.commands.request import Answer, RequestError, Target, ask
-from node.config import read_secret
+from node.config import ConfigError
+from node.textfile import SecretFile, TextError, read_secret_file
 
 VARIABLE = "WARREN_URL"
 DEFAULT_URL = "http://127.0.0.1:15672"
@@ -36,12 +37,15 @@ _REASONS = {
 """Reasons that are made for programs, in words for people."""
 
 
-def _default_login() -> tuple[str, str]:
+def _default_login() -> tuple[str, SecretFile]:
     """Name and password of the default user, if the settings of the node are variables here, as in its container."""
     user = os.environ.get("WARREN_DEFAULT_USER", "guest")
     if file := os.environ.get("WARREN_DEFAULT_PASSWORD_FILE"):
-        return user, read_secret(Path(file), "WARREN_DEFAULT_PASSWORD_FILE")
-    return user, os.environ.get("WARREN_DEFAULT_PASSWORD", "guest")
+        try:
+            return user, read_secret_file(Path(file))
+        except TextError as error:
+            raise ConfigError(f"WARREN_DEFAULT_PASSWORD_FILE: {error}") from None
+    return user, SecretFile(os.environ.get("WARREN_DEFAULT_PASSWORD", "guest"), None)
 
 
 class ApiClient:
@@ -52,10 +56,12 @@ class ApiClient:
         option = "--url" if url else VARIABLE
         said = url or os.environ.get(VARIABLE)
         target = Target.parse(said or DEFAULT_URL, option)
+        self._former_password: str | None = None
         if target.user is None:
             # Another machine must not learn the password of this one.
-            user, password = ("guest", "guest") if said else _default_login()
-            target = target._replace(user=user, password=password)
+            user, password = ("guest", SecretFile("guest", None)) if said else _default_login()
+            target = target._replace(user=user, password=password.text)
+            self._former_password = password.former
         self.target = target
         self.timeout_s = timeout_s
 
@@ -94,6 +100,10 @@ class ApiClient:
             body=None if body is None else json.dumps(body).encode(),
             headers={"Content-Type": "application/json", **(headers or {})},
         )
+        if self._former_password is not None and _is_failed_login(answer):
+            # An earlier release may have founded the cluster, and stored the password with its byte order mark.
+            self.target, self._former_password = self.target._replace(password=self._former_password), None
+            return self._ask(method, path, body=body, query=query, headers=headers)
         if answer.status >= 300:
             self._refuse(answer, method, path)
         return answer
@@ -108,7 +118,7 @@ class ApiClient:
     def _refuse(self, answer: Answer, method: str, path: tuple[str, ...]) -> NoReturn:
         """Say what is wrong and, where it is known, what to do."""
         target, reason = self.target, _reason(answer.body)
-        if answer.status == 401 and reason in (None, "Login failed"):
+        if _is_failed_login(answer):
             raise RequestError(
                 f"{target.where} refuses the password of {target.user!r}: "
                 f"say who you are with --url or {VARIABLE}, http://user:password@host:port"
@@ -129,6 +139,10 @@ class ApiClient:
             _REASONS.get(reason or "", reason)
             or f"{target.where}: {answer.status} for {method} /api/{'/'.join(path)}"
         )
+
+
+def _is_failed_login(answer: Answer) -> bool:
+    return answer.status == 401 and _reason(answer.body) in (None, "Login failed")
 
 
 def _reason(body: bytes) -> str | None:

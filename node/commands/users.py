@@ -2,6 +2,7 @@
 
 import argparse
 import sys
+from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from getpass import getpass
 
 from node.commands.api import ApiClient
@@ -9,6 +10,7 @@ from node.commands.grammar import Commands, add_command, add_group, complete
 from node.commands.listing import list_things
 from node.commands.output import note, say
 from node.commands.request import RequestError
+from node.textfile import TextError, decode
 
 TAGS = ("administrator", "monitoring", "policymaker", "management", "impersonator")
 _COLUMNS = {"USER": "name", "TAGS": "tags", "LIMITS": "limits"}
@@ -77,12 +79,23 @@ def _keep_an_administrator(api: ApiClient, user: str) -> None:
 def _read_password(user: str) -> str:
     """Ask twice at a terminal; a pipe is read once."""
     if not sys.stdin.isatty():
-        password = sys.stdin.readline().rstrip("\r\n")
+        password = _read_piped_password()
     elif (password := getpass(f"password for {user}: ")) != getpass("once more: "):
         raise RequestError("the two passwords differ")
     if not password:
         raise RequestError("the password is empty")
     return password
+
+
+def _read_piped_password() -> str:
+    """The first line. Nothing behind it is waited for, because the writer may keep the pipe open."""
+    raw = sys.stdin.buffer.readline()
+    if b"\0" in raw or raw.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):
+        raw += sys.stdin.buffer.read()  # in UTF-16 and UTF-32, the byte of a line feed does not end a line
+    try:
+        return decode(raw, "the password").partition("\n")[0]
+    except TextError as error:
+        raise RequestError(str(error)) from None
 
 
 def _delete(api: ApiClient, options: argparse.Namespace) -> None:

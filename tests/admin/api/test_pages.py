@@ -51,6 +51,6 @@ def test_commands_of_a_page_run(served: Asking, monkeypatch: pytest.MonkeyPatch,
     for line in lines:
         command = COMMAND.fullmatch(line)
         assert command, line
-        monkeypatch.setattr("sys.stdin", io.StringIO(f"{command['said']}\n"))
+        monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(f"{command['said']}\n".encode())))
         assert main(shlex.split(command["arguments"])) == 0, line
     assert (list(served.core.topology.users()), served.core.topology.vhosts()) == before
