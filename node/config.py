@@ -34,7 +34,7 @@ from pydantic_settings import (
     SettingsError,
 )
 
-from node.addresses import NAME, Address, Member, parse_address, parse_peers
+from node.addresses import NAME, Address, Member, Network, parse_address, parse_networks, parse_peers
 from node.sizes import parse_loose_size, parse_size
 
 ENV_PREFIX = "WARREN_"
@@ -78,6 +78,7 @@ OptionalAddressField = Annotated[Address | None, NoDecode, BeforeValidator(_pars
 FileField = Annotated[Path | None, BeforeValidator(lambda value: value or None)]
 PeersField = Annotated[tuple[Member, ...], NoDecode, BeforeValidator(parse_peers)]
 NamesField = Annotated[tuple[str, ...], NoDecode, BeforeValidator(_split)]
+NetworksField = Annotated[tuple[Network, ...], NoDecode, BeforeValidator(parse_networks)]
 SizeField = Annotated[int, BeforeValidator(parse_loose_size)]
 
 
@@ -116,6 +117,11 @@ class Config(BaseSettings):
     )
     cluster_secret: str = Field(
         "", description="secret by which the nodes of a cluster know each other; it is the same on each node"
+    )
+    proxy_protocol_from: NetworksField = Field(
+        (),
+        description="addresses or networks of proxies whose AMQP connections begin with a PROXY protocol header: "
+        "10.0.0.0/24,...",
     )
 
     tls_certificate_file: FileField = Field(
