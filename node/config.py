@@ -10,6 +10,7 @@ What a release has accepted stays accepted (tests/compatibility). If it has no e
 to have, `Config.notes` says so.
 """
 
+import json
 import os
 import re
 import tomllib
@@ -73,12 +74,23 @@ def _parse_optional(value: object) -> Address | None:
     return None if value in (None, "") else parse_address(value)
 
 
+def _parse_table(value: object) -> object:
+    """Read a table from a JSON object as variables and flags write it; leave a table of the file as it is."""
+    if not isinstance(value, str):
+        return value
+    try:
+        return json.loads(value or "{}")
+    except (ValueError, RecursionError):
+        raise ValueError('must be a JSON object, such as {"name": "value"}') from None
+
+
 AddressField = Annotated[Address, NoDecode, BeforeValidator(parse_address)]
 OptionalAddressField = Annotated[Address | None, NoDecode, BeforeValidator(_parse_optional)]
 FileField = Annotated[Path | None, BeforeValidator(lambda value: value or None)]
 PeersField = Annotated[tuple[Member, ...], NoDecode, BeforeValidator(parse_peers)]
 NamesField = Annotated[tuple[str, ...], NoDecode, BeforeValidator(_split)]
 NetworksField = Annotated[tuple[Network, ...], NoDecode, BeforeValidator(parse_networks)]
+TableField = Annotated[dict[str, str], NoDecode, BeforeValidator(_parse_table)]
 SizeField = Annotated[int, BeforeValidator(parse_loose_size)]
 
 
@@ -141,6 +153,13 @@ class Config(BaseSettings):
         description="what names the user in the certificate of a client: common_name, distinguished_name or "
         "subject_alternative_name",
     )
+    tls_login_san_type: Literal["dns", "email", "uri", "other_name"] = Field(
+        "dns",
+        description="type of the subject alternative name that names the user: dns, email, uri or other_name",
+    )
+    tls_login_san_index: int = Field(
+        0, ge=0, description="which subject alternative name of that type names the user; 0: the first one"
+    )
 
     cluster_certificate_file: FileField = Field(
         None,
@@ -187,9 +206,42 @@ class Config(BaseSettings):
     oauth_keys_url: str = Field(
         "", description="address from which the node gets these keys as a JSON Web Key Set, https://..."
     )
+    oauth_issuer: str = Field(
+        "", description="address of the OpenID provider, https://...; the node discovers oauth_keys_url there"
+    )
+    oauth_discovery_path: str = Field(
+        ".well-known/openid-configuration",
+        description="path of the discovery document below oauth_issuer, with a query if the provider needs one",
+    )
     oauth_authority_file: FileField = Field(
         None,
-        description="authority of the certificate of oauth_keys_url, in PEM, if the machine does not know it",
+        description="authority of the certificate of the OAuth 2 server, in PEM, if the machine does not know it",
+    )
+    oauth_algorithms: NamesField = Field(
+        (),
+        description="algorithms that tokens may be signed with, such as RS256; empty: all that fit the key",
+    )
+    oauth_verify_audience: bool = Field(
+        True, description="refuse tokens whose claim aud does not name oauth_resource_server_id"
+    )
+    oauth_leeway_s: int = Field(
+        60,
+        ge=0,
+        le=3600,
+        description="seconds for which a token counts before its claim nbf, as clocks differ; its expiry is exact",
+    )
+    oauth_user_claims: NamesField = Field(
+        ("sub", "client_id"), description="claims that name the user; the first one that a token has counts"
+    )
+    oauth_scope_claims: NamesField = Field(
+        (), description="further claims with scopes, such as roles, scp, permissions or realm_access.roles"
+    )
+    oauth_scope_aliases: TableField = Field(
+        {}, description='roles that stand for scopes, as a table or in JSON: {"reader": "rabbitmq.read:*/*"}'
+    )
+    oauth_resource_server_type: str = Field(
+        "",
+        description="type of the entries for this cluster in the claim authorization_details; empty: none count",
     )
 
     anonymous_user: str = Field(
@@ -306,13 +358,16 @@ class Config(BaseSettings):
             raise ValueError(f"{missing[0]}: is missing; TLS between the nodes needs all of {', '.join(own)}")
 
     def _check_oauth(self) -> None:
-        has_keys = bool(self.oauth_keys_file) + bool(self.oauth_keys_url)
-        if self.oauth_resource_server_id and has_keys != 1:
-            raise ValueError("oauth_resource_server_id: needs either oauth_keys_file or oauth_keys_url")
+        has_keys = bool(self.oauth_keys_file or self.oauth_keys_url or self.oauth_issuer)
+        if self.oauth_resource_server_id and not has_keys:
+            raise ValueError(
+                "oauth_resource_server_id: needs oauth_issuer, oauth_keys_url or oauth_keys_file"
+            )
         if has_keys and not self.oauth_resource_server_id:
             raise ValueError("oauth_resource_server_id: is missing, and the keys for tokens need it")
-        if self.oauth_keys_url and not self.oauth_keys_url.startswith("https://"):
-            raise ValueError("oauth_keys_url: must begin with https://")
+        for name in ("oauth_keys_url", "oauth_issuer"):
+            if getattr(self, name) and not getattr(self, name).startswith("https://"):
+                raise ValueError(f"{name}: must begin with https://")
 
     @property
     def notes(self) -> tuple[str, ...]:

@@ -159,7 +159,7 @@ def test_address_is_refused(text: str) -> None:
         ({"cluster_secret": "hush"}, "--cluster-secret: must have at least 16 characters"),
         (
             {"oauth_resource_server_id": "shop"},
-            "oauth_resource_server_id: needs either oauth_keys_file or oauth_keys_url",
+            "oauth_resource_server_id: needs oauth_issuer, oauth_keys_url or oauth_keys_file",
         ),
         (
             {"oauth_keys_url": "https://h/keys"},
