@@ -20,6 +20,9 @@ READ_S_MAX = 0.05
 takes longer, the client is not read for as long again, because the request of another client needs several turns."""
 BEHIND_BYTES = 64 << 10
 """If more bytes than this wait for a client to read them, the client is behind. A fast client has less in one turn."""
+GRACE_S = 3.0
+"""After close-ok, the client has so much time to close the socket before it sees the end of the stream. The reader of
+amqp091-go takes an end that comes before its own close for a broken connection."""
 LINGER_S = 5.0
 """After a close, the client has so much time to read the output and to close its side. Then the socket is cut."""
 
@@ -35,7 +38,7 @@ class ClientSocket(asyncio.Protocol):
     def __init__(self, listener: "Listener", conn: int) -> None:
         self._listener = listener
         self._transport: asyncio.Transport | None = None
-        self._is_ending = False  # True: the node has closed its side, and drops what still comes
+        self._is_ending = False  # True: the node sends no more, and drops what still comes
         self._is_behind = False  # True: more than `BEHIND_BYTES` wait for the client to read
         self._read_bytes = 0
         self._read_s = 0.0
@@ -164,18 +167,29 @@ class ClientSocket(asyncio.Protocol):
             self.is_paused = False
             self._transport.resume_reading()
 
-    def close(self) -> None:
+    def close(self, *, client_first: bool = False) -> None:
         """Close this side when all output is sent, and the socket when the client has closed its side, too.
 
         Until then, frames of the client are read and dropped. If a socket is closed while it has unread bytes, TCP
         resets the connection, and the client may never see the close-ok.
+
+        Args:
+            client_first: this side stays open for `GRACE_S`, unless the client closes.
         """
         if self._transport is None or self._transport.is_closing():
             return
         self.resume_reading()
         self._is_ending = True
-        self._transport.write_eof()
+        if client_first:
+            self._waiting = asyncio.get_running_loop().call_later(GRACE_S, self._end_stream)
+        else:
+            self._end_stream()
+
+    def _end_stream(self) -> None:
+        assert self._transport is not None, "the timer ends with the socket"
         self._waiting = asyncio.get_running_loop().call_later(LINGER_S, self.abort)
+        if not self._transport.is_closing():
+            self._transport.write_eof()
 
     def abort(self) -> None:
         """Close at once."""

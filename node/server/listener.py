@@ -149,7 +149,7 @@ class Listener:
                 continue
             match output:
                 case Close():
-                    client.close()
+                    client.close(client_first=output.client_first)
                 case Cut(_, reason):
                     logger.warning("the client %s is cut off: %s", client.peer, reason)
                     client.abort()

@@ -358,7 +358,7 @@ class Frontend:
                 del self._sessions[conn]
                 shared.stalled.pop(conn, None)
                 session.lose()
-                outputs.append(Close(conn))
+                outputs.append(Close(conn, core.client_closes_first))
         return outputs
 
     def _flush_stalled(self) -> None:

@@ -118,9 +118,14 @@ class Write(NamedTuple):
 
 
 class Close(NamedTuple):
-    """Close the socket of `conn` when all output is sent. The frontend has forgotten `conn` already."""
+    """Close the socket of `conn` when all output is sent. The frontend has forgotten `conn` already.
+
+    Args:
+        client_first: the client was sent close-ok. It has a grace period in which to close the socket itself.
+    """
 
     conn: int
+    client_first: bool = False
 
 
 class Cut(NamedTuple):

@@ -91,6 +91,36 @@ async def _bytes_go_both_ways() -> None:
     server.listener.close()
 
 
+async def _client_closes_first_after_close_ok() -> None:
+    """amqp091-go reports error 501 if the end of the stream is there before it has closed the socket."""
+    server = Server()
+    await server.listener.start([server.socket])
+    with socket.create_connection(("127.0.0.1", server.port)) as client:
+        await server.until(lambda: bool(server.frontend.calls))
+        server.listener.carry_out([Write(1, [b"close-ok"]), Close(1, client_first=True), Write(1, [b"no"])])
+        assert await asyncio.to_thread(client.recv, 100) == b"close-ok"
+        with pytest.raises(BlockingIOError):
+            client.recv(1, socket.MSG_DONTWAIT)
+    await server.until(lambda: ("disconnect", 1) in server.frontend.calls)
+    server.listener.close()
+
+
+async def _grace_period_after_close_ok_ends() -> None:
+    """A client that never closes sees the end of the stream, and then loses its socket."""
+    server = Server()
+    await server.listener.start([server.socket])
+    reader, writer = await asyncio.open_connection("127.0.0.1", server.port)
+    await server.until(lambda: bool(server.frontend.calls))
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("node.server.connection.GRACE_S", 0.01)
+        patch.setattr("node.server.connection.LINGER_S", 0.01)
+        server.listener.carry_out([Write(1, [b"close-ok"]), Close(1, client_first=True)])
+        assert await reader.read() == b"close-ok"
+        await server.until(lambda: ("disconnect", 1) in server.frontend.calls)
+    writer.close()
+    server.listener.close()
+
+
 async def _frames_behind_the_goodbye_reset_nothing() -> None:
     """A client may have more to send than its connection.close; it still reads the answer and a clean end."""
     server = Server()
@@ -275,6 +305,8 @@ async def _ended_connections_leave_nothing() -> None:
 SCENARIOS = [
     _ended_connections_leave_nothing,
     _bytes_go_both_ways,
+    _client_closes_first_after_close_ok,
+    _grace_period_after_close_ok_ends,
     _frames_behind_the_goodbye_reset_nothing,
     _slow_clients_are_told_of,
     _client_that_must_go_is_cut,
