@@ -37,6 +37,7 @@ from pydantic_settings import (
 
 from node.addresses import NAME, Address, Member, Network, parse_address, parse_networks, parse_peers
 from node.sizes import parse_loose_size, parse_size
+from node.textfile import TextError, decode, read_secret_file
 
 ENV_PREFIX = "WARREN_"
 # Kubernetes sets these in every pod beside a service whose name begins with "warren": WARREN_PORT_5672_TCP_ADDR
@@ -50,11 +51,19 @@ _LIKE_SERVICE_LINK = re.compile(r".*_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT|PORT
 # shell as `warren serve`.
 _FOR_OTHERS = re.compile(r"WARREN_(URL|IMAGE|PORT_(AMQP|HTTP)_\d)")
 _Value = TypeVar("_Value")
+_Former = dict[tuple[str, str], str]
+"""What earlier releases read from the file of a secret, by the name of the setting and its value."""
 _FILE = "_file"
 SECRETS = ("cluster_secret", "default_password")
 """Settings that no error text repeats. Each can also be read from a file: `cluster_secret_file` names it."""
 SECRET_CHARACTERS_MIN = 16
 """Whoever sees one proof of the cluster's secret can try guesses at home, so it must not be a word."""
+_FORMER_NOTES = {
+    "cluster_secret": "nodes of earlier releases count them, and are still recognised",
+    "default_password": "if an earlier release founded the cluster, the stored password has them: "
+    "set reset_default_user to store it without",
+}
+"""What follows if an earlier release has read the file of a secret otherwise; see `textfile.SecretFile`."""
 RETIRED = {"rejoin": "a node that has lost its disk gets its data back by itself"}
 """Settings of earlier releases that are accepted with any value and have no effect, each with the reason."""
 
@@ -189,7 +198,8 @@ class Config(BaseSettings):
         description="give default_user the configured password and all permissions at each start, if it lacks them",
     )
     definitions: Path | None = Field(
-        None, description="file of definitions in JSON, also of RabbitMQ, which the cluster imports once"
+        None,
+        description="file or folder of definitions in JSON, also of RabbitMQ, which the cluster imports once",
     )
     loopback_users: NamesField = Field(("guest",), description="users who may connect only from this machine")
 
@@ -301,6 +311,7 @@ class Config(BaseSettings):
     )
 
     _notes: tuple[str, ...] = PrivateAttr(())
+    _former_cluster_secret: str = PrivateAttr("")
 
     @field_validator("name", "cluster_name")
     @classmethod
@@ -375,6 +386,11 @@ class Config(BaseSettings):
         return self._notes
 
     @property
+    def former_cluster_secret(self) -> str:
+        """What earlier releases read from cluster_secret_file, if that is not cluster_secret; else empty."""
+        return self._former_cluster_secret
+
+    @property
     def members(self) -> tuple[Member, ...]:
         """All nodes in the order of their ids (1, 2, ...): by name. A node without peers is alone."""
         return self.peers or (Member(self.name, self.cluster),)
@@ -418,7 +434,8 @@ def load(file: Path | None, flags: Mapping[str, str]) -> Config:
     """
     stored = _read(file) if file else {}
     _refuse_unknown(file, stored)
-    config = _build(file, stored, flags)
+    former: _Former = {}
+    config = _build(file, stored, flags, former)
     notes = [*_notes_on_values(file, stored, flags), *_notes_on_variables()]
     if config.disk_free_bytes_min >= config.store_size_bytes_max:
         # The store could never have so much free space, and publishers would wait for ever.
@@ -427,27 +444,22 @@ def load(file: Path | None, flags: Mapping[str, str]) -> Config:
             "disk_free_bytes_min is not less than store_size_bytes_max, so half of the store is kept free instead: "
             f"{config.disk_free_bytes_min >> 20} MiB"
         )
+    notes += [
+        f"{name}{_FILE}: a byte order mark, blank lines and the zero bytes of UTF-16 are no part of the value; {advice}"
+        for name, advice in _FORMER_NOTES.items()
+        if (name, getattr(config, name)) in former
+    ]
+    config._former_cluster_secret = former.get(("cluster_secret", config.cluster_secret), "")
     config._notes = tuple(notes)
     return config
 
 
-def read_secret(path: Path, origin: str) -> str:
-    """Read a secret that stands in a file of its own. Args: origin: names the setting in a ConfigError."""
-    try:
-        text = path.read_text(encoding="utf-8").rstrip("\r\n")
-    except OSError as error:
-        raise ConfigError(f"{origin}: cannot read {path}: {error.strerror or error}") from None
-    except UnicodeDecodeError:
-        raise ConfigError(f"{origin}: {path} is not a text in UTF-8") from None
-    if not text:
-        raise ConfigError(f"{origin}: {path} is empty")
-    return text
-
-
-def _build(file: Path | None, stored: Mapping[str, object], flags: Mapping[str, str]) -> Config:
-    stored = _with_secrets(_without_retired(stored), lambda name: f"{file}: {name}")
-    flags = _with_secrets(_without_retired(flags), _flag)
-    from_files = _secrets_of_variables()
+def _build(
+    file: Path | None, stored: Mapping[str, object], flags: Mapping[str, str], former: _Former
+) -> Config:
+    stored = _with_secrets(_without_retired(stored), lambda name: f"{file}: {name}", former)
+    flags = _with_secrets(_without_retired(flags), _flag, former)
+    from_files = _secrets_of_variables(former)
     # Flags go before variables, and so does a secret's file: what they set must not be seen in the environment.
     hidden = {
         key: os.environ.pop(key)
@@ -507,12 +519,15 @@ def _notes_on_variables() -> Iterator[str]:
         yield f"{variable} is no setting, and has no effect: a port is part of an address, such as {_variable('amqp')}"
 
 
-def _with_secrets(given: Mapping[str, _Value], spell: Callable[[str], str]) -> dict[str, _Value | str]:
+def _with_secrets(
+    given: Mapping[str, _Value], spell: Callable[[str], str], former: _Former
+) -> dict[str, _Value | str]:
     """Read the secrets whose files are named.
 
     Args:
         given: settings that come from one place.
         spell: how a setting is written there, for a complaint.
+        former: is added to.
     """
     settings: dict[str, _Value | str] = dict(given)
     for name in SECRETS:
@@ -521,15 +536,21 @@ def _with_secrets(given: Mapping[str, _Value], spell: Callable[[str], str]) -> d
             continue
         if settings.get(name):
             raise ConfigError(f"{spell(name)} and {spell(name + _FILE)} are both set: remove one of them")
-        settings[name] = read_secret(Path(str(path)), spell(name + _FILE))
+        try:
+            secret = read_secret_file(Path(str(path)))
+        except TextError as error:
+            raise ConfigError(f"{spell(name + _FILE)}: {error}") from None
+        settings[name] = secret.text
+        if secret.former is not None:
+            former[name, secret.text] = secret.former
     return settings
 
 
-def _secrets_of_variables() -> dict[str, str]:
+def _secrets_of_variables(former: _Former) -> dict[str, str]:
     """The secrets that variables name a file for; the other variables are read by pydantic."""
     names = [name for name in SECRETS if os.environ.get(_variable(name + _FILE))]
     given = {each: os.environ.get(_variable(each), "") for name in names for each in (name, name + _FILE)}
-    return _with_secrets(given, _variable)
+    return _with_secrets(given, _variable, former)
 
 
 def _refuse_unknown(file: Path | None, stored: Mapping[str, object]) -> None:
@@ -556,11 +577,10 @@ def _unknown_variables() -> list[str]:
 
 def _read(file: Path) -> dict[str, object]:
     try:
-        with file.open("rb") as stream:
-            return tomllib.load(stream)
+        return tomllib.loads(decode(file.read_bytes(), "it"))
     except OSError as error:
         raise ConfigError(f"cannot read configuration {file}: {error.strerror or error}") from None
-    except (tomllib.TOMLDecodeError, UnicodeDecodeError) as error:
+    except (tomllib.TOMLDecodeError, TextError) as error:
         raise ConfigError(f"cannot read configuration {file}: {error}".replace("\n", " ")) from None
 
 

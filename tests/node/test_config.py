@@ -280,6 +280,26 @@ def test_secret_file_that_cannot_be_used_is_named(tmp_path: Path, monkeypatch: p
     )
 
 
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-le", "utf-32"])
+def test_files_from_windows_mean_the_same_as_clean_ones(tmp_path: Path, encoding: str) -> None:
+    """The configuration, and the files of both secrets."""
+    secret, file = tmp_path / "secret", tmp_path / "warren.toml"
+    secret.write_bytes(f"{SECRET}\r\n\r\n".encode(encoding))
+    file.write_bytes("".join(f'{name}_file = "{secret}"\r\n' for name in SECRETS).encode(encoding))
+    config = load(file, {})
+    assert (config.cluster_secret, config.default_password) == (SECRET, SECRET)
+
+
+def test_a_secret_that_earlier_releases_read_otherwise_is_noted(tmp_path: Path) -> None:
+    """Their value is kept for a rolling upgrade, unless a flag replaces the file."""
+    (tmp_path / "secret").write_text(SECRET, encoding="utf-8-sig")
+    file = write(tmp_path, f'cluster_secret_file = "{tmp_path / "secret"}"')
+    config = load(file, {})
+    assert config.former_cluster_secret == f"\ufeff{SECRET}"
+    assert [note.partition(":")[0] for note in config.notes] == ["cluster_secret_file"]
+    assert load(file, {"cluster_secret": SECRET * 2}).former_cluster_secret == ""
+
+
 def test_secret_is_in_no_error_text(tmp_path: Path) -> None:
     """It would end up in a log."""
     assert "hush" not in complaint(write(tmp_path, 'cluster_secret = "hush"'), {})
