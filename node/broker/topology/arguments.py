@@ -8,11 +8,13 @@ from node.broker.queue_arguments import QUEUE_ARGUMENTS, Arguments, read_setting
 from node.broker.topology.exchanges.exchange_type import ExchangeType
 from node.broker.topology.records import ExchangeRecord, Owner, QueueRecord
 from node.broker.values import decode_table, is_same, show
-from node.broker.version import Behaviour
+from node.broker.version import NEWEST, Behaviour
 from node.errors import PreconditionFailed, ResourceLocked
 from node.wire.primitives import type_name
 
 NAME_PREFIX_BYTES_MAX = 64
+NO_TYPE = "undefined"
+"""What RabbitMQ exports as the x-queue-type of some queues that were declared without one, and reads as none."""
 
 
 def queue_title(vhost: str, name: str) -> str:
@@ -26,9 +28,11 @@ def exchange_title(vhost: str, name: str) -> str:
 
 
 def check_queue_arguments(
-    vhost: str, name: str, arguments: Arguments, *, durable: bool, exclusive: bool
+    vhost: str, name: str, arguments: Arguments, *, durable: bool, exclusive: bool, version: int = NEWEST
 ) -> None:
     """Raise 406 if an argument of a new queue is not valid. The error names the first such argument."""
+    if version >= Behaviour.RABBITMQ_4 and arguments.get("x-queue-type") == NO_TYPE:
+        arguments = {key: value for key, value in arguments.items() if key != "x-queue-type"}
     title = queue_title(vhost, name)
     target = arguments.get("x-dead-letter-exchange", "")
     if not isinstance(target, str):

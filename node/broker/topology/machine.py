@@ -301,7 +301,7 @@ class TopologyMachine(PoliciesMachine):
         if is_reached(limit, QUEUES, len(host.queues)):
             raise too_many_queues(vhost, name, limit[QUEUES])
         check_name_prefix(table)
-        check_queue_arguments(vhost, name, table, durable=durable, exclusive=exclusive)
+        check_queue_arguments(vhost, name, table, durable=durable, exclusive=exclusive, version=self.version)
         if "x-name-prefix" in table:
             arguments = encode_table({key: table[key] for key in table if key != "x-name-prefix"})
         place = memory_of(meta.origin) if exclusive else group

@@ -242,8 +242,9 @@ def _declare(
         record = declared.record
         if declared.created:
             session.shared.ledger.churn.queue_created += 1
-            if record.exclusive:
-                # The queue must be there at once. Other nodes cannot see whether this node's memory has it.
+            if record.exclusive or record.settings.expires_ms:
+                # The queue must be there at once: other nodes cannot see whether this node's memory has it, and
+                # x-expires counts from the moment at which the group creates it.
                 create(session.shared, record)
             # The shard hears of the queue from the first node that uses it, or from its leader. Until then the queue is
             # empty, which is true for a new queue.

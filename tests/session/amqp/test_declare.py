@@ -5,6 +5,7 @@ import pytest
 from cluster.types import MEMORY_GROUP
 from node.broker.queues import commands
 from node.broker.topology import changes
+from node.broker.version import Behaviour
 from node.wire import methods as m
 from tests.session.client import Client
 from tests.session.loopback import NODE, OTHER_NODE, Loopback
@@ -334,3 +335,25 @@ def test_everything_is_freed_when_all_clients_are_lost() -> None:
     frontend = broker.frontend
     assert (frontend.connection_count, frontend.pending_bytes, frontend.open_tickets) == (0, 0, 0)
     assert list(broker.topology.queues()) == []
+
+
+def test_time_of_x_expires_begins_with_the_declaration() -> None:
+    """Not with the first use, nor when the leader of the shard next compares its queues with the metadata."""
+    broker = Loopback()
+    client = broker.connect().login().open()
+    client.call(m.QueueDeclare(queue="q", durable=True, arguments={"x-expires": 100}), m.QueueDeclareOk)
+    record = broker.topology.queue("/", "q")
+    assert record is not None
+    broker.tick(150)
+    assert broker.machines[record.group].duties().expired == [record.uid]
+
+
+@pytest.mark.parametrize("version", [Behaviour.BLOCKS, Behaviour.RABBITMQ_4])
+def test_queue_type_undefined_is_no_type(version: Behaviour) -> None:
+    """RabbitMQ exports this value. Older nodes refuse it."""
+    broker = Loopback()
+    broker.topology.version = version
+    client = broker.connect().login().open()
+    client.send(1, m.QueueDeclare(queue="q", durable=True, arguments={"x-queue-type": "undefined"}))
+    record = broker.topology.queue("/", "q")
+    assert (record and record.type) == ("classic" if version >= Behaviour.RABBITMQ_4 else None)
