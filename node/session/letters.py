@@ -21,7 +21,7 @@ from node.broker.queues.queue import Reason
 from node.broker.topology.message import Opened
 from node.limits import NAME_BYTES_MAX
 from node.session.publishing.plans import Plan, Plans
-from node.session.rules import ensure
+from node.session.rules import ensure, options_for
 from node.wire import codec
 from node.wire.records import Record, joined_record, pack_record, parts_of, read_record
 
@@ -57,6 +57,18 @@ def _sayable(name: str) -> str:
     return name if len(encoded) <= NAME_BYTES_MAX else encoded[:NAME_BYTES_MAX].decode("utf-8", "ignore")
 
 
+class Arrival(NamedTuple):
+    """How messages came into the queue that gives them up.
+
+    Args:
+        is_letter: as dead letters of another queue.
+        bcc: with these BCC keys; see `MessageOptions`.
+    """
+
+    is_letter: bool
+    bcc: bytes
+
+
 class Prepared(NamedTuple):
     """What becomes of dead letters that differ only in their bodies.
 
@@ -64,6 +76,7 @@ class Prepared(NamedTuple):
         plan: the queues to which they go. There may be none.
         priority: the priority of the letters.
         ttl_ms: their own time to live, -1: none. Only messages that are moved can have one.
+        bcc: the BCC keys that they keep; see `MessageOptions`.
         head: their new exchange and routing key, as in a packed message.
         properties: their new properties, encoded.
         is_lasting: False: chance decides the way, so the next letter may go to other queues.
@@ -72,6 +85,7 @@ class Prepared(NamedTuple):
     plan: Plan
     priority: int
     ttl_ms: int
+    bcc: bytes
     head: bytes
     properties: bytes
     is_lasting: bool
@@ -87,11 +101,11 @@ class Parcel:
         outlet: "Outlet",
         first: int,
         plan: Plan,
-        asks: tuple[int, int] = (0, -1),
+        asks: tuple[int, int, bytes] = (0, -1, b""),
         *,
         is_moved: bool = False,
     ) -> None:
-        """Args: asks: priority and time to live."""
+        """Args: asks: priority, time to live and BCC keys."""
         self.outlet = outlet
         self.first = self.last = first
         self.plan = plan
@@ -164,7 +178,7 @@ class Outlet:
         self._retry_ms = 0
         self._plans = Plans()
         self._version = -1
-        self._kept: dict[tuple[bytes, bytes, Reason, int, bool, int], Prepared] = {}
+        self._kept: dict[tuple[bytes, bytes, Reason, int, Arrival, int], Prepared] = {}
 
     def begin_anew(self) -> None:
         """Forget the letters that are under way. They are sent again, and count once."""
@@ -205,7 +219,9 @@ class Outlet:
             self._submit(lost, low)
             return True
         start, _ = commands_read.enqueue_layout(data, command_offset)
-        is_letter = commands_read.is_letter(data, command_offset)
+        arrival = Arrival(
+            commands_read.is_letter(data, command_offset), commands_read.bcc_of(data, command_offset)
+        )
         offset = codec.skip(data, start, first_record + number - first)
         parcel: Parcel | None = None
         more = True
@@ -213,8 +229,8 @@ class Outlet:
             if number - low >= OPEN_MAX or self._is_full(parcel):
                 more = False
                 break
-            prepared, packed, offset = self._prepared(record, letter, data, offset, is_letter=is_letter)
-            plan, asks = prepared.plan, (prepared.priority, prepared.ttl_ms)
+            prepared, packed, offset = self._prepared(record, letter, data, offset, arrival)
+            plan, asks = prepared.plan, (prepared.priority, prepared.ttl_ms, prepared.bcc)
             if not plan.groups and not self._may_drop(record, letter, number, first + count - 1):
                 more = False
                 break
@@ -223,7 +239,7 @@ class Outlet:
             if parcel is None or parcel.plan is not plan or parcel.asks != asks:
                 self._submit(parcel, low)
                 parcel = Parcel(self, number, plan, asks, is_moved=letter.target > 0)
-            parcel.add(packed, len(prepared.properties))
+            parcel.add(packed, len(prepared.properties) + len(prepared.bcc))
             number += 1
         self._submit(parcel, low)
         return more
@@ -250,7 +266,7 @@ class Outlet:
         self._current = max(self._current, last)
 
     def _prepared(
-        self, record: "QueueRecord", letter: "Letter", data: bytes, offset: int, *, is_letter: bool
+        self, record: "QueueRecord", letter: "Letter", data: bytes, offset: int, arrival: Arrival
     ) -> tuple[Prepared, bytes, int]:
         """Return what becomes of the message at `offset`, its new packed form, and the offset after the message."""
         version = self._shared.node.topology.routes_version
@@ -259,18 +275,18 @@ class Outlet:
             self._plans.known(version)
             self._version = version
         head, properties, body, end = parts_of(data, offset)
-        key = (head, properties, letter.reason, letter.ts // 1000, is_letter, letter.target)
+        key = (head, properties, letter.reason, letter.ts // 1000, arrival, letter.target)
         prepared = self._kept.get(key)
         if prepared is None:
             message, _ = read_record(data, offset)
             prepare = self._prepare_moved if letter.target else self._prepare
-            prepared = prepare(record, letter, message, is_letter=is_letter)
-            if prepared.is_lasting and len(properties) <= KEPT_BYTES_MAX:
+            prepared = prepare(record, letter, message, arrival)
+            if prepared.is_lasting and len(properties) + len(arrival.bcc) <= KEPT_BYTES_MAX:
                 self._kept[key] = prepared
         return prepared, joined_record(prepared.head, prepared.properties, body), end
 
     def _prepare(
-        self, record: "QueueRecord", letter: "Letter", message: Record, *, is_letter: bool
+        self, record: "QueueRecord", letter: "Letter", message: Record, arrival: Arrival
     ) -> Prepared:
         """Work out the next queues of a dead message, and its new properties."""
         node = self._shared.node
@@ -278,14 +294,15 @@ class Outlet:
         exchange, own_key = settings.dead_letter_exchange or "", settings.dead_letter_routing_key
         before = message.properties
         came_by = routing_keys_of(message.routing_key, before)
-        keys = [own_key] if own_key is not None else came_by
+        bcc = arrival.bcc if own_key is None else b""
+        keys = [own_key] if own_key is not None else came_by + commands_read.unpack_keys(bcc)
         properties = buried(
             before,
             letter,
             queue=record.name,
             exchange=message.exchange,
             routing_keys=came_by,
-            is_letter=is_letter,
+            is_letter=arrival.is_letter,
             has_key=own_key is not None,
         )
         view = Opened(properties, node.draw)
@@ -299,16 +316,16 @@ class Outlet:
         packed = pack_record(_sayable(exchange), _sayable(keys[0]), properties, b"")
         head, encoded, _, _ = parts_of(packed, 0)
         plan = self._plans.to(found)
-        return Prepared(plan, properties.priority or 0, -1, head, encoded, is_lasting=not view.is_drawn)
+        return Prepared(plan, properties.priority or 0, -1, bcc, head, encoded, is_lasting=not view.is_drawn)
 
     def _prepare_moved(
-        self, record: "QueueRecord", letter: "Letter", message: Record, *, is_letter: bool
+        self, record: "QueueRecord", letter: "Letter", message: Record, arrival: Arrival
     ) -> Prepared:
         """Work out how a message looks in the queue to which somebody sends it."""
         properties, (exchange, key) = moved(
             message.properties,
             queue=record.name,
-            is_letter=is_letter,
+            is_letter=arrival.is_letter,
             way=(message.exchange, message.routing_key),
             is_redriven=letter.reason == Reason.REDRIVEN,
         )
@@ -318,7 +335,9 @@ class Outlet:
         head, encoded, _, _ = parts_of(pack_record(exchange, key, properties, b""), 0)
         plan = self._plans.to([target] if target is not None else [])
         ttl_ms = int(properties.expiration) if properties.expiration else -1
-        return Prepared(plan, properties.priority or 0, ttl_ms, head, encoded, is_lasting=target is not None)
+        return Prepared(
+            plan, properties.priority or 0, ttl_ms, arrival.bcc, head, encoded, is_lasting=target is not None
+        )
 
     def _submit(self, parcel: Parcel | None, low: int) -> None:
         if parcel is None:
@@ -328,10 +347,11 @@ class Outlet:
         self._sent = parcel.last
         plan = parcel.plan
         parcel.awaited = len(plan.groups)
-        priority, ttl_ms = parcel.asks
+        priority, ttl_ms, bcc = parcel.asks
         options = MessageOptions(
-            priority, ttl_ms, source_uid=self._uid, source_low=low, source_seq=parcel.first
+            priority, ttl_ms, source_uid=self._uid, source_low=low, source_seq=parcel.first, bcc=bcc
         )
+        options = options_for(self._shared.node, plan.groups, options)
         count = len(parcel.packed)
         for group, targets in zip(plan.groups, plan.targets, strict=True):
             ticket = self._shared.tickets.issue(parcel, group, has_deadline=False)

@@ -4,6 +4,7 @@ from typing import TYPE_CHECKING
 
 from node.broker.queues import commands
 from node.broker.topology.records import QueueRecord
+from node.broker.version import Behaviour
 from node.session.grant import Identity
 from node.session.shared import ENSURED_MAX
 
@@ -90,6 +91,15 @@ def create(shared: "Shared", record: QueueRecord) -> None:
     """Create the queue in its group. If the group has it already, this counts as use of the queue (x-expires)."""
     shared.ensured[record.uid] = None
     shared.node.submit(record.group, creation(shared.node.topology, record))
+
+
+def options_for(
+    node: "NodePort", groups: tuple[int, ...], options: commands.MessageOptions
+) -> commands.MessageOptions:
+    """The options of messages, without what one of their groups does not know yet during an upgrade."""
+    if options.bcc and not all(node.has_version(group, Behaviour.RABBITMQ_4) for group in groups):
+        return options._replace(bcc=b"")
+    return options
 
 
 def creation(topology: "TopologyMachine", record: QueueRecord) -> commands.Parts:

@@ -60,6 +60,7 @@ def _enqueue_with(rng: random.Random) -> Parts:
         (
             ([5], MessageOptions(priority=rng.randint(0, 6))),
             ([1, 4], MessageOptions(ttl_ms=rng.choice((0, 500)))),
+            ([2], MessageOptions(bcc=commands.pack_keys(["a"]))),
             ([6], MessageOptions(delay_ms=rng.choice((10, 3_000)))),
             ([1], MessageOptions(source_uid=rng.choice((2, 4)), source_low=1, source_seq=rng.randint(1, 20))),
             ([7], MessageOptions(dedup_ids=tuple([b"%d" % rng.randint(1, 9) for _ in range(count)]))),
@@ -195,7 +196,7 @@ def _declare_exchange(rng: random.Random) -> Parts:
 def _declare_queue(rng: random.Random) -> Parts:
     place = {"group": rng.randint(1, 3), "session": rng.randint(1, 3)}
     flags = {"durable": True, "exclusive": rng.random() < 0.2, "auto_delete": rng.random() < 0.2}
-    kind: Table = rng.choice(({}, {}, {"x-queue-type": "quorum"}))
+    kind: Table = rng.choice(({}, {}, {"x-queue-type": "quorum"}, {"x-queue-type": "undefined"}))
     arguments = rng.choice(list(QUEUES.values())) | kind
     return changes.declare_queue(1, "/", _name(rng), arguments=arguments, **place, **flags)
 

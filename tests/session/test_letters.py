@@ -2,10 +2,14 @@
 
 from typing import Any
 
+import pytest
+
 from cluster.types import METADATA_GROUP
 from node.broker.topology.changes import bind_queue, change_queue
+from node.broker.version import Behaviour
 from node.session.rules import follow
 from node.wire import methods as m
+from node.wire.primitives import LongstrBytes
 from node.wire.properties import BasicProperties
 from tests.session.client import Client, Received
 from tests.session.loopback import Loopback
@@ -325,3 +329,49 @@ def test_letters_wait_while_the_metadata_knows_no_exchange_for_them() -> None:
     broker.submit_elsewhere(record.group, follow(broker.topology, record.uid, 0))
     broker.run()
     assert machine.waiting(record.uid) == (0, 0)
+
+
+@pytest.mark.parametrize(
+    "more", [[], ["k" * 300, "", LongstrBytes(b"\xff"), 5] + [f"key {n}" for n in range(600)]]
+)
+def test_letter_is_routed_by_its_bcc_keys_which_nobody_sees(more: list[Any]) -> None:
+    """docs/dlx: all routing keys count, and x-death names those of CC but not those of BCC."""
+    client = _open(Loopback(), {"x-dead-letter-exchange": "dead"}, "copy", "blind", "other")
+    client.call(m.QueueBind(queue=SOURCE, exchange="amq.fanout"), m.QueueBindOk)
+    for key in ("blind", "other"):  # the stored properties of the two are the same
+        headers = {"CC": ["copy"], "BCC": [*more, key]}
+        client.publish("k", key.encode(), exchange="amq.fanout", properties=BasicProperties(headers=headers))
+    _reject(client)
+    _reject(client)
+    for queue in ("blind", "other"):
+        got = _got(client, queue)
+        seen: Any = got.properties.headers
+        assert (got.body, got.method.routing_key, "BCC" in seen) == (queue.encode(), "k", False)
+        assert seen["x-death"][0]["routing-keys"] == ["k", "copy"]
+        assert _get(client, queue) is None
+        assert _got(client, "copy").body == queue.encode()
+
+
+@pytest.mark.parametrize(("own_key", "is_kept"), [({}, True), ({"x-dead-letter-routing-key": "k"}, False)])
+def test_bcc_keys_outlive_a_death_unless_the_queue_has_a_routing_key(
+    own_key: dict[str, Any], *, is_kept: bool
+) -> None:
+    client = _open(Loopback(), {"x-dead-letter-exchange": "amq.fanout", **own_key}, "blind")
+    second = m.QueueDeclare(queue="second", durable=True, arguments={"x-dead-letter-exchange": "dead"})
+    client.call(second, m.QueueDeclareOk)
+    client.call(m.QueueBind(queue="second", exchange="amq.fanout"), m.QueueBindOk)
+    client.call(m.QueueBind(queue=SOURCE, exchange="amq.direct", routing_key="k"), m.QueueBindOk)
+    client.publish("k", b"x", exchange="amq.direct", properties=BasicProperties(headers={"BCC": ["blind"]}))
+    _reject(client)
+    _reject(client, "second")
+    assert (_get(client, "blind") is not None) is is_kept
+
+
+def test_message_with_bcc_is_stored_while_older_nodes_run() -> None:
+    """They would ignore a command with BCC keys, so it has none."""
+    broker = Loopback()
+    client = _open(broker, {})
+    for machine in (broker.topology, *broker.machines.values()):
+        machine.version = Behaviour.BLOCKS
+    client.publish("none", b"x", properties=BasicProperties(headers={"BCC": [SOURCE]}))
+    assert _got(client, SOURCE).body == b"x"

@@ -30,6 +30,7 @@ ENQUEUE = struct.Struct(">BIQIH")
 ENQUEUE_BODY = struct.Struct(">QIH")
 OPTIONS = struct.Struct(">BqqqQQQH")
 OPTIONS_LENGTH = struct.Struct(">I")
+KEY_LENGTH = struct.Struct(">I")
 UID_BYTES = 8
 RECORD = struct.Struct(">II")  # bytes of head and body of a packed record
 RECORD_BYTES_MIN = RECORD.size
@@ -168,6 +169,8 @@ class MessageOptions(NamedTuple):
         source_low: all dead letters of that queue with a number below this one are settled.
         source_seq: number of the first message among the dead letters of that queue. The others follow without gaps.
         dedup_ids: x-dedup-id of each message, at most 255 bytes each. Empty if no message has one.
+        bcc: the routing keys of the header BCC, encoded by `pack_keys` (`Behaviour.RABBITMQ_4`). Consumers must not see
+            them, so the messages are stored without them. Dead letters are routed by them.
     """
 
     priority: int = 0
@@ -178,6 +181,7 @@ class MessageOptions(NamedTuple):
     source_low: int = 0
     source_seq: int = 0
     dedup_ids: tuple[bytes, ...] = ()
+    bcc: bytes = b""
 
 
 class Facts(NamedTuple):
@@ -232,6 +236,12 @@ def targets(uids: Sequence[int]) -> bytes:
     return struct.pack(f">{len(uids)}Q", *uids)
 
 
+def pack_keys(keys: Iterable[str]) -> bytes:
+    """Encode routing keys for `MessageOptions.bcc`."""
+    encoded = [key.encode("utf-8", "surrogateescape") for key in keys]
+    return b"".join([KEY_LENGTH.pack(len(key)) + key for key in encoded])
+
+
 def enqueue(ticket: int, uids: bytes, count: int, packed: Iterable[bytes]) -> Parts:
     """Put a run into queues. The reply is the number of queues in `uids` that do not exist (0: all took the run).
 
@@ -258,7 +268,7 @@ def enqueue_with(
     If a full queue refused messages, the reply to both commands is `effects.Refused`.
     """
     dedup = b"".join([bytes((len(name),)) + name for name in options.dedup_ids])
-    extra = OPTIONS.pack(*options[:7], len(options.dedup_ids)) + dedup
+    extra = OPTIONS.pack(*options[:7], len(options.dedup_ids)) + dedup + options.bcc
     body_bytes = ENQUEUE_BODY.size + len(uids) + OPTIONS_LENGTH.size + len(extra)
     for piece in packed:
         body_bytes += len(piece)

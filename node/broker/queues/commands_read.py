@@ -15,6 +15,7 @@ from node.broker.queues.commands import (
     GET_SOME,
     GIVE_BACK,
     HEAD,
+    KEY_LENGTH,
     KIND_ENQUEUE,
     KIND_ENQUEUE_WITH,
     KIND_MAX,
@@ -117,6 +118,23 @@ def is_letter(data: bytes, command_offset: int) -> bool:
     return bool(OPTIONS.unpack_from(data, at)[4])
 
 
+def bcc_of(data: bytes, command_offset: int) -> bytes:
+    """Return `MessageOptions.bcc` of an enqueue command that was applied."""
+    kind, length = HEAD.unpack_from(data, command_offset)
+    body = command_offset + HEAD.size
+    return decode_enqueue_with(data, body, body + length)[3].bcc if kind == KIND_ENQUEUE_WITH else b""
+
+
+def unpack_keys(packed: bytes) -> list[str]:
+    """Decode what `pack_keys` wrote. `apply` does not check these bytes, so nothing is raised for wrong ones."""
+    keys, at = [], 0
+    while at + KEY_LENGTH.size <= len(packed):
+        start = at + KEY_LENGTH.size
+        at = start + KEY_LENGTH.unpack_from(packed, at)[0]
+        keys.append(packed[start:at].decode("utf-8", "surrogateescape"))
+    return keys
+
+
 def decode_enqueue(data: bytes, body: int, end: int) -> tuple[int, int, tuple[int, ...]]:
     """Return (ticket, count, uids).
 
@@ -157,9 +175,9 @@ def decode_enqueue_with(data: bytes, body: int, end: int) -> tuple[int, int, tup
         first = at + 1
         at = first + data[at] if at < stop else end
         dedup_ids.append(data[first:at])
-    if at != stop or not fixed[6] + count < 1 << 63:
+    if at > stop or not fixed[6] + count < 1 << 63:
         raise MalformedCommand
-    return ticket, count, uids, MessageOptions._make((*fixed, tuple(dedup_ids)))
+    return ticket, count, uids, MessageOptions._make((*fixed, tuple(dedup_ids), data[at:stop]))
 
 
 def body_sizes(data: bytes, offset: int, count: int) -> list[int]:

@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import Any
 
 from node.broker.queues.queue import Letter, Reason
-from node.wire.primitives import Long, Table, Timestamp
+from node.wire.primitives import FieldValue, Long, LongstrBytes, Table, Timestamp
 from node.wire.properties import BasicProperties
 
 REASONS = {
@@ -26,11 +26,16 @@ Deaths = list[Any]
 def routing_keys_of(routing_key: str, properties: BasicProperties) -> list[str]:
     """The keys by which a message was routed: its routing key and those in the header CC."""
     copies = (properties.headers or {}).get("CC")
-    return (
-        [routing_key, *[key for key in copies if isinstance(key, str)]]
-        if isinstance(copies, list)
-        else [routing_key]
-    )
+    return [routing_key, *keys_in(copies)] if isinstance(copies, list) else [routing_key]
+
+
+def keys_in(header: Sequence[FieldValue]) -> list[str]:
+    """The routing keys in the array of a header CC or BCC. An entry that is no longstr is ignored."""
+    return [
+        key if isinstance(key, str) else key.decode("utf-8", "surrogateescape")
+        for key in header
+        if isinstance(key, (str, LongstrBytes))
+    ]
 
 
 def buried(

@@ -154,6 +154,8 @@ class QueueMachine(ConsumerCommands):
 
     def _enqueue_with(self, meta: Meta, data: bytes, command_offset: int, body: int, end: int) -> None:
         ticket, count, uids, options = commands_read.decode_enqueue_with(data, body, end)
+        if options.bcc and self.version < Behaviour.RABBITMQ_4:
+            raise MalformedCommand
         uids = tuple(dict.fromkeys(uids))
         queues = [queue for uid in uids if (queue := self._queues.get(uid)) is not None]
         refused: list[Range] = []

@@ -10,13 +10,23 @@ from functools import lru_cache
 from typing import TYPE_CHECKING, NamedTuple
 
 from node.broker.queue_arguments import EXPIRY_MS_MAX
-from node.broker.queues.commands import MessageOptions
+from node.broker.queues.commands import MessageOptions, pack_keys
+from node.broker.queues.death import keys_in
 from node.broker.values import show
 from node.errors import PreconditionFailed
 from node.limits import COPY_KEYS_MAX
 from node.session import direct_reply
 from node.session.rules import has_tag
-from node.wire.primitives import LongstrBytes, Timestamp, type_name
+from node.wire.primitives import (
+    Byte,
+    Long,
+    Reader,
+    Short,
+    Timestamp,
+    encode_shortstr,
+    encode_value,
+    type_name,
+)
 from node.wire.properties import AskingProperties, decode_asking, decode_header, encode_header
 
 if TYPE_CHECKING:
@@ -35,6 +45,9 @@ DELIVER_AT_MS_MAX = 253_402_300_799_999
 DEDUP_ID_BYTES_MAX = 255
 
 _PROPERTIES_OFFSET = 12
+_DELAY_NAME = encode_shortstr("x-delay")
+_SIGNED: dict[type, type[int]] = {kind: kind for kind in (int, Long, Short, Byte)}
+"""An x-delay of these types keeps its type when it is negated. Any other becomes a long."""
 _ESCAPES = {
     ord(octet): "\\" + letter for octet, letter in zip('\b\t\n\v\f\r\x1b"\\', 'btnvfre"\\', strict=True)
 }
@@ -83,8 +96,7 @@ def asked_by(session: "ClientSession", header: bytes) -> Asked:
 def kept_header(publisher: "Publisher", header: bytes) -> bytes:
     """The content header that is stored for a message whose properties are rewritten.
 
-    Nobody is told of its BCC, and direct replies get an address. The one place where properties of a message change on
-    their way.
+    Nobody is told of its BCC, and direct replies get an address.
 
     Raises:
         PreconditionFailed: 406, it asks for a direct reply, and its publisher has no consumer for it.
@@ -96,6 +108,25 @@ def kept_header(publisher: "Publisher", header: bytes) -> bytes:
         properties.reply_to = publisher.reply_to
     if properties.headers is not None:
         properties.headers.pop("BCC", None)
+    return encode_header(size_bytes, properties)
+
+
+def with_negated_delay(header: bytes, delay_ms: int) -> bytes:
+    """The content header that is stored for a message with an x-delay of `delay_ms`.
+
+    Its consumer gets the negative value, as from RabbitMQ's plugin. So the message does not wait again when the
+    consumer publishes it with the same headers.
+    """
+    before, name, after = header.partition(_DELAY_NAME)
+    if _DELAY_NAME not in after:  # the name is there once, so this is the field itself
+        reader = Reader(after)
+        kind = type(reader.value())
+        if kind in _SIGNED:  # no length changes, and no other property is decoded
+            return b"".join((before, name, encode_value(_SIGNED[kind](-delay_ms)), after[reader.offset :]))
+    size_bytes, properties = decode_header(header)
+    assert properties.headers is not None, "x-delay is among them"
+    kind = type(properties.headers["x-delay"])
+    properties.headers["x-delay"] = _SIGNED.get(kind, Long)(-delay_ms)
     return encode_header(size_bytes, properties)
 
 
@@ -126,15 +157,16 @@ _read_kept = lru_cache(KEPT_MAX)(_read)
 def _meaning(properties: AskingProperties) -> Asked:
     ttl_ms = -1 if properties.expiration is None else _expiration(properties.expiration)
     headers = properties.headers or {}
-    keys = further_keys(headers)
+    cc, bcc = _routing_keys(headers, "CC"), _routing_keys(headers, "BCC")
     options = MessageOptions(
         priority=properties.priority or 0,
         ttl_ms=ttl_ms,
         delay_ms=_milliseconds(headers, "x-delay", DELAY_MS_MAX),
         deliver_at_ms=_milliseconds(headers, "x-deliver-at", DELIVER_AT_MS_MAX),
+        bcc=pack_keys(bcc) if bcc else b"",
     )
     is_rewritten = "BCC" in headers or properties.reply_to == direct_reply.QUEUE
-    return Asked(options, _dedup_id(headers), keys, properties.user_id, is_rewritten)
+    return Asked(options, _dedup_id(headers), cc + bcc, properties.user_id, is_rewritten)
 
 
 def _expiration(text: str) -> int:
@@ -171,45 +203,40 @@ def _routing_keys(headers: "Table", name: str) -> tuple[str, ...]:
         raise PreconditionFailed(f'invalid message: {{unacceptable_type_in_header,"{name}",{kind}}}')
     if len(value) > COPY_KEYS_MAX:
         raise PreconditionFailed(f"invalid message: header {name} has more than {COPY_KEYS_MAX} entries")
-    keys = dict.fromkeys([item for item in value if isinstance(item, (str, LongstrBytes))])
-    return tuple([key if isinstance(key, str) else key.decode("utf-8", "surrogateescape") for key in keys])
-
-
-def _longstr(value: "FieldValue") -> bytes | None:
-    if isinstance(value, str):
-        return value.encode("utf-8", "surrogateescape")
-    return bytes(value) if type_name(value) == "longstr" and isinstance(value, bytes) else None
+    return tuple(dict.fromkeys(keys_in(value)))
 
 
 def _milliseconds(headers: "Table", name: str, value_max: int) -> int:
-    """A time of this header, 0 where it is not there or not positive: a number, or one written as text."""
+    """The time in this header: a positive number, also one written as text. Else 0, as for RabbitMQ's plugin."""
     value = headers.get(name, 0)
-    time_ms = _integer(value)
-    if time_ms is None:
-        raise PreconditionFailed(f"invalid {name} '{show(value)}': no_integer")
+    if isinstance(value, Timestamp):  # a moment in seconds, which is no duration
+        time_ms = value * 1000 if name == "x-deliver-at" else 0
+    else:
+        time_ms = _integer(value) or 0
     if time_ms > value_max:
         raise PreconditionFailed(f"invalid {name} '{show(value)}': {{value_too_large,{time_ms}}}")
     return max(0, time_ms)
 
 
 def _integer(value: "FieldValue") -> int | None:
+    if isinstance(value, bytes):
+        value = value.decode("latin-1")
     if isinstance(value, str):
         found = _INTEGER.fullmatch(value) if len(value) <= 255 else None
         return int(value) if found is not None and not found[2] else None
     if isinstance(value, float):
         return int(value) if math.isfinite(value) else None
-    if isinstance(value, Timestamp):
-        return value * 1000  # the type counts seconds
     return int(value) if isinstance(value, int) and not isinstance(value, bool) else None
 
 
 def _dedup_id(headers: "Table") -> bytes:
-    if "x-dedup-id" not in headers:
+    """The x-dedup-id: text, bytes, or the digits of an integer. Empty for any other value, which RabbitMQ accepts."""
+    value = headers.get("x-dedup-id")
+    if isinstance(value, int) and not isinstance(value, bool):
+        return b"%d" % value
+    name = value.encode("utf-8", "surrogateescape") if isinstance(value, str) else value
+    if not isinstance(name, bytes):
         return b""
-    value = headers["x-dedup-id"]
-    name = _longstr(value)
-    if name is None:
-        raise PreconditionFailed(f"invalid x-dedup-id: expected longstr, got {type_name(value)}")
     if len(name) > DEDUP_ID_BYTES_MAX:
         raise PreconditionFailed(f"invalid x-dedup-id: longer than {DEDUP_ID_BYTES_MAX} bytes")
-    return name
+    return bytes(name)

@@ -24,6 +24,8 @@ PLANS_MAX = 16_384
 
 ASKING_MAX = 1024
 """Kinds of special messages that one way is known for; most publishers ask the same with each message."""
+BCC_BYTES_MAX = 512
+"""A plan whose options have longer BCC keys is not cached."""
 NO_OPTIONS = commands.MessageOptions()
 
 
@@ -65,6 +67,8 @@ class Plan:
 
     def asking(self, options: commands.MessageOptions, *, has_dedup_ids: bool) -> "Plan":
         """The plan for messages that go the same way and ask this."""
+        if len(options.bcc) > BCC_BYTES_MAX:
+            return self._made(options, has_dedup_ids=has_dedup_ids)
         plan = self._asking.get((options, has_dedup_ids))
         if plan is None:
             if len(self._asking) >= ASKING_MAX:

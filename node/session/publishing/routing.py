@@ -10,10 +10,10 @@ from node.broker.topology.permissions import resource_name
 from node.errors import AccessRefused, AmqpError, NotFound, PreconditionFailed
 from node.session import direct_reply
 from node.session.bounds.charges import RUN_BYTES
-from node.session.publishing.asked import asked_by, kept_header
+from node.session.publishing.asked import asked_by, kept_header, with_negated_delay
 from node.session.publishing.messages import Messages
 from node.session.publishing.plans import BACK, ReplyPlan
-from node.session.rules import check_access, check_topic, ensure, refuse_topic
+from node.session.rules import check_access, check_topic, ensure, options_for, refuse_topic
 
 if TYPE_CHECKING:
     from node.session.client import ClientSession
@@ -123,7 +123,10 @@ def _special(publisher: "Publisher", messages: Messages) -> tuple[list[Part], Am
             plan = _find(session, messages, asked.keys)
             if plan.groups and not messages.asked and (not asked.keys or _are_short(asked.keys)):
                 session.plans.keep(key, messages.to.exchange, plan)
-        plan = plan.asking(asked.options, has_dedup_ids=asked.dedup_id != b"")
+        options = options_for(session.node, plan.groups, asked.options) if asked.keys else asked.options
+        plan = plan.asking(options, has_dedup_ids=asked.dedup_id != b"")
+        if options.delay_ms and plan.groups:  # a returned message has not waited, and keeps its x-delay
+            header = with_negated_delay(header or messages.header(), options.delay_ms)
         messages.skip()
         record = messages.take()
         stored = messages.rewritten(record, header) if header else record

@@ -8,7 +8,16 @@ from node.broker.queues import commands_read
 from node.broker.queues.commands import CommandKind, MessageOptions
 from node.broker.topology import changes
 from node.wire import methods as m
-from node.wire.primitives import LongstrBytes, Timestamp
+from node.wire.primitives import (
+    Byte,
+    Decimal,
+    Long,
+    LongstrBytes,
+    Short,
+    Timestamp,
+    UnsignedByte,
+    UnsignedInt,
+)
 from node.wire.properties import BasicProperties
 from tests.session.client import Client, Received, content
 from tests.session.loopback import Loopback
@@ -212,7 +221,11 @@ def test_headers_exchange_sees_each_special_message() -> None:
         ({"x-delay": -5000}, None),
         ({"x-deliver-at": 1_800_000_000_000}, MessageOptions(deliver_at_ms=1_800_000_000_000)),
         ({"x-deliver-at": Timestamp(1_800_000_000)}, MessageOptions(deliver_at_ms=1_800_000_000_000)),
+        ({"x-delay": b"5000"}, MessageOptions(delay_ms=5000)),
+        ({"x-delay": Timestamp(1_800_000_000)}, None),
         ({"x-dedup-id": ""}, None),
+        ({"x-dedup-id": 7}, MessageOptions(dedup_ids=(b"7",))),
+        ({"x-dedup-id": b"\xff"}, MessageOptions(dedup_ids=(b"\xff",))),
         ({"x-dedup-id": "é" * 127}, MessageOptions(dedup_ids=("é".encode() * 127,))),
     ],
 )
@@ -223,18 +236,60 @@ def test_headers_become_options(headers: dict[str, Any], options: MessageOptions
 @pytest.mark.parametrize(
     ("headers", "text"),
     [
-        ({"x-delay": "soon"}, "invalid x-delay 'soon': no_integer"),
-        ({"x-delay": True}, "invalid x-delay 'true': no_integer"),
-        ({"x-delay": float("nan")}, "invalid x-delay 'nan': no_integer"),
         ({"x-delay": 1 << 32}, "invalid x-delay '4294967296': {value_too_large,4294967296}"),
-        ({"x-deliver-at": None}, "invalid x-deliver-at 'undefined': no_integer"),
         ({"x-deliver-at": 1 << 62}, f"invalid x-deliver-at '{1 << 62}': {{value_too_large,{1 << 62}}}"),
-        ({"x-dedup-id": 7}, "invalid x-dedup-id: expected longstr, got signedint"),
         ({"x-dedup-id": "x" * 256}, "invalid x-dedup-id: longer than 255 bytes"),
     ],
 )
-def test_headers_that_make_no_sense_are_refused(headers: dict[str, Any], text: str) -> None:
+def test_headers_beyond_their_limits_are_refused(headers: dict[str, Any], text: str) -> None:
     assert _refusal_of(headers=headers) == text
+
+
+@pytest.mark.parametrize("name", ["x-delay", "x-deliver-at", "x-dedup-id"])
+@pytest.mark.parametrize("value", [None, "", True, float("inf"), [], [5], {}, Decimal(1, 5), b""], ids=repr)
+def test_header_with_a_value_that_means_nothing_is_an_ordinary_header(name: str, value: Any) -> None:
+    """RabbitMQ accepts such messages, and libraries write unset options as void or empty."""
+    client = publisher(Loopback())
+    for _ in range(2):
+        client.publish("q", b"x", properties=BasicProperties(headers={name: value}))
+    assert [_get(client).properties.headers for _ in range(2)] == [{name: value}] * 2
+
+
+@pytest.mark.parametrize("value", ["soon", "5s", LongstrBytes(b"\xff")])
+def test_delay_in_words_is_no_delay(value: Any) -> None:
+    assert _options_of(headers={"x-delay": value}) is None
+
+
+@pytest.mark.parametrize("others", [{}, {"a": "\x07x-delayI", "z": {"x-delay": 1}}, {"BCC": ["q"]}])
+@pytest.mark.parametrize(
+    ("sent", "kind"),
+    [
+        *[(kind(100), kind) for kind in (int, Byte, Short, Long)],
+        *[(value, Long) for value in (UnsignedByte(100), UnsignedInt(100), "100", 100.5)],
+    ],
+)
+def test_delivered_delay_is_negative_so_the_message_can_be_passed_on(
+    sent: Any, kind: type, others: dict[str, Any]
+) -> None:
+    """As RabbitMQ's plugin does. A signed integer keeps its type, and all other properties stay."""
+    broker = Loopback()
+    client = publisher(broker)
+    client.publish("q", b"x", properties=BasicProperties(headers={**others, "x-delay": sent}, app_id="app"))
+    assert _get(client).body is None
+    broker.tick(200)
+    got = _get(client).properties
+    visible = {name: value for name, value in others.items() if name != "BCC"}
+    assert got == BasicProperties(headers={**visible, "x-delay": -100}, app_id="app")
+    assert type((got.headers or {})["x-delay"]) is kind
+    client.publish("q", b"again", properties=got)
+    assert _get(client).body == b"again"
+
+
+def test_returned_message_keeps_its_delay() -> None:
+    """It has not waited, and its publisher may send it again."""
+    client = publisher(Loopback())
+    client.publish("none", b"x", mandatory=True, properties=BasicProperties(headers={"x-delay": 100}))
+    assert client.take()[0].properties.headers == {"x-delay": 100}
 
 
 # runs
