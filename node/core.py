@@ -101,6 +101,15 @@ class NodeCore:
         """Whether this cluster has such a group."""
         return group in self.host.all
 
+    @property
+    def node_name(self) -> str:
+        """The name of this node."""
+        return self.names.get(self.node_id, str(self.node_id))
+
+    def leads(self, group: int) -> bool:
+        """Whether this node leads the group now."""
+        return self.host.all[group].leads
+
     def has_version(self, group: int, version: int) -> bool:
         """Whether a group has come to a version; see `NodePort`."""
         # A memory group has no log. Its node knows what all nodes knew when the metadata came to the version.
