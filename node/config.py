@@ -193,6 +193,9 @@ class Config(BaseSettings):
 
     default_user: str = Field("guest", min_length=1, description="first user of a new cluster")
     default_password: str = Field("guest", description="password of the first user of a new cluster")
+    default_vhost: str = Field(
+        "/", min_length=1, max_length=255, description="virtual host that a new cluster has besides /"
+    )
     reset_default_user: bool = Field(
         False,
         description="give default_user the configured password and all permissions at each start, if it lacks them",
@@ -200,6 +203,10 @@ class Config(BaseSettings):
     definitions: Path | None = Field(
         None,
         description="file or folder of definitions in JSON, also of RabbitMQ, which the cluster imports once",
+    )
+    definitions_replace_guest: bool = Field(
+        False,
+        description="a new cluster gets no guest if the definitions have users and no default user is set",
     )
     loopback_users: NamesField = Field(("guest",), description="users who may connect only from this machine")
 
@@ -385,6 +392,12 @@ class Config(BaseSettings):
         """A line for the log about each setting that is not used as it was written."""
         return self._notes
 
+    def with_notes(self, notes: Collection[str]) -> "Config":
+        """The same settings with further lines for the log."""
+        config = self.model_copy()
+        config._notes = (*self._notes, *notes)
+        return config
+
     @property
     def former_cluster_secret(self) -> str:
         """What earlier releases read from cluster_secret_file, if that is not cluster_secret; else empty."""
@@ -564,7 +577,7 @@ def _refuse_unknown(file: Path | None, stored: Mapping[str, object]) -> None:
 
 def _unknown_variables() -> list[str]:
     """Those with our prefix that are neither a setting nor meant for another program."""
-    known = [_variable(name) for name in (*setting_names(), "config")]
+    known = [_variable(name) for name in (*setting_names(), "config", "in_image")]
     return [
         variable
         for variable, value in sorted(os.environ.items())
