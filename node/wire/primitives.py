@@ -12,6 +12,7 @@ subclass is equal to the plain value: 1 as `b` equals 1 as `l`, as clients expec
 from __future__ import annotations
 
 import struct
+from base64 import encodebytes
 from collections.abc import Mapping
 from typing import ClassVar, Final, NamedTuple, NoReturn, TypeAlias
 
@@ -123,6 +124,14 @@ def erlang_bytes(data: bytes) -> str:
     if all(32 <= octet < 127 for octet in shown):
         return f'<<"{shown.decode("ascii")}">>'
     return f"<<{','.join(map(str, shown))}>>"
+
+
+def shown_bytes(data: bytes) -> str:
+    """Bytes as the HTTP API shows them: as text if they are UTF-8, else in base64, in the words of RabbitMQ."""
+    try:
+        return data.decode("utf-8")
+    except UnicodeDecodeError:
+        return f"Not UTF-8, base64 is: {encodebytes(data).decode('ascii').rstrip()}"
 
 
 class Reader:

@@ -8,7 +8,7 @@ import math
 from typing import TYPE_CHECKING, Any
 
 from node.amqp.states import ConnectionState
-from node.wire.primitives import Decimal
+from node.wire.primitives import Decimal, shown_bytes
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -115,7 +115,7 @@ def shown(value: Any) -> Any:
     if isinstance(value, list):
         return [shown(each) for each in value]
     if isinstance(value, bytes | bytearray):
-        return bytes(value).decode("utf-8", "replace")
+        return shown_bytes(bytes(value))
     if isinstance(value, Decimal):
         return value.value / 10**value.scale
     if isinstance(value, float) and not math.isfinite(value):

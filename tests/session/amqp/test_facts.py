@@ -35,7 +35,13 @@ def test_connection_tells_what_the_client_said_of_itself() -> None:
     wanted = {"user": "guest", "vhost": "/", "state": "running", "channels": 1, "timeout": 60,
               "auth_mechanism": "PLAIN", "user_provided_name": "me"}  # fmt: skip
     assert {name: row[name] for name in wanted} == wanted
-    told = {"connection_name": "me", "d": 2.5, "nan": "nan", "bytes": "\ufffd", "list": [{"none": None}]}
+    told = {
+        "connection_name": "me",
+        "d": 2.5,
+        "nan": "nan",
+        "bytes": "Not UTF-8, base64 is: /w==",
+        "list": [{"none": None}],
+    }
     assert json.loads(json.dumps(row["client_properties"])) == told
 
 
