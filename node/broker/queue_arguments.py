@@ -77,8 +77,12 @@ def _dead_letter_routing_key(value: Any, arguments: Arguments) -> str | None:
 
 
 def _queue_version(value: Any, arguments: Arguments) -> str | None:
-    wrong = f"\"unsupported queue version '{value}'\""
-    return _not_negative(value, arguments) or (None if value == 2 else wrong)
+    return _not_negative(value, arguments) or (None if value in (1, 2) else unsupported_version(value))
+
+
+def unsupported_version(value: int) -> str:
+    """What is wrong with a value of x-queue-version."""
+    return f"\"unsupported queue version '{value}'\""
 
 
 def _max_age(value: Any, arguments: Arguments) -> str | None:

@@ -4,7 +4,7 @@
 yet. These are checked, kept and compared like the others. Unknown arguments are kept, but not compared.
 """
 
-from node.broker.queue_arguments import QUEUE_ARGUMENTS, Arguments, read_settings
+from node.broker.queue_arguments import QUEUE_ARGUMENTS, Arguments, read_settings, unsupported_version
 from node.broker.topology.exchanges.exchange_type import ExchangeType
 from node.broker.topology.records import ExchangeRecord, Owner, QueueRecord
 from node.broker.values import decode_table, is_same, show
@@ -15,6 +15,14 @@ from node.wire.primitives import type_name
 NAME_PREFIX_BYTES_MAX = 64
 NO_TYPE = "undefined"
 """What RabbitMQ exports as the x-queue-type of some queues that were declared without one, and reads as none."""
+_NOT_COMPARED_FROM = {
+    "x-queue-type": Behaviour.ONE_KIND,
+    "x-consumer-timeout": Behaviour.RABBITMQ_4,
+    "x-consumer-disconnected-timeout": Behaviour.RABBITMQ_4,
+    "x-quorum-target-group-size": Behaviour.RABBITMQ_4,
+    "x-member-placement-tag": Behaviour.RABBITMQ_4,
+}
+"""From these versions on, a second declaration may differ in the argument. The queue keeps its first value."""
 
 
 def queue_title(vhost: str, name: str) -> str:
@@ -41,6 +49,8 @@ def check_queue_arguments(
     known = [row for key, row in QUEUE_ARGUMENTS.items() if key in arguments]
     for row in known:
         wrong = row.check(arguments[row.name], arguments)
+        if version < Behaviour.RABBITMQ_4 and row.name == "x-queue-version" and arguments[row.name] == 1:
+            wrong = wrong or unsupported_version(1)
         if wrong is not None:
             raise PreconditionFailed(f"invalid arg '{row.name}' for {title}: {wrong}")
     kind = read_settings(arguments).type
@@ -126,7 +136,7 @@ def check_same_queue(
     _check_same(title, "durable", record.durable, durable and owner is None)
     _check_same(title, "auto_delete", record.auto_delete, auto_delete)
     for key in QUEUE_ARGUMENTS:
-        if key != "x-queue-type" or version < Behaviour.ONE_KIND:
+        if key not in _NOT_COMPARED_FROM or version < _NOT_COMPARED_FROM[key]:
             _check_same_argument(title, key, record.arguments, arguments)
 
 

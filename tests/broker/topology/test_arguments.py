@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 
 from node.broker.topology.records import Owner
+from node.broker.version import Behaviour
 from node.wire.primitives import Byte, Long
 from tests.broker.topology.driver import Topology, exchange, queue
 
@@ -44,7 +45,7 @@ Q = "queue 'q' in vhost '/'"
             {"x-queue-type": "stream"},
             f"invalid arg 'x-queue-type' for {Q}: \"unsupported queue type 'stream'\"",
         ),
-        ({"x-queue-version": 1}, f"invalid arg 'x-queue-version' for {Q}: \"unsupported queue version '1'\""),
+        ({"x-queue-version": 3}, f"invalid arg 'x-queue-version' for {Q}: \"unsupported queue version '3'\""),
         ({"x-max-age": "7W"}, f"invalid arg 'x-max-age' for {Q}: invalid_max_age"),
         ({"x-max-age": "7D"}, f"invalid arg 'x-max-age' for {Q} of queue type rabbit_classic_queue"),
         (
@@ -77,9 +78,19 @@ def test_declare_takes_valid_and_unknown_arguments() -> None:
         "x-single-active-consumer": True,
         "x-queue-type": "quorum",
         "x-delivery-limit": -1,
+        "x-queue-version": 1,
         "x-of-mine": [1, {"deep": None}],
     }
     assert Topology().queue("q", arguments=arguments).arguments == arguments
+
+
+def test_older_behaviour_refuses_what_rabbitmq_4_takes() -> None:
+    """Nodes of an older release apply the same entries."""
+    topology = Topology()
+    topology.machine.version = Behaviour.RABBITMQ_4 - 1
+    assert "unsupported queue version '1'" in topology.refusal(queue("q", arguments={"x-queue-version": 1}))
+    topology.queue("q", arguments={"x-consumer-timeout": 60_000})
+    assert "inequivalent arg 'x-consumer-timeout'" in topology.refusal(queue("q"))
 
 
 def test_quorum_queue_is_refused_when_not_durable_or_exclusive() -> None:
@@ -131,6 +142,9 @@ def test_redeclare_is_refused_when_it_differs(
         ({"x-queue-type": "quorum"}, {}),
         ({"x-queue-type": "classic"}, {"x-queue-type": "quorum"}),
         ({"x-of-mine": 1}, {"x-of-mine": 2}),
+        ({"x-consumer-timeout": 60_000}, {}),
+        ({}, {"x-consumer-timeout": 60_000}),
+        ({"x-quorum-target-group-size": 3}, {"x-quorum-target-group-size": 5}),
     ],
 )
 def test_redeclare_is_accepted_when_equivalent(current: dict[str, Any], received: dict[str, Any]) -> None:
