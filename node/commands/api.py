@@ -39,13 +39,14 @@ _REASONS = {
 
 def _default_login() -> tuple[str, SecretFile]:
     """Name and password of the default user, if the settings of the node are variables here, as in its container."""
-    user = os.environ.get("WARREN_DEFAULT_USER", "guest")
+    user = os.environ.get("WARREN_DEFAULT_USER", os.environ.get("RABBITMQ_DEFAULT_USER") or "guest")
     if file := os.environ.get("WARREN_DEFAULT_PASSWORD_FILE"):
         try:
             return user, read_secret_file(Path(file))
         except TextError as error:
             raise ConfigError(f"WARREN_DEFAULT_PASSWORD_FILE: {error}") from None
-    return user, SecretFile(os.environ.get("WARREN_DEFAULT_PASSWORD", "guest"), None)
+    password = os.environ.get("WARREN_DEFAULT_PASSWORD", os.environ.get("RABBITMQ_DEFAULT_PASS") or "guest")
+    return user, SecretFile(password, None)
 
 
 class ApiClient:
