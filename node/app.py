@@ -38,7 +38,7 @@ from node.facts.here import Here
 from node.facts.process import Process
 from node.facts.recording import record
 from node.healing import begin_anew
-from node.loading import DefinitionsFile, load, read_definitions
+from node.loading import DefinitionsFile, begin_load, read_definitions
 from node.logins import Logins
 from node.memory import MemoryAlarm, Slack, look_for_garbage, return_large, trim, usable_bytes
 from node.oauth.keys import KeysError
@@ -306,6 +306,10 @@ class Node:
         claimed = self._claimed
         await self._admin.start(claimed.http, claimed.https, claimed.tls.for_http)
         await self._scraped.start(claimed.metrics)
+        if claimed.definitions is not None:
+            self._loading = await begin_load(
+                self._core, self._administration, claimed.definitions, self._stop
+            )
         await self._listener.start(claimed.amqp)
         await self._listener.start(claimed.amqps, claimed.tls.for_amqp)
         self._status.serving = True
@@ -315,9 +319,6 @@ class Node:
         if not self._bootstrap.is_new:
             self._comparing = asyncio.create_task(self._default_user.compare())
             self._comparing.add_done_callback(_raise_again)
-        if self._claimed.definitions is not None:
-            loading = load(self._core, self._administration, self._claimed.definitions)
-            self._loading = asyncio.get_running_loop().create_task(loading)
         look_for_garbage()
         logger.info(
             "node %s of cluster %s serves AMQP on %s (warren %s)",

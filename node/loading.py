@@ -1,17 +1,16 @@
-"""Imports the file that the setting `definitions` names, when a node has started.
+"""Imports the file or folder that the setting `definitions` names, before a node lets clients in.
 
-The cluster keeps the checksum of the file that was imported last. So a file is imported once, by one of the nodes, and
-what people change after that stays as it is until the file changes, too.
+The cluster keeps the checksum of what was imported last. So a file is imported once, by one of the nodes, and what
+people change after that stays as it is until the file changes, too.
 """
 
 import asyncio
 import hashlib
-import json
 import logging
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from cluster.types import METADATA_GROUP
 from node.admin.ports import Caller, UnansweredError
 from node.administration import Administration
 from node.broker.topology import changes
@@ -19,62 +18,126 @@ from node.broker.version import Behaviour
 from node.config import ConfigError
 from node.core import NodeCore
 from node.definitions.definitions import Definitions
+from node.definitions.files import merge, parse_definitions
 from node.definitions.importing import carry_out
 from node.definitions.section import WrongDefinitions
 from node.definitions.settings import LOADED
-from node.limits import JSON_DEPTH_MAX
-from node.wire.extent import is_deeper
+from node.errors import PreconditionFailed
+from node.textfile import TextError, read_bytes
 
 LOOK_S = 0.2
-"""Between two looks whether all nodes run this release."""
+"""Between two attempts while the import has to wait for other nodes."""
 
 logger = logging.getLogger(__name__)
 
 
 class DefinitionsFile(NamedTuple):
-    """A file that was read. Args: checksum: of its octets."""
+    """A file that was read, or all files of a folder. Args: checksum: of the octets."""
 
     path: Path
     checksum: str
     definitions: dict[str, Any]
 
+    @property
+    def users(self) -> frozenset[str]:
+        """The names of the users that the definitions bring."""
+        users = self.definitions.get("users")
+        names = (
+            [user.get("name") for user in users if isinstance(user, dict)] if isinstance(users, list) else []
+        )
+        return frozenset(name for name in names if isinstance(name, str))
+
 
 def read_definitions(path: Path) -> DefinitionsFile:
-    """Read a file of definitions. Raises ConfigError if it cannot be read, or holds none."""
+    """Read a file of definitions, or a folder of them. Raises ConfigError if a file cannot be read, or holds none."""
     try:
-        raw = path.read_bytes()
-        definitions = json.loads(raw)
+        if not path.is_dir():
+            return _read_file(path)
+        files = [_read_file(file) for file in _files_in(path)]
+    except TextError as error:
+        raise ConfigError(f"definitions: {error}") from None
     except OSError as error:
         raise ConfigError(f"definitions: cannot read {path}: {error.strerror or error}") from None
-    except (ValueError, RecursionError) as error:
-        raise ConfigError(f"definitions: {path} is not JSON: {error}") from None
-    if not isinstance(definitions, dict):
-        raise ConfigError(f"definitions: {path} is not a JSON object")
-    if is_deeper(definitions, JSON_DEPTH_MAX):
-        raise ConfigError(f"definitions: {path} is nested deeper than {JSON_DEPTH_MAX} levels")
+    checksum = hashlib.sha256("".join(file.checksum for file in files).encode()).hexdigest()
+    return DefinitionsFile(path, checksum, merge(file.definitions for file in files))
+
+
+def _files_in(folder: Path) -> list[Path]:
+    """By name. Hidden entries belong to editors and to Kubernetes, which has a second copy of each file in them."""
+    files = []
+    for entry in sorted(folder.iterdir()):
+        if entry.name.startswith("."):
+            continue
+        if entry.is_dir():
+            logger.warning("definitions: %s is not read, because it is a folder inside the folder", entry)
+        else:
+            files.append(entry)
+    if not files:
+        logger.warning("definitions: %s is a folder without files, so nothing is imported", folder)
+    return files
+
+
+def _read_file(path: Path) -> DefinitionsFile:
+    raw = read_bytes(path)
+    if not raw:  # RabbitMQ starts with such a placeholder
+        logger.warning("definitions: %s is empty", path)
+    definitions = parse_definitions(raw, str(path)) if raw else {}
     return DefinitionsFile(path, hashlib.sha256(raw).hexdigest(), definitions)
 
 
-async def load(core: NodeCore, administration: Administration, file: DefinitionsFile) -> None:
+async def begin_load(
+    core: NodeCore, administration: Administration, file: DefinitionsFile, stop: asyncio.Event
+) -> asyncio.Task[None]:
+    """Start `load`, and return its task when clients may come: they must find what the file holds.
+
+    If the import has to wait for other nodes, clients do not wait with it. Else a rolling upgrade could never go on.
+    """
+    postponed = asyncio.Event()
+    loading = asyncio.create_task(load(core, administration, file, postponed.set))
+    if not _is_imported(core, file):
+        others = [asyncio.create_task(event.wait()) for event in (postponed, stop)]
+        await asyncio.wait([loading, *others], return_when=asyncio.FIRST_COMPLETED)
+        for other in others:
+            other.cancel()
+    return loading
+
+
+async def load(
+    core: NodeCore,
+    administration: Administration,
+    file: DefinitionsFile,
+    on_postponed: Callable[[], None] = lambda: None,
+) -> None:
     """Import the file as soon as all nodes run this release and a majority answers, unless it was imported before."""
-    groups = (METADATA_GROUP, *core.shards)
+    reported = ""
     while True:
         try:
-            if all(core.has_version(group, Behaviour.WEIGHED) for group in groups):
-                await _load(core, administration, file)
-                return
+            await administration.require(Behaviour.WEIGHED)
+            await _load(core, administration, file)
+        except PreconditionFailed:
+            awaited = "all nodes to be up, and to run this release"
         except UnansweredError:
-            logger.warning("definitions: %s waits for a majority of the nodes", file.path)
+            awaited = "a majority of the nodes"
         except Exception:
             logger.exception("definitions: %s is not imported", file.path)
             return
+        else:
+            return
+        if awaited != reported:
+            logger.warning("definitions: %s waits for %s", file.path, awaited)
+            reported = awaited
+        on_postponed()
         await asyncio.sleep(LOOK_S)
+
+
+def _is_imported(core: NodeCore, file: DefinitionsFile) -> bool:
+    loaded = core.topology.parameter("", "", LOADED)
+    return loaded is not None and loaded.value == file.checksum
 
 
 async def _load(core: NodeCore, administration: Administration, file: DefinitionsFile) -> None:
     await administration.catch_up()
-    loaded = core.topology.parameter("", "", LOADED)
-    if loaded is not None and loaded.value == file.checksum:
+    if _is_imported(core, file):
         logger.info("definitions: %s was imported before", file.path)
         return
     try:

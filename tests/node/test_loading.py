@@ -11,7 +11,7 @@ from node.administration import Administration
 from node.broker.topology import changes
 from node.broker.version import NEWEST
 from node.config import ConfigError
-from node.loading import load, read_definitions
+from node.loading import begin_load, load, read_definitions
 from tests.node.test_core import Alone
 
 
@@ -77,8 +77,8 @@ def test_file_that_makes_no_sense_is_named_in_the_log(
     [
         (None, "cannot read"),
         ("{", "is not JSON"),
-        ("[]", "is not a JSON object"),
-        ("[" * 100_000, "is not JSON"),
+        ("[]", "it is not a JSON object"),
+        ("[" * 100_000, "is nested deeper"),
     ],
 )
 def test_file_that_holds_no_definitions_is_a_wrong_setting(
@@ -89,3 +89,60 @@ def test_file_that_holds_no_definitions_is_a_wrong_setting(
         file.write_text(text)
     with pytest.raises(ConfigError, match=reason):
         read_definitions(file)
+
+
+def test_clients_may_come_when_the_file_is_imported(tmp_path: Path) -> None:
+    """Whoever connects as soon as the node is ready finds the definitions."""
+    alone, file = Alone(NEWEST), read_definitions(write(tmp_path / "d.json", 1))
+
+    async def begin() -> int | None:
+        await begin_load(alone.core, Administration(alone.core, alone.turn), file, asyncio.Event())
+        return length(alone)
+
+    assert asyncio.run(begin()) == 1
+
+
+def test_clients_do_not_wait_for_an_upgrade(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    """A rolling upgrade goes on only when this node is ready."""
+    alone, file = Alone(FIRST), read_definitions(write(tmp_path / "d.json", 1))
+
+    async def begin() -> bool:
+        return (
+            await begin_load(alone.core, Administration(alone.core, alone.turn), file, asyncio.Event())
+        ).done()
+
+    assert not asyncio.run(begin())
+    assert "waits for all nodes to be up, and to run this release" in caplog.text
+
+
+def test_folder_is_imported_in_the_order_of_its_names(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    """Hidden entries, as in a volume of Kubernetes, do not count. A change of any file counts."""
+    alone = Alone(NEWEST)
+    write(tmp_path / "20.json", 2)
+    write(tmp_path / "10.json", 1)
+    (tmp_path / "30").write_text('{"users": [{"name": "bo", "tags": ""}], "policies": null}', "utf-16")
+    (tmp_path / "..data").mkdir()
+    (tmp_path / ".10.json.swp").write_text("no JSON")
+    (tmp_path / "old").mkdir()
+    start(alone, tmp_path)
+    assert (length(alone), read_definitions(tmp_path).users) == (2, {"bo"})
+    assert alone.core.topology.user("bo") is not None
+    assert f"{tmp_path / 'old'} is not read" in caplog.text
+    write(tmp_path / "20.json", 3)
+    start(alone, tmp_path)
+    assert length(alone) == 3
+
+
+def test_folder_names_the_file_that_is_no_json(tmp_path: Path) -> None:
+    """RabbitMQ does not start either."""
+    (tmp_path / "README").write_text("words")
+    with pytest.raises(ConfigError, match="README is not JSON"):
+        read_definitions(tmp_path)
+
+
+def test_folder_without_files_is_named_in_the_log(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    """Docker makes one in the place of a mounted file that does not exist."""
+    assert read_definitions(tmp_path).definitions == {}
+    assert "is a folder without files" in caplog.text
