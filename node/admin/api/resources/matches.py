@@ -33,14 +33,15 @@ class Matches(Resource, path="matches/{vhost}"):
         table = await _read(pattern)
         topology = call.node.core.topology
         queues = ((record.type, record.name) for record in topology.queues(vhost))
-        exchanges = (("exchange", record.name) for record in topology.exchanges(vhost))
+        records = (each for each in topology.exchanges(vhost) if apply_to is None or each.governed)
+        exchanges = (("exchange", record.name) for record in records)
         if apply_to is None:
             # Permissions know the default exchange by a name, and policies do not know it.
             exchanges = ((kind, name or "amq.default") for kind, name in exchanges)
             finds: Callable[[Named], bool] = lambda each: allows(pattern, each[1])  # noqa: E731
         else:
             kinds = APPLY_TO[apply_to]
-            finds = lambda each: each[0] in kinds and each[1] != "" and table.matches(each[1])  # noqa: E731
+            finds = lambda each: each[0] in kinds and table.matches(each[1])  # noqa: E731
         return {"queues": await _found(queues, finds), "exchanges": await _found(exchanges, finds)}
 
 
