@@ -93,9 +93,9 @@ class Listing(Generic[Row]):
         if query.get("use_regex") == "true":
             try:
                 # In a thread: to read a complex pattern takes up to 0.1 s.
-                table = await asyncio.to_thread(read_pattern, f"(?i){wanted.removeprefix('(?i)')}")
-            except PreconditionFailed:
-                raise refusals.bad_request("Pagination parameters are invalid") from None
+                table = await asyncio.to_thread(read_pattern, wanted, is_caseless=True)
+            except PreconditionFailed as error:
+                raise refusals.bad_request(error.text) from None
             return await those(lambda row: table.matches(place(row)[1]), rows)
         text = wanted.lower()
         return await those(lambda row: text in place(row)[1].lower(), rows)

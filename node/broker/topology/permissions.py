@@ -11,10 +11,22 @@ import re
 from collections.abc import Callable
 from contextlib import suppress
 from functools import lru_cache
+from typing import Final
 
 from node.broker.topology.policies.automaton import TABLES_KEPT_MAX, Automaton, decode_automaton
 from node.broker.topology.policies.compiler import PATTERN_SIZE_MAX, compile_pattern
+from node.broker.version import Behaviour
 from node.errors import AccessRefused, NotAllowed, PreconditionFailed
+
+OLD_PATTERN_SIZE_MAX: Final = 255
+"""Characters of a pattern before `Behaviour.RABBITMQ_4`."""
+
+_TOKEN: Final = re.compile(r"\\.|\[\^?\]?(?:\\.|[^\]])*\]|\(\?[=!]|\)[*+?{]|.", re.DOTALL)
+_NEW_SYNTAX: Final = re.compile(
+    r"\\(?![dDwWsStnfrAzZ])[0-9A-Za-z]|\[.*\[[:.=]|\(\?(?![:=!])|[*+?}]\+|\\[dws]-[^\[]*\]"
+)
+_NOT_FOR_PYTHON: Final = re.compile(r"\(|\\(?![dDwWsS])[0-9A-Za-z]|\{,|\[.*(\[|--|&&|~~|\|\|)", re.DOTALL)
+"""Python would be slow with it, or read it in another way than PCRE."""
 
 
 def check_pattern(pattern: str) -> None:
@@ -22,15 +34,30 @@ def check_pattern(pattern: str) -> None:
     compile_pattern(pattern)
 
 
-def check_sizes(*patterns: str) -> None:
-    """Raise 406 for a pattern that is too long. All replicas agree on this, whatever release they run."""
-    if any(len(pattern) > PATTERN_SIZE_MAX for pattern in patterns):
-        raise PreconditionFailed(f"permission pattern longer than {PATTERN_SIZE_MAX} characters")
+def check_sizes(*patterns: str, version: int = 0) -> None:
+    """Raise 406 for a pattern that is too long in this version of the behaviour. All replicas agree on this."""
+    size_max = PATTERN_SIZE_MAX if version >= Behaviour.RABBITMQ_4 else OLD_PATTERN_SIZE_MAX
+    if any(len(pattern) > size_max for pattern in patterns):
+        raise PreconditionFailed(f"permission pattern longer than {size_max} characters")
 
 
-def read_pattern(pattern: str) -> Automaton:
+def needs_new_syntax(*patterns: str) -> bool:
+    """Whether a permission must wait for `Behaviour.RABBITMQ_4`, because older nodes would not understand it.
+
+    A policy never has to wait: its table stands in the log.
+    """
+    return any(
+        len(pattern) > OLD_PATTERN_SIZE_MAX
+        or _NEW_SYNTAX.search(pattern.removeprefix("(?i)").replace("\\\\", "_"))
+        or _has_inner_lookahead(pattern)
+        for pattern in patterns
+    )
+
+
+def read_pattern(pattern: str, *, is_caseless: bool = False) -> Automaton:
     """What finds the pattern in names. Raises 406 as `check_pattern` does."""
-    return decode_automaton(compile_pattern(pattern))
+    table = compile_pattern(pattern, is_caseless=True) if is_caseless else compile_pattern(pattern)
+    return decode_automaton(table)
 
 
 def filled_in(pattern: str, user: str, vhost: str) -> str:
@@ -68,9 +95,20 @@ def allows(pattern: str, name: str) -> bool:
     return find is not None and bool(find(name))
 
 
+def _has_inner_lookahead(pattern: str) -> bool:
+    """Whether a lookahead stands inside a group, or is repeated."""
+    groups: list[bool] = []  # for each open group, whether it is a lookahead
+    for piece in _TOKEN.findall(pattern):
+        if piece.startswith("("):
+            groups.append(piece != "(")
+        elif piece.startswith(")") and groups and groups.pop() and (groups or piece != ")"):
+            return True
+    return False
+
+
 @lru_cache(TABLES_KEPT_MAX)
 def _finder(pattern: str) -> Callable[[str], object] | None:
-    if "(" not in pattern and sum(pattern.count(sign) for sign in "*+?{") <= 1:
+    if not _NOT_FOR_PYTHON.search(pattern) and sum(pattern.count(sign) for sign in "*+?{") <= 1:
         with suppress(re.error):
             return re.compile(pattern, re.ASCII).search
     try:

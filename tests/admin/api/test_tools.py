@@ -3,6 +3,7 @@
 import resource
 from pathlib import Path
 from typing import Any
+from urllib.parse import quote
 
 import pytest
 
@@ -127,3 +128,16 @@ def test_consumer_says_how_long_it_may_hold_a_message(
     client.send(1, m.BasicConsume(queue="q", arguments=of_consumer))
     (consumer,) = asking("GET", "consumers").json
     assert consumer["consumer_timeout"] == told
+
+
+@pytest.mark.parametrize("pattern", ["^((?!urgent|OTHER).)*$", "^jobs.*(?<!urgent)$", r"^[[:lower:]]{4}\b$"])
+def test_keda_leaves_queues_out_by_lookarounds(ask: Asking, pattern: str) -> None:
+    """The usual ways to say "all but these". Filters ignore case."""
+    found = ask("GET", f"queues/%2F?page=1&use_regex=true&name={quote(pattern)}").json["items"]
+    assert [queue["name"] for queue in found] == ["jobs"]
+
+
+def test_keda_is_told_why_a_pattern_is_refused(ask: Asking) -> None:
+    """It logs the body of the answer."""
+    answer = ask("GET", "queues/%2F?page=1&use_regex=true&name=%28jobs")
+    assert (answer.status, answer.json["reason"]) == (400, "invalid pattern '(jobs': missing )")

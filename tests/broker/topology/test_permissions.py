@@ -5,7 +5,8 @@ import pytest
 from node.broker.topology import changes as commands
 from node.broker.topology.news import UserChanged
 from node.broker.topology.passwords import hash_password, verify_password
-from node.broker.topology.permissions import allows, filled_in
+from node.broker.topology.permissions import allows, check_sizes, filled_in, needs_new_syntax
+from node.broker.version import Behaviour
 from node.errors import PreconditionFailed
 from tests.broker.topology.driver import Topology
 from tests.counting import counted
@@ -91,7 +92,7 @@ def test_permissions_are_in_force_as_soon_as_they_change() -> None:
 
 
 @pytest.mark.parametrize(
-    "pattern", ["(", "a" * 256, r"(a)\1", "(?P<x>a)(?P=x)", "(a{200}){200}", "(a|b)*a(a|b){20}c"]
+    "pattern", ["(", "a" * 2049, r"(a)\1", "(?P<x>a)(?P=x)", "(a{200}){200}", "(a|b)*a(a|b){20}c"]
 )
 def test_pattern_is_refused(pattern: str) -> None:
     """Before it is logged: what is no pattern, is too long, or needs too large a table."""
@@ -138,3 +139,33 @@ def test_name_in_a_topic_pattern_stands_for_itself() -> None:
     """A user cannot choose a name that opens other routing keys."""
     pattern = filled_in("^{username}[.]{vhost}$", "a.*|b-c", "/")
     assert [allows(pattern, key) for key in ("a.*|b-c./", "axx./", "b-c./")] == [True, False, False]
+
+
+@pytest.mark.parametrize(
+    ("pattern", "name", "is_allowed"),
+    [
+        ("^[[:alpha:]]$", "a", True),
+        ("^[[:alpha:]]$", "a]", False),
+        (r"a\Z", "a\n", True),
+        ("^a{,2}$", "a", False),
+    ],
+)
+def test_simple_pattern_is_read_as_pcre_where_python_differs(
+    pattern: str, name: str, *, is_allowed: bool
+) -> None:
+    """Patterns without groups are left to Python only if it reads them in the same way."""
+    assert allows(pattern, name) == is_allowed
+
+
+def test_only_new_syntax_waits_for_the_upgrade() -> None:
+    """Older nodes would let nobody in with the first ones, or read them otherwise."""
+    new = ["^((?!dlq).)*$", "(?<!a)$", r"\ba", "[[:alpha:]]", "a++", "a(?i)b", r"[\w-.]", "a" * 256]
+    old = ["", ".*", r"^(?!amq\.).*", r"(?i)^(?:a|b)\d+?$", r"a\\b", r"^(amq\.gen.*|[\w.-]+)\z"]
+    assert [pattern for pattern in (*new, *old) if needs_new_syntax(pattern)] == new
+
+
+def test_long_pattern_is_applied_from_version_15_on() -> None:
+    """Replicas of an older release refuse it, so all do until then."""
+    check_sizes("a" * 256, version=Behaviour.RABBITMQ_4)
+    with pytest.raises(PreconditionFailed, match="longer than 255"):
+        check_sizes("a" * 256, version=Behaviour.BLOCKS)

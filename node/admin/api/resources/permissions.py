@@ -1,6 +1,7 @@
 """`/api/permissions`: what users may configure, write and read in virtual hosts."""
 
-from collections.abc import Iterable
+import asyncio
+from collections.abc import Iterable, Sequence
 from typing import Any
 
 from node.admin.api import refusals
@@ -11,7 +12,9 @@ from node.admin.api.resource import Created, Resource
 from node.admin.api.resources.users import find_user
 from node.admin.api.values import texts_of
 from node.broker.topology import changes
+from node.broker.topology.permissions import check_pattern, needs_new_syntax
 from node.broker.topology.records import Permission
+from node.broker.version import Behaviour
 
 ONLY = Tag.ADMINISTRATOR
 Row = tuple[str, str, Permission]
@@ -55,6 +58,7 @@ class OnePermission(Resource, path="permissions/{vhost}/{user}", sees=ONLY, chan
         """Set all three patterns."""
         patterns = texts_of(call, "configure", "write", "read")
         user, vhost = user_and_vhost(call)
+        await check_patterns(call, patterns)
         is_new = call.node.core.topology.permission(user, vhost) is None
         await call.change(
             f"user {user!r} in vhost {vhost!r}: {Permission(*patterns)}",
@@ -70,6 +74,14 @@ class OnePermission(Resource, path="permissions/{vhost}/{user}", sees=ONLY, chan
             f"user {user!r} in vhost {vhost!r}: no permissions",
             lambda ticket: changes.clear_permissions(ticket, user, vhost),
         )
+
+
+async def check_patterns(call: Call, patterns: Sequence[str]) -> None:
+    """Raise 406 unless all nodes can read these patterns of a permission."""
+    for pattern in patterns:
+        await asyncio.to_thread(check_pattern, pattern)  # the table is kept for the command
+    if needs_new_syntax(*patterns):
+        await call.require(Behaviour.RABBITMQ_4)
 
 
 def user_and_vhost(call: Call) -> tuple[str, str]:

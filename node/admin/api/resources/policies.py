@@ -4,7 +4,9 @@ Both kinds are alike here. A policy sets what a queue or an exchange does not sa
 queues, whatever their owners say. A change is in force for all queues when it is answered.
 """
 
+import asyncio
 import json
+from contextlib import suppress
 from typing import Any
 
 from node.admin.api import refusals
@@ -68,6 +70,8 @@ class OnePolicy(Resource, path="policies/{vhost}/{policy}", sees=Tag.POLICYMAKER
         vhost, name = call.vhost, call["policy"]
         pattern, definition = call.needed("pattern", "definition")
         wanted = read_policy(call.body() | {"pattern": pattern, "definition": definition})
+        with suppress(PreconditionFailed):  # the command raises it again
+            await asyncio.to_thread(check_pattern, wanted["pattern"])  # the table is kept for the command
         try:
             reply = await call.change(
                 f"{self._title} {name!r} in vhost {vhost!r}: {wanted}",

@@ -8,10 +8,11 @@ from node.admin.api.call import Call, Tag
 from node.admin.api.described import TEXT, takes
 from node.admin.api.listing import Listing
 from node.admin.api.resource import Created, Resource
-from node.admin.api.resources.permissions import user_and_vhost
+from node.admin.api.resources.permissions import check_patterns, user_and_vhost
 from node.admin.api.resources.users import find_user
 from node.admin.api.values import check_unicode, texts_of
 from node.broker.topology import changes
+from node.broker.topology.permissions import filled_in
 from node.broker.topology.records import TopicPermission
 from node.broker.version import Behaviour
 from node.limits import NAME_BYTES_MAX
@@ -63,6 +64,7 @@ class TopicPermissionsThere(Resource, path="topic-permissions/{vhost}/{user}", s
             raise refusals.bad_request(f"exchange has more than {NAME_BYTES_MAX} bytes")
         user, vhost = user_and_vhost(call)
         await call.require(Behaviour.GOVERNED)
+        await check_patterns(call, [filled_in(pattern, user, vhost) for pattern in (write, read)])
         is_new = all(row[2] != exchange for row in _there(call))
         await call.change(
             f"user {user!r} at exchange {exchange!r} in vhost {vhost!r}: {TopicPermission(write, read)}",

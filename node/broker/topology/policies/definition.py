@@ -96,7 +96,7 @@ def _is_valid(key: str, value: Any) -> bool:
     if row is None:
         return key != ALTERNATE or isinstance(value, str)
     if key == "queue-version" and value == 1:
-        return True  # old policies say so, and it has no effect here; only a queue's own argument is refused
+        return True  # old policies say so, and it has no effect here
     # A policy may name the routing key alone: the exchange can stand in the arguments of the queue.
     return row.check(value, {"x-dead-letter-exchange": ""}) is None
 

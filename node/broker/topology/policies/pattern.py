@@ -1,266 +1,253 @@
-"""Reads a pattern: the part of Perl's regular expressions that names need.
+"""Parses a pattern in the syntax of PCRE, which RabbitMQ uses.
 
-That is text, `.`, classes, groups, `|`, `* + ? {m,n}`, `^`, `$`, lookaheads, and `(?i)` at the beginning. Each item
-becomes a function that puts it before what follows it, because a lookahead speaks of what follows.
+All that a finite automaton can match is taken. Backreferences, recursion, conditions and verbs are refused by name.
 """
 
-from collections.abc import Callable
-from typing import NamedTuple
+import re
+from typing import Final
 
-from node.broker.topology.policies.expressions import (
-    ANYTHING,
-    CODE_POINT_MAX,
-    EMPTY,
-    END,
-    START,
-    Expression,
-    Range,
-    both,
-    characters,
-    differs,
-    either,
-    repeat,
-    then,
+from node.broker.topology.policies import charsets, syntax
+from node.broker.topology.policies.charsets import Charset
+from node.broker.topology.policies.syntax import (
+    Atomic,
+    Character,
+    Choice,
+    Lookaround,
+    PatternError,
+    Repeat,
+    Series,
+    Tree,
 )
 
-REPEATED_MAX = 255
-"""The highest number in `{m,n}`, and the most items that all such repetitions of a pattern may come to."""
+NESTING_MAX: Final = 100
+"""Groups inside each other."""
 
-WEIGHT_MAX = 2 * REPEATED_MAX
-"""Characters and anchors of a pattern, its repetitions written out."""
-
-DIGITS = ((0x30, 0x39),)
-WORD = (*DIGITS, (0x41, 0x5A), (0x5F, 0x5F), (0x61, 0x7A))
-SPACE = ((0x09, 0x0D), (0x20, 0x20))
-CLASSES = {"d": DIGITS, "w": WORD, "s": SPACE}
-CONTROLS = {"t": 9, "n": 10, "v": 11, "f": 12, "r": 13}
-NEWLINE = ((10, 10),)
-CASE_GAP = 32
-"""Between `A` and `a`."""
-
-
-class PatternError(Exception):
-    """The text says what is wrong."""
-
-
-class Item(NamedTuple):
-    """A piece of a pattern.
-
-    Args:
-        before: gives the expression of this item and what follows it.
-        looks_ahead: it holds a lookahead.
-        weight: how many characters and anchors it has.
-    """
-
-    before: Callable[[Expression], Expression]
-    looks_ahead: bool = False
-    weight: int = 1
+_CONTROLS: Final = {"a": 7, "b": 8, "t": 9, "n": 10, "f": 12, "r": 13, "e": 27}
+_ESCAPED: Final[dict[str, Tree]] = {
+    "A": syntax.START,
+    "G": syntax.START,
+    "z": syntax.END,
+    "Z": syntax.LAST_LINE_END,
+    "b": syntax.WORD_BOUNDARY,
+    "B": Lookaround(syntax.WORD_BOUNDARY, is_negated=True),
+    "K": syntax.EMPTY,  # it only moves the start of the match
+    "N": Character(charsets.complement(charsets.NEWLINE)),
+    "R": syntax.LINE_BREAK,
+}
+"""What a letter behind a backslash means outside of a class."""
+_UNSUPPORTED: Final = (
+    (
+        r"\\(?![1-3][0-7]{2})[1-9]|\\k|\\g(?![<'])|\(\?P=",
+        "backreferences are not supported: write the text out",
+    ),
+    (r"\\g|\(\?(R|[-+]?[0-9]|&|P>)", "recursion and subroutine calls are not supported: write the group out"),
+    (r"\(\?\(", "conditional groups are not supported: use | with lookarounds"),
+    (r"\(\*[A-Z:]", "verbs such as (*SKIP) are not supported"),
+)
+_QUANTIFIERS: Final = {"*": (0, None), "+": (1, None), "?": (0, 1)}
+_COUNTED: Final = r"\{([0-9]+)(,?)([0-9]*)\}"
 
 
-def read_pattern(pattern: str) -> Expression:
-    """What must be found at some place of a name, and all that may follow."""
-    reader = _Reader(pattern)
-    item = reader.read_choices()
-    if reader.next:
-        raise PatternError("unmatched )")
-    if item.weight > WEIGHT_MAX:
-        raise PatternError("it is too complex")
-    return item.before(ANYTHING)
+def parse(pattern: str, *, is_caseless: bool = False) -> Tree:
+    """The syntax tree. Raises PatternError."""
+    return _Parser(pattern, "i" if is_caseless else "").parse()
 
 
-def without(ranges: tuple[Range, ...]) -> tuple[Range, ...]:
-    """All other characters."""
-    found, start = [], 0
-    for first, last in sorted(ranges):
-        if first > start:
-            found.append((start, first - 1))
-        start = max(start, last + 1)
-    if start <= CODE_POINT_MAX:
-        found.append((start, CODE_POINT_MAX))
-    return tuple(found)
+class _Parser:
+    """Recursive descent. Flags hold from where they are set to the end of their group."""
 
-
-class _Reader:
-    def __init__(self, pattern: str) -> None:
-        self._any_case = pattern.startswith("(?i)")
+    def __init__(self, pattern: str, flags: str) -> None:
         self._pattern = pattern
-        self._at = len("(?i)") if self._any_case else 0
+        self._at = 0
+        self._flags = frozenset(flags)
+        self._depth = 0
+        self._is_quoting = False  # between \Q and \E
 
-    @property
-    def next(self) -> str:
-        return self._pattern[self._at : self._at + 1]
+    def parse(self) -> Tree:
+        tree = self._choice()
+        if self._at < len(self._pattern):
+            raise PatternError("unmatched )")
+        return tree
 
-    def _take(self, text: str) -> bool:
-        is_there = self._pattern.startswith(text, self._at)
-        self._at += len(text) if is_there else 0
-        return is_there
+    def _peek(self, token: str) -> re.Match[str] | None:
+        """The token, if it comes next. Nothing in quoted text is a token."""
+        return None if self._is_quoting else re.compile(token, re.DOTALL).match(self._pattern, self._at)
 
-    def read_choices(self) -> Item:
-        choices = [self._read_sequence()]
-        while self._take("|"):
-            choices.append(self._read_sequence())
-        if len(choices) == 1:
-            return choices[0]
-        weight = sum(item.weight for item in choices)
-        looks_ahead = any(item.looks_ahead for item in choices)
+    def _take(self, token: str) -> re.Match[str] | None:
+        match = self._peek(token)
+        if match:
+            self._at = match.end()
+        return match
 
-        def before(rest: Expression) -> Expression:
-            if not looks_ahead:
-                return then(either(*[item.before(EMPTY) for item in choices]), rest)
-            if rest != ANYTHING:
-                # What follows would have to stand in the expression once for each choice.
-                raise PatternError("a choice with a lookahead must stand at the end")
-            return either(*[item.before(rest) for item in choices])
+    def _skip_quotes(self) -> None:
+        while True:
+            if self._pattern.startswith(r"\E", self._at):
+                self._at += 2
+                self._is_quoting = False
+            elif self._take(r"\\Q"):
+                self._is_quoting = True
+            else:
+                return
 
-        return Item(before, looks_ahead, weight)
+    def _skip_ignored(self) -> None:
+        self._skip_quotes()
+        while self._take(r"\(\?#[^)]*\)") or ("x" in self._flags and self._take(r"[\t-\r ]+|#[^\n]*")):
+            self._skip_quotes()
 
-    def _read_sequence(self) -> Item:
-        items: list[Item] = []
-        while self.next and self.next not in "|)":
-            items.append(self._read_repeated())
+    def _choice(self) -> Tree:
+        options = [self._series()]
+        while self._take(r"\|"):
+            options.append(self._series())
+        return options[0] if len(options) == 1 else Choice(tuple(options))
 
-        def before(rest: Expression) -> Expression:
-            for item in reversed(items):
-                rest = item.before(rest)
-            return rest
+    def _series(self) -> Tree:
+        items: list[Tree] = []
+        self._skip_ignored()
+        while self._at < len(self._pattern) and not self._peek(r"[|)]"):
+            if flags := self._take(r"\(\?([imsxJUX]*)(?:-([imsxJUX]*))?\)"):
+                self._set_flags(flags)
+            else:
+                items.append(self._quantified(self._item()))
+            self._skip_ignored()
+        return items[0] if len(items) == 1 else Series(tuple(items))
 
-        return Item(before, any(item.looks_ahead for item in items), sum(item.weight for item in items))
+    def _set_flags(self, flags: re.Match[str]) -> None:
+        self._flags = self._flags.union(flags[1]).difference(flags[2] or "")
 
-    def _read_repeated(self) -> Item:
-        item = self._read_item()
-        while (times := self._read_times()) is not None:
-            least, most = times
-            if self._take("+"):
-                raise PatternError("possessive repetitions are not supported")
-            self._take("?")  # a lazy repetition finds the same names
-            if item.looks_ahead:
-                raise PatternError("a lookahead cannot be repeated")
-            item = _repeated(item, least, most)
+    def _quantified(self, item: Tree) -> Tree:
+        self._skip_ignored()
+        while times := self._times():
+            if self._take(r"\+"):
+                item = Atomic(Repeat(item, *times))
+            else:
+                item = Repeat(item, *times, is_lazy=bool(self._take(r"\?")) != ("U" in self._flags))
+            self._skip_ignored()
         return item
 
-    def _read_times(self) -> tuple[int, int | None] | None:
-        for sign, times in (("*", (0, None)), ("+", (1, None)), ("?", (0, 1))):
-            if self._take(sign):
-                return times
-        if self.next != "{":
-            return None
-        inside, closed, _ = self._pattern[self._at + 1 :].partition("}")
-        least, comma, most = inside.partition(",")
-        if not closed or not _is_number(least) or not (_is_number(most) or not most):
-            return None  # then it is text
-        self._at += len(inside) + 2
-        numbers = int(least), (int(most) if most else None if comma else int(least))
-        if max(numbers[0], numbers[1] or 0) > REPEATED_MAX:
-            raise PatternError(f"a number of repetitions above {REPEATED_MAX}")
-        if numbers[1] is not None and numbers[1] < numbers[0]:
+    def _times(self) -> tuple[int, int | None] | None:
+        if sign := self._take("[*+?]"):
+            return _QUANTIFIERS[sign[0]]
+        counted = self._take(_COUNTED)
+        if not counted:
+            return None  # any other brace is text
+        least = int(counted[1])
+        most = int(counted[3]) if counted[3] else None if counted[2] else least
+        if most is not None and most < least:
             raise PatternError("numbers out of order in {}")
-        return numbers
+        return least, most
 
-    def _read_item(self) -> Item:
-        if self._take("("):
-            return self._read_group()
-        if self._take("^") or self._take("\\A"):
-            return Item(lambda rest: then(START, rest))
-        if self._take("$") or self._take("\\z") or self._take("\\Z"):
-            return Item(lambda rest: then(END, rest))
-        if self.next in {"*", "+", "?"}:
-            raise PatternError("nothing to repeat")
-        ranges = self._read_characters()
-        return Item(lambda rest: then(characters(ranges), rest))
+    def _item(self) -> Tree:
+        if not self._peek(r"[\\(\[.^$*+?]"):
+            return Character(self._cased(charsets.single(self._literal())))
+        for token, reason in _UNSUPPORTED:
+            if self._peek(token):
+                raise PatternError(reason)
+        if self._peek("[*+?]"):
+            raise PatternError("nothing to repeat: for any text, write .* and not *")
+        if self._take(r"\("):
+            return self._group()
+        if special := self._take(r"[.^$]|\[\[:[<>]:\]\]|\\[" + "".join(_ESCAPED) + "]"):
+            return self._special(special[0])
+        if self._take(r"\["):
+            return Character(self._class())
+        return Character(self._named_set() or self._cased(charsets.single(self._literal())))
 
-    def _read_group(self) -> Item:
-        ahead = next((sign for sign in ("?=", "?!") if self._take(sign)), None)
-        if ahead is None and not self._take("?:") and self.next == "?":
-            raise PatternError(f"({self._pattern[self._at : self._at + 2]} is not supported")
-        inner = self.read_choices()
-        if not self._take(")"):
+    def _special(self, token: str) -> Tree:
+        is_multiline = "m" in self._flags
+        meanings: dict[str, Tree] = {
+            ".": Character(charsets.ANY) if "s" in self._flags else _ESCAPED["N"],
+            "^": syntax.LINE_START if is_multiline else syntax.START,
+            "$": syntax.LINE_END if is_multiline else syntax.LAST_LINE_END,
+            "[[:<:]]": syntax.WORD_START,
+            "[[:>:]]": syntax.WORD_END,
+        }
+        return meanings[token] if token in meanings else _ESCAPED[token[1]]
+
+    def _group(self) -> Tree:
+        outer_flags = self._flags
+        kind = self._take(r"\?(<?[=!]|>|\||P?<\w+>|'\w+')")
+        if not kind and (flags := self._take(r"\?([imsxJUX]*)(?:-([imsxJUX]*))?:")):
+            self._set_flags(flags)
+        elif not kind and self._peek(r"\?"):
+            raise PatternError(f"({self._pattern[self._at : self._at + 2]} begins no known kind of group")
+        self._depth += 1
+        if self._depth > NESTING_MAX:
+            raise PatternError(f"more than {NESTING_MAX} groups inside each other")
+        body = self._choice()
+        if not self._take(r"\)"):
             raise PatternError("missing )")
-        if ahead is None:
-            return inner
+        self._depth -= 1
+        self._flags = outer_flags
+        sign = kind[1] if kind else ""
+        if sign in ("=", "!", "<=", "<!"):
+            return Lookaround(body, is_behind=sign[0] == "<", is_negated=sign[-1] == "!")
+        return Atomic(body) if sign == ">" else body
 
-        def before(rest: Expression) -> Expression:
-            found = inner.before(ANYTHING)
-            return both(found if ahead == "?=" else differs(found), rest)
+    def _class(self) -> Charset:
+        is_negated = self._take(r"\^")
+        self._skip_quotes()
+        ranges = list(self._class_member())  # the first one may be ]
+        while not self._take(r"\]"):
+            ranges += self._class_member()
+        charset = charsets.union(ranges)
+        return charsets.complement(charset) if is_negated else charset
 
-        return Item(before, looks_ahead=True, weight=inner.weight)
+    def _class_member(self) -> Charset:
+        """A named set, a range or a character. A hyphen beside a named set is a character."""
+        if self._at == len(self._pattern):
+            raise PatternError("missing ]")
+        charset = self._posix_set() or self._named_set()
+        if charset is None:
+            first = last = self._literal()
+            self._skip_quotes()
+            if self._take(r"-(?!\]|\Z|\[:\^?[a-z]+:\]|\\[pP" + "".join(charsets.ESCAPED) + "])"):
+                self._skip_quotes()
+                last = self._literal()
+            if last < first:
+                raise PatternError("invalid range in []")
+            charset = self._cased(((first, last),))
+        self._skip_quotes()
+        return charset
 
-    def _read_characters(self) -> tuple[Range, ...]:
-        if self._take("."):
-            return without(NEWLINE)
-        if self._take("["):
-            return self._read_class()
-        return self._with_cases(self._read_one())
+    def _posix_set(self) -> Charset | None:
+        if self._peek(r"\[([.=])[^\]]*\1\]"):
+            raise PatternError("POSIX collating elements are not supported")
+        named = self._take(r"\[:(\^?)([a-zA-Z]+):\]")
+        if not named:
+            return None
+        if named[2] not in charsets.POSIX:
+            raise PatternError(f"unknown POSIX class {named[0]}")
+        charset = self._cased(charsets.POSIX[named[2]])
+        return charsets.complement(charset) if named[1] else charset
 
-    def _read_one(self) -> tuple[Range, ...]:
-        """One character, or a backslash with what it stands for."""
-        sign = self.next
+    def _named_set(self) -> Charset | None:
+        if escaped := self._take(r"\\([" + "".join(charsets.ESCAPED) + "])"):
+            return charsets.ESCAPED[escaped[1]]
+        named = self._take(r"\\([pP])(?:\{(\^?)([^}]*)\}|(.))")
+        if not named:
+            return None
+        charset = charsets.category(named[3] or named[4] or "")
+        if charset is None:
+            raise PatternError(f"{named[0]} is not supported: list the characters in a class")
+        return charsets.complement(charset) if (named[1] == "P") != bool(named[2]) else charset
+
+    def _literal(self) -> int:
+        """The code point of a character, which may be escaped."""
+        if number := self._take(r"\\x\{([0-9a-fA-F]{1,5})\}|\\x([0-9a-fA-F]{1,2})"):
+            return int(number[1] or number[2], 16)
+        if number := self._take(r"\\o\{([0-7]{1,6})\}|\\([0-7]{1,3})"):
+            return int(number[1] or number[2], 8)
+        if control := self._take(r"\\c([ -~])"):
+            return ord(control[1].upper()) ^ 0x40
+        if escaped := self._take(r"\\([0-9A-Za-z])"):
+            if escaped[1] not in _CONTROLS:
+                raise PatternError(f"{escaped[0]} is not supported")
+            return _CONTROLS[escaped[1]]
+        self._take(r"\\")
+        if self._at == len(self._pattern):
+            raise PatternError("a character is missing at the end")
         self._at += 1
-        if sign != "\\":
-            return ((ord(sign), ord(sign)),)
-        sign = self.next
-        self._at += 1
-        if sign.lower() in CLASSES and sign:
-            ranges = CLASSES[sign.lower()]
-            return ranges if sign.islower() else without(ranges)
-        if sign in CONTROLS:
-            return ((CONTROLS[sign], CONTROLS[sign]),)
-        if not sign or (sign.isascii() and sign.isalnum()):
-            raise PatternError(f"\\{sign} is not supported")
-        return ((ord(sign), ord(sign)),)
+        return ord(self._pattern[self._at - 1])
 
-    def _read_class(self) -> tuple[Range, ...]:
-        is_negated = self._take("^")
-        found: list[Range] = []
-        is_first = True
-        while is_first or self.next != "]":
-            if not self.next:
-                raise PatternError("missing ]")
-            if self._pattern.startswith(("[:", "[.", "[="), self._at):
-                raise PatternError("named classes are not supported")
-            is_first = False
-            one = self._read_one()
-            is_range = self.next == "-" and self._pattern[self._at + 1 : self._at + 2] not in {"", "]"}
-            if is_range:
-                self._at += 1
-                other = self._read_one()
-                if len(one) > 1 or len(other) > 1 or other[0][0] < one[0][0]:
-                    raise PatternError("invalid range in []")
-                one = ((one[0][0], other[0][0]),)
-            found += one
-        self._at += 1
-        ranges = self._with_cases(tuple(found))
-        return without(ranges) if is_negated else ranges
-
-    def _with_cases(self, ranges: tuple[Range, ...]) -> tuple[Range, ...]:
-        if not self._any_case:
-            return ranges
-        found = list(ranges)
-        for first, last in ranges:
-            for low, high, gap in ((0x41, 0x5A, CASE_GAP), (0x61, 0x7A, -CASE_GAP)):
-                if max(first, low) <= min(last, high):
-                    found.append((max(first, low) + gap, min(last, high) + gap))
-        return tuple(found)
-
-
-def _is_number(text: str) -> bool:
-    return text.isascii() and text.isdigit()
-
-
-def _repeated(item: Item, least: int, most: int | None) -> Item:
-    weight = item.weight * max(least, most or 0, 1)
-    if weight > REPEATED_MAX:
-        raise PatternError("its repetitions are too long")
-
-    def before(rest: Expression) -> Expression:
-        one = item.before(EMPTY)
-        if most is None:
-            optional = repeat(one)
-        else:
-            optional = EMPTY
-            for _ in range(most - least):
-                optional = either(EMPTY, then(one, optional))
-        for _ in range(least):
-            optional = then(one, optional)
-        return then(optional, rest)
-
-    return Item(before, weight=weight)
+    def _cased(self, charset: Charset) -> Charset:
+        return charsets.with_both_cases(charset) if "i" in self._flags else charset

@@ -1,0 +1,84 @@
+"""Sets of characters in patterns, as ranges of code points. Named sets and case know ASCII only, as in RabbitMQ."""
+
+import unicodedata
+from collections.abc import Iterable
+from typing import Final
+
+Charset = tuple[tuple[int, int], ...]
+"""The first and the last code point of each range: ascending, and no two of them touch."""
+
+CODE_POINT_MAX: Final = 0x10FFFF
+ANY: Final[Charset] = ((0, CODE_POINT_MAX),)
+_CASE_GAP: Final = ord("a") - ord("A")
+
+
+def union(ranges: Iterable[tuple[int, int]]) -> Charset:
+    """All characters of these ranges."""
+    merged: list[tuple[int, int]] = []
+    for first, last in sorted(ranges):
+        if merged and first <= merged[-1][1] + 1:
+            merged[-1] = (merged[-1][0], max(last, merged[-1][1]))
+        else:
+            merged.append((first, last))
+    return tuple(merged)
+
+
+def complement(charset: Charset) -> Charset:
+    """All other characters."""
+    firsts = [0, *[last + 1 for _, last in charset]]
+    lasts = [*[first - 1 for first, _ in charset], CODE_POINT_MAX]
+    return tuple([(first, last) for first, last in zip(firsts, lasts, strict=True) if first <= last])
+
+
+def single(code_point: int) -> Charset:
+    """One character."""
+    return ((code_point, code_point),)
+
+
+def with_both_cases(charset: Charset) -> Charset:
+    """The set, and the other case of each letter in it."""
+    ranges = list(charset)
+    for first, last in charset:
+        for low, high, gap in ((ord("A"), ord("Z"), _CASE_GAP), (ord("a"), ord("z"), -_CASE_GAP)):
+            if max(first, low) <= min(last, high):
+                ranges.append((max(first, low) + gap, min(last, high) + gap))
+    return union(ranges)
+
+
+def category(name: str) -> Charset | None:
+    """The ASCII characters of a general category of Unicode, such as all letters (L). None: it has none."""
+    codes = [code for code in range(128) if name and unicodedata.category(chr(code)).startswith(name)]
+    return union([(code, code) for code in codes]) or None
+
+
+def _between(*pairs: str) -> Charset:
+    return union([(ord(pair[0]), ord(pair[-1])) for pair in pairs])
+
+
+NEWLINE: Final = _between("\n")
+POSIX: Final = {
+    "alnum": _between("09", "AZ", "az"),
+    "alpha": _between("AZ", "az"),
+    "ascii": _between("\x00\x7f"),
+    "blank": _between(" ", "\t"),
+    "cntrl": _between("\x00\x1f", "\x7f"),
+    "digit": _between("09"),
+    "graph": _between("!~"),
+    "lower": _between("az"),
+    "print": _between(" ~"),
+    "punct": _between("!/", ":@", "[`", "{~"),
+    "space": _between("\t\r", " "),
+    "upper": _between("AZ"),
+    "word": _between("09", "AZ", "_", "az"),
+    "xdigit": _between("09", "AF", "af"),
+}
+"""By the name in `[[:name:]]`."""
+_ESCAPED: Final = {
+    "d": POSIX["digit"],
+    "h": POSIX["blank"],
+    "s": POSIX["space"],
+    "v": _between("\n\r"),
+    "w": POSIX["word"],
+}
+ESCAPED: Final = _ESCAPED | {letter.upper(): complement(charset) for letter, charset in _ESCAPED.items()}
+"""By the letter behind the backslash."""

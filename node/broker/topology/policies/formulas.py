@@ -1,0 +1,67 @@
+"""Boolean formulas as reduced, ordered binary decision diagrams: equivalent formulas are the same number."""
+
+from collections.abc import Callable
+from typing import Final
+
+Formula = int
+FALSE: Final[Formula] = 0
+TRUE: Final[Formula] = 1
+
+
+class Formulas:
+    """Variables are numbers from 0 on, and the highest one is tested first.
+
+    Args:
+        spend: is called for each step of work, and may raise to end it.
+
+    Attributes:
+        nodes: for each formula its first variable, and what is left if that is true, and if it is false.
+        tags: for each formula, the bits of all its variables.
+    """
+
+    def __init__(self, spend: Callable[[], None]) -> None:
+        self.nodes: list[tuple[int, Formula, Formula]] = [(-1, FALSE, FALSE), (-1, TRUE, TRUE)]
+        self.tags = [0, 0]
+        self._spend = spend
+        self._variable_tags: list[int] = []
+        self._numbers: dict[tuple[int, Formula, Formula], Formula] = {}
+        self._chosen: dict[tuple[Formula, Formula, Formula], Formula] = {}
+
+    def new_variable(self, tag: int) -> Formula:
+        """The formula that is true if the next variable is. Args: tag: any bits."""
+        self._variable_tags.append(tag)
+        return self._node(len(self._variable_tags) - 1, TRUE, FALSE)
+
+    def choose(self, condition: Formula, then: Formula, otherwise: Formula) -> Formula:
+        """If-then-else, of which AND, OR and NOT are special cases."""
+        if condition == TRUE or then == otherwise:
+            return then
+        if condition == FALSE:
+            return otherwise
+        if then == TRUE and otherwise == FALSE:
+            return condition
+        key = (condition, then, otherwise)
+        if key not in self._chosen:
+            self._spend()
+            first = max(self.nodes[condition][0], self.nodes[then][0], self.nodes[otherwise][0])
+            a, b, c = [self.nodes[each] if self.nodes[each][0] == first else (0, each, each) for each in key]
+            self._chosen[key] = self._node(
+                first, self.choose(a[1], b[1], c[1]), self.choose(a[2], b[2], c[2])
+            )
+        return self._chosen[key]
+
+    def holds_without_variables(self, formula: Formula) -> bool:
+        """Whether it is true if all variables are false."""
+        while formula > TRUE:
+            formula = self.nodes[formula][2]
+        return formula == TRUE
+
+    def _node(self, variable: int, if_true: Formula, if_false: Formula) -> Formula:
+        if if_true == if_false:
+            return if_true
+        node = (variable, if_true, if_false)
+        if node not in self._numbers:
+            self._numbers[node] = len(self.nodes)
+            self.nodes.append(node)
+            self.tags.append(self._variable_tags[variable] | self.tags[if_true] | self.tags[if_false])
+        return self._numbers[node]

@@ -1,0 +1,130 @@
+"""Makes a graph of a syntax tree: a nondeterministic automaton (after Thompson) with assertions.
+
+The pattern, each lookaround and each atomic group ends in a `Goal` of its own. Nodes are equal only to themselves.
+"""
+
+from dataclasses import dataclass
+from typing import Final, TypeAlias
+
+from node.broker.topology.policies import syntax
+from node.broker.topology.policies.charsets import ANY, Charset
+from node.broker.topology.policies.syntax import PatternError, Tree
+
+SIZE_MAX: Final = 5000
+"""Parts of a pattern, with its counted repetitions written out."""
+
+
+@dataclass(slots=True, eq=False)
+class Goal:
+    """Args: following: where the pattern goes on behind an atomic group."""
+
+    following: "Node | None" = None
+    is_behind: bool = False
+
+
+@dataclass(slots=True, eq=False)
+class Consume:
+    """Reads one character."""
+
+    charset: Charset
+    following: "Node"
+
+
+@dataclass(slots=True, eq=False)
+class Split:
+    """Args: branches: the preferred one first; goal: the innermost one around this node."""
+
+    branches: list["Node"]
+    goal: Goal
+
+
+@dataclass(slots=True, eq=False)
+class Iterate:
+    """Begins an iteration of a loop."""
+
+    loop: Split
+    following: "Node"
+
+
+@dataclass(slots=True, eq=False)
+class LoopBack:
+    """Ends an iteration. One that has read nothing leaves the loop, as in PCRE."""
+
+    loop: Split
+    following: "Node"
+
+
+@dataclass(slots=True, eq=False)
+class Assert:
+    """Goes on if a lookaround matches here, or (`is_negated`) if it does not."""
+
+    start: "Node"
+    goal: Goal
+    is_negated: bool
+    following: "Node"
+
+
+Node: TypeAlias = Goal | Consume | Split | Iterate | LoopBack | Assert
+
+
+class Nfa:
+    """Finds a pattern anywhere in a name. Raises PatternError if it would be too large.
+
+    Attributes:
+        lookbehinds: the start and the goal of each. One that is inside another comes before it.
+        charsets: all that are read, each with a bit of its own.
+    """
+
+    def __init__(self, tree: Tree) -> None:
+        self.lookbehinds: dict[Tree, tuple[Node, Goal]] = {}
+        self.charsets: dict[Charset, int] = {}
+        self._size = 0
+        self.goal = Goal()
+        anywhere = syntax.Repeat(syntax.Character(ANY), 0, None)
+        self.start = self._build(syntax.Series((anywhere, tree)), self.goal, self.goal)
+
+    def _build(self, tree: Tree, following: Node, goal: Goal) -> Node:
+        self._size += 1
+        if self._size > SIZE_MAX:
+            raise PatternError("its repetitions are too long")
+        match tree:
+            case syntax.Character(charset):
+                self.charsets.setdefault(charset, 1 << len(self.charsets))
+                return Consume(charset, following)
+            case syntax.Series(items):
+                for item in reversed(items):
+                    following = self._build(item, following, goal)
+                return following
+            case syntax.Choice(options):
+                return Split([self._build(option, following, goal) for option in options], goal)
+            case syntax.Repeat():
+                return self._repeat(tree, following, goal)
+            case syntax.Atomic(body):
+                end = Goal(following)
+                return self._build(body, end, end)
+            case syntax.Lookaround():
+                return Assert(*self._lookaround(tree), tree.is_negated, following)
+
+    def _lookaround(self, tree: syntax.Lookaround) -> tuple[Node, Goal]:
+        if tree.is_behind and tree.body in self.lookbehinds:
+            return self.lookbehinds[tree.body]
+        goal = Goal(is_behind=tree.is_behind)
+        start = self._build(tree.body, goal, goal)
+        if tree.is_behind:
+            self.lookbehinds[tree.body] = (start, goal)
+        return start, goal
+
+    def _repeat(self, tree: syntax.Repeat, following: Node, goal: Goal) -> Node:
+        def ordered(more: Node) -> list[Node]:
+            return [following, more] if tree.is_lazy else [more, following]
+
+        start = following
+        if tree.most is None:
+            start = loop = Split([], goal)
+            loop.branches = ordered(Iterate(loop, self._build(tree.body, LoopBack(loop, following), goal)))
+        else:
+            for _ in range(tree.most - tree.least):
+                start = Split(ordered(self._build(tree.body, start, goal)), goal)
+        for _ in range(tree.least):
+            start = self._build(tree.body, start, goal)
+        return start
