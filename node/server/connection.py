@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, cast
 from node.addresses import Address
 from node.callers import is_loopback
 from node.server.octets import Octets
+from node.session.ports import NO_SOCKET, LocalEnd
 
 if TYPE_CHECKING:
     from node.server.listener import Listener
@@ -32,7 +33,7 @@ class ClientSocket(asyncio.Protocol):
 
     __slots__ = (
         "_is_behind", "_is_ending", "_listener", "_read_bytes", "_read_s", "_received", "_sent", "_transport",
-        "_waiting", "conn", "is_paused", "name", "peer",
+        "_waiting", "conn", "is_paused", "local", "name", "peer",
     )  # fmt: skip
 
     def __init__(self, listener: "Listener", conn: int) -> None:
@@ -47,6 +48,7 @@ class ClientSocket(asyncio.Protocol):
         self._waiting: asyncio.TimerHandle | None = None  # runs until the client closes its side, too
         self.conn = conn
         self.peer = ""  # address and port of the client
+        self.local = NO_SOCKET
         self.name = ""  # of the connection, as people are shown it; "": the client is this node
         self.is_paused = False
 
@@ -59,7 +61,9 @@ class ClientSocket(asyncio.Protocol):
         self.peer = str(Address(*peer[:2]))
         own = transport.get_extra_info("sockname")
         if own and peer[1]:
-            self.name = f"{self.peer} -> {Address(*own[:2])}"
+            tls = transport.get_extra_info("ssl_object")
+            self.local = LocalEnd(Address(*own[:2]), *((tls.version(), tls.cipher()[0]) if tls else ()))
+            self.name = f"{self.peer} -> {self.local.address}"
         self._listener.opened(
             self,
             self.peer,

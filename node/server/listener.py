@@ -15,6 +15,7 @@ from node.session.ports import (
     CheckLogin,
     Close,
     Cut,
+    EventsDropped,
     Fault,
     LoginRefused,
     Output,
@@ -89,7 +90,12 @@ class Listener:
             return
         self._sockets[client.conn] = client
         self._frontend.connect(
-            AmqpSession, client.conn, peer, loopback=loopback, certified_user=certified_user
+            AmqpSession,
+            client.conn,
+            peer,
+            loopback=loopback,
+            certified_user=certified_user,
+            local=client.local,
         )
 
     def received(self, conn: int, data: bytes) -> None:
@@ -140,6 +146,13 @@ class Listener:
                 continue
             if isinstance(output, CheckLogin):
                 self._check_login(output)
+                continue
+            if isinstance(output, EventsDropped):
+                logger.warning(
+                    "%d events of amq.rabbitmq.event are dropped: their queues did not store them in time, or a node "
+                    "is low on disk or memory",
+                    output.events,
+                )
                 continue
             if isinstance(output, Fault):
                 logger.error("a client's connection ends by a fault of this node", exc_info=output.error)

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Literal, Protocol
 
 from node.limits import NEVER_MS
 from node.session.bounds.unread import AHEAD_BYTES_MAX
+from node.session.ports import NO_SOCKET
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -63,6 +64,7 @@ class ClientSession(ABC):
 
     Attributes:
         id: the id of this session in the groups. It owns the exclusive queues of the client.
+        local: the node's end of its socket.
         grant: what the token of the client allows; None: it has none, and the metadata say what its user may do.
         ended: True: all further events of the client are ignored.
         handed_bytes: all bytes that the client has ever handed in.
@@ -85,10 +87,39 @@ class ClientSession(ABC):
     """
 
     __slots__ = (
-        "_asked_bytes", "begun_bytes", "came_bytes", "conn", "connected_ms", "core", "ended", "grant", "handed_bytes",
-        "id", "is_loopback", "kept_bytes", "look_ms", "may_own", "node", "peer", "pending_bytes", "plans", "read_ms",
-        "rests", "room_bytes", "shared", "slowed_until_ms", "stalled", "streak", "throttle", "tickets", "traffic",
-        "unread_bytes", "user", "vhost", "writable",
+        "_asked_bytes",
+        "begun_bytes",
+        "came_bytes",
+        "conn",
+        "connected_ms",
+        "core",
+        "ended",
+        "grant",
+        "handed_bytes",
+        "id",
+        "is_loopback",
+        "kept_bytes",
+        "local",
+        "look_ms",
+        "may_own",
+        "node",
+        "peer",
+        "pending_bytes",
+        "plans",
+        "read_ms",
+        "rests",
+        "room_bytes",
+        "shared",
+        "slowed_until_ms",
+        "stalled",
+        "streak",
+        "throttle",
+        "tickets",
+        "traffic",
+        "unread_bytes",
+        "user",
+        "vhost",
+        "writable",
     )  # fmt: skip
 
     def __init__(
@@ -100,6 +131,7 @@ class ClientSession(ABC):
         self.conn = conn
         self.core = self._make_core(shared.options, certified_user)
         self.peer = peer
+        self.local = NO_SOCKET
         self.is_loopback = is_loopback
         self.id = shared.node.next_id()
         self.user = ""

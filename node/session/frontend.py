@@ -11,15 +11,17 @@ from typing import TYPE_CHECKING
 
 from cluster.types import METADATA_GROUP, memory_of
 from node.broker.effects import AskedBack, Cancelled, Deliver, Probed, Refused, Reply, Rewound
+from node.broker.events import INTERNAL_USER
 from node.broker.queues import commands
-from node.broker.topology.news import LimitsChanged, QueueDeleted, UserChanged, VhostDeleted
+from node.broker.topology.news import LimitsChanged, QueueDeleted, RowsChanged, UserChanged, VhostDeleted
 from node.broker.topology.records import Scope
 from node.errors import ConnectionForced, InternalError
 from node.session.bounds.holdings import Holdings
 from node.session.entries import count_open
+from node.session.events import OnBehalf
 from node.session.grant import Identity
 from node.session.letters import Outlets
-from node.session.ports import Close, NodePort, Output, Write
+from node.session.ports import NO_SOCKET, Close, LocalEnd, NodePort, Output, Write
 from node.session.shared import SessionOptions, Shared
 
 if TYPE_CHECKING:
@@ -64,6 +66,7 @@ class Frontend:
         *,
         loopback: bool,
         certified_user: str | None = None,
+        local: LocalEnd = NO_SOCKET,
     ) -> None:
         """Begin a session for a new socket.
 
@@ -73,10 +76,12 @@ class Frontend:
             peer: address of the client, for the log.
             loopback: True: the client is on this host.
             certified_user: whom the client's certificate names; "": it has shown none; None: it speaks without TLS.
+            local: the node's end of the socket.
         """
         session = self._sessions[conn] = speaks(
             self._shared, conn, peer=peer, is_loopback=loopback, certified_user=certified_user
         )
+        session.local = local
         if self._is_cut_off and not session.is_inner:
             # Before the handshake: some clients take an end during the login for a wrong password, and give up.
             self.disconnect(conn)
@@ -128,9 +133,20 @@ class Frontend:
         """Where clients wait until the metadata is current; others can do so, too."""
         return self._shared.catch_up
 
-    def ask(self, waiter: "Waiter", group: int, command: "Callable[[int], commands.Parts]") -> None:
-        """Submit a command that no client has asked for. `command` makes it, from the ticket of its reply."""
-        ticket = self._shared.tickets.issue(waiter, group, has_deadline=True)
+    def ask(
+        self,
+        waiter: "Waiter",
+        group: int,
+        command: "Callable[[int], commands.Parts]",
+        user: str = INTERNAL_USER,
+    ) -> None:
+        """Submit a command that no client has asked for.
+
+        Args:
+            command: makes it, from the ticket of its reply.
+            user: who wants it. Events name this user.
+        """
+        ticket = self._shared.tickets.issue(OnBehalf(waiter, user), group, has_deadline=True)
         self._node.submit(group, command(ticket))
 
     def ask_queue(self, waiter: "Waiter", group: int, uid: int) -> None:
@@ -147,6 +163,7 @@ class Frontend:
         for ticket in getting:
             self._shared.tickets.answer(ticket, None)
         self._shared.timers.tick()
+        self._shared.events.tick()
         self._shared.ledger.tick(self._node.now_ms(), self._node.topology)
 
     def login_result(self, conn: int, answer: Identity | str) -> None:
@@ -159,6 +176,10 @@ class Frontend:
         """Stop reading from publishers, because a node is short of something. None: read from them again."""
         self._shared.pressure.is_low_on_memory = is_low_on_memory
         self._shared.pressure.set_shortage(reason)
+
+    def set_alarms(self, *, disk: bool, memory: bool) -> None:
+        """Note which alarms this node itself has. Each change is an event."""
+        self._shared.events.set_alarms(disk=disk, memory=memory)
 
     def set_cut_off(self, *, is_cut_off: bool) -> None:
         """While the node is cut off from its cluster, it has no clients: they are closed with 320, or refused."""
@@ -371,6 +392,8 @@ class Frontend:
     def _on_topology(self, effect: object) -> None:
         if isinstance(effect, QueueDeleted):
             self._shared.ensured.pop(effect.record.uid, None)
+        elif isinstance(effect, RowsChanged):
+            self._shared.events.on_rows_changed(effect)
         elif isinstance(effect, VhostDeleted):
             gone = [session for session in self._sessions.values() if session.vhost == effect.name]
             self._force(gone, f"vhost '{effect.name}' is deleted")

@@ -10,6 +10,8 @@ sessions ask such a group for its queues (`ask_queue`), and wait for the data of
 
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
+from node.addresses import Address
+
 if TYPE_CHECKING:
     from node.broker.topology.machine import TopologyMachine
     from node.errors import InternalError
@@ -21,6 +23,10 @@ class NodePort(Protocol):
     @property
     def node_id(self) -> int:
         """The id of this node. It is the origin of all commands that are submitted here."""
+
+    @property
+    def node_name(self) -> str:
+        """The name of this node, for texts."""
 
     @property
     def topology(self) -> "TopologyMachine":
@@ -38,6 +44,9 @@ class NodePort(Protocol):
 
     def has_group(self, group: int) -> bool:
         """Whether there is such a group. Ask this if the number comes from a client, who may have made it up."""
+
+    def leads(self, group: int) -> bool:
+        """Whether this node leads the group now."""
 
     def has_version(self, group: int, version: int) -> bool:
         """Whether a group has come to a version (`node.broker.version`).
@@ -108,6 +117,17 @@ class NodePort(Protocol):
 
     def draw(self, size_bytes: int) -> bytes:
         """Return unpredictable bytes, for names that the server makes."""
+
+
+class LocalEnd(NamedTuple):
+    """The node's end of a client's socket: the address that the client has called, and its TLS, if it has any."""
+
+    address: Address = Address("", 0)
+    tls_version: str = ""
+    tls_cipher: str = ""
+
+
+NO_SOCKET = LocalEnd()
 
 
 class Write(NamedTuple):
@@ -184,4 +204,13 @@ class LoginRefused(NamedTuple):
     reason: str
 
 
-Output = Write | Close | Cut | PauseReading | ResumeReading | CheckLogin | Fault | LoginRefused
+class EventsDropped(NamedTuple):
+    """Events for `amq.rabbitmq.event` were dropped. Write their number to the log. It concerns no connection."""
+
+    events: int
+    conn: int = 0
+
+
+Output = (
+    Write | Close | Cut | PauseReading | ResumeReading | CheckLogin | Fault | LoginRefused | EventsDropped
+)

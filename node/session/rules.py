@@ -6,7 +6,6 @@ from node.broker.queues import commands
 from node.broker.topology.records import QueueRecord
 from node.broker.version import Behaviour
 from node.session.grant import Identity
-from node.session.shared import ENSURED_MAX
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -16,6 +15,9 @@ if TYPE_CHECKING:
     from node.session.client import ClientSession
     from node.session.ports import NodePort
     from node.session.shared import Shared
+
+ENSURED_MAX = 65536
+"""A node remembers for so many queues that it has told their groups of them. If there are more, it forgets all."""
 
 
 def check_access(session: "ClientSession", action: str, kind: str, name: str) -> None:

@@ -12,6 +12,7 @@ from node.session.bounds.throttle import Throttles
 from node.session.bounds.unread import Unread
 from node.session.delivery.consumer import Consumers
 from node.session.delivery.locator import Locator
+from node.session.events import EventPublisher
 from node.session.opening import CatchUp
 from node.session.ports import NodePort, Output
 from node.session.publishing.lags import Lags
@@ -23,9 +24,6 @@ from node.session.traffic import Ledger
 if TYPE_CHECKING:
     from node.amqp import AmqpOptions
     from node.session.client import ClientSession
-
-ENSURED_MAX = 65536
-"""A node remembers for so many queues that it has told their groups of them. If there are more, it forgets all."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -59,9 +57,30 @@ class Shared:
     """See the module. A node has one object of this class."""
 
     __slots__ = (
-        "_lent", "_plans", "catch_up", "channel_counts", "consumers", "dirty", "ensured", "getting", "lags", "ledger",
-        "locator", "node", "options", "outputs", "own_memory", "pressure", "room", "sessions", "stalled", "throttles",
-        "tickets", "timers", "unread",
+        "_lent",
+        "_plans",
+        "catch_up",
+        "channel_counts",
+        "consumers",
+        "dirty",
+        "ensured",
+        "events",
+        "getting",
+        "lags",
+        "ledger",
+        "locator",
+        "node",
+        "options",
+        "outputs",
+        "own_memory",
+        "pressure",
+        "room",
+        "sessions",
+        "stalled",
+        "throttles",
+        "tickets",
+        "timers",
+        "unread",
     )  # fmt: skip
 
     def __init__(self, options: SessionOptions, node: NodePort) -> None:
@@ -88,6 +107,7 @@ class Shared:
         self.stalled: dict[int, ClientSession] = {}  # connections whose deliveries go on in the next turn
         self.unread = Unread(options.room_bytes_max, self.stalled, self.outputs, self.timers)
         self.ensured: dict[int, None] = {}  # uids for which this node has submitted create_queue
+        self.events = EventPublisher(self)
         self._plans: dict[tuple[str, str], Plans] = {}  # by vhost and user; there are few of both
         self._lent: dict[int, Plans] = {}  # of the connections with a token
 

@@ -64,6 +64,11 @@ class Tickets:
         if found is not None:
             found[0].answered(value)
 
+    def waiter(self, ticket: int) -> Waiter | None:
+        """Who waits for a ticket. None: it is not open."""
+        found = self._open.get(ticket)
+        return found[0] if found is not None else None
+
     def drop(self, ticket: int) -> None:
         """Forget a ticket, because nobody wants the answer any more."""
         self._open.pop(ticket, None)

@@ -32,7 +32,7 @@ class Recorder:
         self.received = bytearray()
         self.unread_bytes: list[int] = []
 
-    def connect(self, _speaks: object, conn: int, peer: str, *, loopback: bool, certified_user: str) -> None:
+    def connect(self, _speaks: object, conn: int, peer: str, *, loopback: bool, **_socket: object) -> None:
         self.calls.append(("connect", conn, peer.rpartition(":")[0], loopback))
 
     def receive(self, conn: int, data: bytes) -> None:

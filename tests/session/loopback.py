@@ -20,7 +20,17 @@ from node.session.amqp.session import AmqpSession
 from node.session.bounds.unread import AHEAD_BYTES_MAX
 from node.session.frontend import Frontend
 from node.session.grant import Identity
-from node.session.ports import WRONG, CheckLogin, Close, Cut, Fault, PauseReading, ResumeReading, Write
+from node.session.ports import (
+    WRONG,
+    CheckLogin,
+    Close,
+    Cut,
+    EventsDropped,
+    Fault,
+    PauseReading,
+    ResumeReading,
+    Write,
+)
 from node.session.shared import SessionOptions
 from tests.session.client import Client
 
@@ -35,6 +45,9 @@ class Loopback:
 
     def __init__(self, **bounds: Any) -> None:
         self.node_id = NODE
+        self.node_name = "n1"
+        self.is_leader = True
+        self.dropped_events: list[int] = []  # for the log
         self.topology = TopologyMachine(NODE)
         self.machines: dict[int, QueueMachine] = {group: QueueMachine(NODE) for group in range(1, SHARDS + 1)}
         self.machines[MEMORY_GROUP + NODE] = MemoryQueueMachine(NODE)
@@ -70,6 +83,10 @@ class Loopback:
     def has_group(self, group: int) -> bool:
         """Two nodes and the shards."""
         return group in {METADATA_GROUP, MEMORY_GROUP + OTHER_NODE, *self.machines}
+
+    def leads(self, group: int) -> bool:
+        """All groups, or none."""
+        return self.is_leader
 
     def has_version(self, group: int, version: int) -> bool:
         """Whether the local replica has come so far."""
@@ -269,6 +286,9 @@ class Loopback:
     def _output(self) -> bool:
         outputs = self.frontend.take_output()
         for output in outputs:
+            if isinstance(output, EventsDropped):
+                self.dropped_events.append(output.events)
+                continue
             client = self.clients.get(output.conn)
             assert client is not None, f"{output} for a socket that is gone"
             match output:

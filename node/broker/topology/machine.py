@@ -16,6 +16,7 @@ from typing import Any
 from cluster.machine import Meta, Row
 from cluster.types import memory_of
 from node.broker.effects import Reply
+from node.broker.events import EVENT_EXCHANGE, EVENT_VHOST
 from node.broker.queue_arguments import settings_of
 from node.broker.topology.accounts.limits import QUEUES, is_reached, too_many_queues
 from node.broker.topology.arguments import (
@@ -32,14 +33,14 @@ from node.broker.topology.arguments import (
 from node.broker.topology.changes import ChangeKind, are_sound, decode_commands
 from node.broker.topology.exchanges.exchange_type import ExchangeType
 from node.broker.topology.graph import ExchangeNode, QueueNode
-from node.broker.topology.news import ExchangeDeclared, QueueDeclared, QueueEnd
+from node.broker.topology.news import ExchangeDeclared, QueueDeclared, QueueEnd, RowsChanged
 from node.broker.topology.passwords import GUEST_HASH, GUEST_SALT
 from node.broker.topology.policies.machine import PoliciesMachine
 from node.broker.topology.policies.rules import Governed
 from node.broker.topology.records import ExchangeRecord, Owner, QueueRecord, Scope
 from node.broker.topology.vhost import Vhost
 from node.broker.values import decode_table, encode_table
-from node.broker.version import NEWEST
+from node.broker.version import NEWEST, Behaviour
 from node.errors import AccessRefused, AmqpError, NotFound, PreconditionFailed
 
 RESERVED_PREFIX = "amq."
@@ -56,6 +57,8 @@ METHODS: dict[int, tuple[int, int]] = {
     ChangeKind.UNBIND_QUEUE: (50, 50),
 }
 """Class and method that an error names, for the commands that a client's method asks for."""
+_BINDS = (ChangeKind.BIND_QUEUE, ChangeKind.BIND_EXCHANGE)
+"""These may make the first binding of the event exchange, which is an event itself."""
 
 
 class TopologyMachine(PoliciesMachine):
@@ -117,22 +120,28 @@ class TopologyMachine(PoliciesMachine):
         is_local = meta.origin == self._local_node
         self._effects = []
         for kind, (ticket, *fields) in decode_commands(data, offset):
+            if is_local and (kind in _BINDS or self.has_event_bindings):
+                self._rows.journal = []
             try:
                 value = self._handlers[kind](meta, *fields)
             except AmqpError as error:
                 error.class_id, error.method_id = METHODS.get(kind, (0, 0))
                 value = error.with_traceback(None)
+            self._close_journal(meta, ticket)
             if ticket and is_local:
                 self._effects.append(Reply(ticket, value))
         return self._take_effects()
 
     def origin_gone(self, meta: Meta) -> list[Any]:
         """End all sessions of `meta.origin`."""
+        if self.has_event_bindings:
+            self._rows.journal = []
         sessions = self._owned.get(meta.origin, {})
         for node in [node for owned in sessions.values() for node in owned.values()]:
             self._end_queue(node, QueueEnd.ORIGIN_GONE)
         for session in list(self._entries.get(meta.origin, {})):
             self._drop_entry(Owner(meta.origin, session))
+        self._close_journal(meta, 0, is_everywhere=True)
         return self._take_effects()
 
     def serves(self) -> bool:
@@ -160,6 +169,17 @@ class TopologyMachine(PoliciesMachine):
         if not self._restore(rows):
             self._form()
 
+    @property
+    def has_event_bindings(self) -> bool:
+        """Whether anything is bound to the event exchange. If not, nobody makes events."""
+        host = self._vhosts.get(EVENT_VHOST)
+        return host is not None and bool(host.exchanges[EVENT_EXCHANGE].outgoing)
+
+    def _close_journal(self, meta: Meta, ticket: int, *, is_everywhere: bool = False) -> None:
+        rows, self._rows.journal = self._rows.journal, None
+        if rows and self.has_event_bindings:
+            self._effects.append(RowsChanged(rows, ticket, meta.ts, is_everywhere))
+
     def _take_effects(self) -> list[Any]:
         effects, self._effects = self._effects, []
         return effects
@@ -172,6 +192,18 @@ class TopologyMachine(PoliciesMachine):
         self._effects = []
 
     # exchanges
+
+    def _exchange(self, host: Vhost, name: str) -> ExchangeNode | None:
+        """The exchange as commands see it. Older releases have no event exchange."""
+        if name == EVENT_EXCHANGE and self.version < Behaviour.RABBITMQ_4:
+            return None
+        return host.exchanges.get(name)
+
+    def _find_exchange(self, host: Vhost, name: str) -> ExchangeNode:
+        node = self._exchange(host, name)
+        if node is None:
+            raise NotFound(f"no {exchange_title(host.name, name)}")
+        return node
 
     def _declare_exchange(
         self,
@@ -189,7 +221,7 @@ class TopologyMachine(PoliciesMachine):
         _check_not_default(name)
         table = decode_table(arguments)
         wanted = ExchangeRecord(0, vhost, name, exchange_type, durable, auto_delete, internal, table)
-        node = host.exchanges.get(name)
+        node = self._exchange(host, name)
         if node is not None:
             check_same_exchange(node.record, wanted)
             return ExchangeDeclared(node.record, created=False)
@@ -218,7 +250,7 @@ class TopologyMachine(PoliciesMachine):
     ) -> None:
         host = self._vhost(vhost)
         _check_not_default(exchange)
-        source = _find_exchange(host, exchange)
+        source = self._find_exchange(host, exchange)
         target = host.queues.get(queue)
         if target is None:
             raise NotFound(f"no {queue_title(vhost, queue)}")
@@ -231,8 +263,8 @@ class TopologyMachine(PoliciesMachine):
         host = self._vhost(vhost)
         _check_not_default(source)
         _check_not_default(destination)
-        node = _find_exchange(host, source)
-        self._bind(meta, host, node, _find_exchange(host, destination), key, arguments)
+        node = self._find_exchange(host, source)
+        self._bind(meta, host, node, self._find_exchange(host, destination), key, arguments)
 
     def _bind(
         self,
@@ -331,13 +363,6 @@ class TopologyMachine(PoliciesMachine):
         for node in list(self._owned.get(meta.origin, {}).get(session, {}).values()):
             self._end_queue(node, QueueEnd.SESSION_CLOSED)
         self._drop_entry(Owner(meta.origin, session))
-
-
-def _find_exchange(host: Vhost, name: str) -> ExchangeNode:
-    node = host.exchanges.get(name)
-    if node is None:
-        raise NotFound(f"no {exchange_title(host.name, name)}")
-    return node
 
 
 def _unbind(host: Vhost, source: str, key: tuple[bool, str, str, bytes]) -> None:

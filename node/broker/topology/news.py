@@ -1,7 +1,8 @@
 """The effects of the metadata group: replies to sessions, and changes on which every node must act.
 
 Only the node that submitted a command gets its `effects.Reply`. The value of the reply is a result below, None, or an
-AmqpError that is not raised. Every node gets the other effects, in the order in which the changes happened.
+AmqpError that is not raised. The same holds for `RowsChanged`. Every node gets the other effects, in the order in
+which the changes happened.
 """
 
 from enum import Enum
@@ -9,6 +10,7 @@ from typing import NamedTuple
 
 from node.broker.topology.policies.policy import Policy
 from node.broker.topology.records import ExchangeRecord, QueueRecord, Scope
+from node.broker.topology.rows import RowChange
 
 
 class QueueDeclared(NamedTuple):
@@ -75,3 +77,18 @@ class UserChanged(NamedTuple):
 
     name: str
     deleted: bool
+
+
+class RowsChanged(NamedTuple):
+    """What a command has changed, while something is bound to the event exchange. It comes before the reply.
+
+    Args:
+        ticket: of the command; 0: it has none.
+        time_ms: of its log entry.
+        is_everywhere: the end of a node has caused the changes, and every node gets this effect.
+    """
+
+    rows: list[RowChange]
+    ticket: int
+    time_ms: int
+    is_everywhere: bool = False

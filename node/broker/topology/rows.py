@@ -107,6 +107,14 @@ class OnlineRow(NamedTuple):
     arguments: bytes
 
 
+class RowChange(NamedTuple):
+    """An object as it was and as it is. None: it is new, or it is gone."""
+
+    kind: RowKind
+    old: Any
+    new: Any
+
+
 FORMAT_VERSION = 1
 _UID_MASK = (1 << 64) - 1
 
@@ -192,24 +200,32 @@ class TopologyRows:
     `_things` has them in the order of their uids, which is the same on all replicas. `_changed` has the keys of changed
     objects, and says whether the store has a row for them. An object that came and went since the last checkpoint is
     not in it, because it may take hours until the next checkpoint.
+
+    Attributes:
+        journal: gets each change, for the events (events.py). None: nobody wants them.
     """
 
-    __slots__ = ("_changed", "_things")
+    __slots__ = ("_changed", "_things", "journal")
 
     def __init__(self) -> None:
         self._things: dict[int, Any] = {}
         self._changed: dict[int, bool] = {}
+        self.journal: list[RowChange] | None = None
 
     def put(self, table: RowKind, uid: int, thing: Any) -> None:
         """Save an object, or its new value."""
         key = table << 64 | uid
+        if self.journal is not None:
+            self.journal.append(RowChange(table, self._things.get(key), thing))
         self._changed.setdefault(key, key in self._things)
         self._things[key] = thing
 
     def drop(self, table: RowKind, uid: int) -> None:
         """Remove an object."""
         key = table << 64 | uid
-        del self._things[key]
+        thing = self._things.pop(key)
+        if self.journal is not None:
+            self.journal.append(RowChange(table, thing, None))
         if self._changed.get(key, True):
             self._changed[key] = True
         else:

@@ -6,6 +6,7 @@ for what it touches. For example, it takes longer to delete a queue if the queue
 
 from collections.abc import Collection, Iterable, Sequence
 
+from node.broker.events import EVENT_EXCHANGE, EVENT_VHOST
 from node.broker.topology.graph import IMPLIED, Binding, ExchangeNode, QueueNode
 from node.broker.topology.message import Message
 from node.broker.topology.policies.definition import ALTERNATE
@@ -72,6 +73,11 @@ class Vhost:
             governed = Governed(self.rules, "exchange", exchange)
             self.exchanges[exchange] = ExchangeNode(
                 ExchangeRecord(0, name, exchange, kind, governed=governed)
+            )
+        if name == EVENT_VHOST:
+            # No policy governs it: an alternate exchange would show events to users who may not read them.
+            self.exchanges[EVENT_EXCHANGE] = ExchangeNode(
+                ExchangeRecord(0, name, EVENT_EXCHANGE, "topic", internal=True)
             )
 
     @property

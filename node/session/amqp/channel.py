@@ -11,6 +11,7 @@ from cluster.ports import LostEntry
 from cluster.types import METADATA_GROUP
 from node.amqp.events import ChannelClosed, ChannelClosing, Publish, Request, Settle
 from node.errors import AmqpError, HardError, InternalError, NotFound
+from node.session.amqp.events import consumer_deleted
 from node.session.amqp.requests import start, subject_of
 from node.session.amqp.settle import settle
 from node.session.bounds.charges import EVENT_BYTES, charged_bytes
@@ -243,6 +244,7 @@ class ChannelSession(InOrder[ChannelEvent]):
         consumer.forget()
         if self.consumers.get(consumer.tag) is consumer:
             del self.consumers[consumer.tag]
+            consumer_deleted(self, consumer)
             if self.reply_consumer is not None and self.reply_consumer.tag == consumer.tag:
                 self.reply_consumer = None
 

@@ -10,6 +10,7 @@ from node.broker.queues import commands
 from node.broker.topology.permissions import resource_name
 from node.errors import AmqpNotImplemented, NotAllowed, PreconditionFailed, ResourceLocked
 from node.session.amqp import reply_queue
+from node.session.amqp.events import consumer_created
 from node.session.amqp.holder import Holder
 from node.session.amqp.lookup import find_queue, made_name, queue_name, refused
 from node.session.amqp.settle import by_consumer, go_on, let_go
@@ -111,6 +112,7 @@ def consume(channel: "ChannelSession", method: methods.BasicConsume) -> Script:
     traffic = (channel.traffic, of_queue, session.traffic)
     channel.holders[consumer.id] = Holder(group, name, traffic, method, is_single_active=is_single_active)
     session.shared.consumers.by_id[consumer.id] = consumer
+    consumer_created(channel, consumer)
     if channel.gone:  # without acks, messages that are written to nobody would be lost
         consumer.pause()
     if not method.no_wait:

@@ -30,6 +30,7 @@ from node.broker.topology.accounts.limits import CHANNELS, is_reached, too_many_
 from node.broker.topology.records import Scope
 from node.errors import AmqpError, InternalError
 from node.session import entries
+from node.session.amqp import events as client_events
 from node.session.amqp import secret
 from node.session.amqp.channel import ChannelSession
 from node.session.amqp.facts import ROWS
@@ -146,6 +147,7 @@ class AmqpSession(ClientSession):
             if self._is_from_afar():  # a token names its user only now
                 self._refuse(FROM_AFAR)
                 return
+            client_events.login_checked(self)
             self.amqp.login_accepted(self.user)
             self.receive(b"")
         self.touch()
@@ -178,6 +180,12 @@ class AmqpSession(ClientSession):
             channel.lose()
         self._finish_when_done()
 
+    def end(self) -> None:
+        """See `ClientSession`."""
+        if not self.ended and self.vhost:
+            client_events.connection_closed(self)
+        super().end()
+
     def channel_closed(self, channel: ChannelSession) -> None:
         """Forget a channel that has ended, and free what the groups hold for it."""
         if self.channels.pop(channel.id, None) is None:
@@ -186,6 +194,7 @@ class AmqpSession(ClientSession):
         self.shared.ledger.churn.channel_closed += 1
         self.shared.ledger.publishers -= channel.traffic.publish > 0
         self.free(channel, is_awaited=False)
+        client_events.channel_closed(channel)
         self._finish_when_done()
 
     def free(self, channel: ChannelSession, *, is_awaited: bool) -> None:
@@ -201,6 +210,7 @@ class AmqpSession(ClientSession):
         leaving: dict[int, list[bytes]] = {}  # by group
         for consumer in channel.consumers.values():
             consumer.forget()
+            client_events.consumer_deleted(channel, consumer)
             leaving.setdefault(consumer.group, []).extend(consumer.leaving())
         channel.consumers.clear()
         # These come last, because a request that has no answer yet may get messages that the consumers give back.
@@ -288,6 +298,7 @@ class AmqpSession(ClientSession):
         self.channels[opened.id] = opened
         self.shared.count_channel(self.user, 1)
         self.shared.ledger.churn.channel_created += 1
+        client_events.channel_created(opened)
         opened.open(event.before.session if event.before is not None else None)
 
     def _set_timer(self) -> None:
@@ -307,6 +318,7 @@ class AmqpSession(ClientSession):
 
     def _refuse(self, reason: str) -> None:
         self.shared.outputs.append(LoginRefused(self.conn, self.user, reason))
+        client_events.login_checked(self, reason)
         self.amqp.login_refused()
         self.touch()
         self._set_timer()
@@ -337,6 +349,7 @@ class AmqpSession(ClientSession):
         self.plans = self.shared.plans_of(self)
         self.traffic = self.shared.ledger.vhost(vhost)
         self.shared.ledger.churn.connection_created += 1
+        client_events.connection_created(self)
         self.shared.throttles.follow(self)
         self.amqp.open_accepted()
         self.receive(b"")

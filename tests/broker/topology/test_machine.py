@@ -28,6 +28,7 @@ def test_formation_has_vhost_guest_and_predeclared_exchanges() -> None:
         "amq.headers": "headers",
         "amq.match": "headers",
         "amq.topic": "topic",
+        "amq.rabbitmq.event": "topic",
     }
     assert machine.check_vhost_access("guest", "/") is None
     assert machine.check_access("guest", "/", "write", "exchange", "") is None

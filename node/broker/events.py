@@ -1,0 +1,90 @@
+"""An event of the broker, and the message that carries it through `amq.rabbitmq.event`.
+
+Routing keys, header names and the forms of values are those of RabbitMQ's plugin rabbitmq_event_exchange. That plugin
+prints some values as Erlang terms, and programs parse them, so they have the same form here.
+"""
+
+from collections.abc import Mapping
+from typing import Any, NamedTuple
+
+from node.wire.primitives import Decimal, FieldValue, Long, Table, encode_table, type_name
+from node.wire.properties import BasicProperties
+
+EVENT_VHOST = "/"
+EVENT_EXCHANGE = "amq.rabbitmq.event"
+ACTOR = "user_who_performed_action"
+INTERNAL_USER = "rmq-internal"
+"""The actor of what the broker does by itself."""
+HEADERS_BYTES_MAX = 3800
+"""With so many bytes of headers, an event fits into the smallest frame that a client may ask for: 4096 bytes."""
+OMITTED = "omitted_headers"
+_PERSISTENT = 2
+
+
+class Event(NamedTuple):
+    """Something has happened. The message has no body."""
+
+    routing_key: str
+    headers: Mapping[str, Any]
+
+
+def event_properties(event: Event, now_ms: int) -> BasicProperties:
+    """The properties of the message. Headers that are too large, or that AMQP cannot carry, are named in `OMITTED`."""
+    headers: Table = {"timestamp_in_ms": Long(now_ms)}
+    sizes: dict[str, int] = {}
+    for name, value in event.headers.items():
+        try:
+            headers[name] = _widened(value)
+            sizes[name] = len(encode_table({name: headers[name]}))
+        except ValueError:
+            sizes[name] = HEADERS_BYTES_MAX + 1
+    omitted: list[FieldValue] = []
+    while sum(sizes.values()) > HEADERS_BYTES_MAX:
+        largest = max(sizes, key=sizes.__getitem__)
+        del sizes[largest]
+        headers.pop(largest, None)
+        omitted.append(largest)
+    if omitted:
+        headers[OMITTED] = omitted
+    return BasicProperties(headers=headers, delivery_mode=_PERSISTENT, timestamp=now_ms // 1000)
+
+
+def _widened(value: Any) -> Any:
+    """Every integer has 64 bits: a Java listener casts it to Long."""
+    if isinstance(value, dict):
+        return {key: _widened(each) for key, each in value.items()}
+    if isinstance(value, list):
+        return [_widened(each) for each in value]
+    return Long(value) if isinstance(value, int) and not isinstance(value, bool) else value
+
+
+def pid(node_name: str, session_id: int) -> str:
+    """Identifies a connection or a channel in events, in the shape of an Erlang process id."""
+    return f"<{node_name}.0.{session_id}.0>"
+
+
+def table_terms(table: Mapping[str, FieldValue]) -> list[str]:
+    """A field table as events show it, a text for each field: `{<<"x-max-length">>,signedint,5}`."""
+    return [f"{{{_binary(name)},{_typed(value)}}}" for name, value in table.items()]
+
+
+def _typed(value: FieldValue) -> str:
+    if isinstance(value, str | bytes):
+        term = _binary(value)
+    elif isinstance(value, dict):
+        term = f"[{','.join(table_terms(value))}]"
+    elif isinstance(value, list):
+        term = f"[{','.join([f'{{{_typed(each)}}}' for each in value])}]"
+    elif isinstance(value, Decimal):
+        term = f"{{{value.scale},{value.value}}}"
+    else:
+        term = "undefined" if value is None else str(value).lower()
+    return f"{type_name(value)},{term}"
+
+
+def _binary(value: str | bytes) -> str:
+    data = value.encode("utf-8", "surrogateescape") if isinstance(value, str) else value
+    data = data[:HEADERS_BYTES_MAX]  # the header of a longer one is omitted anyway
+    if data.isascii() and (text := data.decode()).isprintable() and text:
+        return '<<"{}">>'.format(text.replace("\\", "\\\\").replace('"', '\\"'))
+    return f"<<{','.join(map(str, data))}>>"

@@ -1,0 +1,203 @@
+"""Publishes the events of this node to `amq.rabbitmq.event`.
+
+Each event has one node that publishes it: the node of the client, of the alarm, or of the command that has changed the
+topology. What ends with a lost node is published by the leader of the metadata. An event is published at most once,
+and nobody waits for it. If the queues do not keep up, events are dropped, and the log says how many.
+"""
+
+from collections import deque
+from typing import TYPE_CHECKING, NamedTuple
+
+from cluster.types import METADATA_GROUP
+from node.broker.events import ACTOR, EVENT_EXCHANGE, EVENT_VHOST, INTERNAL_USER, Event, event_properties
+from node.broker.queues import commands
+from node.broker.topology.events import events_of
+from node.broker.topology.message import Opened
+from node.session.ports import EventsDropped
+from node.session.publishing.plans import Plans
+from node.session.rules import ensure
+from node.wire.records import pack_record
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from node.broker.topology.news import RowsChanged
+    from node.session.shared import Shared
+    from node.session.tickets import Waiter
+
+IN_FLIGHT_BYTES_MAX = 8 << 20
+"""Events that are submitted and not stored yet. Changes of the topology wait at half of this, other events are
+dropped at the whole."""
+SHORTAGE_BYTES_MAX = 1 << 20
+"""Events that are published during an alarm of disk or memory. After that, only those about alarms are."""
+BACKLOG_ROWS_MAX = 200_000
+"""While so many changed rows wait to become events, further changes are dropped."""
+STEPS_MAX = 500
+"""Events that are made from changed rows between two ticks. One command can delete very many queues."""
+REPORT_MS = 10_000
+"""Between two lines of the log about dropped events."""
+
+
+class OnBehalf:
+    """A waiter that is no client, with the user for whom it asks. Events name that user as their actor."""
+
+    session = None
+
+    def __init__(self, waiter: "Waiter", user: str) -> None:
+        self.user = user
+        self._waiter = waiter
+
+    def answered(self, value: object) -> None:
+        """See `Waiter`."""
+        self._waiter.answered(value)
+
+    def expired(self) -> None:
+        """See `Waiter`."""
+        self._waiter.expired()
+
+    def abandoned(self) -> None:
+        """See `Waiter`."""
+        self._waiter.abandoned()
+
+
+class _Change(NamedTuple):
+    """One command's changes of the topology, with the events that are not published yet."""
+
+    events: "Iterator[Event | None]"
+    actor: str
+    time_ms: int
+    row_count: int
+
+
+class _InFlight:
+    """Waits until a group has an event."""
+
+    __slots__ = ("_publisher", "_size_bytes")
+    session = None
+
+    def __init__(self, publisher: "EventPublisher", size_bytes: int) -> None:
+        self._publisher = publisher
+        self._size_bytes = size_bytes
+        publisher.in_flight_bytes += size_bytes
+
+    def answered(self, _value: object) -> None:
+        self._publisher.in_flight_bytes -= self._size_bytes
+
+    def expired(self) -> None:
+        raise AssertionError  # there is no deadline
+
+    def abandoned(self) -> None:
+        self._publisher.in_flight_bytes -= self._size_bytes
+        self._publisher.dropped += 1
+
+
+class EventPublisher:
+    """See the module. A node has one object of this class.
+
+    Attributes:
+        in_flight_bytes: see `IN_FLIGHT_BYTES_MAX`.
+        dropped: events that were dropped since the last line of the log.
+    """
+
+    def __init__(self, shared: "Shared") -> None:
+        self._shared = shared
+        self._node = shared.node
+        self._plans = Plans()
+        self._backlog: deque[_Change] = deque()
+        self._backlog_rows = 0
+        self._steps_left = STEPS_MAX
+        self._shortage_bytes = 0
+        self._alarms = {"disk": False, "memory": False}
+        self._report_ms = 0
+        self.in_flight_bytes = 0
+        self.dropped = 0
+
+    def publish(self, event: Event, time_ms: int | None = None) -> None:
+        """Route an event and submit it to its queues. Args: time_ms: when it happened; None: now."""
+        node = self._node
+        properties = event_properties(event, node.now_ms() if time_ms is None else time_ms)
+        queues = node.topology.route(
+            EVENT_VHOST, EVENT_EXCHANGE, event.routing_key, Opened(properties, node.draw)
+        )
+        if not queues:
+            return
+        packed = pack_record(EVENT_EXCHANGE, event.routing_key, properties, b"")
+        if not self._admit(event, len(packed)):
+            self.dropped += 1
+            return
+        for record in queues:
+            ensure(self._shared, record)
+        self._plans.known(node.topology.routes_version)
+        plan = self._plans.to(queues)
+        for group, targets in zip(plan.groups, plan.targets, strict=True):
+            ticket = self._shared.tickets.issue(_InFlight(self, len(packed)), group, has_deadline=False)
+            node.submit(group, commands.enqueue(ticket, targets, 1, (packed,)))
+
+    def on_rows_changed(self, changed: "RowsChanged") -> None:
+        """Publish the events of a command, as far as the bounds allow now. Its ticket must still be open."""
+        node = self._node
+        if changed.is_everywhere and not node.leads(METADATA_GROUP):
+            return
+        if self._backlog_rows >= BACKLOG_ROWS_MAX:
+            self.dropped += len(changed.rows)
+            return
+        events = events_of(changed.rows, node.topology, node.node_name)
+        actor = _actor(self._shared.tickets.waiter(changed.ticket))
+        self._backlog.append(_Change(events, actor, changed.time_ms, len(changed.rows)))
+        self._backlog_rows += len(changed.rows)
+        self._drain()
+
+    def set_alarms(self, *, disk: bool, memory: bool) -> None:
+        """Note which alarms this node has now, and publish what has changed."""
+        for source, is_set in (("disk", disk), ("memory", memory)):
+            if is_set != self._alarms[source]:
+                self._alarms[source] = is_set
+                headers = {"node": self._node.node_name, "source": source}
+                self._publish_when_current(Event("alarm.set" if is_set else "alarm.cleared", headers))
+
+    def _publish_when_current(self, event: Event) -> None:
+        """A node without clients may not know of the newest bindings, or of deleted queues."""
+        if self._node.topology.has_event_bindings:
+            time_ms = self._node.now_ms()
+            self._shared.catch_up.wait(object(), lambda: self.publish(event, time_ms))
+
+    def tick(self) -> None:
+        """Go on with the backlog, and report dropped events."""
+        self._steps_left = STEPS_MAX
+        self._drain()
+        if self._shared.pressure.shortage is None:
+            self._shortage_bytes = 0
+        if self.dropped and self._node.now_ms() >= self._report_ms:
+            self._shared.outputs.append(EventsDropped(self.dropped))
+            self.dropped, self._report_ms = 0, self._node.now_ms() + REPORT_MS
+
+    def _drain(self) -> None:
+        while self._backlog and not self._is_busy():
+            change = self._backlog[0]
+            for event in change.events if self._node.topology.has_event_bindings else ():
+                self._steps_left -= 1
+                if event is not None:
+                    self.publish(
+                        event._replace(headers={**event.headers, ACTOR: change.actor}), change.time_ms
+                    )
+                if self._is_busy():
+                    return
+            self._backlog.popleft()
+            self._backlog_rows -= change.row_count
+
+    def _is_busy(self) -> bool:
+        return self._steps_left <= 0 or self.in_flight_bytes >= IN_FLIGHT_BYTES_MAX // 2
+
+    def _admit(self, event: Event, size_bytes: int) -> bool:
+        if self.in_flight_bytes >= IN_FLIGHT_BYTES_MAX:
+            return False
+        if self._shared.pressure.shortage is None or event.routing_key.startswith("alarm."):
+            return True
+        self._shortage_bytes += size_bytes
+        return self._shortage_bytes <= SHORTAGE_BYTES_MAX
+
+
+def _actor(waiter: "Waiter | None") -> str:
+    if isinstance(waiter, OnBehalf):
+        return waiter.user
+    return INTERNAL_USER if waiter is None or waiter.session is None else waiter.session.user
