@@ -7,6 +7,7 @@ import argparse
 import os
 import sys
 from collections.abc import Sequence
+from importlib.util import find_spec
 from pathlib import Path
 from typing import NoReturn
 
@@ -15,6 +16,7 @@ from node.commands.all import add_commands
 from node.commands.output import printable
 from node.commands.request import RequestError
 from node.config import ENV_PREFIX, RETIRED, SECRETS, Config, ConfigError, load, setting_names
+from node.platforms import platform_error
 from node.show import run_status
 from node.startup import StartupError, describe
 
@@ -111,7 +113,13 @@ def _port(text: str) -> int:
     return port
 
 
+def _require_linux() -> None:
+    if error := platform_error():
+        raise StartupError(error)
+
+
 def _dev(options: argparse.Namespace) -> int:
+    _require_linux()
     if options.nodes is not None and not 1 <= options.nodes <= DEV_NODES_MAX:
         raise ConfigError(f"--nodes: must be 1 to {DEV_NODES_MAX}, not {options.nodes}")
     # Imported here, so that `warren status` does not load what makes certificates.
@@ -152,6 +160,7 @@ def _add_setting(parser: argparse.ArgumentParser, name: str, text: str) -> None:
 
 
 def _serve(options: argparse.Namespace) -> int:
+    _require_linux()
     given = vars(options)
     flags = {
         name: given[f"setting_{name}"] for name in setting_names() if given[f"setting_{name}"] is not None
@@ -195,6 +204,8 @@ def _add_certs(parser: argparse.ArgumentParser) -> None:
 
 
 def _certs(options: argparse.Namespace) -> int:
+    if find_spec("cryptography") is None:
+        raise StartupError("certs needs the package cryptography: pip install cryptography")
     from node.tls.authority import Authority
 
     try:

@@ -1,0 +1,16 @@
+"""The operating systems that Warren runs on. This module imports nothing that one of the others lacks."""
+
+import sys
+
+_NAMES = {"darwin": "macOS", "win32": "Windows"}
+
+
+def platform_error() -> str | None:
+    """One line that says why no node can run on this system, and what to do. None on Linux."""
+    system: str = sys.platform
+    if system == "linux":
+        return None
+    return (
+        f"a node needs Linux; on {_NAMES.get(system, system)}, use the container: "
+        "docker run -p 5672:5672 -p 15672:15672 warren (see docs/operating/containers.md)"
+    )
