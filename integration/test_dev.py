@@ -99,16 +99,17 @@ def run(*arguments: object) -> subprocess.CompletedProcess[str]:
     return subprocess.run([str(WARREN), *map(str, arguments)], capture_output=True, text=True, timeout=90)
 
 
-def test_the_three_lines_to_try_work_as_they_are(dev: Dev) -> None:
+def test_the_lines_to_try_work_as_they_are(dev: Dev) -> None:
     text = dev.text().split("look at the cluster:\n")[1].split("restart ")[0]
     lines = [line.strip() for line in text.splitlines() if line.startswith("  ")]
-    assert len(lines) == 3
+    assert len(lines) == 4
+    assert {shlex.split(line)[0] for line in lines} == {str(WARREN)}, "no other program need be installed"
     strict = {**os.environ, "PYTHONWARNINGS": "error::DeprecationWarning"}
     outputs = [
         subprocess.check_output(shlex.split(line), text=True, timeout=60, env=strict) for line in lines
     ]
-    assert outputs[1] == "b'hi'\n"
-    assert "hello" in outputs[2]
+    assert outputs[2].splitlines()[-1].strip() == "hi"
+    assert "hello" in outputs[3]
 
 
 def test_the_example_of_the_readme_works_without_a_warning(dev: Dev) -> None:

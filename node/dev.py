@@ -14,10 +14,11 @@ import subprocess
 import sys
 import time
 from dataclasses import dataclass, field
+from http import HTTPStatus
 from pathlib import Path
 from types import FrameType
 
-from node.commands.request import RequestError
+from node.commands.request import RequestError, Target, ask
 from node.config import Config, ConfigError, load
 from node.memory import usable_bytes
 from node.show import Json, fetch
@@ -327,13 +328,14 @@ def _welcome(children: list[Child], took_s: float) -> str:
         f"ready    {nodes} after {took_s:.1f} s, data in {first.data.parent}",
         "",
         "connect  " + "\n         ".join(f"{_url(child.config)}  {child.config.name}" for child in children),
-        f"page     http://{first.http}  user guest, password guest",
+        _page(first),
         *_protected(children),
         "",
         f"try      send through {first.name}, take it from {last.name}, look at the cluster:",
-        _try(first, "c.queue_declare('hello', durable=True); c.basic_publish('', 'hello', b'hi')"),
-        _try(last, "print(c.basic_get('hello', auto_ack=True)[2])"),
-        f"  {command()} status --url http://{first.http}",
+        _try(first, "queues declare hello"),
+        _try(first, "publish hello hi"),
+        _try(last, "get hello --take"),
+        _try(first, "status"),
         "",
         "restart  a node that died:",
         *[f"  {serve_line(child)}" for child in children],
@@ -341,6 +343,14 @@ def _welcome(children: list[Child], took_s: float) -> str:
         "Ctrl-C ends the cluster; the data stays.",
     ]
     return "\n".join(lines)
+
+
+def _page(config: Config) -> str:
+    """The address of the management page, or how to get the page if the node has none."""
+    url = f"http://{config.http}"
+    if ask(Target.parse(url, "http"), "GET", "/", timeout_s=READY_S_MAX).status == HTTPStatus.NOT_FOUND:
+        return "page     not built: install npm, then install Warren again (in a clone: make page)"
+    return f"page     {url}  user guest, password guest"
 
 
 def _protected(children: list[Child]) -> list[str]:
@@ -358,6 +368,5 @@ def _url(config: Config) -> str:
     return f"amqp://guest:guest@{HOST}:{config.amqp.port}"
 
 
-def _try(config: Config, calls: str) -> str:
-    connection = f"pika.Connection(pika.URLParameters('{_url(config)}'))"
-    return f'  {shlex.quote(sys.executable)} -c "import pika; n = {connection}; c = n.channel(); {calls}; n.close()"'
+def _try(config: Config, arguments: str) -> str:
+    return f"  {command()} {arguments} --url http://{config.http}"
