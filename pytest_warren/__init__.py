@@ -1,0 +1,91 @@
+"""A pytest plugin that gives tests a throw-away broker: the fixtures `warren` and `warren_session`.
+
+The fixtures and `Broker` are public API (docs/testing-with-pytest.md). pytest imports this module in every run of a
+project that has Warren installed, so it imports nothing of the broker.
+"""
+
+import json
+import subprocess
+import sys
+from base64 import b64encode
+from collections.abc import Iterator
+from contextlib import closing
+from dataclasses import dataclass, replace
+from pathlib import Path
+from urllib.parse import quote
+from uuid import uuid4
+
+import pytest
+
+__all__ = ["Broker", "warren", "warren_session"]
+
+_REQUEST_S_MAX = 60.0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Broker:
+    """Where a test finds its broker. `port` is that of AMQP, and `user` is an administrator."""
+
+    host: str
+    port: int
+    http_port: int
+    vhost: str = "/"
+    user: str = "guest"
+    password: str = "guest"  # noqa: S105 - the node listens on the loopback address only
+
+    @property
+    def url(self) -> str:
+        """The AMQP URL, with login and virtual host."""
+        return f"amqp://{self.user}:{self.password}@{self.host}:{self.port}/{quote(self.vhost, safe='')}"
+
+    @property
+    def http_url(self) -> str:
+        """The URL of the HTTP API and the management page, without a login."""
+        return f"http://{self.host}:{self.http_port}"
+
+
+@pytest.fixture(scope="session")
+def warren_session() -> Iterator[Broker]:
+    """A Warren node on free ports, shared by all tests of this process, with the virtual host `/`."""
+    from node.platforms import platform_error  # noqa: PLC0415 - see the module's docstring
+
+    if error := platform_error():
+        pytest.fail(f"warren: {error}", pytrace=False)
+    with subprocess.Popen(  # noqa: S603 - our own program
+        [sys.executable, "-P", Path(__file__).with_name("_supervisor.py")],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        start_new_session=True,  # a signal to pytest's process group must leave it alive to clean up
+    ) as supervisor:
+        assert supervisor.stdout is not None
+        try:
+            address = supervisor.stdout.readline()
+            if not address:
+                pytest.fail("warren: the broker did not start; its reason is on stderr", pytrace=False)
+            yield Broker(**json.loads(address))
+        finally:
+            # Closing the pipe is not enough: a process that a test has forked may hold it open.
+            supervisor.communicate(b"\n")
+
+
+@pytest.fixture
+def warren(warren_session: Broker) -> Iterator[Broker]:
+    """A Warren broker with an empty virtual host, which is deleted after the test."""
+    broker = replace(warren_session, vhost=f"test-{uuid4().hex}")
+    _request_vhost(broker, "PUT")
+    yield broker
+    _request_vhost(broker, "DELETE")
+
+
+def _request_vhost(broker: Broker, method: str) -> None:
+    """Make or delete the virtual host. Its maker gets all permissions in it."""
+    from http.client import HTTPConnection  # noqa: PLC0415 - see the module's docstring
+
+    login = b64encode(f"{broker.user}:{broker.password}".encode()).decode()
+    with closing(HTTPConnection(broker.host, broker.http_port, timeout=_REQUEST_S_MAX)) as connection:
+        connection.request(method, f"/api/vhosts/{broker.vhost}", headers={"Authorization": f"Basic {login}"})
+        response = connection.getresponse()
+        body = response.read().decode(errors="replace")
+    was_deleted_by_test = method == "DELETE" and response.status == 404
+    if response.status >= 300 and not was_deleted_by_test:
+        pytest.fail(f"warren: {method} of the virtual host: {response.status} {body}", pytrace=False)
