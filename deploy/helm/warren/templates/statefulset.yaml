@@ -121,7 +121,7 @@ spec:
             {{- range $name, $value := omit $settings "rejoin" }}
             {{- if not (has $name $own) }}
             - name: WARREN_{{ upper $name }}
-              value: {{ include "warren.text" $value | quote }}
+              value: {{ ternary (join "," $value) (include "warren.text" $value) (kindIs "slice" $value) | quote }}
             {{- end }}
             {{- end }}
             {{- with .Values.extraEnv }}
