@@ -33,6 +33,7 @@ def run_pytest(project: Path, tests: str, *arguments: str) -> subprocess.Complet
         "PYTHONPATH": str(ROOT),
         "TMPDIR": str(project / "temporary"),
         "WARREN_DEFAULT_USER": "meant-for-another-broker",
+        "RABBITMQ_DEFAULT_USER": "meant-for-another-broker",
     }
     command = [
         sys.executable,

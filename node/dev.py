@@ -243,7 +243,9 @@ class _Supervisor:
 
 def _start(child: Child) -> None:
     child.config.data.mkdir(parents=True, exist_ok=True)
-    hidden = {f"WARREN_{name}" for name in OWN_SETTINGS}
+    hidden = {f"WARREN_{name}" for name in (*OWN_SETTINGS, "IN_IMAGE")}
+    # Variables that are meant for a RabbitMQ must not replace the login that `warren dev` prints.
+    hidden |= {name for name in os.environ if name.startswith("RABBITMQ_")}
     parent = os.getpid()
     with child.log.open("ab") as log:
         child.log_start = log.tell()

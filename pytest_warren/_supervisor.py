@@ -19,6 +19,8 @@ from http.client import HTTPConnection
 HOST = "127.0.0.1"
 READY_S_MAX = 60.0
 POLL_S = 0.02
+SETTINGS = ("WARREN_", "RABBITMQ_")
+"""Prefixes of the variables that a node reads."""
 
 
 def main() -> None:
@@ -36,7 +38,7 @@ def main() -> None:
             stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL,
             # The project may have settings for its real broker in the environment.
-            env={name: value for name, value in os.environ.items() if not name.upper().startswith("WARREN_")},
+            env={name: value for name, value in os.environ.items() if not name.upper().startswith(SETTINGS)},
         )
         stack.enter_context(node)
         stack.callback(node.kill)
