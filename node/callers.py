@@ -11,6 +11,11 @@ PERIOD_S = 60.0
 LINES_MAX = 20
 """Refused clients that are logged in a period: whoever guesses passwords must not fill the disk."""
 NAME_CHARS_MAX = 100
+PROXY_SIGNATURES = (b"PROXY ", b"\r\n\r\n\x00\r\nQUIT\n")
+"""How a header of the PROXY protocol begins, in version 1 and in version 2."""
+UNTRUSTED_PROXY = (
+    "it sends a PROXY protocol header: if it is a proxy of yours, add its address to proxy_protocol_from"
+)
 
 
 def is_loopback(host: str | None) -> bool:

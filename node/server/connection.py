@@ -5,7 +5,7 @@ from time import perf_counter
 from typing import TYPE_CHECKING, cast
 
 from node.addresses import Address
-from node.callers import is_loopback
+from node.callers import PROXY_SIGNATURES, UNTRUSTED_PROXY, is_loopback
 from node.server.octets import Octets
 from node.session.ports import NO_SOCKET, LocalEnd
 
@@ -67,13 +67,18 @@ class ClientSocket(asyncio.Protocol):
         self._listener.opened(
             self,
             self.peer,
-            loopback=is_loopback(str(peer[0])),
+            # What a proxy on another machine calls loopback is not this machine.
+            loopback=is_loopback(str(peer[0]))
+            and is_loopback(transport.get_extra_info("proxy_host", str(peer[0]))),
             certified_user=transport.get_extra_info("certified_user"),
         )
 
     def data_received(self, data: bytes) -> None:
         """Give the bytes of the client to the frontend."""
         if self._is_ending:
+            return
+        if not self._received.count and data.startswith(PROXY_SIGNATURES):
+            self._listener.refuse(self, UNTRUSTED_PROXY)
             return
         self._received.add(len(data))
         began_s = perf_counter()

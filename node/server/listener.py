@@ -2,12 +2,14 @@
 
 import logging
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import assert_never
 
+from node.addresses import Network
 from node.callers import Refusals, RefusedLogins
 from node.server.acceptor import Acceptor
 from node.server.connection import ClientSocket
+from node.server.proxies import Proxies
 from node.session.amqp.session import AmqpSession
 from node.session.client import Row
 from node.session.frontend import Frontend
@@ -37,6 +39,7 @@ class Listener:
         notice: Callable[[], None],
         check_login: Callable[[CheckLogin], None],
         connections_max: int,
+        proxies: Sequence[Network] = (),
     ) -> None:
         """Make a listener that does not accept clients yet; see `start`.
 
@@ -44,6 +47,7 @@ class Listener:
             notice: plans a turn if there is something to do.
             check_login: starts the check of a password.
             connections_max: further connections are refused.
+            proxies: connections from these networks begin with a header of the PROXY protocol.
         """
         self._frontend = frontend
         self._notice = notice
@@ -55,16 +59,18 @@ class Listener:
         self._count = 0
         self._refusals = Refusals("clients")
         self._acceptor = Acceptor(self._refusals)
+        self._proxies = Proxies(proxies, self._refusals)
 
     async def start(self, listening: list[socket.socket], protect: Protect | None = None) -> None:
         """Accept clients on sockets that are bound already. Args: protect: puts TLS before each client."""
         accept = self.accept if protect is None else protect(self.accept)
         for each in listening:
-            self._acceptor.start(each, accept)
+            self._acceptor.start(each, self._proxies.before(accept))
 
     def stop_accepting(self) -> None:
         """Refuse new clients. Connected ones stay."""
         self._acceptor.close()
+        self._proxies.close()
 
     def alarm(self) -> str | None:
         """Says that clients are refused for want of file descriptors; None: they are not."""
@@ -84,9 +90,7 @@ class Listener:
     def opened(self, client: ClientSocket, peer: str, *, loopback: bool, certified_user: str | None) -> None:
         """Take a new client in, or refuse it. Args: certified_user: whom its certificate names; see ClientSession."""
         if len(self._sockets) >= self._connections_max:
-            reason = f"this node has {self._connections_max} connections: raise connections_max"
-            self._refusals.tell(f"a client from {peer}", reason)
-            client.abort()
+            self.refuse(client, f"this node has {self._connections_max} connections: raise connections_max")
             return
         self._sockets[client.conn] = client
         self._frontend.connect(
@@ -97,6 +101,11 @@ class Listener:
             certified_user=certified_user,
             local=client.local,
         )
+
+    def refuse(self, client: ClientSocket, reason: str) -> None:
+        """Cut a client off before its handshake, and log why."""
+        self._refusals.tell(f"a client from {client.peer}", reason)
+        client.abort()
 
     def received(self, conn: int, data: bytes) -> None:
         """Give the bytes of a client to the frontend."""

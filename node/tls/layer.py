@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable
 from typing import Any, cast
 
 from node.addresses import Address
+from node.callers import PROXY_SIGNATURES, UNTRUSTED_PROXY
 from node.tls.handshakes import PATIENCE_S, Handshakes, TooBusyError, describe
 
 Make = Callable[[], asyncio.Protocol]
@@ -78,7 +79,8 @@ class TlsTransport(asyncio.Protocol, asyncio.Transport):
         elif self._socket is not None:
             self._handshakes.heard(self)
             if self._tls is None and data[0] != HANDSHAKE_RECORD:
-                self._refuse("it speaks without TLS, and this port is for TLS only")
+                without = "it speaks without TLS, and this port is for TLS only"
+                self._refuse(UNTRUSTED_PROXY if data.startswith(PROXY_SIGNATURES) else without)
                 return
             self._socket.pause_reading()  # nobody else may touch `_incoming` while a thread reads it
             self._incoming.write(data)

@@ -12,7 +12,7 @@ from typing import cast
 import pytest
 import uvloop
 
-from node.addresses import Address
+from node.addresses import Address, parse_networks
 from node.descriptors import Budget
 from node.errors import InternalError
 from node.server import acceptor
@@ -53,7 +53,7 @@ class Recorder:
 class Server:
     """A listener on a free port."""
 
-    def __init__(self, connections_max: int = 10) -> None:
+    def __init__(self, connections_max: int = 10, proxies: str = "") -> None:
         self.frontend = Recorder()
         self.logins: list[CheckLogin] = []
         self.wakes = 0
@@ -61,7 +61,9 @@ class Server:
         self.socket.bind(("127.0.0.1", 0))
         self.port: int = self.socket.getsockname()[1]
         frontend = cast("Frontend", self.frontend)
-        self.listener = Listener(frontend, self._wake, self.logins.append, connections_max)
+        self.listener = Listener(
+            frontend, self._wake, self.logins.append, connections_max, parse_networks(proxies)
+        )
 
     def _wake(self) -> None:
         self.wakes += 1
