@@ -227,7 +227,13 @@ class Node:
             begin_anew=self._begin_anew,
             on_endings=self._watch.sessions_ended,
         )
-        self._listener = Listener(core.frontend, driver.notice, self._check_login, config.connections_max)
+        self._listener = Listener(
+            core.frontend,
+            driver.notice,
+            self._check_login,
+            config.connections_max,
+            config.proxy_protocol_from,
+        )
         self._writer = Writer(store, loop, driver.persisted, self._failed)
         here = self._make_here()
         events = LinkEvents(driver.peer_up, driver.peer_down, self._refused)

@@ -263,6 +263,9 @@ class NodeCore:
             reason += "" if short == self.node_id else f" on node {self.names.get(short, short)}"
         is_low_on_memory = any(shortage & Health.LOW_ON_MEMORY for shortage in shortages.values())
         self.frontend.set_shortage(reason, is_low_on_memory=is_low_on_memory)
+        self.frontend.set_alarms(
+            disk=Health.LOW_ON_DISK in host.shortage, memory=Health.LOW_ON_MEMORY in host.shortage
+        )
 
     def _watch_lags(self) -> None:
         """Decide which queues have a level. For the shards of these queues, this node must not be a spare member."""
