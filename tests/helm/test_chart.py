@@ -29,6 +29,12 @@ CASES = {
         "--set", "tls.clientCertificates=true,tls.betweenNodes=true,settings.tls_login_from=distinguished_name",
         "--set", "oauth.existingConfigMap=shop-keys,settings.oauth_resource_server_id=shop",
         "--set", "settings.oauth_keys_file=/oauth/keys.json",
+        "--set", "ingress.enabled=true,ingress.className=nginx,ingress.hosts={mq.example.com},ingress.annotations.a=1",
+        "--set", "ingress.tls[0].secretName=mq,ingress.tls[0].hosts={mq.example.com}",
+        "--set", "httpRoute.enabled=true,httpRoute.parentRefs[0].name=public,httpRoute.hostnames={mq.example.com}",
+        "--set", "httpRoute.timeouts.request=0s",
+        "--set", "tcpRoute.enabled=true,tcpRoute.parentRefs[0].name=public,tcpRoute.tls=true",
+        "--set", "priorityClassName=high,persistence.annotations.backup=true,definitions.key=shop.json",
     ],
 }  # fmt: skip
 
@@ -112,7 +118,7 @@ podSecurityContext: {runAsUser: 1000650000}
         ("replicaCuont=3", "replicaCuont"),
         ("settings.hartbeat_s=3", "hartbeat_s"),
         ("settings.amqps=5671", "amqps"),  # the chart sets it from `tls`
-        ("persistence.enabled=false", "enabled"),
+        ("service.loadBalancerIp=10.0.0.1", "loadBalancerIp"),
     ],
 )
 def test_chart_refuses_what_would_fail_later(value: str, text: str) -> None:

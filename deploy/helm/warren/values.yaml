@@ -1,3 +1,5 @@
+# As a subchart, the chart also takes `enabled`, for the parent's `condition`, and `global`, which it does not read.
+
 # How many nodes. Of 3, one may fail. Of 5, two may fail if `cluster.replicas` is 5, and one if it is 3. Fixed when the
 # cluster is formed: nodes cannot be added or removed yet, and an upgrade that tries it is refused.
 #
@@ -23,6 +25,8 @@ cluster:
   # one at the first installation and keeps it. Name one of your own where charts are rendered without a look at the
   # cluster, as Argo CD does: it cannot find the one that was made, and would make another each time.
   existingSecret: ""
+  # The key in that Secret, if it has another name.
+  existingSecretKey: secret
 
 # The first user. Used when the cluster is formed; a later change has no effect.
 auth:
@@ -32,12 +36,21 @@ auth:
   password: ""
   # A Secret with the keys `user` and `password`, instead of the two above.
   existingSecret: ""
+  # The keys in that Secret, if they have other names. With `user: ""` it holds only the password, and auth.user counts.
+  existingSecretKeys:
+    user: user
+    password: password
 
 # TLS for clients, on the ports 5671 (AMQP) and 15671 (HTTP): name a Secret, or an issuer of cert-manager. Without either,
 # there is no TLS. A renewed certificate is taken without a restart.
 tls:
   # A Secret with the keys `tls.crt` and `tls.key`, and with `ca.crt` if one of the last two settings is true.
   existingSecret: ""
+  # The keys in that Secret, if they have other names.
+  existingSecretKeys:
+    certificate: tls.crt
+    key: tls.key
+    ca: ca.crt
   # An issuer of cert-manager, which then makes the Secret and renews it. `kind` is Issuer or ClusterIssuer.
   issuer:
     name: ""
@@ -50,11 +63,15 @@ tls:
   # and a node without it do not understand each other: to change it, scale the StatefulSet to 0 before the upgrade.
   betweenNodes: false
 
-# Definitions as RabbitMQ exports them: users, policies, queues and more. The name of a ConfigMap, or of a Secret, whose key
-# `definitions.json` has them. The cluster imports them once, and again when they have changed and a node is restarted.
+# Definitions as RabbitMQ exports them: users, policies, queues and more. The cluster imports them once, and again when they
+# have changed and a node is restarted. Set one of the first three.
 definitions:
+  # The definitions themselves, as YAML or as a text of JSON (--set-file). A change restarts the pods one after the other.
+  # inline: {queues: [{name: orders, vhost: /, durable: true}]}
   existingConfigMap: ""
   existingSecret: ""
+  # The key that has them in the ConfigMap or the Secret.
+  key: definitions.json
 
 # Files for logins with tokens of an OAuth 2 server. The nodes find what the ConfigMap has in /oauth: name that below
 # `settings`, for example {oauth_keys_file: /oauth/keys.json}. It is not needed if they get the keys from oauth_keys_url.
@@ -65,12 +82,17 @@ oauth:
 # One that another value sets too, such as `shards` or `default_user`, takes precedence over that value.
 settings: {}
 
-# Each node has a volume of its own. There is no way to go without: a node that forgot what it confirmed could not keep it.
+# Each node has a volume of its own. Kubernetes fixes these values at the installation, except whenDeleted.
+# docs/operating/kubernetes.md says how to grow the volumes.
 persistence:
+  # false is for tests: the data are in an emptyDir, and go with the pod.
+  enabled: true
   size: 8Gi
   # Empty: the cluster's default class.
   storageClass: ""
   accessModes: [ReadWriteOnce]
+  # Annotations of the claims.
+  annotations: {}
   # What happens to the volumes when the release is uninstalled: Retain or Delete.
   whenDeleted: Retain
 
@@ -82,6 +104,40 @@ service:
   httpsPort: 15671
   httpPort: 15672
   annotations: {}
+  labels: {}
+  # For the types NodePort and LoadBalancer: {amqp: 30672, http: 31672, amqps: ..., https: ...}. Empty: Kubernetes chooses.
+  nodePorts: {}
+  # These fields of a Service are taken too, as Kubernetes writes them: clusterIP, externalIPs, externalTrafficPolicy,
+  # internalTrafficPolicy, ipFamilies, ipFamilyPolicy, loadBalancerClass, loadBalancerIP, loadBalancerSourceRanges,
+  # allocateLoadBalancerNodePorts, healthCheckNodePort, sessionAffinity, sessionAffinityConfig, trafficDistribution.
+
+# The management page and the HTTP API through an Ingress.
+ingress:
+  enabled: false
+  className: ""
+  annotations: {}
+  # At least one: [mq.example.com]
+  hosts: []
+  # As Kubernetes writes it: [{hosts: [mq.example.com], secretName: mq-tls}]
+  tls: []
+
+# The same through a Gateway. The fields are those of the Gateway API.
+httpRoute:
+  enabled: false
+  annotations: {}
+  # At least one: [{name: public, namespace: gateways}]
+  parentRefs: []
+  hostnames: []
+  # {request: 0s} keeps a Gateway from ending the page's stream and long imports, if it supports the field.
+  timeouts: {}
+
+# AMQP through a TCP listener of a Gateway.
+tcpRoute:
+  enabled: false
+  annotations: {}
+  parentRefs: []
+  # Lead to the nodes' port with TLS.
+  tls: false
 
 resources:
   requests:
@@ -118,6 +174,16 @@ podDisruptionBudget:
 # other nodes and writes what it has. That takes a few seconds; after this time it is killed, and nothing is lost.
 terminationGracePeriodSeconds: 60
 
+# Each probe takes enabled, initialDelaySeconds, periodSeconds, timeoutSeconds, failureThreshold and successThreshold.
+# Defaults: {periodSeconds: 2, failureThreshold: 150}
+startupProbe: {}
+# Defaults: {periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
+livenessProbe: {}
+# Defaults: {periodSeconds: 2, timeoutSeconds: 3, failureThreshold: 2}
+readinessProbe: {}
+
+priorityClassName: ""
+
 serviceAccount:
   create: true
   name: ""
@@ -135,6 +201,10 @@ podAnnotations:
   prometheus.io/scrape: "true"
   prometheus.io/port: "15672"
   prometheus.io/path: /metrics
+
+# true leaves the ids 5672 below out, so that OpenShift assigns its own. auto does so where it finds OpenShift, unless the
+# release already runs with them.
+openshift: auto
 
 podSecurityContext:
   runAsNonRoot: true

@@ -216,6 +216,7 @@ spec:
       # Variables like WARREN_PORT, which Kubernetes makes of services, are no settings.
       enableServiceLinks: false
       terminationGracePeriodSeconds: 60
+      priorityClassName: "high"
       securityContext:
         fsGroup: 5672
         fsGroupChangePolicy: OnRootMismatch
@@ -289,7 +290,7 @@ spec:
             - name: WARREN_CLUSTER_AUTHORITY_FILE
               value: /tls/ca.crt
             - name: WARREN_DEFINITIONS
-              value: /definitions/definitions.json
+              value: /definitions/shop.json
             - name: WARREN_HEARTBEAT_S
               value: "30"
             - name: WARREN_LOG_LEVEL
@@ -344,25 +345,25 @@ spec:
             httpGet:
               path: /health/live
               port: http
-            periodSeconds: 2
             failureThreshold: 150
+            periodSeconds: 2
           # Live means that the process answers, whatever the other nodes do: a restart would not bring them back.
           livenessProbe:
             httpGet:
               path: /health/live
               port: http
+            failureThreshold: 6
             periodSeconds: 10
             timeoutSeconds: 5
-            failureThreshold: 6
           # Clients are sent to nodes that are ready, and a rolling restart and the disruption budget count them. A node
           # without a majority is not ready.
           readinessProbe:
             httpGet:
               path: /health/ready
               port: http
+            failureThreshold: 2
             periodSeconds: 2
             timeoutSeconds: 3
-            failureThreshold: 2
           resources:
             limits:
               memory: 1Gi
@@ -425,6 +426,8 @@ spec:
         labels:
           app.kubernetes.io/name: warren
           app.kubernetes.io/instance: shop
+        annotations:
+          backup: "true"
       spec:
         accessModes:
           - ReadWriteOnce
@@ -432,6 +435,39 @@ spec:
         resources:
           requests:
             storage: 100Gi
+---
+# Source: warren/templates/routes.yaml
+# The management page and the HTTP API. The page works at the root of a host only.
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: shop-warren
+  labels:
+    helm.sh/chart: warren-0.4.0-dev.0
+    app.kubernetes.io/name: warren
+    app.kubernetes.io/instance: shop
+    app.kubernetes.io/version: "0.4.0.dev0"
+    app.kubernetes.io/managed-by: Helm
+    team: mq
+  annotations:
+    a: "1"
+spec:
+  ingressClassName: "nginx"
+  tls:
+    - hosts:
+      - mq.example.com
+      secretName: mq
+  rules:
+    - host: "mq.example.com"
+      http:
+        paths:
+          - path: /
+            pathType: Prefix
+            backend:
+              service:
+                name: shop-warren
+                port:
+                  name: http
 ---
 # Source: warren/templates/certificate.yaml
 # One certificate for all nodes. cert-manager writes it to the Secret, and renews it.
@@ -464,6 +500,31 @@ spec:
     - shop-warren.sales.svc.cluster.local
     - "*.shop-warren-nodes.sales.svc.cluster.local"
     - "mq.example.com"
+---
+# Source: warren/templates/routes.yaml
+# The management page and the HTTP API.
+apiVersion: gateway.networking.k8s.io/v1
+kind: HTTPRoute
+metadata:
+  name: shop-warren
+  labels:
+    helm.sh/chart: warren-0.4.0-dev.0
+    app.kubernetes.io/name: warren
+    app.kubernetes.io/instance: shop
+    app.kubernetes.io/version: "0.4.0.dev0"
+    app.kubernetes.io/managed-by: Helm
+    team: mq
+spec:
+  parentRefs:
+    - name: public
+  hostnames:
+    - mq.example.com
+  rules:
+    - backendRefs:
+        - name: shop-warren
+          port: 15672
+      timeouts:
+        request: 0s
 ---
 # Source: warren/templates/monitoring.yaml
 # docs/operating/monitoring.md says what each alert asks you to do.
@@ -557,6 +618,27 @@ spec:
     # Only the service of the nodes among themselves has this port.
     - port: metrics
 ---
+# Source: warren/templates/routes.yaml
+# AMQP.
+apiVersion: gateway.networking.k8s.io/v1alpha2
+kind: TCPRoute
+metadata:
+  name: shop-warren
+  labels:
+    helm.sh/chart: warren-0.4.0-dev.0
+    app.kubernetes.io/name: warren
+    app.kubernetes.io/instance: shop
+    app.kubernetes.io/version: "0.4.0.dev0"
+    app.kubernetes.io/managed-by: Helm
+    team: mq
+spec:
+  parentRefs:
+    - name: public
+  rules:
+    - backendRefs:
+        - name: shop-warren
+          port: 5671
+---
 # Source: warren/templates/tests/message.yaml
 # For `helm test`: a message goes into the cluster and comes out again. The pod stays until the next test, for `--logs`.
 apiVersion: v1
@@ -590,6 +672,8 @@ spec:
           drop:
           - ALL
         readOnlyRootFilesystem: true
+      # Any uid may enter it.
+      workingDir: /
       env:
         - name: SERVICE
           value: "shop-warren:15672"

@@ -285,25 +285,25 @@ spec:
             httpGet:
               path: /health/live
               port: http
-            periodSeconds: 2
             failureThreshold: 150
+            periodSeconds: 2
           # Live means that the process answers, whatever the other nodes do: a restart would not bring them back.
           livenessProbe:
             httpGet:
               path: /health/live
               port: http
+            failureThreshold: 6
             periodSeconds: 10
             timeoutSeconds: 5
-            failureThreshold: 6
           # Clients are sent to nodes that are ready, and a rolling restart and the disruption budget count them. A node
           # without a majority is not ready.
           readinessProbe:
             httpGet:
               path: /health/ready
               port: http
+            failureThreshold: 2
             periodSeconds: 2
             timeoutSeconds: 3
-            failureThreshold: 2
           resources:
             limits:
               memory: 1Gi
@@ -382,6 +382,8 @@ spec:
           drop:
           - ALL
         readOnlyRootFilesystem: true
+      # Any uid may enter it.
+      workingDir: /
       env:
         - name: SERVICE
           value: "shop-warren:15672"

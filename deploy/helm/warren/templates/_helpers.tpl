@@ -99,13 +99,17 @@ app.kubernetes.io/component: test
 {{- $root := first . }}
 {{- $settings := $root.Values.settings | default dict }}
 {{- $setting := printf "default_%s" (last .) }}
+{{- $key := last . }}
+{{- if $root.Values.auth.existingSecret }}{{ $key = dig $key $key ($root.Values.auth.existingSecretKeys | default dict) }}{{ end }}
 {{- if hasKey $settings $setting -}}
 value: {{ include "warren.text" (get $settings $setting) | quote }}
+{{- else if not $key -}}
+value: {{ $root.Values.auth.user | quote }}
 {{- else -}}
 valueFrom:
   secretKeyRef:
     name: {{ include "warren.secret" $root }}
-    key: {{ last . }}
+    key: {{ toYaml $key }}
 {{- end }}
 {{- end }}
 
@@ -130,7 +134,7 @@ valueFrom:
 or refuses machines that have no zone label, and takes the constraint on machines with it. */}}
 {{- define "warren.affinity" -}}
 {{- $affinity := deepCopy (.Values.affinity | default dict) }}
-{{- if has .Values.spread (list "soft" "hard") }}
+{{- if has (include "warren.spread" .) (list "soft" "hard") }}
 {{- $ours := dict "matchLabels" (include "warren.selector" . | fromYaml) }}
 {{- $term := dict "weight" 100 "podAffinityTerm" (dict "topologyKey" "topology.kubernetes.io/zone" "labelSelector" $ours) }}
 {{- $anti := $affinity.podAntiAffinity | default dict }}
@@ -142,7 +146,77 @@ or refuses machines that have no zone label, and takes the constraint on machine
 
 {{/* For what must live as long as the data. Before Kubernetes 1.27 volumes always stay. */}}
 {{- define "warren.keptWithVolumes" -}}
-{{- if or (eq .Values.persistence.whenDeleted "Retain") (semverCompare "<1.27.0-0" .Capabilities.KubeVersion.Version) -}}
+{{- $isRetained := or (eq .Values.persistence.whenDeleted "Retain") (semverCompare "<1.27.0-0" .Capabilities.KubeVersion.Version) }}
+{{- if and (include "warren.isPersistent" .) $isRetained -}}
 helm.sh/resource-policy: keep
+{{- end }}
+{{- end }}
+
+{{/* Not empty if the nodes have volumes. */}}
+{{- define "warren.isPersistent" -}}
+{{- if ne (toString .Values.persistence.enabled) "false" }}true{{ end }}
+{{- end }}
+
+{{/* A quantity in bytes. Kubernetes rewrites what it is given: 1.5Gi comes back as 1536Mi. */}}
+{{- define "warren.bytes" -}}
+{{- $units := dict "" 1 "m" 0.001 "k" 1e3 "K" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "P" 1e15 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 "Pi" 1125899906842624 }}
+{{- $number := regexFind "^[0-9.]+" . }}
+{{- mulf $number (get $units (trimPrefix $number .)) | ceil | int64 }}
+{{- end }}
+
+{{/* YAML reads a bare `off` as false. */}}
+{{- define "warren.spread" -}}
+{{- .Values.spread | default "off" }}
+{{- end }}
+
+{{/* A probe's timing. Takes a list of the values and the defaults. */}}
+{{- define "warren.probeTiming" -}}
+{{- mergeOverwrite (last .) (omit (first . | default dict) "enabled") | toYaml }}
+{{- end }}
+
+{{/* OpenShift assigns ids from a range of the namespace, and refuses a pod that asks for others. So the image's own ids
+are left out there, unless the release already runs with them, which an administrator may have allowed. */}}
+{{- define "warren.podSecurityContext" -}}
+{{- $context := deepCopy (.Values.podSecurityContext | default dict) }}
+{{- $assigned := .Values.openshift }}
+{{- if not (kindIs "bool" $assigned) }}
+{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "warren.fullname" .) }}
+{{- $user := dig "spec" "template" "spec" "securityContext" "runAsUser" 0 $installed }}
+{{- $assigned = and (.Capabilities.APIVersions.Has "security.openshift.io/v1") (ne (int $user) 5672) }}
+{{- end }}
+{{- range list "runAsUser" "runAsGroup" "fsGroup" }}
+{{- if and $assigned (eq (get $context . | int) 5672) }}{{ $_ := unset $context . }}{{ end }}
+{{- end }}
+{{- toYaml $context }}
+{{- end }}
+
+{{/* The definitions of the values as JSON; empty: there are none. */}}
+{{- define "warren.inlineDefinitions" -}}
+{{- with (.Values.definitions).inline }}{{ include "warren.text" . }}{{ end }}
+{{- end }}
+
+{{- define "warren.definitionsSecret" -}}
+{{- if (.Values.definitions).inline }}{{ include "warren.fullname" . }}-definitions
+{{- else }}{{ (.Values.definitions).existingSecret | default "" }}{{ end }}
+{{- end }}
+
+{{- define "warren.definitionsKey" -}}
+{{- (.Values.definitions).key | default "definitions.json" }}
+{{- end }}
+
+{{/* Where a node finds a part of its certificate. Takes a list of the root and "certificate", "key" or "ca". */}}
+{{- define "warren.tlsFile" -}}
+{{- $tls := (first .).Values.tls }}
+{{- $own := ternary ($tls.existingSecretKeys | default dict) dict (not (empty $tls.existingSecret)) }}
+{{- $usual := dict "certificate" "tls.crt" "key" "tls.key" "ca" "ca.crt" -}}
+/tls/{{ get $own (last .) | default (get $usual (last .)) }}
+{{- end }}
+
+{{/* Takes a list of the root and the values of an Ingress or a route. */}}
+{{- define "warren.routeMetadata" -}}
+name: {{ include "warren.fullname" (first .) }}
+labels: {{- include "warren.labels" (first .) | nindent 2 }}
+{{- with (last .).annotations }}
+annotations: {{- include "warren.texts" . | nindent 2 }}
 {{- end }}
 {{- end }}

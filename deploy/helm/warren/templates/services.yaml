@@ -37,24 +37,43 @@ kind: Service
 metadata:
   name: {{ include "warren.fullname" . }}
   labels: {{- include "warren.labels" . | nindent 4 }}
+    {{- with .Values.service.labels }}{{- toYaml . | nindent 4 }}{{- end }}
   {{- with .Values.service.annotations }}
   annotations: {{- include "warren.texts" . | nindent 4 }}
   {{- end }}
 spec:
   type: {{ .Values.service.type }}
+  {{- /* The other values of `service` are fields of Kubernetes. An empty one is left to its default. */}}
+  {{- range $field, $value := omit .Values.service "type" "amqpPort" "amqpsPort" "httpPort" "httpsPort" "nodePorts" "annotations" "labels" }}
+  {{- if or $value (kindIs "bool" $value) }}
+  {{- dict $field $value | toYaml | nindent 2 }}
+  {{- end }}
+  {{- end }}
   selector: {{- include "warren.selector" . | nindent 4 }}
   ports:
     - name: amqp
       port: {{ .Values.service.amqpPort }}
       targetPort: amqp
+      {{- with (.Values.service.nodePorts).amqp }}
+      nodePort: {{ . }}
+      {{- end }}
     - name: http
       port: {{ .Values.service.httpPort }}
       targetPort: http
+      {{- with (.Values.service.nodePorts).http }}
+      nodePort: {{ . }}
+      {{- end }}
     {{- if include "warren.tlsSecret" . }}
     - name: amqps
       port: {{ .Values.service.amqpsPort | default 5671 }}
       targetPort: amqps
+      {{- with (.Values.service.nodePorts).amqps }}
+      nodePort: {{ . }}
+      {{- end }}
     - name: https
       port: {{ .Values.service.httpsPort | default 15671 }}
       targetPort: https
+      {{- with (.Values.service.nodePorts).https }}
+      nodePort: {{ . }}
+      {{- end }}
     {{- end }}

@@ -1,6 +1,7 @@
 {{- $settings := .Values.settings | default dict -}}
 {{- /* The settings that the chart sets itself unless `settings` does. */ -}}
 {{- $own := list "name" "cluster_name" "peers" "shards" "replicas" "data" "amqp" "http" "cluster" "default_user" "default_password" -}}
+{{- $hasDefinitions := or (include "warren.definitionsSecret" .) (.Values.definitions).existingConfigMap -}}
 {{- $flags := list -}}
 {{- range $own -}}
 {{- if hasKey $settings . -}}
@@ -22,7 +23,7 @@ spec:
   updateStrategy:
     type: RollingUpdate
   minReadySeconds: 10
-  {{- if semverCompare ">=1.27.0-0" .Capabilities.KubeVersion.Version }}
+  {{- if and (include "warren.isPersistent" .) (semverCompare ">=1.27.0-0" .Capabilities.KubeVersion.Version) }}
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: {{ .Values.persistence.whenDeleted }}
     # All nodes can be stopped by scaling to 0, and must find their data afterwards.
@@ -33,7 +34,10 @@ spec:
   template:
     metadata:
       labels: {{- include "warren.labels" . | nindent 8 }}
-      {{- with .Values.podAnnotations }}
+      {{- $annotations := deepCopy (.Values.podAnnotations | default dict) }}
+      {{- /* A node imports definitions when it starts, so a change of them restarts the pods. */}}
+      {{- with include "warren.inlineDefinitions" . }}{{ $_ := set $annotations "checksum/definitions" (sha256sum .) }}{{ end }}
+      {{- with $annotations }}
       annotations: {{- include "warren.texts" . | nindent 8 }}
       {{- end }}
     spec:
@@ -45,7 +49,10 @@ spec:
       {{- with .Values.imagePullSecrets }}
       imagePullSecrets: {{- toYaml . | nindent 8 }}
       {{- end }}
-      securityContext: {{- toYaml .Values.podSecurityContext | nindent 8 }}
+      {{- with .Values.priorityClassName }}
+      priorityClassName: {{ . | quote }}
+      {{- end }}
+      securityContext: {{- include "warren.podSecurityContext" . | nindent 8 }}
       containers:
         - name: warren
           image: "{{ .Values.image.repository }}:{{ default .Chart.AppVersion .Values.image.tag }}"
@@ -72,7 +79,7 @@ spec:
               valueFrom:
                 secretKeyRef:
                   name: {{ include "warren.clusterSecret" . }}
-                  key: secret
+                  key: {{ and .Values.cluster.existingSecret .Values.cluster.existingSecretKey | default "secret" | toYaml }}
             - name: WARREN_SHARDS
               value: {{ include "warren.shards" . | quote }}
             - name: WARREN_REPLICAS
@@ -97,25 +104,25 @@ spec:
             - name: WARREN_HTTPS
               value: "0.0.0.0:15671"
             - name: WARREN_TLS_CERTIFICATE_FILE
-              value: /tls/tls.crt
+              value: {{ include "warren.tlsFile" (list . "certificate") }}
             - name: WARREN_TLS_KEY_FILE
-              value: /tls/tls.key
+              value: {{ include "warren.tlsFile" (list . "key") }}
             {{- if .Values.tls.clientCertificates }}
             - name: WARREN_TLS_AUTHORITY_FILE
-              value: /tls/ca.crt
+              value: {{ include "warren.tlsFile" (list . "ca") }}
             {{- end }}
             {{- if .Values.tls.betweenNodes }}
             - name: WARREN_CLUSTER_CERTIFICATE_FILE
-              value: /tls/tls.crt
+              value: {{ include "warren.tlsFile" (list . "certificate") }}
             - name: WARREN_CLUSTER_KEY_FILE
-              value: /tls/tls.key
+              value: {{ include "warren.tlsFile" (list . "key") }}
             - name: WARREN_CLUSTER_AUTHORITY_FILE
-              value: /tls/ca.crt
+              value: {{ include "warren.tlsFile" (list . "ca") }}
             {{- end }}
             {{- end }}
-            {{- if or (.Values.definitions).existingConfigMap (.Values.definitions).existingSecret }}
+            {{- if $hasDefinitions }}
             - name: WARREN_DEFINITIONS
-              value: /definitions/definitions.json
+              value: /definitions/{{ include "warren.definitionsKey" . }}
             {{- end }}
             {{- /* Kubernetes refuses to apply a variable twice, and `rejoin` has no effect any more. */}}
             {{- range $name, $value := omit $settings "rejoin" }}
@@ -154,30 +161,31 @@ spec:
                   - pre-stop
                   - "15672"
                   - {{ max 0 (sub (int64 .Values.terminationGracePeriodSeconds) 20) | quote }}
+          {{- if ne (toString (.Values.startupProbe).enabled) "false" }}
           # A start takes up to 5 minutes where much was written before; only then is a node that does not answer restarted.
           startupProbe:
             httpGet:
               path: /health/live
               port: http
-            periodSeconds: 2
-            failureThreshold: 150
+            {{- include "warren.probeTiming" (list .Values.startupProbe (dict "periodSeconds" 2 "failureThreshold" 150)) | nindent 12 }}
+          {{- end }}
+          {{- if ne (toString (.Values.livenessProbe).enabled) "false" }}
           # Live means that the process answers, whatever the other nodes do: a restart would not bring them back.
           livenessProbe:
             httpGet:
               path: /health/live
               port: http
-            periodSeconds: 10
-            timeoutSeconds: 5
-            failureThreshold: 6
+            {{- include "warren.probeTiming" (list .Values.livenessProbe (dict "periodSeconds" 10 "timeoutSeconds" 5 "failureThreshold" 6)) | nindent 12 }}
+          {{- end }}
+          {{- if ne (toString (.Values.readinessProbe).enabled) "false" }}
           # Clients are sent to nodes that are ready, and a rolling restart and the disruption budget count them. A node
           # without a majority is not ready.
           readinessProbe:
             httpGet:
               path: /health/ready
               port: http
-            periodSeconds: 2
-            timeoutSeconds: 3
-            failureThreshold: 2
+            {{- include "warren.probeTiming" (list .Values.readinessProbe (dict "periodSeconds" 2 "timeoutSeconds" 3 "failureThreshold" 2)) | nindent 12 }}
+          {{- end }}
           resources: {{- toYaml .Values.resources | nindent 12 }}
           volumeMounts:
             - name: data
@@ -189,7 +197,7 @@ spec:
               mountPath: /tls
               readOnly: true
             {{- end }}
-            {{- if or (.Values.definitions).existingConfigMap (.Values.definitions).existingSecret }}
+            {{- if $hasDefinitions }}
             - name: definitions
               mountPath: /definitions
               readOnly: true
@@ -203,6 +211,10 @@ spec:
             {{- toYaml . | nindent 12 }}
             {{- end }}
       volumes:
+        {{- if not (include "warren.isPersistent" .) }}
+        - name: data
+          emptyDir: {}
+        {{- end }}
         - name: tmp
           emptyDir: {}
         {{- with include "warren.tlsSecret" . }}
@@ -211,10 +223,10 @@ spec:
             secretName: {{ . }}
             defaultMode: 0440
         {{- end }}
-        {{- if (.Values.definitions).existingSecret }}
+        {{- if include "warren.definitionsSecret" . }}
         - name: definitions
           secret:
-            secretName: {{ .Values.definitions.existingSecret }}
+            secretName: {{ include "warren.definitionsSecret" . }}
         {{- else if (.Values.definitions).existingConfigMap }}
         - name: definitions
           configMap:
@@ -228,7 +240,7 @@ spec:
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
-      {{- if ne .Values.spread "off" }}
+      {{- if ne (include "warren.spread" .) "off" }}
       topologySpreadConstraints:
         {{- $when := ternary "ScheduleAnyway" "DoNotSchedule" (eq .Values.spread "soft") }}
         {{- $keys := list "kubernetes.io/hostname" }}
@@ -250,10 +262,14 @@ spec:
       {{- with .Values.tolerations }}
       tolerations: {{- toYaml . | nindent 8 }}
       {{- end }}
+  {{- if include "warren.isPersistent" . }}
   volumeClaimTemplates:
     - metadata:
         name: data
         labels: {{- include "warren.selector" . | nindent 10 }}
+        {{- with .Values.persistence.annotations }}
+        annotations: {{- include "warren.texts" . | nindent 10 }}
+        {{- end }}
       spec:
         accessModes: {{- toYaml .Values.persistence.accessModes | nindent 10 }}
         {{- with .Values.persistence.storageClass }}
@@ -262,3 +278,4 @@ spec:
         resources:
           requests:
             storage: {{ .Values.persistence.size }}
+  {{- end }}

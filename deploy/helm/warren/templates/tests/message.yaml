@@ -13,12 +13,14 @@ spec:
   {{- with .Values.imagePullSecrets }}
   imagePullSecrets: {{- toYaml . | nindent 4 }}
   {{- end }}
-  securityContext: {{- toYaml .Values.podSecurityContext | nindent 4 }}
+  securityContext: {{- include "warren.podSecurityContext" . | nindent 4 }}
   containers:
     - name: message
       image: "{{ .Values.image.repository }}:{{ default .Chart.AppVersion .Values.image.tag }}"
       imagePullPolicy: {{ .Values.image.pullPolicy }}
       securityContext: {{- toYaml .Values.securityContext | nindent 8 }}
+      # Any uid may enter it.
+      workingDir: /
       env:
         - name: SERVICE
           value: "{{ include "warren.fullname" . }}:{{ .Values.service.httpPort }}"

@@ -1,0 +1,35 @@
+{{- /* Values that would have no effect, or that Kubernetes would refuse in the middle of an upgrade. Renders nothing. */}}
+
+{{- if eq (toString .Values.enabled) "false" }}
+{{- printf "enabled is false, but the chart is being installed: add `condition: %s.enabled` to the dependency in the parent's Chart.yaml." .Chart.Name | fail }}
+{{- end }}
+
+{{- if and (.Values.definitions).inline (or .Values.definitions.existingConfigMap .Values.definitions.existingSecret) }}
+{{- fail "definitions.inline cannot be combined with definitions.existingConfigMap or definitions.existingSecret: set only one." }}
+{{- end }}
+
+{{- $full := include "warren.fullname" . }}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $full }}
+{{- $claims := .spec.volumeClaimTemplates | default list }}
+{{- if ne (empty $claims) (empty (include "warren.isPersistent" $)) }}
+{{- printf "persistence.enabled is %t for this cluster and cannot change. Nothing was changed." (not (empty $claims)) | fail }}
+{{- end }}
+{{- with first $claims }}
+{{- $claimsOf := printf "kubectl -n %s get pvc -o name -l app.kubernetes.io/name=%s,app.kubernetes.io/instance=%s | xargs -I{} kubectl -n %s" $.Release.Namespace (include "warren.name" $) $.Release.Name $.Release.Namespace }}
+{{- $release := printf "kubectl -n %s delete statefulset %s --cascade=orphan" $.Release.Namespace $full }}
+{{- $size := .spec.resources.requests.storage }}
+{{- $installed := include "warren.bytes" $size | int64 }}
+{{- $wanted := include "warren.bytes" $.Values.persistence.size | int64 }}
+{{- if lt $wanted $installed }}
+{{- printf "persistence.size is %s for this cluster, and volumes cannot shrink. Nothing was changed." $size | fail }}
+{{- else if gt $wanted $installed }}
+{{- printf "persistence.size is %s in the StatefulSet, which Kubernetes cannot change. Nothing was changed. To grow the volumes while the pods keep running, run these commands, then upgrade again:\n  %s patch {} -p '{\"spec\":{\"resources\":{\"requests\":{\"storage\":\"%s\"}}}}'\n  %s" $size $claimsOf $.Values.persistence.size $release | fail }}
+{{- end }}
+{{- $annotations := .metadata.annotations | default dict }}
+{{- range $key, $value := include "warren.texts" $.Values.persistence.annotations | fromYaml }}
+{{- if ne (get $annotations $key) $value }}
+{{- printf "persistence.annotations differ from those in the StatefulSet, which Kubernetes cannot change. Nothing was changed. Annotate the claims with `kubectl annotate pvc`, run this command (the pods keep running), then upgrade again:\n  %s" $release | fail }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
