@@ -43,6 +43,7 @@ from node.logins import Logins
 from node.memory import MemoryAlarm, Slack, look_for_garbage, return_large, trim, usable_bytes
 from node.oauth.keys import KeysError
 from node.oauth.tokens import Tokens, make_tokens
+from node.rabbitmq.image import announce_start, publish_addresses
 from node.recent_lines import RecentLines, remember
 from node.server.listener import Listener
 from node.session.grant import Identity
@@ -114,6 +115,7 @@ def run(config: Config) -> int:
     claimed = Claimed(
         claim(config), amqp, http, amqps, https, metrics, guard, tokens, definitions, levels, lines
     )
+    publish_addresses(config)
     config = _with_members(config, claimed.directory.identity.nodes)
     try:
         return uvloop.run(Node(config, claimed).main())
@@ -172,6 +174,7 @@ class Node:
         self._memory_alarm = MemoryAlarm(config.memory_bytes_max or usable_bytes())
         self._polling: asyncio.TimerHandle | None = None
         self._watching: asyncio.TimerHandle | None = None
+        self._founding: asyncio.Task[None] | None = None
         self._comparing: asyncio.Task[None] | None = None
         self._slack = Slack(trim)
         self._loading: asyncio.Task[None] | None = None
@@ -307,9 +310,13 @@ class Node:
         await self._network.start()
         self._poll_resources()
         self._driver.start()
-        if self._bootstrap.is_new:
-            await self._default_user.found()
         claimed = self._claimed
+        if self._bootstrap.is_new:
+            # A signal does not end this, or the configured user would never be made. A failure does.
+            imported = claimed.definitions.users if claimed.definitions is not None else frozenset()
+            self._founding = asyncio.create_task(self._default_user.found(imported))
+            self._founding.add_done_callback(_raise_again)
+            await asyncio.wait([self._founding])
         await self._admin.start(claimed.http, claimed.https, claimed.tls.for_http)
         await self._scraped.start(claimed.metrics)
         if claimed.definitions is not None:
@@ -322,9 +329,8 @@ class Node:
         self._look_around()
         self._recording = asyncio.create_task(record(self._core, self._facts))
         self._recording.add_done_callback(_raise_again)
-        if not self._bootstrap.is_new:
-            self._comparing = asyncio.create_task(self._default_user.compare())
-            self._comparing.add_done_callback(_raise_again)
+        self._comparing = asyncio.create_task(self._default_user.check(is_new=self._bootstrap.is_new))
+        self._comparing.add_done_callback(_raise_again)
         look_for_garbage()
         logger.info(
             "node %s of cluster %s serves AMQP on %s (warren %s)",
@@ -333,6 +339,7 @@ class Node:
             config.amqp,
             __version__,
         )
+        announce_start(config)
         await self._stop.wait()
 
     async def _close(self) -> None:
@@ -371,6 +378,8 @@ class Node:
         self._failure = error
         self._driver.stop()
         self._stop.set()
+        if self._founding is not None:
+            self._founding.cancel()
 
     def _refused(self, node: int, mark: int) -> None:
         """A peer does not talk to this node: perhaps because it remembers more of this node's store than there is."""

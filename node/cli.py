@@ -15,8 +15,9 @@ import node
 from node.commands.all import add_commands
 from node.commands.output import printable
 from node.commands.request import RequestError
-from node.config import ENV_PREFIX, RETIRED, SECRETS, Config, ConfigError, load, setting_names
+from node.config import ENV_PREFIX, RETIRED, SECRETS, Config, ConfigError, setting_names
 from node.platforms import platform_error
+from node.rabbitmq.settings import load_settings
 from node.show import run_status
 from node.startup import StartupError, describe
 
@@ -166,7 +167,7 @@ def _serve(options: argparse.Namespace) -> int:
         name: given[f"setting_{name}"] for name in setting_names() if given[f"setting_{name}"] is not None
     }
     variable = os.environ.get(f"{ENV_PREFIX}CONFIG")
-    config = load(options.config or (Path(variable) if variable else None), flags)
+    config = load_settings(options.config or (Path(variable) if variable else None), flags)
     # Imported here, so that `warren status` does not load gRPC, LMDB and the broker.
     from node.app import run
 

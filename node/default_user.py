@@ -9,6 +9,7 @@ import asyncio
 import hmac
 import logging
 import secrets
+from collections.abc import Set
 
 from node.admin.ports import UnansweredError
 from node.administration import Administration
@@ -17,6 +18,7 @@ from node.broker.topology.passwords import SALT_SIZE_BYTES, hash_password, verif
 from node.broker.topology.records import Permission
 from node.config import Config
 from node.core import NodeCore
+from node.startup import OPEN_TO_GUEST, write_file
 
 logger = logging.getLogger(__name__)
 
@@ -38,22 +40,65 @@ class DefaultUser:
         self._core = core
         self._administration = administration
 
-    async def found(self) -> None:
-        """Begin a new cluster with the configured user in the place of guest."""
+    async def found(self, imported_users: Set[str] = frozenset()) -> None:
+        """Begin a new cluster with the configured user in the place of guest.
+
+        A single node has done so when this returns, so guest never has a moment in which others could log in.
+
+        Args:
+            imported_users: those that the definitions bring.
+        """
         config = self._config
+        is_named = bool({"default_user", "default_password"} & config.model_fields_set)
+        is_replaced = config.definitions_replace_guest and bool(imported_users) and not is_named
+        is_alone = len(config.members) == 1
+        if config.default_vhost != "/":
+            self._administration.send(changes.add_vhost(0, config.default_vhost))
         if (config.default_user, config.default_password) != ("guest", "guest"):
             # All nodes of a new cluster do this. They must make the same hash, or a client that logs in meanwhile would
             # seem to have an old password.
             secret = config.cluster_secret.encode() or secrets.token_bytes(SALT_SIZE_BYTES)
             await self._store(hmac.digest(secret, config.default_user.encode(), "sha256")[:SALT_SIZE_BYTES])
-            if config.default_user != "guest":
-                self._administration.send(changes.delete_user(0, "guest"))
+        elif config.default_vhost != "/":
+            self._permit()
+        # In a cluster, another node may have imported its guest already.
+        if (is_replaced or config.default_user != "guest") and (is_alone or "guest" not in imported_users):
+            self._administration.send(changes.delete_user(0, "guest"))
+        if is_alone:
+            try:
+                await self._administration.catch_up()
+            except UnansweredError:
+                return  # the disk is too slow; these data will be closed to guest from the next start on
+        if self._is_open_to_guest and config.data.is_dir():
+            write_file(config.data / OPEN_TO_GUEST, "")
+
+    async def check(self, *, is_new: bool) -> None:
+        """What a node does once it serves."""
+        if not is_new:
+            await self.compare()
+        await self.warn_of_guest()
 
     async def compare(self) -> None:
         """Say it if the configured password is not the stored one, or make it the stored one."""
+        if not self._is_open_to_guest:
+            (self._config.data / OPEN_TO_GUEST).unlink(missing_ok=True)
         if "default_password" in self._config.model_fields_set or self._config.reset_default_user:
             await self._catch_up()
             await self._compare()
+
+    async def warn_of_guest(self) -> None:
+        """Warn if everybody who reaches a single node can log in as guest, with the password that all know."""
+        if self._is_open_to_guest:
+            await self._catch_up()
+            if await asyncio.to_thread(verify_password, self._core.topology.user("guest"), "guest"):
+                logger.warning(
+                    "user 'guest' with the password 'guest' may log in from other machines: "
+                    "unless this node is for development, change that password, or set WARREN_LOOPBACK_USERS=guest"
+                )
+
+    @property
+    def _is_open_to_guest(self) -> bool:
+        return not self._config.peers and "guest" not in self._config.loopback_users
 
     async def _catch_up(self) -> None:
         """Wait for a majority of the nodes, however long that takes: without one, nobody knows the stored password."""
@@ -89,4 +134,8 @@ class DefaultUser:
         name = self._config.default_user
         digest = await asyncio.to_thread(hash_password, self._config.default_password, salt)
         self._administration.send(changes.add_user(0, name, salt, digest, (ADMINISTRATOR,)))
-        self._administration.send(changes.set_permissions(0, name, "/", *ALL))
+        self._permit()
+
+    def _permit(self) -> None:
+        for vhost in dict.fromkeys(("/", self._config.default_vhost)):
+            self._administration.send(changes.set_permissions(0, self._config.default_user, vhost, *ALL))

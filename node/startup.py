@@ -21,6 +21,8 @@ logger = logging.getLogger(__name__)
 
 FORMAT = 1
 IDENTITY = "identity.json"
+OPEN_TO_GUEST = "warren.open-to-guest"
+"""In the directory of a single node that has let guest in from other machines ever since its first start."""
 NO_SPACE = (errno.ENOSPC, errno.EDQUOT)
 
 
@@ -216,6 +218,16 @@ def _parsed(file: Path) -> DirectoryIdentity:
     return DirectoryIdentity(
         **{each.name: stored[each.name] for each in fields(DirectoryIdentity) if each.name in stored}
     )
+
+
+def has_data(path: Path) -> bool:
+    """Whether a node has used a directory. One that exists and may not be read counts as used."""
+    try:
+        return any(name.startswith(("store", IDENTITY)) for name in os.listdir(path))
+    except PermissionError:
+        return os.access(path, os.F_OK)
+    except OSError:
+        return False
 
 
 def stored_cluster_id(path: Path) -> str:

@@ -6,17 +6,21 @@ ARG BASE=debian:bookworm-slim
 
 FROM ${BASE} AS runtime
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends python3 \
+    && apt-get install -y --no-install-recommends python3 ca-certificates \
     && rm -rf /var/lib/apt/lists/* /var/cache/apt/*.bin /var/log/apt /var/log/dpkg.log \
         /usr/share/doc/* /usr/share/man/* \
     && groupadd --system --gid 5672 warren \
     && useradd --system --uid 5672 --gid warren --home-dir /data --shell /usr/sbin/nologin warren \
-    && install -d -o warren -g warren -m 750 /data
+    && groupadd --system --gid 999 rabbitmq \
+    && useradd --system --uid 999 --gid rabbitmq --home-dir /var/lib/rabbitmq --shell /usr/sbin/nologin rabbitmq \
+    && usermod --append --groups rabbitmq warren \
+    && install -d -o warren -g warren -m 1777 /data \
+    && install -d -o rabbitmq -g rabbitmq -m 1777 /var/lib/rabbitmq /etc/rabbitmq /etc/rabbitmq/conf.d
 
 FROM runtime AS builder
 LABEL warren.stage=builder
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends python3-venv libpython3-dev gcc libc6-dev ca-certificates \
+    && apt-get install -y --no-install-recommends python3-venv libpython3-dev gcc libc6-dev \
     && rm -rf /var/lib/apt/lists/*
 # What a build trusts in addition stays in this stage.
 COPY deploy/docker/trust/ /usr/local/share/ca-certificates/
@@ -43,11 +47,13 @@ RUN mkdir cluster && touch README.md cluster/__init__.py node/wire/__init__.py \
     && find /opt/warren -name '*.so*' -type f -exec strip --strip-unneeded {} + \
     && find /opt/warren -name __pycache__ -prune -exec rm -rf {} + \
     && /opt/warren/bin/python -m compileall -q -j 0 /opt/warren/lib
+COPY deploy/docker/make-data.c /
+RUN gcc -O2 -Wall -Wextra -Werror -D_FORTIFY_SOURCE=2 -s -o /warren-make-data /make-data.c
 
 FROM runtime
-ENV PATH=/opt/warren/bin:$PATH PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1 \
-    WARREN_DATA=/data WARREN_AMQP=0.0.0.0:5672 WARREN_HTTP=0.0.0.0:15672 WARREN_CLUSTER=0.0.0.0:7672 \
-    WARREN_METRICS=0.0.0.0:15692
+# With WARREN_IN_IMAGE a node listens on all interfaces, keeps its data in /data, and follows what was written for
+# RabbitMQ's image (node/rabbitmq/settings.py).
+ENV PATH=/opt/warren/bin:$PATH PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1 WARREN_IN_IMAGE=1
 WORKDIR /data
 VOLUME /data
 EXPOSE 5672 15672 15692 7672
@@ -60,13 +66,21 @@ LABEL warren.stage=broker \
     org.opencontainers.image.description="A clustered AMQP 0-9-1 broker" \
     org.opencontainers.image.version=0.4.0.dev0 \
     org.opencontainers.image.licenses=Apache-2.0
-ENTRYPOINT ["warren"]
+ENTRYPOINT ["docker-entrypoint.sh"]
 CMD ["serve"]
 COPY --from=builder /opt/warren /opt/warren
-COPY deploy/docker/ready.sh /usr/local/bin/warren-ready
+COPY --from=builder /warren-make-data /usr/local/libexec/
+COPY deploy/docker/ask.sh /usr/local/libexec/warren-ask.sh
+COPY deploy/docker/bin/ /usr/local/bin/
+RUN chmod 4755 /usr/local/libexec/warren-make-data \
+    && chmod 755 /usr/local/libexec /usr/local/libexec/warren-ask.sh /usr/local/bin /usr/local/bin/* \
+    && for name in rabbitmq-diagnostics rabbitmq-plugins rabbitmq-queues rabbitmq-upgrade rabbitmqadmin; do \
+        ln -s rabbitmqctl /usr/local/bin/$name; \
+    done
 COPY cluster /opt/warren/src/cluster
 COPY node /opt/warren/src/node
 RUN chmod -R a+rX /opt/warren/src \
     && python -m compileall -q -j 0 /opt/warren/src \
     && python -P -c "from node.wire import codec; assert codec.COMPILED"
-USER 5672:5672
+# Without a group, so that the user is also in the group rabbitmq, and reads files that were prepared for it.
+USER 5672

@@ -1,6 +1,7 @@
 """The configured user: the first one of a new cluster, and later a way back in."""
 
 import asyncio
+from pathlib import Path
 
 import pytest
 
@@ -9,6 +10,7 @@ from node.broker.topology import changes
 from node.broker.topology.passwords import verify_password
 from node.config import load
 from node.default_user import DefaultUser
+from node.startup import OPEN_TO_GUEST
 from tests.node.test_core import Alone
 
 
@@ -96,3 +98,62 @@ def test_reset_gives_back_what_was_lost(harm: changes.Parts, caplog: pytest.LogC
     assert user is not None
     assert user.tags == ("administrator",)
     assert alone.core.topology.permission("shop", "/") == (".*", ".*", ".*")
+
+
+def default_user(alone: Alone, settings: dict[str, str]) -> DefaultUser:
+    return DefaultUser(load(None, settings), alone.core, Administration(alone.core, alone.turn))
+
+
+@pytest.mark.parametrize("user", ["guest", "shop"])
+def test_default_vhost_is_made_for_the_default_user(user: str) -> None:
+    alone = Alone()
+    start(alone, {"default_user": user, "default_vhost": "orders"}, is_new=True)
+    assert alone.core.topology.permission(user, "orders") == (".*", ".*", ".*")
+
+
+@pytest.mark.parametrize(
+    ("settings", "imported", "users"),
+    [
+        ({}, {"mia"}, []),
+        ({}, set(), ["guest"]),
+        ({"default_user": "shop"}, {"mia"}, ["shop"]),
+        ({"default_user": "guest"}, {"mia"}, ["guest"]),
+        ({"definitions_replace_guest": "false"}, {"mia"}, ["guest"]),
+        ({"peers": "n1=a:1,n2=b:1", "cluster_secret": "s" * 16}, {"guest"}, ["guest"]),
+    ],
+)
+def test_definitions_with_users_replace_guest(
+    settings: dict[str, str], imported: set[str], users: list[str]
+) -> None:
+    """A default user that is set by name is made all the same. In a cluster, guest may be the imported one already."""
+    alone = Alone()
+    asyncio.run(default_user(alone, {"definitions_replace_guest": "true"} | settings).found(imported))
+    assert [user.name for user in alone.core.topology.users()] == users
+
+
+def test_data_remember_that_they_are_open_to_guest_until_they_are_closed_once(tmp_path: Path) -> None:
+    alone, closed = Alone(), {"data": str(tmp_path)}
+    opened = closed | {"loopback_users": ""}
+    marks = []
+    for settings, is_new in ((opened, True), (opened, False), (closed, False), (opened, False)):
+        start(alone, settings, is_new=is_new)
+        marks.append((tmp_path / OPEN_TO_GUEST).exists())
+    assert marks == [True, True, False, False]
+
+
+@pytest.mark.parametrize(
+    ("settings", "is_warned"),
+    [
+        ({"loopback_users": ""}, True),
+        ({}, False),
+        ({"loopback_users": "", "default_password": "another"}, False),
+        ({"loopback_users": "", "default_user": "shop"}, False),
+    ],
+)
+def test_warning_comes_only_if_guest_gets_in_from_afar(
+    settings: dict[str, str], is_warned: bool, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    user = default_user(Alone(), settings | {"data": str(tmp_path)})
+    asyncio.run(user.found())
+    asyncio.run(user.warn_of_guest())
+    assert ("may log in from other machines" in caplog.text) == is_warned

@@ -1,0 +1,25 @@
+# What the health checks share: where the node of this container listens, and how to ask it.
+# They start no other program. A shell answers in milliseconds; a new Python takes seconds on a busy machine.
+
+# The node writes this file at its start (node/rabbitmq/image.py). A port that it does not have is "-".
+read -r http amqp amqps https metrics 2>/dev/null <"${ADDRESSES_FILE:-/dev/shm/warren-addresses}" ||
+  http=${WARREN_HTTP:-15672} amqp=${WARREN_AMQP:-5672} amqps=- https=- metrics=-
+
+# connect ADDRESS: opens descriptor 3.
+connect() {
+  local address=$1 host
+  [[ $address == *:* ]] || address=127.0.0.1:$address
+  host=${address%:*}
+  host=${host//[][]/}
+  { exec 3<>"/dev/tcp/$host/${address##*:}"; } 2>/dev/null || { answer="nobody listens on $address"; return 1; }
+}
+
+# ask PATH: sets `answer` to the last line of the body, and fails unless the status is 200, or if the node hangs.
+ask() {
+  local TMOUT=2 status line # seconds that `read` waits
+  connect "$http" || return 1
+  printf 'GET %s HTTP/1.0\r\n\r\n' "$1" >&3
+  read -r _ status _ <&3 || { answer="no answer"; return 1; }
+  while read -r line || [[ $line ]]; do answer=$line; done <&3
+  [ "$status" = 200 ]
+}
