@@ -10,10 +10,9 @@ import pytest
 from node.broker.topology import changes
 from node.broker.topology.machine import TopologyMachine
 from node.broker.topology.passwords import hash_password
+from node.config import load
 from node.logins import THREADS_MAX, Logins
-from node.oauth.ring import KeyRing
-from node.oauth.sources import KeyFile
-from node.oauth.tokens import Tokens
+from node.oauth.tokens import make_tokens
 from node.patience import FREE_COUNT, PENALTY_S, WAIT_S_MAX
 from node.session.grant import Identity
 from tests.broker.topology.driver import Topology
@@ -121,8 +120,8 @@ def test_who_tries_many_users_holds_up_nobody_else() -> None:
 def test_who_sends_wrong_tokens_waits_and_right_ones_do_not(tmp_path: Path) -> None:
     """Also from the same address, and with the same name beside the token."""
     signer = Signer()
-    source = KeyFile(signer.write(tmp_path / "keys.json"))
-    tokens = Tokens(KeyRing(source, source.read()), audience=AUDIENCE, prefix="")
+    keys = str(signer.write(tmp_path / "keys.json"))
+    tokens = make_tokens(load(None, {"oauth_resource_server_id": AUDIENCE, "oauth_keys_file": keys}))
 
     async def talk(logins: Logins) -> None:
         wrong = [signer.token(aud="other")] * (FREE_COUNT + int(WAIT_S_MAX / PENALTY_S))
