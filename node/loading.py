@@ -20,6 +20,7 @@ from node.core import NodeCore
 from node.definitions.definitions import Definitions
 from node.definitions.files import merge, parse_definitions
 from node.definitions.importing import carry_out
+from node.definitions.plan import ImportPlan
 from node.definitions.section import WrongDefinitions
 from node.definitions.settings import LOADED
 from node.errors import PreconditionFailed
@@ -109,11 +110,14 @@ async def load(
     on_postponed: Callable[[], None] = lambda: None,
 ) -> None:
     """Import the file as soon as all nodes run this release and a majority answers, unless it was imported before."""
-    reported = ""
+    reported, version = "", Behaviour.WEIGHED
     while True:
         try:
-            await administration.require(Behaviour.WEIGHED)
-            await _load(core, administration, file)
+            await administration.require(version)
+            if (plan := await _plan(core, administration, file)) is not None:
+                version = await plan.version()  # so the file is not planned again and again during an upgrade
+                await administration.require(version)
+                await _import(administration, file, plan)
         except PreconditionFailed:
             awaited = "all nodes to be up, and to run this release"
         except UnansweredError:
@@ -135,16 +139,20 @@ def _is_imported(core: NodeCore, file: DefinitionsFile) -> bool:
     return loaded is not None and loaded.value == file.checksum
 
 
-async def _load(core: NodeCore, administration: Administration, file: DefinitionsFile) -> None:
+async def _plan(core: NodeCore, administration: Administration, file: DefinitionsFile) -> ImportPlan | None:
+    """None: nothing is to be imported, and the log says why."""
     await administration.catch_up()
     if _is_imported(core, file):
         logger.info("definitions: %s was imported before", file.path)
-        return
+        return None
     try:
-        plan = await Definitions(core).plan(file.definitions)
+        return await Definitions(core).plan(file.definitions)
     except WrongDefinitions as error:
         logger.error("definitions: %s is not imported: %s", file.path, error)  # noqa: TRY400 - the text says it all
-        return
+        return None
+
+
+async def _import(administration: Administration, file: DefinitionsFile, plan: ImportPlan) -> None:
     caller = Caller(str(file.path), ())
     text = f"definitions: {len(plan.steps)} things"
     await carry_out(plan, lambda wanted: administration.change_all(caller, text, wanted))

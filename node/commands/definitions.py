@@ -3,21 +3,23 @@
 import argparse
 import json
 import sys
-from collections.abc import Mapping
+from collections import Counter
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 from node.commands.api import ApiClient
 from node.commands.grammar import Commands, add_command, add_json
 from node.commands.output import cell, note, say, show_json, table
-from node.commands.parts import in_parts
+from node.commands.parts import ORDER, in_parts
 from node.commands.request import RequestError
-from node.limits import JSON_DEPTH_MAX
-from node.wire.extent import is_deeper
+from node.definitions.files import parse_definitions
+from node.textfile import TextError
 
 STANDARD = Path("-")
 TIMEOUT_S = 3600.0
 """The time of an export or import grows with the definitions, and the node is silent until it is done."""
+REMARKS = {"left_out": "left out", "no_effect": "no effect"}
 SECRETS = ("password_hash", "hashing_algorithm")
 """Fields of a user of which only the first is named if they change."""
 
@@ -67,32 +69,28 @@ def _import(api: ApiClient, options: argparse.Namespace) -> None:
     if options.dry_run:
         _show_plan(api, options, definitions)
         return
-    left_out = []
+    left_out: list[dict[str, Any]] = []
     for part in in_parts(definitions):
-        # Before the import, which may change the password of whoever asks.
-        plan = _plan(api, options, part) or {"left_out": []}
-        api.post(*_path(options), body=part)
-        left_out += plan["left_out"]
-    say(f"imported: {_count(definitions)}")
-    for each in left_out:
-        kind, vhost, name = _name(each)
-        note(f"left out: {kind} {name} in the virtual host {vhost}: {each['reason']}")
+        # Nodes of earlier releases name what they leave out only in a dry run. It goes first, because the import may
+        # change the password of whoever asks.
+        plan = _plan(api, options, part)
+        remarks = api.post(*_path(options), body=part) or plan or {}
+        left_out += remarks.get("left_out", ())
+        for key, label in REMARKS.items():
+            for each in remarks.get(key, ()):
+                kind, vhost, name = _name(each)
+                place = f" in the virtual host {vhost}" if "vhost" in each else ""
+                note(f"{label}: {kind} {name}{place}: {cell(each['reason'])}")
+    say(f"imported: {_count(definitions, left_out)}")
 
 
 def _read(file: Path) -> dict[str, Any]:
-    text = sys.stdin.buffer.read() if file == STANDARD else file.read_bytes()
-    too_deep = RequestError(f"{file} is nested deeper than {JSON_DEPTH_MAX} levels")
     try:
-        definitions = json.loads(text)
-    except ValueError as error:
-        raise RequestError(f"{file} is not JSON: {error}") from None
-    except RecursionError:
-        raise too_deep from None
-    if not isinstance(definitions, dict):
-        raise RequestError(f"{file} holds no definitions: it is not a JSON object")
-    if is_deeper(definitions, JSON_DEPTH_MAX):
-        raise too_deep
-    return definitions
+        if file == STANDARD:
+            return parse_definitions(sys.stdin.buffer.read(), "standard input")
+        return parse_definitions(file.read_bytes(), str(file))
+    except TextError as error:
+        raise RequestError(str(error)) from None
 
 
 def _plan(api: ApiClient, options: argparse.Namespace, definitions: dict[str, Any]) -> dict[str, Any] | None:
@@ -112,6 +110,7 @@ def _show_plan(api: ApiClient, options: argparse.Namespace, definitions: dict[st
         return
     rows = [(step["action"], *_name(step), _difference(step)) for step in plan["changes"]]
     rows += [("leave out", *_name(each), each["reason"]) for each in plan["left_out"]]
+    rows += [("no effect", *_name(each), each["reason"]) for each in plan.get("no_effect", ())]
     if rows:
         print(table(("ACTION", "KIND", "VHOST", "NAME", "WHAT"), rows), flush=True)
     else:
@@ -133,11 +132,17 @@ def _difference(step: Mapping[str, Any]) -> str:
     return ", ".join([*(["password"] if SECRETS[0] in changed else []), *shown]) or "-"
 
 
-def _count(definitions: dict[str, object]) -> str:
-    """Say how many there are of each kind: 3 queues, 1 users."""
+def _count(definitions: dict[str, object], left_out: Sequence[Mapping[str, Any]] = ()) -> str:
+    """Say how many there are of each kind, without those that were left out: 3 queues, 1 users."""
+    missing = Counter(_section_of(each["kind"]) for each in left_out)
+    unread = {each["name"] for each in left_out if each["kind"] == "section"}
     counts = {
-        name.replace("_", " "): len(part)
+        name.replace("_", " "): len(part) - missing[name]
         for name, part in definitions.items()
-        if isinstance(part, list) and name != "notes"
+        if isinstance(part, list) and name in ORDER and name not in unread
     }
-    return ", ".join(f"{count} {name}" for name, count in counts.items() if count) or "nothing"
+    return ", ".join(f"{count} {name}" for name, count in counts.items() if count > 0) or "nothing"
+
+
+def _section_of(kind: str) -> str:
+    return "policies" if kind == "policy" else f"{kind.replace(' ', '_')}s"

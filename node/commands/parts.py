@@ -34,7 +34,12 @@ def in_parts(definitions: dict[str, Any]) -> Iterator[dict[str, Any]]:
     sections["bindings"] = sorted(
         sections["bindings"], key=lambda each: isinstance(each, dict) and "warren_arguments" in each
     )
-    part: dict[str, Any] = {}
+    # The node names the sections that it does not know. It need not get all that they hold for that.
+    part: dict[str, Any] = {
+        name: value[:1] if isinstance(value, list) else value
+        for name, value in definitions.items()
+        if name not in ORDER
+    }
     part_bytes = part_values = 0
     for name in [name for name in ORDER if name not in LOGINS]:
         for thing in sections[name]:

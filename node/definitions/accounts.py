@@ -1,15 +1,27 @@
 """Vhosts, users and permissions in the definitions."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from node.broker.topology import changes
 from node.broker.topology.accounts.limits import KNOWN
 from node.broker.topology.machine import TopologyMachine
 from node.broker.topology.passwords import import_hash
+from node.broker.topology.permissions import filled_in, needs_new_syntax
 from node.broker.topology.records import Scope, VhostNotes
+from node.broker.version import Behaviour
 from node.definitions.passwords import hash_of, portable
-from node.definitions.section import Command, Named, Section, Thing, WrongDefinitions, shown, table, text
+from node.definitions.section import (
+    Command,
+    Named,
+    Section,
+    Thing,
+    WrongDefinitions,
+    flag,
+    shown,
+    table,
+    text,
+)
 from node.errors import PreconditionFailed
 
 
@@ -18,6 +30,7 @@ class VhostSection(Section):
 
     name = "vhosts"
     title = "vhost"
+    members = frozenset({"name", "description", "tags", "metadata", "default_queue_type", "tracing"})
     identity = ("name",)
     is_in_vhost = False
 
@@ -32,10 +45,19 @@ class VhostSection(Section):
         vhost: Thing = {"name": text(written, "name")}
         notes = table(written, "metadata") | written
         if "description" in notes:
-            vhost["description"] = text(notes, "description")
+            vhost["description"] = text(notes, "description", "")
         if "tags" in notes:
             vhost["tags"] = _tags(notes)
         return vhost
+
+    def without_effect(self, written: Thing) -> Iterator[str]:
+        """Warren has neither tracing nor a default type of queues."""
+        yield from super().without_effect(written)
+        kind = (table(written, "metadata") | written).get("default_queue_type")
+        if kind not in (None, "", "classic", "undefined"):
+            yield "default_queue_type has no effect: a queue without x-queue-type counts as classic"
+        if written.get("tracing"):
+            yield "tracing has no effect: Warren cannot trace messages"
 
     def commands(self, thing: Thing) -> list[Command]:
         """Make it, and keep what people wrote about it."""
@@ -53,6 +75,7 @@ class UserSection(Section):
 
     name = "users"
     title = "user"
+    members = frozenset({"name", "tags", "administrator", "password_hash", "hashing_algorithm", "limits"})
     identity = ("name",)
     is_in_vhost = False
 
@@ -71,11 +94,19 @@ class UserSection(Section):
         user: Thing = {"name": text(written, "name"), "tags": sorted(_tags(written))}
         if "password" in written:
             raise WrongDefinitions(f"password must be a text, without a password_hash, in {shown(written)}")
-        if "password_hash" in written:
+        if "tags" not in written and flag(written, "administrator"):  # from before there were tags
+            user["tags"] = ["administrator"]
+        if "password_hash" in written and not _flaw_of_hash(written):
             user |= {key: text(written, key) for key in ("password_hash", "hashing_algorithm")}
         if "limits" in written:
             user["limits"] = table(written, "limits")
         return user
+
+    def without_effect(self, written: Thing) -> Iterator[str]:
+        """RabbitMQ imports a user with a hash that fits no password. A certificate or a later password lets it in."""
+        yield from super().without_effect(written)
+        if "password_hash" in written and (flaw := _flaw_of_hash(written)):
+            yield f"the password is not set: {flaw}"
 
     def commands(self, thing: Thing) -> list[Command]:
         """Add the user, or change all of it."""
@@ -97,6 +128,7 @@ class PermissionSection(Section):
 
     name = "permissions"
     title = "permission"
+    members = frozenset({"user", "vhost", "configure", "write", "read"})
     identity = ("vhost", "user")
     is_in_vhost = False
 
@@ -114,6 +146,10 @@ class PermissionSection(Section):
         values = [thing[key] for key in ("user", "vhost", "configure", "write", "read")]
         return [lambda ticket: changes.set_permissions(ticket, *values)]
 
+    def version(self, thing: Thing) -> Behaviour:
+        """Older nodes do not understand all patterns."""
+        return _version_of(thing["configure"], thing["write"], thing["read"])
+
     def needs(self, thing: Thing) -> list[Named]:
         """The user and the vhost."""
         return [*super().needs(thing), Named("users", (thing["user"],))]
@@ -124,6 +160,7 @@ class TopicPermissionSection(Section):
 
     name = "topic_permissions"
     title = "topic permission"
+    members = frozenset({"user", "vhost", "exchange", "write", "read"})
     identity = ("vhost", "user", "exchange")
     is_in_vhost = False
 
@@ -150,15 +187,33 @@ class TopicPermissionSection(Section):
             raise WrongDefinitions(f"{error.text.strip()} in {shown(thing)}") from None
         return [command]
 
+    def version(self, thing: Thing) -> Behaviour:
+        """Older nodes do not understand all patterns."""
+        return _version_of(
+            *[filled_in(thing[key], thing["user"], thing["vhost"]) for key in ("write", "read")]
+        )
+
     def needs(self, thing: Thing) -> list[Named]:
         """The user and the vhost. The exchange may come later."""
         return [*super().needs(thing), Named("users", (thing["user"],))]
+
+
+def _version_of(*patterns: str) -> Behaviour:
+    return Behaviour.RABBITMQ_4 if needs_new_syntax(*patterns) else Behaviour.WEIGHED
+
+
+def _flaw_of_hash(written: Thing) -> str:
+    try:
+        import_hash(text(written, "password_hash"), text(written, "hashing_algorithm"))
+    except PreconditionFailed as error:
+        return error.text
+    return ""
 
 
 def _tags(written: Thing) -> list[str]:
     """Tags as a list, or as a text with commas between."""
     tags: Any = written.get("tags") or []
     parts = [tags] if isinstance(tags, str) else tags
-    if not isinstance(parts, list) or not all(isinstance(part, str) for part in parts):
+    if not isinstance(parts, list) or not all(isinstance(part, str | int) for part in parts):
         raise WrongDefinitions(f"tags must be a list of texts in {shown(written)}")
-    return [tag.strip() for tag in ",".join(parts).split(",") if tag.strip()]
+    return [tag.strip() for tag in ",".join(map(str, parts)).split(",") if tag.strip()]

@@ -7,6 +7,7 @@ import node
 from node.amqp import AmqpOptions
 from node.core import NodeCore
 from node.definitions.accounts import PermissionSection, TopicPermissionSection, UserSection, VhostSection
+from node.definitions.nested import unnest
 from node.definitions.passwords import OWN, with_hashes
 from node.definitions.plan import ImportPlan, make_plan
 from node.definitions.routes import BindingSection, ExchangeSection, QueueSection
@@ -65,7 +66,7 @@ class Definitions:
 
     async def plan(self, wanted: Mapping[str, Any], vhost: str | None = None) -> ImportPlan:
         """What an import would change. Raises WrongDefinitions. Args: vhost: see `make_plan`."""
-        topology = self._core.topology
+        topology, wanted = self._core.topology, unnest(wanted, vhost)
         if vhost is None:
             wanted = {**wanted, UserSection.name: await with_hashes(topology, wanted.get(UserSection.name))}
         return await make_plan(topology, self._sections, wanted, vhost)

@@ -4,35 +4,40 @@ import logging
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 
-from node.definitions.plan import ImportPlan, LeftOut
+from node.definitions.plan import ImportPlan, Remark
 from node.definitions.section import Command
 from node.errors import AmqpError
+from node.pace import rest
 
 ChangeAll = Callable[[Sequence[Command]], Awaitable[list[Any]]]
 """Has the metadata group carry out commands in their order; see `node.administration`."""
-LOGGED_MAX = 100
-"""Things of one import that the log names because they were left out."""
 
 logger = logging.getLogger(__name__)
 
 
-async def carry_out(plan: ImportPlan, change_all: ChangeAll) -> list[LeftOut]:
-    """Import what is planned. Returns what the cluster has refused in spite of the plan; the log has all left out."""
-    _tell(plan.left_out)
+async def carry_out(plan: ImportPlan, change_all: ChangeAll, logged_max: int | None = None) -> list[Remark]:
+    """Import what is planned, and log the remarks. Returns what the cluster has refused in spite of the plan.
+
+    Args:
+        logged_max: lines of each kind. None: all, because nobody gets an answer with them.
+    """
+    await _log(plan.left_out, "left out", logged_max)
+    await _log(plan.no_effect, "no effect", logged_max)
     steps = [(step, command) for step in plan.steps for command in step.commands]
     replies = await change_all([command for _, command in steps])
     refused = [
-        LeftOut(step.section, step.thing, reply.text)
+        Remark.on(step.section, step.thing, reply.text)
         for (step, _), reply in zip(steps, replies, strict=True)
         if isinstance(reply, AmqpError)
     ]
-    _tell(refused)
+    await _log(refused, "left out", logged_max)
     return refused
 
 
-def _tell(left_out: list[LeftOut]) -> None:
-    for each in left_out[:LOGGED_MAX]:
-        names = [each.thing[key] for key in each.section.identity]
-        logger.warning("definitions: %s %s is left out: %s", each.section.title, names, each.reason)
-    if len(left_out) > LOGGED_MAX:
-        logger.warning("definitions: %d more things are left out", len(left_out) - LOGGED_MAX)
+async def _log(remarks: list[Remark], label: str, logged_max: int | None) -> None:
+    logged = remarks[:logged_max]
+    for each in logged:
+        logger.warning("definitions: %s: %s: %s", label, each.subject, each.reason)
+        await rest()
+    if len(remarks) > len(logged):
+        logger.warning("definitions: %s: %d more, which the answer names", label, len(remarks) - len(logged))

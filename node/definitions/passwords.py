@@ -73,7 +73,8 @@ async def _with_hash(topology: TopologyMachine, written: Thing) -> Thing:
     if "password_hash" in user and not user["password_hash"]:
         user |= {"password_hash": "", "hashing_algorithm": ARGON2ID}  # no password is right
     elif isinstance(user.get("password_hash"), str):
-        user.setdefault("hashing_algorithm", algorithm_of(user["password_hash"]))
+        exported = user["password_hash"] = "".join(user["password_hash"].split())  # `base64` wraps its lines
+        user["hashing_algorithm"] = user.get("hashing_algorithm") or algorithm_of(exported)
     return user
 
 

@@ -1,28 +1,39 @@
 """What an import of definitions would change: each thing of a file is compared with what there is.
 
 A plan is all that an import does, so a dry run that shows it tells the truth. A thing that Warren cannot have, such as
-a stream, is left out with the reason, and everything else is imported all the same. But JSON that makes no sense is
-refused as a whole.
+a stream, is left out with the reason, and everything else is imported all the same. What is imported and does nothing
+here, such as a shovel, is named too. But JSON that makes no sense is refused as a whole.
 """
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from node.broker.topology.machine import TopologyMachine
+from node.broker.version import Behaviour
 from node.definitions.section import (
     Command,
     Named,
     Section,
     Thing,
     WrongDefinitions,
-    canonical,
+    is_comment,
+    is_empty,
     shown,
     without_exact,
 )
 from node.errors import AmqpError
-from node.pace import drop, rest
+from node.limits import NAME_BYTES_MAX
+from node.pace import drop, each, rest
+
+HEADER = frozenset(
+    {
+        "rabbit_version", "rabbitmq_version", "product_name", "product_version", "rabbitmq_definition_format",
+        "original_cluster_name", "original_vhost_name", "explanation", "metadata", "notes",
+    }
+)  # fmt: skip
+"""Members of an export that say where it comes from."""
 
 
 class ImportStep(NamedTuple):
@@ -34,12 +45,26 @@ class ImportStep(NamedTuple):
     commands: list[Command]
 
 
-class LeftOut(NamedTuple):
-    """A thing of the file that stays out, or as it is."""
+class Remark(NamedTuple):
+    """Why a part of the file does not do what it says. Args: names: its kind, and the members that identify it."""
 
-    section: Section
-    thing: Thing
+    names: Thing
     reason: str
+
+    @classmethod
+    def on(cls, section: Section, thing: Thing, reason: str) -> "Remark":
+        """A remark on a thing."""
+        return cls(_show(section, thing), reason)
+
+    @property
+    def subject(self) -> str:
+        """The part of the file, in words."""
+        kind, *names = self.names.values()
+        return f"{kind} {names}"
+
+    def show(self) -> Thing:
+        """The remark in JSON."""
+        return {**self.names, "reason": self.reason}
 
 
 @dataclass(slots=True, frozen=True)
@@ -47,12 +72,20 @@ class ImportPlan:
     """What is to be done, in this order, and what is not.
 
     Args:
+        left_out: things and sections of the file that stay out, or as they are.
+        no_effect: things that are imported, or are there already, but of which all or a part does nothing.
         same: how many things of each kind are there already as the file has them, by title.
     """
 
     steps: list[ImportStep] = field(default_factory=list)
-    left_out: list[LeftOut] = field(default_factory=list)
+    left_out: list[Remark] = field(default_factory=list)
+    no_effect: list[Remark] = field(default_factory=list)
     same: Counter[str] = field(default_factory=Counter)
+
+    async def version(self) -> Behaviour:
+        """The version that all nodes must have reached before the plan is carried out."""
+        versions = await each(lambda step: step.section.version(step.thing), self.steps)
+        return max(versions, default=Behaviour.WEIGHED)
 
     def show(self) -> Thing:
         """The plan in JSON. A long list is an iterator."""
@@ -66,11 +99,13 @@ class ImportPlan:
                 }
                 for step in self.steps
             ),
-            "left_out": (
-                {**_show(each.section, each.thing), "reason": each.reason} for each in self.left_out
-            ),
+            **self.show_remarks(),
             "same": dict(self.same),
         }
+
+    def show_remarks(self) -> Thing:
+        """What is left out and what has no effect, in JSON. The lists are iterators."""
+        return {"left_out": map(Remark.show, self.left_out), "no_effect": map(Remark.show, self.no_effect)}
 
 
 def _show(section: Section, thing: Thing) -> Thing:
@@ -94,12 +129,27 @@ async def make_plan(
     Raises:
         WrongDefinitions: they make no sense.
     """
-    planner = _Planner(topology)
+    planner = _Planner(topology, sections)
+    planner.plan.left_out.extend(_unread_sections(sections, definitions, vhost))
     for section in sections:
         is_wanted = vhost is None or section.is_in_vhost
         await planner.read(section, _written(section, definitions, vhost) if is_wanted else [])
     await planner.forget()
     return planner.plan
+
+
+def _unread_sections(
+    sections: Sequence[Section], definitions: Mapping[str, Any], vhost: str | None
+) -> Iterator[Remark]:
+    known = {section.name: section for section in sections}
+    for name, value in definitions.items():
+        if name in HEADER or is_empty(value) or is_comment(name):
+            continue
+        names = {"kind": "section", "name": name[:NAME_BYTES_MAX]}
+        if name not in known:
+            yield Remark(names, "definitions have no such section")
+        elif vhost is not None and not known[name].is_in_vhost:
+            yield Remark(names, "an import into one vhost does not read it")
 
 
 def _written(section: Section, definitions: Mapping[str, Any], vhost: str | None) -> list[Thing]:
@@ -110,8 +160,9 @@ def _written(section: Section, definitions: Mapping[str, Any], vhost: str | None
 
 
 class _Planner:
-    def __init__(self, topology: TopologyMachine) -> None:
+    def __init__(self, topology: TopologyMachine, sections: Sequence[Section]) -> None:
         self.plan = ImportPlan()
+        self._sections = {section.name: section for section in sections}
         self._topology = topology
         self._there: dict[Named, Thing] = {}  # now, or after the steps so far
         self._missing: set[Named] = set()  # what the file has, and the cluster cannot have
@@ -124,8 +175,12 @@ class _Planner:
             if len(plain) < len(thing):
                 self._there.setdefault(section.named(plain), plain)
             await rest()
-        for each in written:
-            self._add(section, section.read(each))
+        for one in written:
+            thing = section.read(one)
+            if self._add(section, thing):
+                self.plan.no_effect.extend(
+                    Remark.on(section, thing, line) for line in section.without_effect(one)
+                )
             await rest()
 
     async def forget(self) -> None:
@@ -134,13 +189,14 @@ class _Planner:
         self._there.clear()
         await drop(there)
 
-    def _add(self, section: Section, thing: Thing) -> None:
+    def _add(self, section: Section, thing: Thing) -> bool:
+        """Plan a thing. False: it is left out."""
         name = section.named(thing)
-        before = self._there.get(name)
+        before = self._find(name)
         if before is not None:
-            if canonical(before) == canonical(before | thing):
+            if section.is_same(before, thing):
                 self.plan.same[section.title] += 1
-                return
+                return True
             thing = without_exact(before) | thing
         reason = self._lacks(section, thing)
         if before is not None and not section.replaces:
@@ -156,17 +212,21 @@ class _Planner:
         except UnicodeEncodeError:
             raise WrongDefinitions(f"no valid Unicode in {shown(thing)}") from None
         if reason:
-            self.plan.left_out.append(LeftOut(section, thing, reason))
+            self.plan.left_out.append(Remark.on(section, thing, reason))
             if before is None:
                 self._missing.add(name)
-            return
+            return False
         self._there[name] = thing
         self.plan.steps.append(ImportStep(section, thing, before, commands))
+        return True
+
+    def _find(self, name: Named) -> Thing | None:
+        return self._there.get(name) or self._sections[name.section].built_in(self._topology, name)
 
     def _lacks(self, section: Section, thing: Thing) -> str:
         """What the thing needs and does not find. Raises WrongDefinitions if that is a vhost or a user."""
         for needed in section.needs(thing):
-            if needed in self._there:
+            if self._find(needed) is not None:
                 continue
             title = f"{needed.section[:-1]} {needed.key[-1]!r}"
             if needed.section in ("vhosts", "users") and needed not in self._missing:

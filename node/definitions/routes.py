@@ -1,14 +1,18 @@
 """Queues, exchanges and bindings in the definitions. What only one connection may use is not among them."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 
+from node.broker.queue_arguments import QUEUE_ARGUMENTS
 from node.broker.topology import changes
-from node.broker.topology.arguments import check_alternate, check_queue_arguments
+from node.broker.topology.arguments import NO_TYPE, check_alternate, check_queue_arguments
 from node.broker.topology.exchanges.exchange_type import ExchangeType
 from node.broker.topology.machine import RESERVED_PREFIX, TopologyMachine
+from node.broker.topology.vhost import PREDECLARED
 from node.broker.values import decode_table
-from node.broker.version import NEWEST
+from node.broker.version import NEWEST, Behaviour
+from node.definitions.effects import idle_exchange_arguments, idle_queue_arguments, is_followed
 from node.definitions.section import (
+    EXACT,
     Command,
     Named,
     Section,
@@ -25,6 +29,10 @@ from node.limits import NAME_BYTES_MAX
 
 CHANGED = "warren_changed_arguments"
 """The arguments of a queue that were changed while it ran. Clients go on declaring it with `arguments`."""
+TYPE = "x-queue-type"
+_TABLES = ("arguments", EXACT["arguments"])
+_DECLARED = frozenset({"name", "vhost", "type", "durable", "auto_delete", *_TABLES})
+_IN_EVERY_VHOST = {"": "direct", **dict(PREDECLARED)}
 
 
 class QueueSection(Section):
@@ -32,6 +40,7 @@ class QueueSection(Section):
 
     name = "queues"
     title = "queue"
+    members = _DECLARED | {CHANGED, "exclusive"}
     replaces = False
 
     def __init__(self, place: Callable[[str, str], int]) -> None:
@@ -53,14 +62,33 @@ class QueueSection(Section):
 
     def read(self, written: Thing) -> Thing:
         """A queue is durable unless the file says otherwise."""
+        tables = read_table(written, "arguments")
+        if EXACT["arguments"] not in tables:
+            tables["arguments"] = _without_wrong_hints(tables["arguments"])
         return {
             "name": text(written, "name"),
             "vhost": text(written, "vhost"),
             "durable": flag(written, "durable", default=True),
             "auto_delete": flag(written, "auto_delete"),
-            **read_table(written, "arguments"),
+            **tables,
             **({CHANGED: table(written, CHANGED)} if written.get(CHANGED) else {}),
         }
+
+    def without_effect(self, written: Thing) -> Iterator[str]:
+        """Arguments that Warren does not follow, and what RabbitMQ does not read either."""
+        yield from super().without_effect(written)
+        arguments = table(written, "arguments")
+        yield from idle_queue_arguments(arguments)
+        yield from _changes_of_name(written)
+        kind = str(written.get("type") or "classic").removeprefix("rabbit_").removesuffix("_queue")
+        if kind not in ("classic", arguments.get(TYPE)):
+            yield f"'type' is not read: the argument {TYPE} sets the type"
+        if written.get("exclusive"):
+            yield "'exclusive' is not read: only a connection can declare such a queue"
+
+    def is_same(self, before: Thing, thing: Thing) -> bool:
+        """RabbitMQ exports a type for every queue, also if it was declared without one."""
+        return super().is_same(_without_default_type(before), _without_default_type(thing))
 
     def commands(self, thing: Thing) -> list[Command]:
         """Declare it."""
@@ -87,12 +115,19 @@ class QueueSection(Section):
             commands.append(lambda ticket: changes.change_queue(ticket, vhost, name, thing[CHANGED]))
         return commands
 
+    def version(self, thing: Thing) -> Behaviour:
+        """Older nodes refuse two values that RabbitMQ exports."""
+        arguments = thing["arguments"]
+        is_new = arguments.get(TYPE) == NO_TYPE or arguments.get("x-queue-version") == 1
+        return Behaviour.RABBITMQ_4 if is_new else Behaviour.WEIGHED
+
 
 class ExchangeSection(Section):
     """The exchanges."""
 
     name = "exchanges"
     title = "exchange"
+    members = _DECLARED | {"internal"}
     replaces = False
 
     def present(self, topology: TopologyMachine) -> Iterable[Thing]:
@@ -122,9 +157,27 @@ class ExchangeSection(Section):
             **read_table(written, "arguments"),
         }
 
+    def without_effect(self, written: Thing) -> Iterator[str]:
+        """Arguments that no exchange of this type follows."""
+        yield from super().without_effect(written)
+        yield from idle_exchange_arguments(text(written, "type", "direct"), table(written, "arguments"))
+        yield from _changes_of_name(written)
+
+    def built_in(self, topology: TopologyMachine, named: Named) -> Thing | None:
+        """The default exchange, and those with the reserved prefix."""
+        vhost, name = named.key
+        record = topology.exchange(vhost, name) if name.startswith(RESERVED_PREFIX) else None
+        kind = record.type if record is not None else _IN_EVERY_VHOST.get(name)
+        if kind is None:
+            return None
+        flags = {"durable": True, "auto_delete": False, "internal": record is not None and record.internal}
+        return {"name": name, "vhost": vhost, "type": kind, **flags, "arguments": {}}
+
     def commands(self, thing: Thing) -> list[Command]:
         """Declare it."""
         vhost, name, arguments = thing["vhost"], thing["name"], exact_table(thing, "arguments")
+        if name.startswith(RESERVED_PREFIX):
+            raise PreconditionFailed(f"names that begin with {RESERVED_PREFIX!r} are reserved")
         _check_name(thing, "name")
         check_alternate(vhost, name, arguments)
         ExchangeType.find(thing["type"]).check_arguments(arguments, NEWEST)
@@ -147,6 +200,9 @@ class BindingSection(Section):
 
     name = "bindings"
     title = "binding"
+    members = frozenset(
+        {"vhost", "source", "destination", "destination_type", "routing_key", "properties_key", *_TABLES}
+    )
     identity = ("vhost", "source", "destination_type", "destination", "routing_key", "arguments")
 
     def present(self, topology: TopologyMachine) -> Iterable[Thing]:
@@ -181,8 +237,16 @@ class BindingSection(Section):
             **read_table(written, "arguments"),
         }
 
+    def built_in(self, topology: TopologyMachine, named: Named) -> Thing | None:  # noqa: ARG002  # for all queues
+        """The default exchange has a binding to each queue, with the name of the queue as its key."""
+        thing = dict(zip(self.identity, named.key, strict=True)) | {"arguments": {}}
+        is_default = not thing["source"] and thing["destination_type"] == "queue"
+        return thing if is_default and thing["routing_key"] == thing["destination"] else None
+
     def commands(self, thing: Thing) -> list[Command]:
         """Bind."""
+        if not thing["source"] or not thing["destination"]:
+            raise PreconditionFailed("the default exchange cannot have further bindings")
         ends = thing["vhost"], thing["destination"], thing["source"]
         key, arguments = thing["routing_key"], exact_table(thing, "arguments")
         _check_name(thing, "routing_key")
@@ -190,12 +254,17 @@ class BindingSection(Section):
             return [lambda ticket: changes.bind_exchange(ticket, *ends, key, arguments)]
         return [lambda ticket: changes.bind_queue(ticket, *ends, key, arguments, 0)]
 
+    def version(self, thing: Thing) -> Behaviour:
+        """Older nodes have only the standard exchanges."""
+        source = thing["source"]
+        is_new = source.startswith(RESERVED_PREFIX) and source not in _IN_EVERY_VHOST
+        return Behaviour.RABBITMQ_4 if is_new else Behaviour.WEIGHED
+
     def needs(self, thing: Thing) -> list[Named]:
         """Both ends."""
         vhost, target = thing["vhost"], f"{thing['destination_type']}s"
         needed = [Named("exchanges", (vhost, thing["source"])), Named(target, (vhost, thing["destination"]))]
-        inner = [one for one in needed if not _is_in_every_vhost(one)]
-        return [*super().needs(thing), *inner]
+        return [*super().needs(thing), *needed]
 
 
 def _check_name(thing: Thing, key: str) -> None:
@@ -204,5 +273,23 @@ def _check_name(thing: Thing, key: str) -> None:
         raise PreconditionFailed(f"its {key} has more than {NAME_BYTES_MAX} bytes")
 
 
-def _is_in_every_vhost(named: Named) -> bool:
-    return named.section == "exchanges" and str(named.key[1]).startswith(RESERVED_PREFIX)
+def _changes_of_name(written: Thing) -> Iterator[str]:
+    if changes.strip_name(written["name"]) != written["name"]:
+        yield "line breaks are removed from its name, as in a declaration over AMQP"
+
+
+def _without_wrong_hints(arguments: Thing) -> Thing:
+    """A queue is not left out for the value of an argument that has no effect: RabbitMQ accepts more of those."""
+    wrong = [
+        key
+        for key, value in arguments.items()
+        if key in QUEUE_ARGUMENTS and not is_followed(key) and QUEUE_ARGUMENTS[key].check(value, arguments)
+    ]
+    return {key: value for key, value in arguments.items() if key not in wrong}
+
+
+def _without_default_type(queue: Thing) -> Thing:
+    arguments = queue["arguments"]
+    if arguments.get(TYPE) not in ("classic", NO_TYPE):
+        return queue
+    return queue | {"arguments": {key: value for key, value in arguments.items() if key != TYPE}}

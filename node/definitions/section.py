@@ -4,11 +4,13 @@ A thing is a dict, with the same keys as in the JSON. Two things are the same if
 """
 
 import json
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any, ClassVar, NamedTuple
 
 from node.broker.topology.changes import Parts
 from node.broker.topology.machine import TopologyMachine
+from node.broker.version import Behaviour
+from node.limits import NAME_BYTES_MAX
 
 Thing = dict[str, Any]
 Command = Callable[[int], Parts]
@@ -36,6 +38,7 @@ class Section:
         title: of one thing, in texts.
         identity: the keys that tell things apart.
         is_in_vhost: its things belong to a vhost, and are in the definitions of that vhost, too.
+        members: those of a thing in the JSON that are read, or that only repeat others. An import names all others.
         replaces: an import changes things that are there otherwise; else they stay as they are.
     """
 
@@ -43,6 +46,7 @@ class Section:
     title: ClassVar[str]
     identity: ClassVar[tuple[str, ...]] = ("vhost", "name")
     is_in_vhost: ClassVar[bool] = True
+    members: ClassVar[frozenset[str]]
     replaces: ClassVar[bool] = True
 
     def present(self, topology: TopologyMachine) -> Iterable[Thing]:
@@ -60,9 +64,27 @@ class Section:
         """
         raise NotImplementedError
 
+    def without_effect(self, written: Thing) -> Iterator[str]:
+        """A line about each part of a thing of the JSON that does nothing here. `read` has accepted the thing."""
+        for key, value in written.items():
+            if key not in self.members and not is_empty(value) and not is_comment(key):
+                yield f"{key[:NAME_BYTES_MAX]!r} is not read"
+
+    def is_same(self, before: Thing, thing: Thing) -> bool:
+        """Whether what is there is already as the file has it."""
+        return canonical(before) == canonical(before | thing)
+
+    def built_in(self, topology: TopologyMachine, named: Named) -> Thing | None:  # noqa: ARG002  # most have none
+        """The thing of this name if it is there without a declaration, also in a vhost that is yet to be made."""
+        return None
+
     def commands(self, thing: Thing) -> list[Command]:
         """How to make the thing, or to change it. Raises AmqpError for one that cannot be here."""
         raise NotImplementedError
+
+    def version(self, thing: Thing) -> Behaviour:  # noqa: ARG002  # the same for most
+        """The version that all nodes must have reached before they get the commands of a thing."""
+        return Behaviour.WEIGHED
 
     def needs(self, thing: Thing) -> list[Named]:
         """What must be there before."""
@@ -94,15 +116,17 @@ def _hashable(thing: Thing, key: str) -> Any:
 
 def text(written: Thing, key: str, default: str | None = None) -> str:
     """A text that must be there, unless there is a default."""
-    value = written.get(key, default)
+    value = default if written.get(key) is None else written[key]
     if not isinstance(value, str):
         raise WrongDefinitions(f"{key} must be a text in {shown(written)}")
     return value
 
 
 def flag(written: Thing, key: str, *, default: bool = False) -> bool:
-    """A boolean."""
-    value = written.get(key, default)
+    """A boolean. Templates often write it in quotes, which RabbitMQ accepts for exchanges."""
+    value = default if written.get(key) is None else written[key]
+    if value in ("true", "false"):
+        return bool(value == "true")
     if not isinstance(value, bool):
         raise WrongDefinitions(f"{key} must be true or false in {shown(written)}")
     return value
@@ -114,6 +138,16 @@ def table(written: Thing, key: str) -> Thing:
     if not isinstance(value, dict):
         raise WrongDefinitions(f"{key} must be an object in {shown(written)}")
     return value
+
+
+def is_empty(value: Any) -> bool:
+    """Whether a value says nothing. `false` and 0 say something."""
+    return value in (None, "", [], {})
+
+
+def is_comment(key: str) -> bool:
+    """Whether a member is meant for people: JSON has no comments, so they write `_comment` and the like."""
+    return key.startswith(("_", "#", "//", "$")) or key in ("comment", "description")
 
 
 def shown(written: Thing) -> str:

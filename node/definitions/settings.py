@@ -1,6 +1,6 @@
 """Policies and parameters in the definitions. RabbitMQ counts operator policies and limits of vhosts as parameters."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from node.broker.topology import changes
@@ -9,8 +9,20 @@ from node.broker.topology.machine import TopologyMachine
 from node.broker.topology.policies.parameter import JsonText
 from node.broker.topology.policies.policy import Policy
 from node.broker.topology.records import Scope
-from node.definitions.section import Command, Named, Section, Thing, WrongDefinitions, shown, table, text
+from node.definitions.effects import feature_of, idle_policy_keys
+from node.definitions.section import (
+    EXACT,
+    Command,
+    Named,
+    Section,
+    Thing,
+    WrongDefinitions,
+    shown,
+    table,
+    text,
+)
 from node.definitions.tables import exact_table, read_table, write_table
+from node.errors import PreconditionFailed
 
 OPERATOR_POLICY = "operator_policy"
 LIMITS = "vhost-limits"
@@ -25,6 +37,9 @@ class PolicySection(Section):
 
     name = "policies"
     title = "policy"
+    members = frozenset(
+        {"vhost", "name", "pattern", "apply-to", "priority", "definition", EXACT["definition"]}
+    )
 
     def present(self, topology: TopologyMachine) -> Iterable[Thing]:
         """All policies."""
@@ -36,6 +51,11 @@ class PolicySection(Section):
         """A policy is for all things, with priority 0, unless the file says otherwise."""
         return {"vhost": text(written, "vhost"), "name": text(written, "name"), **_read(written)}
 
+    def without_effect(self, written: Thing) -> Iterator[str]:
+        """Keys that are kept for RabbitMQ's sake."""
+        yield from super().without_effect(written)
+        yield from idle_policy_keys(text(written, "apply-to", "all"), table(written, "definition"))
+
     def commands(self, thing: Thing) -> list[Command]:
         """Set it."""
         return [_setting(thing["vhost"], thing["name"], thing, is_operator=False)]
@@ -46,6 +66,7 @@ class ParameterSection(Section):
 
     name = "parameters"
     title = "parameter"
+    members = frozenset({"vhost", "component", "name", "value", IS_TEXT})
     identity = ("vhost", "component", "name")
 
     def present(self, topology: TopologyMachine) -> Iterable[Thing]:
@@ -69,6 +90,15 @@ class ParameterSection(Section):
             value = table(written, "value")
         return _parameter(vhost, component, name, value)
 
+    def without_effect(self, written: Thing) -> Iterator[str]:
+        """Every other component belongs to a plugin of RabbitMQ."""
+        yield from super().without_effect(written)
+        component = written["component"]
+        if component == OPERATOR_POLICY:
+            yield from PolicySection().without_effect(table(written, "value"))
+        elif component != LIMITS:
+            yield f"it is only stored: {feature_of(component) or 'Warren has no such component'}"
+
     def commands(self, thing: Thing) -> list[Command]:
         """Set it."""
         vhost, component, name, value = [thing[key] for key in (*self.identity, "value")]
@@ -85,6 +115,7 @@ class GlobalParameterSection(Section):
 
     name = "global_parameters"
     title = "global parameter"
+    members = frozenset({"name", "value", IS_TEXT})
     identity = ("name",)
     is_in_vhost = False
 
@@ -97,6 +128,12 @@ class GlobalParameterSection(Section):
     def read(self, written: Thing) -> Thing:
         """A global parameter."""
         return {"name": text(written, "name"), **_value(_read_value(written))}
+
+    def without_effect(self, written: Thing) -> Iterator[str]:
+        """Most global parameters are only stored by RabbitMQ, too. Those of its plugins are named."""
+        yield from super().without_effect(written)
+        if written["name"].startswith("mqtt_"):
+            yield f"it is only stored: {feature_of(written['name'])}"
 
     def commands(self, thing: Thing) -> list[Command]:
         """Set it."""
@@ -130,7 +167,9 @@ def _show(policy: Policy) -> Thing:
 
 def _read(written: Thing) -> Thing:
     priority = written.get("priority") or 0
-    if not isinstance(priority, int) or isinstance(priority, bool):
+    if isinstance(priority, float) and priority.is_integer():
+        priority = int(priority)
+    if not isinstance(priority, int | float) or isinstance(priority, bool):
         raise WrongDefinitions(f"priority must be a whole number in {shown(written)}")
     return {
         "pattern": text(written, "pattern"),
@@ -141,6 +180,8 @@ def _read(written: Thing) -> Thing:
 
 
 def _setting(vhost: str, name: str, thing: Thing, *, is_operator: bool) -> Command:
+    if isinstance(thing["priority"], float):
+        raise PreconditionFailed("its priority must be a whole number")
     return lambda ticket: changes.set_policy(
         ticket,
         vhost,

@@ -135,6 +135,7 @@ test("an import shows what would change, and then changes it", async () => {
   const definitions = JSON.parse(readFileSync(await (await saved).path(), "utf8"));
   const [jobs] = definitions.queues;
   definitions.queues.push({ ...jobs, name: "cups" }, { ...jobs, name: "river", arguments: { "x-queue-type": "stream" } });
+  definitions.parameters.push({ vhost: "/", component: "shovel", name: "mover", value: {} });
   definitions.vhosts.find((vhost: { name: string }) => vhost.name === "/").description = "Cups";
   await page.getByLabel("File").setInputFiles({
     name: "definitions.json", mimeType: "application/json", buffer: Buffer.from(JSON.stringify(definitions)),
@@ -142,7 +143,8 @@ test("an import shows what would change, and then changes it", async () => {
   const numbers = page.locator(".numbers");
   await numbers.waitFor();
   const told = (await numbers.locator("dd").allTextContents()).map(Number);
-  assert.deepEqual([told[0], told[1], told[3]], [1, 1, 1]);
+  assert.deepEqual([told[0], told[1], told[3]], [2, 1, 1]);
+  await page.getByText("Warren has no shovels").waitFor();
   await page.getByText('unsupported queue type').waitFor();
   await look("import");
   await page.getByRole("button", { name: "Import the file" }).click();

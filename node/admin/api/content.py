@@ -7,12 +7,16 @@ from aiohttp import web
 from node.admin.api import refusals
 from node.admin.api.bodies import VALUES_MAX, VALUES_OF_ADMINISTRATOR_MAX, TooDeep, TooManyValues, read_json
 from node.admin.api.call import NO_JSON, Call, Tag
+from node.admin.api.multipart import uploaded_file
 from node.admin.api.resource import Resource
 from node.errors import forget_frames
+from node.textfile import TextError, decode
 
 BULK_BYTES_PER_VALUE: Final = 100
 """An import takes some 400 bytes of memory for each value. Its body may have a tenth of the node's memory, so with one
 value for each 100 bytes of that it stays below half."""
+NOT_JSON: Final = "failed_to_parse_json"
+"""RabbitMQ's reason for definitions that it cannot read. The cause stands in the field `file` beside it."""
 IN_PARTS: Final = "; `warren definitions import` sends definitions of any size, in parts"
 
 
@@ -36,14 +40,28 @@ async def read_content(request: web.Request, resource: Resource, call: Call) -> 
     raw = await _read(request, bytes_max)
     if raw is None:
         raise refusals.RequestRefused(413, "bad_request", f"the body has more than {bytes_max} bytes{advice}")
+    if resource.is_bulk:
+        raw = uploaded_file(request.headers.get("Content-Type", ""), raw)
     try:
         return await read_json(raw, values_max) if raw and not raw.isspace() else None
     except TooDeep as error:
         raise refusals.bad_request(str(error)) from None
-    except ValueError:
+    except ValueError as error:
+        if resource.is_bulk:
+            raise refusals.bad_request(NOT_JSON, {"file": _cause(raw, error)}) from None
         return NO_JSON
     except TooManyValues as error:
         raise refusals.RequestRefused(413, "bad_request", f"{error}{advice}") from None
+
+
+def _cause(raw: bytearray, error: ValueError) -> str:
+    """Why a file is no JSON. The parser itself knows byte order marks, UTF-16 and UTF-32."""
+    if isinstance(error, UnicodeDecodeError):
+        try:
+            decode(raw, "the file")
+        except TextError as cause:
+            return str(cause)
+    return f"the file is not JSON: {error}"
 
 
 async def _read(request: web.Request, bytes_max: int) -> bytearray | None:

@@ -12,15 +12,20 @@ export interface Change {
   after: Thing;
 }
 
-export interface LeftOut extends Thing {
+export interface Remark extends Thing {
   kind: string;
   reason: string;
 }
 
+/** The parts of a file that do not do what they say. A node of an earlier release names only what it leaves out. */
+export interface Remarks {
+  left_out: Remark[];
+  no_effect?: Remark[];
+}
+
 /** What an import would do. */
-export interface Plan {
+export interface Plan extends Remarks {
   changes: Change[];
-  left_out: LeftOut[];
   /** How many things of each kind are in the cluster as the file has them. */
   same: Record<string, number>;
 }
@@ -34,7 +39,8 @@ export function planImport(file: Blob, vhost: string): Promise<Plan> {
   return ask(pathOf(vhost), { method: "POST", query: { dry_run: "true" }, body: file });
 }
 
-export function importDefinitions(file: Blob, vhost: string): Promise<void> {
+/** Null: there is nothing to remark. */
+export function importDefinitions(file: Blob, vhost: string): Promise<Remarks | null> {
   return ask(pathOf(vhost), { method: "POST", body: file });
 }
 

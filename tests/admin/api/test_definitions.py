@@ -79,7 +79,7 @@ def ask() -> Asking:
 
 def test_export_is_what_was_imported(ask: Asking) -> None:
     """A second import changes nothing."""
-    assert ask("POST", "definitions", DEFINITIONS).status == 204
+    assert ask("POST", "definitions", DEFINITIONS).status == 200
     exported = ask("GET", "definitions").json
     guest = exported["users"].pop(0)
     assert exported["permissions"].pop(0)["user"] == guest["name"] == "guest"
@@ -109,10 +109,10 @@ def test_users_keep_their_passwords(ask: Asking) -> None:
 def test_definitions_of_rabbitmq_are_imported(ask: Asking) -> None:
     """The file comes from a RabbitMQ that used all of its features."""
     wanted = json.loads(RABBITMQ.read_text())
-    assert ask("POST", "definitions", wanted).status == 204
+    assert ask("POST", "definitions", wanted).status == 200
     plan = ask("POST", "definitions?dry_run=true", wanted).json
     assert plan["changes"] == []
-    assert {each["name"] for each in plan["left_out"]} == {"q stream", "q v1"}
+    assert {each["name"] for each in plan["left_out"]} == {"q stream"}
     topology = ask.core.topology
     for user, password in (
         ("anna", "old secret"),
@@ -155,7 +155,7 @@ def test_export_of_a_vhost_fits_into_another(ask: Asking) -> None:
     exported = ask("GET", "definitions/%2F").json
     assert exported["queues"] == [{key: value for key, value in QUEUE.items() if key != "vhost"}]
     assert {"vhosts", "users", "permissions"}.isdisjoint(exported)
-    assert ask("POST", "definitions/v", exported).status == 204
+    assert ask("POST", "definitions/v", exported).status == 200
     assert ask("GET", "definitions/v").json == exported
     assert ask("POST", "definitions/none", exported).status == 404
 
@@ -196,28 +196,35 @@ def test_dry_run_shows_the_difference_and_changes_nothing(ask: Asking) -> None:
         ),
         ({"exchanges": [EXCHANGE | {"name": "r", "type": "x-none"}]}, "unknown exchange type 'x-none'"),
         ({"bindings": [BINDING | {"destination": "none"}]}, "there is no queue 'none'"),
-        ({"users": [ANNA | {"hashing_algorithm": "own"}]}, "unknown hashing algorithm 'own'"),
+        ({"exchanges": [EXCHANGE | {"name": "amq.own"}]}, "names that begin with 'amq.' are reserved"),
+        ({"bindings": [BINDING | {"source": ""}]}, "the default exchange cannot have further bindings"),
+        (
+            {"bindings": [BINDING | {"source": "amq.rabbitmq.trace"}]},
+            "there is no exchange 'amq.rabbitmq.trace'",
+        ),
+        ({"policies": [POLICY | {"priority": 1.5}]}, "its priority must be a whole number"),
+        ({"queue": [QUEUE]}, "definitions have no such section"),
         (
             {"permissions": [PERMISSION | {"read": r"(a)\1"}]},
-            r"invalid pattern '(a)\1': \1 is not supported",
+            r"invalid pattern '(a)\1': backreferences are not supported: write the text out",
         ),
         (
             {"policies": [POLICY | {"definition": {"of-a-plugin": 1}}]},
             '[{<<"of-a-plugin">>,1}] are not recognised policy settings',
         ),
-        ({"policies": [POLICY | {"pattern": "(?<=a)b"}]}, "invalid pattern '(?<=a)b': (?< is not supported"),
     ],
 )
 def test_what_cannot_be_here_is_left_out_with_the_reason(
     ask: Asking, wanted: Any, reason: str, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """The rest is imported, and the log names what is missing."""
+    """The rest is imported, and answer and log name what is missing."""
     ask("POST", "definitions", DEFINITIONS)
     wanted = {**wanted, "global_parameters": [{"name": "g", "value": 1}]}
     planned = ask("POST", "definitions?dry_run=true", wanted).json
     assert [each["reason"] for each in planned["left_out"]] == [reason]
     assert len(planned["changes"]) == 1
-    assert ask("POST", "definitions", wanted).status == 204
+    answer = ask("POST", "definitions", wanted)
+    assert (answer.status, answer.json) == (200, {"left_out": planned["left_out"], "no_effect": []})
     assert reason in caplog.text
     assert ask("GET", "global-parameters/g").status == 200
 
@@ -244,7 +251,7 @@ def test_what_cannot_be_here_is_left_out_with_the_reason(
         ({"queues": [QUEUE | {"name": "\ud800"}]}, "no valid Unicode"),
         ({"users": [{"name": "u", "password": 5}]}, "password must be a text"),
         ({"users": [ANNA | {"password": "p"}]}, "without a password_hash"),
-        ({"users": [{"name": "u", "tags": [5]}]}, "tags must be a list of texts"),
+        ({"users": [{"name": "u", "tags": [{}]}]}, "tags must be a list of texts"),
         ({"permissions": [PERMISSION | {"user": "u", "vhost": "/"}]}, "there is no user 'u'"),
         # Whoever has no topic permission may use all routing keys.
         (

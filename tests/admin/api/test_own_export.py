@@ -80,7 +80,8 @@ def filled(seed: int) -> Asking:
 
 
 def by_http(ask: Asking, file: Path) -> None:
-    assert ask("POST", "definitions", file.read_bytes()).status == 204
+    answer = ask("POST", "definitions", file.read_bytes())
+    assert answer.status == 204 or answer.json["left_out"] == []
 
 
 def at_the_start(ask: Asking, file: Path) -> None:

@@ -4,11 +4,13 @@ from typing import Any
 
 from node.admin.api import refusals
 from node.admin.api.call import Call, Tag
+from node.admin.api.content import NOT_JSON
 from node.admin.api.described import FLAG, OBJECTS, takes
 from node.admin.api.resource import Resource
 from node.broker.version import Behaviour
 from node.definitions.definitions import Definitions
 from node.definitions.importing import carry_out
+from node.definitions.plan import ImportPlan, Remark
 from node.definitions.section import WrongDefinitions
 from node.errors import ResourceError
 from node.pace import drop
@@ -16,6 +18,8 @@ from node.pace import drop
 ONLY = Tag.ADMINISTRATOR
 GROWING = ("queues", "exchanges", "bindings")
 """Every node keeps all of these in memory. An import never changes one, so each of their steps adds one."""
+LOGGED_MAX = 100
+"""Remarks of each kind that the log names. The answer has all of them."""
 DRY_RUN = {"dry_run": FLAG}
 SECTIONS = dict.fromkeys(
     [
@@ -35,7 +39,10 @@ class AllDefinitions(Resource, path="definitions", sees=ONLY, changes=ONLY, is_b
 
     @takes(optional=SECTIONS, query=DRY_RUN, is_body_needed=True)
     async def post(self, call: Call) -> dict[str, Any] | None:
-        """Import. With `dry_run=true` nothing changes, and the answer says what would."""
+        """Import. The answer is 204, or 200 with what is `left_out` or has `no_effect`.
+
+        With `dry_run=true` nothing changes, and the answer also says what would.
+        """
         return await _import(call, None)
 
 
@@ -56,7 +63,8 @@ async def _import(call: Call, vhost: str | None) -> dict[str, Any] | None:
     await call.require(Behaviour.WEIGHED)
     await call.node.changes.catch_up()
     if not isinstance(call.content, dict):
-        raise refusals.bad_request("failed_to_parse_json")
+        cause = "the file is empty" if call.content is None else "the file is not a JSON object"
+        raise refusals.bad_request(NOT_JSON, {"file": cause})
     try:
         plan = await Definitions(call.node.core).plan(call.content, vhost)
     except WrongDefinitions as error:
@@ -65,11 +73,23 @@ async def _import(call: Call, vhost: str | None) -> dict[str, Any] | None:
         return plan.show()
     if call.node.core.frontend.is_low_on_memory and any(step.section.name in GROWING for step in plan.steps):
         raise ResourceError("low on memory: no new queues, exchanges or bindings until the memory alarm ends")
+    await call.require(await plan.version())
     text = f"definitions: {len(plan.steps)} things"
-    refused = await carry_out(plan, lambda wanted: call.node.changes.change_all(call.caller, text, wanted))
+    refused = await carry_out(
+        plan, lambda wanted: call.node.changes.change_all(call.caller, text, wanted), LOGGED_MAX
+    )
     for things in (plan.steps, *call.content.values()):
         if isinstance(things, list):
             await drop(things)
     if refused:
-        raise refusals.bad_request(f"{len(refused)} things are not imported, the first: {refused[0].reason}")
-    return None
+        raise _refusal(refused, plan)
+    return plan.show_remarks() if plan.left_out or plan.no_effect else None
+
+
+def _refusal(refused: list[Remark], plan: ImportPlan) -> refusals.RequestRefused:
+    """For what only the cluster can judge, such as the limit of queues. The fields have all remarks."""
+    fields: dict[str, str] = {}
+    for each in (*refused, *plan.left_out, *plan.no_effect):
+        fields[each.subject] = "; ".join(filter(None, (fields.get(each.subject), each.reason)))
+    lines = [f"{each.subject}: {each.reason}" for each in refused]
+    return refusals.bad_request("\n".join([f"{len(refused)} things are not imported:", *lines]), fields)

@@ -1,5 +1,5 @@
 /** What an import changes, in a few words. */
-import type { Change, Thing } from "../../../api/definitions";
+import type { Change, Plan, Thing } from "../../../api/definitions";
 
 export interface Difference {
   key: string;
@@ -14,6 +14,13 @@ export function differencesOf({ before, after }: Change): Difference[] {
   return Object.keys(after)
     .filter((key) => !SECRETS.includes(key) && JSON.stringify(before?.[key]) !== JSON.stringify(after[key]))
     .map((key) => ({ key, before: JSON.stringify(before?.[key]) ?? "–", after: JSON.stringify(after[key]) }));
+}
+
+/** The plan of the same file once it is imported. */
+export function afterImport(plan: Plan): Plan {
+  const same = { ...plan.same };
+  for (const { kind } of plan.changes) same[kind] = (same[kind] ?? 0) + 1;
+  return { ...plan, changes: [], same };
 }
 
 /** What tells a thing from others of its kind: a binding has no name. */

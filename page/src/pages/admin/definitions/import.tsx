@@ -3,6 +3,7 @@ import { useState } from "preact/hooks";
 import { importDefinitions, planImport, type Plan } from "../../../api/definitions";
 import { useDeed } from "../../../state/deed";
 import { t } from "../../../texts";
+import { afterImport } from "./differences";
 import { PlanView } from "./plan";
 import { Part } from "./part";
 
@@ -12,7 +13,7 @@ export function Import() {
   const [file, setFile] = useState<File | null>(null);
   const [plan, setPlan] = useState<Plan | null>(null);
   const [isDone, setDone] = useState(false);
-  const { error, state, run } = useDeed();
+  const { error, fields, state, run } = useDeed();
 
   function look(nextFile: File | null, nextVhost: string) {
     setFile(nextFile);
@@ -22,10 +23,10 @@ export function Import() {
     if (nextFile !== null) void run(async () => setPlan(await planImport(nextFile, nextVhost)));
   }
 
-  async function go(chosen: File) {
+  async function go(chosen: File, planned: Plan) {
     setDone(await run(async () => {
-      await importDefinitions(chosen, vhost);
-      setPlan(await planImport(chosen, vhost));
+      // No second request follows, because the import may have changed the password of whoever asks.
+      setPlan({ ...afterImport(planned), ...(await importDefinitions(chosen, vhost)) });
     }));
   }
 
@@ -40,11 +41,11 @@ export function Import() {
         </label>
         <Part label={texts.into} value={vhost} onChange={(next) => look(file, next)} />
       </div>
-      <p role="alert" class="error">{error}</p>
+      <p role="alert" class="error">{fields.file ?? error}</p>
       <p role="status" class={isDone ? "good" : "hint"}>{isDone ? texts.done : state === "busy" && texts.reading}</p>
       {plan !== null && <PlanView plan={plan} />}
       {file !== null && plan !== null && plan.changes.length > 0 && (
-        <button type="button" class="main" disabled={state === "busy"} onClick={() => go(file)}>{texts.go}</button>
+        <button type="button" class="main" disabled={state === "busy"} onClick={() => go(file, plan)}>{texts.go}</button>
       )}
     </section>
   );

@@ -1,0 +1,51 @@
+"""RabbitMQ writes some things inside of others. Here they move to the sections in which Warren reads them."""
+
+from collections.abc import Mapping
+from typing import Any
+
+from node.definitions.section import Thing
+from node.definitions.settings import LIMITS
+
+PROTECTION = "protected_from_deletion"
+"""In the metadata of a vhost. Warren keeps it as the global parameter `protected_from_deletion:NAME`."""
+
+
+def unnest(definitions: Mapping[str, Any], vhost: str | None) -> dict[str, Any]:
+    """The same definitions with each thing in its own section. What makes no sense stays, for the plan to refuse."""
+    found = dict(definitions)
+    limited = [each.get("vhost") for each in _things(found, "parameters") if each.get("component") == LIMITS]
+    if vhost is not None:
+        if limited:
+            found.pop("limits", None)  # an export repeats the parameter here
+        return found
+    permissions, protections = [], []
+    for user in _things(found, "users"):
+        if isinstance(user.get("permissions"), dict):
+            for name, patterns in user.pop("permissions").items():
+                given = patterns if isinstance(patterns, dict) else {}
+                permissions.append(given | {"user": user.get("name"), "vhost": name})
+    with_limits = {name for name in limited if isinstance(name, str)}
+    for each in _things(found, "vhosts"):
+        name, metadata = each.get("name"), each.get("metadata")
+        if isinstance(name, str) and name in with_limits:
+            each.pop("limits", None)
+        if isinstance(metadata, dict) and metadata.get(PROTECTION) is True:
+            protections.append({"name": f"{PROTECTION}:{name}", "value": True})
+    _prepend(found, "permissions", permissions)
+    _prepend(found, "global_parameters", protections)
+    return found
+
+
+def _things(definitions: dict[str, Any], section: str) -> list[Thing]:
+    """Copies of the objects of a section, which take their place."""
+    things = definitions.get(section)
+    if not isinstance(things, list):
+        return []
+    definitions[section] = things = [dict(each) if isinstance(each, dict) else each for each in things]
+    return [each for each in things if isinstance(each, dict)]
+
+
+def _prepend(definitions: dict[str, Any], section: str, first: list[Thing]) -> None:
+    things = definitions.get(section) or []
+    if isinstance(things, list):
+        definitions[section] = first + things
