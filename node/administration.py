@@ -9,6 +9,7 @@ from typing import Any
 
 from cluster.types import METADATA_GROUP
 from node.admin.ports import Caller, UnansweredError
+from node.broker.events import INTERNAL_USER
 from node.broker.queues import commands
 from node.broker.topology import changes
 from node.broker.topology.news import PolicyChanged
@@ -106,7 +107,7 @@ class Administration:
         for start in range(0, len(wanted), TOGETHER_MAX):
             answers = []
             for command in wanted[start : start + TOGETHER_MAX]:
-                answers.append(self._ask(METADATA_GROUP, command))
+                answers.append(self._ask(METADATA_GROUP, command, caller.name))
                 await rest()  # a command with large arguments takes milliseconds to make, and to apply
             replies += await asyncio.gather(*answers)
         await self._follow(
@@ -179,7 +180,7 @@ class Administration:
             UnansweredError
         """
         logger.info("user %r asks for a change: %s", caller.name, change[:LOGGED_MAX])
-        return await self._ask(group, command)
+        return await self._ask(group, command, caller.name)
 
     def send(self, command: commands.Parts) -> None:
         """Have the metadata group carry out a command whose reply nobody needs, as soon as there is a majority."""
@@ -210,9 +211,11 @@ class Administration:
         self._wake()
         return await answer.future
 
-    def _ask(self, group: int, command: Callable[[int], commands.Parts]) -> asyncio.Future[object]:
+    def _ask(
+        self, group: int, command: Callable[[int], commands.Parts], user: str = INTERNAL_USER
+    ) -> asyncio.Future[object]:
         answer = _Answer()
-        self._core.frontend.ask(answer, group, command)
+        self._core.frontend.ask(answer, group, command, user)
         self._wake()
         return answer.future
 
