@@ -56,7 +56,7 @@ def assert_export_imports(ask: Asking) -> None:
     """An empty node that imports the export stores the same, and the node itself would change nothing."""
     export, other = ask("GET", "definitions").body, Asking()
     answer = other("POST", "definitions", export)
-    assert (answer.status, answer.json) == (204, None)
+    assert answer.status == 204 or (answer.status, answer.json["left_out"]) == (200, []), answer.json
     assert stored(other) == stored(ask)
     plan = ask("POST", "definitions?dry_run=true", export).json
     assert (plan["changes"], plan["left_out"]) == ([], [])
