@@ -7,7 +7,6 @@ from node.broker.topology import changes
 from node.broker.topology.arguments import NO_TYPE, check_alternate, check_queue_arguments
 from node.broker.topology.exchanges.exchange_type import ExchangeType
 from node.broker.topology.machine import RESERVED_PREFIX, TopologyMachine
-from node.broker.topology.vhost import PREDECLARED
 from node.broker.values import decode_table
 from node.broker.version import NEWEST, Behaviour
 from node.definitions.effects import idle_exchange_arguments, idle_queue_arguments, is_followed
@@ -32,7 +31,12 @@ CHANGED = "warren_changed_arguments"
 TYPE = "x-queue-type"
 _TABLES = ("arguments", EXACT["arguments"])
 _DECLARED = frozenset({"name", "vhost", "type", "durable", "auto_delete", *_TABLES})
-_IN_EVERY_VHOST = {"": "direct", **dict(PREDECLARED)}
+_IN_EVERY_VHOST = {
+    "": "direct",
+    "amq.match": "headers",
+    **{f"amq.{kind}": kind for kind in ("direct", "fanout", "headers", "topic")},
+}
+"""The standard exchanges of AMQP 0-9-1 with their types."""
 
 
 class QueueSection(Section):

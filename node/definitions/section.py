@@ -146,7 +146,7 @@ def is_empty(value: Any) -> bool:
 
 
 def is_comment(key: str) -> bool:
-    """Whether a member is meant for people: JSON has no comments, so they write `_comment` and the like."""
+    """Whether a member is meant for people: JSON has no comments, so they mark a name or call it "comment"."""
     return key.startswith(("_", "#", "//", "$")) or key in ("comment", "description")
 
 
