@@ -87,7 +87,16 @@ async def greet(
 
 async def _prove(identity: PeerIdentity, peer: int, exchange: Exchange, lane: pb.Lane) -> Call:
     """Open a stream on which both ends have proved to know the secret (proof.py)."""
-    secret = identity.secret
+    for secret in identity.secrets:
+        if (call := await _prove_with(secret, identity, peer, exchange, lane)) is not None:
+            return call
+    raise NotThePeerError("has another cluster_secret than this node: give the same one to every node")
+
+
+async def _prove_with(
+    secret: bytes, identity: PeerIdentity, peer: int, exchange: Exchange, lane: pb.Lane
+) -> Call | None:
+    """None: the peer does not know this secret."""
     asked = exchange()
     # A release without a secret would wait for a hello. If none can come, it ends the call with OK and no challenge.
     with contextlib.suppress(grpc.aio.AioRpcError, grpc.aio.InternalError):  # the status of the call says why
@@ -109,7 +118,7 @@ async def _prove(identity: PeerIdentity, peer: int, exchange: Exchange, lane: pb
         raise ConnectionResetError("the stream ended before the proof")
     node = who_answers(secret, challenge, claim, answer, proof)
     if node is None:
-        raise NotThePeerError("has another cluster_secret than this node: give the same one to every node")
+        return None
     if node != peer:
         raise NotThePeerError(f"is node {node}: correct the addresses in peers")
     return call

@@ -87,6 +87,7 @@ class PeerIdentity:
         reached: gives the highest version that a group of this node has come to; 0: it takes part in none yet.
         certificate: of this node, if the nodes speak TLS with each other.
         secret: of the cluster. By it the nodes know each other.
+        former_secret: the same secret as earlier releases read it from its file, if that differs; it counts, too.
     """
 
     cluster: str
@@ -98,6 +99,12 @@ class PeerIdentity:
     reached: Callable[[], int] = lambda: 0
     certificate: PeerCertificate | None = None
     secret: bytes = field(repr=False, kw_only=True)
+    former_secret: bytes = field(default=b"", repr=False, kw_only=True)
+
+    @property
+    def secrets(self) -> tuple[bytes, ...]:
+        """All that a peer may prove to know, in the order in which a caller tries them."""
+        return (self.secret, self.former_secret) if self.former_secret else (self.secret,)
 
 
 def hello_frame(identity: PeerIdentity, target: int, lane: pb.Lane) -> pb.Frame:

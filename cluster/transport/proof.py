@@ -92,10 +92,11 @@ class Gate:
     Args:
         secret: of the cluster.
         node: this node.
+        former_secret: another one that admits a caller; empty: none.
     """
 
-    def __init__(self, secret: bytes, node: int) -> None:
-        self._secret = secret
+    def __init__(self, secret: bytes, node: int, former_secret: bytes = b"") -> None:
+        self._secrets = (secret, former_secret) if former_secret else (secret,)
         self._node = node
         self._challenges: dict[str, bytes] = {}  # connection -> challenge, oldest first
 
@@ -120,11 +121,14 @@ class Gate:
         challenge = self._challenges.pop(connection, None)
         if challenge is None or len(claim) != _CLAIM.size:
             return None
-        if not hmac.compare_digest(prove_call(self._secret, challenge, claim), proof):
+        proved = [
+            each for each in self._secrets if hmac.compare_digest(prove_call(each, challenge, claim), proof)
+        ]
+        if not proved:
             return None
         answer = _ANSWER.pack(self._node)
         return Admission(
             Claim._make(_CLAIM.unpack(claim)),
             answer,
-            _prove_answer(self._secret, challenge, claim, answer),
+            _prove_answer(proved[0], challenge, claim, answer),
         )

@@ -55,7 +55,7 @@ class PeerServicer:
         self._receive = receive
         self._on_news = on_news
         self._answers = answers
-        self._gate = Gate(identity.secret, identity.node)
+        self._gate = Gate(identity.secret, identity.node, identity.former_secret)
         self._complaints, self._strangers = Complaints(_logger), Complaints(_logger)
         self._streams: dict[int, int] = {}  # node -> number of open streams
         self._known: dict[str, int] = {}  # connections with a stream of a peer -> the peer

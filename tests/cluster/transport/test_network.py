@@ -37,6 +37,7 @@ class End:
         cluster: str,
         *,
         secret: bytes = SECRET,
+        former_secret: bytes = b"",
         answers: Answers = no_answers,
     ) -> None:
         self.received: list[Envelope] = []
@@ -46,7 +47,7 @@ class End:
             lambda peer, peer_boot, _version: self.ups.append((peer, peer_boot)),
             lambda peer, refused: self.downs.append((peer, refused)),
         )
-        identity = PeerIdentity(cluster, node, boot, secret=secret)
+        identity = PeerIdentity(cluster, node, boot, secret=secret, former_secret=former_secret)
         self.network = Network(
             identity, ("127.0.0.1", port), peers, self.received.append, events, answers=answers
         )
