@@ -7,6 +7,9 @@ from pathlib import Path
 
 from cryptography import x509
 
+from node.textfile import TextError
+from node.tls.pem import as_file, read_pem
+
 WARN_DAYS = 14
 """An operator is told so long before a certificate expires, but not before two thirds of its time are over."""
 
@@ -56,18 +59,18 @@ def make_context(files: CertificateFiles, *, is_required: bool = False) -> ssl.S
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.options |= ssl.OP_NO_RENEGOTIATION | ssl.OP_CIPHER_SERVER_PREFERENCE
-    for path in (files.certificate, files.key, files.authority):
-        if path is not None:
-            _read(path)
+    certificate, key, authority = read_files(files)
     try:
-        # Without a password given, OpenSSL would ask for one at the terminal.
-        context.load_cert_chain(files.certificate, files.key, password="")
+        with as_file(certificate) as certificate_path, as_file(key) as key_path:
+            # Without a password given, OpenSSL would ask for one at the terminal.
+            context.load_cert_chain(certificate_path, key_path, password="")
     except (OSError, ValueError) as error:
         reason = "the key belongs to another certificate" if _is_mismatch(error) else _why(error)
         raise CertificateError(f"cannot use {files.certificate} with the key {files.key}: {reason}") from None
     if files.authority is not None:
         try:
-            context.load_verify_locations(files.authority)
+            with as_file(authority) as authority_path:
+                context.load_verify_locations(authority_path)
         except OSError as error:
             raise CertificateError(f"cannot use {files.authority}: {_why(error)}") from None
         context.verify_mode = ssl.CERT_REQUIRED if is_required else ssl.CERT_OPTIONAL
@@ -76,9 +79,9 @@ def make_context(files: CertificateFiles, *, is_required: bool = False) -> ssl.S
 
 def _read(path: Path) -> bytes:
     try:
-        return path.read_bytes()
-    except OSError as error:
-        raise CertificateError(f"cannot read {path}: {error.strerror or error}") from None
+        return read_pem(path)
+    except TextError as error:
+        raise CertificateError(str(error)) from None
 
 
 def _is_mismatch(error: Exception) -> bool:

@@ -4,7 +4,6 @@ import datetime as dt
 import logging
 import ssl
 from collections.abc import Callable
-from functools import partial
 from pathlib import Path
 
 from cluster.transport.certificate import PeerCertificate
@@ -19,7 +18,8 @@ from node.tls.certificates import (
 )
 from node.tls.handshakes import Handshakes
 from node.tls.layer import Make, TlsTransport
-from node.tls.names import certified_user
+from node.tls.names import NameRule, certified_user
+from node.tls.peer_check import find_faults
 
 logger = logging.getLogger(__name__)
 
@@ -78,6 +78,7 @@ class TlsGuard:
 
     Attributes:
         for_peers: what this node shows to other nodes; None: the nodes speak without TLS.
+        has_user: whether the cluster has a user of this name. The node sets it before it takes clients.
 
     Raises:
         CertificateError: the files cannot be used.
@@ -85,10 +86,12 @@ class TlsGuard:
 
     def __init__(self, config: Config) -> None:
         self._is_required = config.tls_client_certificate == "required"
-        self._name_of = partial(certified_user, login_from=config.tls_login_from)
+        self._rule = NameRule(config.tls_login_from, config.tls_login_san_type, config.tls_login_san_index)
+        self.has_user: Callable[[str], bool] = lambda _name: False
         self._handshakes = Handshakes()
         self._watched: list[_Watched] = []
         self.for_peers: PeerCertificate | None = None
+        self._peer_fault: str | None = None
         certificate, key = config.tls_certificate_file, config.tls_key_file
         if certificate is not None and key is not None:
             files = CertificateFiles(certificate, key, config.tls_authority_file)
@@ -100,6 +103,9 @@ class TlsGuard:
         )
         if certificate is not None and key is not None and authority is not None:
             self._watched.append(_Watched(CertificateFiles(certificate, key, authority), self._show_peers))
+            # Alarms begin when the node has found its cluster, which it may never do with this certificate.
+            if text := self.alarm():
+                logger.error("%s", text)
 
     def _serve_clients(self, files: CertificateFiles) -> None:
         amqp = make_context(files, is_required=self._is_required)
@@ -110,10 +116,21 @@ class TlsGuard:
     def _show_peers(self, files: CertificateFiles) -> None:
         make_context(files)  # gRPC is worse at saying what is wrong with them
         shown = read_files(files)
+        faults = find_faults(shown[0], shown[2])
+        fault = (
+            f"gRPC cannot use {files.certificate} between the nodes: {'; '.join(faults)}" if faults else None
+        )
+        if fault and self.for_peers is not None and not self._peer_fault:
+            raise CertificateError(fault)
+        # At the start there is no better one, and a node that is alone works with it.
+        self._peer_fault = fault
         if self.for_peers is None:
             self.for_peers = PeerCertificate(*shown)
         else:
             self.for_peers.replace(*shown)
+
+    def _name_of(self, session: ssl.SSLObject) -> str:
+        return certified_user(session, self._rule, self.has_user)
 
     def for_amqp(self, make: Make) -> Make:
         """Put TLS between a socket and the protocol that `make` makes."""
@@ -130,7 +147,8 @@ class TlsGuard:
 
     def alarm(self) -> str | None:
         """What an operator should know of the certificates; None: all is well."""
-        return "; ".join([text for watched in self._watched if (text := watched.alarm())]) or None
+        texts = [self._peer_fault, *[watched.alarm() for watched in self._watched]]
+        return "; ".join(filter(None, texts)) or None
 
     def expiries(self) -> list[tuple[Path, dt.datetime]]:
         """The files of the certificates that are in use, and when the first one in each expires."""

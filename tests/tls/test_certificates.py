@@ -15,7 +15,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from node.cli import main
 from node.tls.authority import Authority
 from node.tls.certificates import CertificateError, CertificateFiles, expiry, make_context
-from node.tls.names import certified_user
+from node.tls.names import NameRule, certified_user
 
 DAY = dt.timedelta(days=1)
 NOW = dt.datetime(2026, 6, 1, tzinfo=dt.UTC)
@@ -74,8 +74,8 @@ class Session:
 )
 def test_user_is_named_as_in_rabbitmq(login_from: str, user: str) -> None:
     session = cast("ssl.SSLObject", Session(certificate(NOW, NOW + DAY)))
-    assert certified_user(session, login_from) == user
-    assert certified_user(cast("ssl.SSLObject", Session(None)), login_from) == ""
+    assert certified_user(session, NameRule(login_from), lambda _: False) == user
+    assert certified_user(cast("ssl.SSLObject", Session(None)), NameRule(login_from), lambda _: False) == ""
 
 
 def test_complaint_names_the_file(tmp_path: Path) -> None:
@@ -84,7 +84,9 @@ def test_complaint_names_the_file(tmp_path: Path) -> None:
     _, other_key = authority.make("n2", ["localhost"])
     garbage = tmp_path / "garbage.pem"
     garbage.write_text("no certificate")
+    (tmp_path / "der").write_bytes(ssl.PEM_cert_to_DER_cert(good.read_text()))
     wrong = {
+        "der is in DER or PKCS #12: convert it to PEM": CertificateFiles(tmp_path / "der", key),
         "cannot read": CertificateFiles(tmp_path / "absent", key),
         "another certificate": CertificateFiles(good, other_key),
         f"cannot use {garbage}": CertificateFiles(garbage, key),
