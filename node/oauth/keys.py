@@ -22,10 +22,12 @@ RSA_BITS: Final = range(2048, 8193)
 RSA_ALGORITHMS: Final = ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512")
 CURVE_ALGORITHMS: Final = {"secp256r1": ("ES256",), "secp384r1": ("ES384",), "secp521r1": ("ES512",)}
 ED25519_ALGORITHMS: Final = ("EdDSA",)
+ALGORITHMS: Final = (*RSA_ALGORITHMS, "ES256", "ES384", "ES512", *ED25519_ALGORITHMS)
 KEYS_MAX: Final = 100
 
 _PEM = re.compile(rb"-----BEGIN ([A-Z ]+)-----.*?-----END \1-----", re.DOTALL)
 _PUBLIC_MEMBERS: Final = ("kty", "crv", "n", "e", "x", "y")
+_UAA_ALGORITHMS: Final = {"SHA256withRSA": "RS256", "SHA384withRSA": "RS384", "SHA512withRSA": "RS512"}
 
 PublicKey: TypeAlias = RSAPublicKey | EllipticCurvePublicKey | Ed25519PublicKey
 
@@ -51,7 +53,8 @@ class Key:
 
 def read_keys(data: bytes) -> list[Key]:
     """Read the keys of a file, or of an answer. Keys of no use for tokens are left out. Raises KeysError."""
-    keys = _read_pem(data) if b"-----BEGIN" in data else _read_set(data)
+    is_pem = b"-----BEGIN" in data and not data.lstrip().startswith(b"{")  # a set may have PEM inside
+    keys = _read_pem(data) if is_pem else _read_set(data)
     if not keys:
         raise KeysError("there is no public key for signatures in it")
     if len(keys) > KEYS_MAX:
@@ -78,7 +81,8 @@ def _read_pem(data: bytes) -> list[Key]:
 
 def _read_set(data: bytes) -> list[Key]:
     try:
-        found = json.loads(data)["keys"]
+        document = json.loads(data)
+        found = [document] if "kty" in document else document["keys"]
     except (ValueError, RecursionError, KeyError, TypeError):
         raise KeysError("it is neither PEM nor a JSON Web Key Set") from None
     members = [each for each in found if isinstance(each, dict)] if isinstance(found, list) else []
@@ -91,11 +95,19 @@ def _read_member(member: dict[str, Any]) -> Key | None:
     if member.get("use", "sig") != "sig" or member.get("kty") not in ("RSA", "EC", "OKP"):
         return None
     try:
-        public = jwt.PyJWK({part: member[part] for part in _PUBLIC_MEMBERS if part in member}).key
+        public = _public_key(member)
     except (jwt.PyJWTError, ValueError, TypeError, AttributeError, UnsupportedAlgorithm):
         return None
+    algorithm = _UAA_ALGORITHMS.get(str(algorithm), algorithm)
     algorithms = tuple(each for each in _algorithms(public) if algorithm in (None, each))
     return Key(name if isinstance(name, str) else None, public, algorithms) if algorithms else None
+
+
+def _public_key(member: dict[str, Any]) -> Any:
+    """UAA also writes the key in PEM, as `value`. It counts where the numbers are missing."""
+    if "value" in member and "n" not in member and "x" not in member:
+        return load_pem_public_key(member["value"].encode())
+    return jwt.PyJWK({part: member[part] for part in _PUBLIC_MEMBERS if part in member}).key
 
 
 def _algorithms(public: object) -> tuple[str, ...]:

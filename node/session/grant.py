@@ -1,21 +1,26 @@
 """What a token allows (OAuth 2): the permissions of one connection, which no node stores.
 
 The scopes of a token are written as for RabbitMQ: `configure:VHOST/NAME`, `write:VHOST/NAME/KEY`, `tag:TAG`. In a
-name or a key, a star stands for any text, and other special characters are URL-encoded.
+name or a key, a star stands for any text, and other special characters are URL-encoded. `{vhost}` stands for the
+vhost that is used, and `{sub}` for the text of the claim `sub`. Such a text is never a pattern, whatever is in it.
 """
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final, NamedTuple
-from urllib.parse import unquote_plus
+from urllib.parse import quote, unquote_plus
 
 from node.broker.topology.permissions import refusal, topic_refusal, vhost_refusal
 from node.errors import AccessRefused, NotAllowed
 
-_ACTIONS: Final = ("configure", "write", "read")
+ACTIONS: Final = ("configure", "write", "read")
 _TOKEN = re.compile(r"e[w-z0-9_-][\w-]*\.[\w-]+\.[\w-]*", re.ASCII)
 """Three parts in base64, and the first one begins as a JSON object does."""
+_VARIABLE = re.compile(r"\{([^{}.*]+)\}|[{}]")
+_VHOST: Final = "{vhost}"
+VARIABLE_CHARS_MAX: Final = 255
+"""No name is longer, so a longer claim could match nothing."""
 
 Wildcard = tuple[str, ...]
 """The texts between the stars of a pattern. A single one is the whole name."""
@@ -43,15 +48,24 @@ class Grant:
         allowed: the scopes that are permissions.
         tags: what the user may do beside publishing and consuming.
         ends_s: when the token expires, in seconds since the epoch.
+        templates: the permissions with `{vhost}`, as scopes without their prefix.
+        subject: the claim `sub`. It tells people apart even where they have the same user name.
     """
 
     allowed: tuple[Allowed, ...]
     tags: tuple[str, ...]
     ends_s: int
+    templates: tuple[str, ...] = ()
+    subject: str = ""
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether the token allows nothing at all."""
+        return not (self.allowed or self.templates or self.tags)
 
     def may_enter(self, vhost: str) -> bool:
         """Whether there is a permission for anything in the vhost."""
-        return any(matches(each.vhost, vhost) for each in self.allowed)
+        return any(matches(each.vhost, vhost) for each in self._allowed_in(vhost))
 
     def check_vhost(self, user: str, vhost: str, now_ms: int) -> NotAllowed | None:
         """530 where connection.open must be refused."""
@@ -85,9 +99,15 @@ class Grant:
     def _find(self, action: str, vhost: str, name: str) -> list[Allowed]:
         return [
             each
-            for each in self.allowed
+            for each in self._allowed_in(vhost)
             if each.action == action and matches(each.vhost, vhost) and matches(each.name, name)
         ]
+
+    def _allowed_in(self, vhost: str) -> tuple[Allowed, ...]:
+        if not self.templates:
+            return self.allowed
+        text = quote(vhost, safe="", errors="surrogatepass")
+        return (*self.allowed, *[_read_permission(each.replace(_VHOST, text)) for each in self.templates])
 
     def _expiry(self, now_ms: int) -> str:
         """What an error says of a token that has expired, as in RabbitMQ; "" while it is valid."""
@@ -105,20 +125,46 @@ class Identity(NamedTuple):
     grant: Grant | None = None
 
 
-def read_scopes(scopes: Iterable[str], prefix: str, ends_s: int) -> Grant:
-    """Read the scopes that begin with the prefix. Others are for other services, and malformed ones allow nothing."""
-    allowed: list[Allowed] = []
+def read_scopes(
+    scopes: Iterable[str], prefix: str, ends_s: int, claims: Mapping[str, object] | None = None
+) -> Grant:
+    """Read the scopes that begin with the prefix. Others are for other services, and malformed ones allow nothing.
+
+    Args:
+        claims: of the token, for the variables in its permissions.
+    """
+    claims = claims or {}
+    permissions: list[str] = []
     tags: list[str] = []
     for scope in dict.fromkeys(scopes):
         if not scope.startswith(prefix):
             continue
         action, _, rest = scope.removeprefix(prefix).partition(":")
-        parts = [read_wildcard(part) for part in rest.split("/")]
         if action == "tag":
             tags.append(rest)
-        elif action in _ACTIONS and len(parts) in (2, 3):
-            allowed.append(Allowed(action, parts[0], parts[1], parts[2] if len(parts) == 3 else None))
-    return Grant(tuple(allowed), tuple(tags), ends_s)
+        elif action in ACTIONS:
+            rest = _VARIABLE.sub(lambda variable: _expand(variable, claims), rest)
+            if rest.count("/") in (1, 2):
+                permissions.append(f"{action}:{rest}")
+    allowed = tuple(_read_permission(each) for each in permissions if _VHOST not in each)
+    templates = tuple(each for each in permissions if _VHOST in each)
+    return Grant(allowed, tuple(tags), ends_s, templates, str(claims.get("sub", "")))
+
+
+def _expand(variable: re.Match[str], claims: Mapping[str, object]) -> str:
+    """The text of a claim, URL-encoded so that it is no pattern. Without such a text, the braces mean themselves."""
+    if variable[0] == _VHOST:
+        return _VHOST
+    text = claims.get(variable[1])
+    if isinstance(text, str) and 0 < len(text) <= VARIABLE_CHARS_MAX:
+        return quote(text, safe="")
+    return variable[0].replace("{", "%7B").replace("}", "%7D")
+
+
+def _read_permission(scope: str) -> Allowed:
+    action, _, rest = scope.partition(":")
+    vhost, name, *routing_key = [read_wildcard(part) for part in rest.split("/")]
+    return Allowed(action, vhost, name, routing_key[0] if routing_key else None)
 
 
 def read_wildcard(pattern: str) -> Wildcard:

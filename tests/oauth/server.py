@@ -9,13 +9,23 @@ from node.tls.authority import Authority
 
 
 class Answers(HTTPServer):
-    """Gives one answer to all, over TLS. Its certificate names localhost. Use it as a context."""
+    """Gives one answer to all, over TLS. Its certificate names localhost. Use it as a context.
+
+    Attributes:
+        pages: other bodies, by path.
+        first_statuses: of the next answers, before `status` counts.
+        requests: the paths so far.
+    """
 
     status = 200
 
     def __init__(self, authority: Authority, body: bytes) -> None:
         super().__init__(("127.0.0.1", 0), _Handler)
         self.body = body
+        self.url = f"https://localhost:{self.server_port}"
+        self.pages: dict[str, bytes] = {}
+        self.first_statuses: list[int] = []
+        self.requests: list[str] = []
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_cert_chain(*authority.make("server", ["localhost"]))
         self.socket = context.wrap_socket(self.socket, server_side=True)
@@ -38,10 +48,12 @@ class _Handler(BaseHTTPRequestHandler):
     server: Answers
 
     def do_GET(self) -> None:
-        self.send_response(self.server.status)
+        server = self.server
+        server.requests.append(self.path)
+        self.send_response(server.first_statuses.pop(0) if server.first_statuses else server.status)
         self.send_header("Location", "/elsewhere")
         self.end_headers()
-        self.wfile.write(self.server.body)
+        self.wfile.write(server.pages.get(self.path, server.body))
 
     def log_message(self, *args: Any) -> None:
         """pytest would show it as an error."""

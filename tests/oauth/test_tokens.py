@@ -12,8 +12,9 @@ import jwt
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 
+from node.oauth.claims import ResourceServer
 from node.oauth.keys import Key, read_keys
-from node.oauth.ring import KeyRing
+from node.oauth.ring import READS_PER_PAUSE_MAX, KeyRing
 from node.oauth.tokens import TOKEN_CHARS_MAX, UNKNOWN_KEY, Tokens
 from node.session.grant import Identity, is_token, read_scopes
 from tests.oauth.signer import AUDIENCE, Signer, public_pem
@@ -41,7 +42,7 @@ def check_all(tokens: Sequence[str], source: Source, user: str = "") -> list[Ide
     """Have tokens checked one after the other."""
 
     async def main() -> list[Identity | str]:
-        checker = Tokens(KeyRing(source), audience=AUDIENCE, prefix="rabbitmq.")
+        checker = Tokens([KeyRing(source)], ResourceServer(id=AUDIENCE, scope_prefix="rabbitmq."))
         try:
             return [await checker.check(token, user) for token in tokens]
         finally:
@@ -74,14 +75,16 @@ def signed_with_the_public_key(secret: bytes) -> str:
 def test_right_token_names_the_user_and_what_it_allows() -> None:
     answer = check(SIGNER.token("rabbitmq.read:*/*", "other.write:*/*", "rabbitmq.tag:monitoring"))
     assert isinstance(answer, Identity) and answer.grant is not None
-    expected = read_scopes(["read:*/*", "tag:monitoring"], "", answer.grant.ends_s)
+    expected = read_scopes(["read:*/*", "tag:monitoring"], "", answer.grant.ends_s, {"sub": "anna"})
     assert answer == Identity("anna", expected)
 
 
 @pytest.mark.parametrize(
     ("claims", "user"),
     [
-        ({"client_id": "shop"}, "shop"),
+        ({"client_id": "shop"}, "anna"),
+        ({"client_id": "shop", "sub": None}, "shop"),
+        ({"client_id": "shop", "sub": 7}, "shop"),
         ({}, "anna"),
         ({"sub": None}, "given"),
         ({"client_id": 7, "sub": ""}, "given"),
@@ -115,7 +118,10 @@ REFUSED = {
     "valid for ever": (SIGNER.token(exp=None), "its token lacks the claim exp or aud"),
     "a time without end": (SIGNER.token(exp=float("inf")), "its token is malformed"),
     "a time that is no number": (SIGNER.token(exp="soon"), "its token is malformed"),
-    "not yet valid": (SIGNER.token(nbf=NOW + 600), "its token is not valid yet"),
+    "not yet valid": (
+        SIGNER.token(nbf=NOW + 6000),
+        "its token is not valid yet: compare the clocks, or raise oauth_leeway_s",
+    ),
     "for another service": (
         SIGNER.token(aud=["other"]),
         "its token is for another service: see oauth_resource_server_id",
@@ -159,7 +165,7 @@ def test_part_of_a_token_is_none() -> None:
 def test_new_key_is_found_by_the_first_token_with_it() -> None:
     """The server has changed its key. Tokens with the old one are refused from then on."""
     new = Signer("k2")
-    source = Source(SIGNER.key_set, new.key_set, pause_s=0)
+    source = Source(SIGNER.key_set, new.key_set)
     answers = check_all([SIGNER.token(), new.token(), SIGNER.token()], source)
     assert [isinstance(answer, Identity) for answer in answers] == [True, True, False]
 
@@ -170,7 +176,7 @@ def test_made_up_keys_do_not_have_the_source_read_again_and_again() -> None:
     answers = check_all([SIGNER.token(), *flood], source)
     assert isinstance(answers[0], Identity)
     assert answers[1:] == [UNKNOWN_KEY] * len(flood)
-    assert source.reads == 1
+    assert source.reads == READS_PER_PAUSE_MAX
 
 
 def test_reason_is_told_while_there_are_no_keys() -> None:

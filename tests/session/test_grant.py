@@ -126,3 +126,27 @@ def test_expired_token_allows_nothing_and_says_so() -> None:
 def test_token_is_known_by_its_form(password: str, is_one: bool) -> None:
     """All else is a password."""
     assert is_token(password) is is_one
+
+
+def may_read(scope: str, vhost: str, queue: str, **claims: object) -> bool:
+    found = read_scopes([scope], "", ENDS_S, claims)
+    return found.check_access("u", vhost, "read", "queue", queue, now_ms=0) is None
+
+
+@pytest.mark.parametrize("text", ["*", "a*", "a/b", "%2A", "a+b", "a b", "{vhost}", "{sub}", "auth0|ü"])
+def test_text_of_a_variable_is_never_a_pattern(text: str) -> None:
+    names = {text, "a", "ab", "*", "a b", "v"}
+    assert [name for name in names if may_read("read:v/{sub}", "v", name, sub=text)] == [text]
+    assert [name for name in names if may_read("read:*/{vhost}", text, name)] == [text]
+
+
+@pytest.mark.parametrize("team", [None, "", 7, ["a"], "a" * 256])
+def test_variable_without_a_text_means_itself(team: object) -> None:
+    """It does not vanish, which would leave the star alone."""
+    names = ["a", "team", "7", "{team}"]
+    assert [name for name in names if may_read("read:v/{team}*", "v", name, team=team)] == ["{team}"]
+
+
+def test_claim_makes_no_tag_and_no_variable() -> None:
+    assert read_scopes(["tag:{sub}"], "", ENDS_S, {"sub": "administrator"}).tags == ("{sub}",)
+    assert not may_read("read:v/{{sub}}", "v", "v", sub="vhost")

@@ -34,7 +34,7 @@ def update(session: "AmqpSession", secret: bytes) -> None:
 def updated(session: "AmqpSession", answer: Identity | str) -> None:
     """Go on with what the new token allows, or end the connection. Args: answer: a text says why it was refused."""
     session.is_renewing = False
-    if isinstance(answer, Identity) and answer.user != session.user:
+    if isinstance(answer, Identity) and _person(answer) != _person(Identity(session.user, session.grant)):
         answer = "the new token is another user's"
     if isinstance(answer, str):
         session.shared.outputs.append(LoginRefused(session.conn, session.user, answer))
@@ -44,3 +44,8 @@ def updated(session: "AmqpSession", answer: Identity | str) -> None:
     session.plans = session.shared.plans_of(session)
     session.amqp.send(0, ConnectionUpdateSecretOk())
     session.touch()
+
+
+def _person(identity: Identity) -> tuple[str, str]:
+    """The name alone is not enough: it may be an application's, or the one that the client gave."""
+    return identity.user, identity.grant.subject if identity.grant else ""
