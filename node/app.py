@@ -217,6 +217,7 @@ class Node:
         marks = {node: peer.mark for node, peer in bootstrap.known.items()}
         core = self._core = make_core(config, store, environment.boot, marks, self._clock.now_ms())
         self._healing = bootstrap.attach(core.host)
+        self._claimed.tls.has_user = lambda name: core.topology.user(name) is not None
         self._logins = Logins(lambda: core.topology, self._claimed.tokens)
         self._watch = Watch(core.host.groups, core.names)
         self._driver = driver = Driver(
