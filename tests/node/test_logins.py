@@ -12,7 +12,7 @@ from node.broker.topology.machine import TopologyMachine
 from node.broker.topology.passwords import hash_password
 from node.config import load
 from node.logins import THREADS_MAX, Logins
-from node.oauth.tokens import make_tokens
+from node.oauth.tokens import Tokens, make_tokens
 from node.patience import FREE_COUNT, PENALTY_S, WAIT_S_MAX
 from node.session.grant import Identity
 from tests.broker.topology.driver import Topology
