@@ -49,7 +49,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument(
         "--against",
         metavar="CLUSTER",
-        help="rabbitmq (Debian's, started here), or HOST:PORT,... of any AMQP 0-9-1 cluster with guest/guest",
+        help="rabbitmq (4.2 from PATH, started here), or HOST:PORT,... of any AMQP 0-9-1 cluster with guest/guest",
     )
     parser.add_argument(
         "--growth", action="store_true", help="then backlog, queues, connections, disk (long without --quick)"
@@ -92,6 +92,9 @@ def _run(options: argparse.Namespace, plan: Plan) -> int:
             clusters = [cluster for cluster in (Warren(), other) if cluster is not None]
             for cluster in clusters:
                 stack.enter_context(cluster)
+            if isinstance(other, RabbitMq):
+                about["rabbitmq"] = other.version
+                _say(f"beside RabbitMQ {other.version}")
             results = comparison.compare(chosen, clusters, plan, _say)
         _say("\n" + report.plain(report.rows(chosen, results)))
     grown = _grow(plan, all_of_it=options.growth)

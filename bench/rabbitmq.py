@@ -1,15 +1,15 @@
-"""Debian's RabbitMQ as a cluster of three nodes on this machine, to be measured beside; or as one, to be compared with.
+"""RabbitMQ 4.2 as a cluster of three nodes on this machine, to be measured beside; or as one, to be compared with.
 
 python -m bench.rabbitmq start|stop     (`python -m bench --against rabbitmq` does both by itself)
 
-It has ports, a directory, cookies and an epmd of its own, and meddles with no other RabbitMQ. The package's
-scripts must run as root or as the user rabbitmq. A node may open as many files as this process.
+It has ports, a directory, cookies and an epmd of its own, and meddles with no other RabbitMQ. Its programs
+are taken from PATH; conda-forge has them. A node may open as many files as this process.
 """
 
 import argparse
 import contextlib
 import os
-import pwd
+import re
 import select
 import shutil
 import signal
@@ -25,9 +25,31 @@ from bench.clusters import SCRATCH, ClusterError
 
 AMQP_PORT = 26480
 NODES = 3
-USER = "rabbitmq"
+REFERENCE = (4, 2)
+"""The series that Warren is compared with. An older one is refused."""
+INSTALL = "micromamba create -p DIR -c conda-forge rabbitmq-server=4.2, and put DIR/bin on PATH"
 START_S_MAX = 120
 FOLDER = SCRATCH / "warren-bench-rabbitmq"
+
+
+class Missing(ClusterError):
+    """RabbitMQ is not installed, or is too old: one line that says what to do."""
+
+
+def installed_version() -> str:
+    """The version of the RabbitMQ on PATH. Raises Missing if there is none, or if it is too old."""
+    control = shutil.which("rabbitmqctl")
+    if control is None:
+        raise Missing(f"RabbitMQ is not on PATH: {INSTALL}")
+    done = subprocess.run(
+        [control, "version"], capture_output=True, text=True, timeout=START_S_MAX, check=False
+    )
+    found = re.search(r"^(\d+)\.(\d+)\.\S+", done.stdout, re.MULTILINE)
+    if found is None:
+        raise Missing(f"`{control} version` names no version: {INSTALL}")
+    if (int(found[1]), int(found[2])) < REFERENCE:
+        raise Missing(f"RabbitMQ {found[0]} is older than {REFERENCE[0]}.{REFERENCE[1]}: {INSTALL}")
+    return found[0]
 
 
 class RabbitMq:
@@ -52,6 +74,7 @@ class RabbitMq:
             settings: more lines of each node's rabbitmq.conf.
         """
         self.name = "rabbitmq"
+        self.version = ""  # known once it has started
         self.hosts = [f"127.0.0.1:{ports_from + i}" for i in range(nodes)]
         self._folder = folder
         self._nodes = nodes
@@ -86,20 +109,17 @@ class RabbitMq:
 
     def start(self) -> None:
         """Start the nodes and join them."""
-        if shutil.which("rabbitmq-server") is None:
-            raise ClusterError("RabbitMQ is not here: on Debian, apt-get install rabbitmq-server")
+        self.version = installed_version()
         shutil.rmtree(self._folder, ignore_errors=True)
         for node in range(1, self._nodes + 1):
             self._prepare(node)
-        self._own()
         for node in range(1, self._nodes + 1):
             self._start(node)
         for node in range(2, self._nodes + 1):
             self._control(node, "stop_app")
             self._control(node, "join_cluster", _name(1))
             self._control(node, "start_app")
-        self._control(1, "enable_feature_flag", "all")
-        for node in range(1, self._nodes + 1):
+        for node in range(2, self._nodes + 1):
             self._control(node, "await_online_nodes", str(self._nodes))
 
     def stop(self) -> None:
@@ -135,14 +155,6 @@ class RabbitMq:
         cookie.write_text("WARRENBENCH")
         cookie.chmod(0o400)
 
-    def _own(self) -> None:
-        """The package's scripts change to the user rabbitmq, who must be able to write here."""
-        if os.geteuid() != 0:
-            return
-        user = pwd.getpwnam(USER)
-        for path in [self._folder, *self._folder.rglob("*")]:
-            os.chown(path, user.pw_uid, user.pw_gid)
-
     def _environment(self, node: int) -> dict[str, str]:
         home = self._folder / f"n{node}"
         return {
@@ -166,9 +178,6 @@ class RabbitMq:
         return "WARRENBENCH"
 
     def _start(self, node: int) -> None:
-        # Not as root: the package's script would change the user by `su`, which leaves 1,024 open files, enough for
-        # some 180 quorum queues; with more of them a node answers no client any more.
-        user = USER if os.geteuid() == 0 else None
         with (self._folder / f"n{node}.out").open("ab") as output:
             process = subprocess.Popen(
                 ["rabbitmq-server"],
@@ -177,16 +186,15 @@ class RabbitMq:
                 stderr=output,
                 env=self._environment(node),
                 cwd=self._folder,
-                user=user,
-                group=user,
                 start_new_session=True,
             )
         self._started.append(process)
         # await_startup gives up at once while the node is not registered, or has not begun to start RabbitMQ.
         deadline = time.monotonic() + START_S_MAX
         while not self._control(node, "await_startup", must_succeed=False):
-            if time.monotonic() > deadline:
-                raise ClusterError(f"node {node} of RabbitMQ did not start: see {self._folder}")
+            if process.poll() is not None or time.monotonic() > deadline:
+                last = " ".join((self._folder / f"n{node}.out").read_text(errors="replace").split())[-300:]
+                raise ClusterError(f"node {node} of RabbitMQ did not start: {last}")
             time.sleep(0.5)
 
     def _control(self, node: int, *command: str, must_succeed: bool = True) -> bool:
@@ -220,6 +228,7 @@ def main() -> int:
             cluster.stop()
         else:
             cluster.start()
+            print(f"RabbitMQ {cluster.version}", file=sys.stderr)
             print(",".join(cluster.hosts))
     except ClusterError as error:
         print(f"bench: {error}", file=sys.stderr)

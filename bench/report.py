@@ -347,11 +347,12 @@ def replaced(page: str, generated: str) -> str:
 def _provenance(document: dict[str, Any]) -> str:
     machine, plan = document["machine"], document["plan"]
     dirty = " with changes" if machine["is_dirty"] else ""
+    beside = f"; RabbitMQ {machine['rabbitmq']}" if "rabbitmq" in machine else ""
     warning = "**A quick look on a machine in use: no figures of record.** " if plan["quick"] else ""
     return (
         f"{warning}Taken {machine['taken']} at commit {machine['commit']}{dirty}: {machine['cores']} cores "
         f"({machine['processor']}), {machine['memory_gib']} GiB, Linux {machine['kernel']}, Python "
-        f"{machine['python']}; {plan['rounds']} x {plan['seconds']:g} s, load average "
+        f"{machine['python']}{beside}; {plan['rounds']} x {plan['seconds']:g} s, load average "
         f"{machine['load_before']:.1f} at the start. Figures are medians."
     )
 
