@@ -1,4 +1,4 @@
-"""python -m integration.differential --seeds 1-2000     (needs Debian's rabbitmq-server)"""
+"""python -m integration.differential [--seeds 1-2000 | --grid [WORDS]]     (needs RabbitMQ 4.2 on PATH)"""
 
 import argparse
 import collections
@@ -12,8 +12,10 @@ import time
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-from integration.differential.brokers import Missing, both
+from bench.rabbitmq import Missing
+from integration.differential.brokers import both
 from integration.differential.generator import sequence
+from integration.differential.grid import grid
 from integration.differential.lockstep import Difference, Lockstep
 from integration.differential.shrink import shrunk
 from integration.differential.steps import Step
@@ -31,7 +33,7 @@ class Tally:
     done: int = 0
     steps: int = 0
     explained: collections.Counter[str] = field(default_factory=collections.Counter)
-    failed: list[int] = field(default_factory=list)
+    failed: list[str] = field(default_factory=list)
     lock: threading.Lock = field(default_factory=threading.Lock)
     built_in: dict[str, threading.Lock] = field(
         default_factory=lambda: collections.defaultdict(threading.Lock)
@@ -50,9 +52,8 @@ def _alone(steps: list[Step], tally: Tally) -> Iterator[None]:
         yield
 
 
-def play(lockstep: Lockstep, seed: int, tally: Tally, *, shrink: bool) -> None:
-    """Run one seed; print what differs."""
-    steps = sequence(seed)
+def play(lockstep: Lockstep, title: str, steps: list[Step], tally: Tally, *, shrink: bool) -> None:
+    """Run one sequence; print what differs."""
     report = ""
     with _alone(steps, tally):
         result = lockstep.run(steps)
@@ -63,7 +64,7 @@ def play(lockstep: Lockstep, seed: int, tally: Tally, *, shrink: bool) -> None:
                 steps = shrunk(steps, lambda rest: _is_alike(lockstep.run(rest).difference, difference))
                 difference = lockstep.run(steps).difference or difference
             report = "\n".join(
-                [f"seed {seed}, step {difference.step}:", *(f"  {step}" for step in steps), f"{difference}"]
+                [f"{title}, step {difference.step}:", *(f"  {step}" for step in steps), f"{difference}"]
             )
     with tally.lock:
         tally.done += 1
@@ -72,7 +73,7 @@ def play(lockstep: Lockstep, seed: int, tally: Tally, *, shrink: bool) -> None:
         if difference is not None and difference.row is not None:
             tally.explained[difference.row] += 1
         if report:
-            tally.failed.append(seed)
+            tally.failed.append(title)
             print(report, flush=True)
         if tally.done % PROGRESS_SEQUENCES == 0:
             print(f"{tally.done} sequences, {len(tally.failed)} differ unexplained", file=sys.stderr)
@@ -84,22 +85,22 @@ def _is_alike(found: Difference | None, wanted: Difference) -> bool:
 
 
 def run(
-    seeds: list[int],
+    sequences: dict[str, list[Step]],
     asked: argparse.Namespace,
     rabbitmq: tuple[str, int],
     warren: list[tuple[str, int]],
 ) -> Tally:
-    """All seeds, a few at a time, each worker against another node of Warren."""
+    """All sequences, a few at a time, each worker against another node of Warren."""
     deadline = time.monotonic() + asked.seconds
-    tally, waiting = Tally(), queue.SimpleQueue[int]()
-    for seed in seeds:
-        waiting.put(seed)
+    tally, waiting = Tally(), queue.SimpleQueue[tuple[str, list[Step]]]()
+    for each in sequences.items():
+        waiting.put(each)
 
     def work(number: int) -> None:
         lockstep = Lockstep(rabbitmq, warren[number % len(warren)])
         try:
             while time.monotonic() < deadline:
-                play(lockstep, waiting.get_nowait(), tally, shrink=not asked.no_shrink)
+                play(lockstep, *waiting.get_nowait(), tally, shrink=not asked.no_shrink)
         except queue.Empty:
             return
         finally:
@@ -113,27 +114,36 @@ def run(
     return tally
 
 
+def _chosen(asked: argparse.Namespace) -> dict[str, list[Step]]:
+    if asked.grid is not None:
+        return {title: steps for title, steps in grid().items() if asked.grid in title}
+    first, _, last = asked.seeds.partition("-")
+    return {f"seed {seed}": sequence(seed) for seed in range(int(first), int(last or first) + 1)}
+
+
 def main() -> int:
     """Start both brokers, run, and say how it went."""
     parser = argparse.ArgumentParser(prog="python -m integration.differential", description=__doc__)
     parser.add_argument("--seeds", default="1-2000", help="first-last, or one")
+    parser.add_argument(
+        "--grid", nargs="?", const="", help="odd values in place of seeds; WORDS: of the titles"
+    )
     parser.add_argument("--jobs", type=int, default=6)
     parser.add_argument("--seconds", type=float, default=math.inf, help="begin no sequence after so long")
     parser.add_argument("--no-shrink", action="store_true")
     parser.add_argument("--rabbitmq", type=int, help="AMQP port of one that runs")
     parser.add_argument("--warren", type=int, nargs="+", help="AMQP ports of one that runs")
     asked = parser.parse_args()
-    first, _, last = asked.seeds.partition("-")
-    seeds = list(range(int(first), int(last or first) + 1))
+    sequences = _chosen(asked)
     started = time.monotonic()
     if asked.rabbitmq and asked.warren:
         hosts = ("127.0.0.1", asked.rabbitmq), [("127.0.0.1", port) for port in asked.warren]
-        tally = run(seeds, asked, *hosts)
+        tally = run(sequences, asked, *hosts)
     else:
         try:
             with both() as hosts:
                 started = time.monotonic()
-                tally = run(seeds, asked, *hosts)
+                tally = run(sequences, asked, *hosts)
         except Missing as error:
             print(f"differential: {error}", file=sys.stderr)
             return 2

@@ -2,13 +2,12 @@
 
 import contextlib
 import fcntl
-import shutil
 import socket
 import tempfile
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from bench.clusters import SCRATCH
+from bench.clusters import SCRATCH, ClusterError
 from bench.rabbitmq import RabbitMq
 from integration.harness import HOST, Cluster
 
@@ -21,10 +20,6 @@ MANAGEMENT_OFFSET = 5
 Address = tuple[str, int]
 
 
-class Missing(Exception):
-    """RabbitMQ is not installed: one line."""
-
-
 @contextlib.contextmanager
 def rabbitmq(plugins: Sequence[str] = (), settings: Sequence[str] = ()) -> Iterator[Address]:
     """One node of RabbitMQ, with ports and a directory that no other has; where it listens.
@@ -33,8 +28,6 @@ def rabbitmq(plugins: Sequence[str] = (), settings: Sequence[str] = ()) -> Itera
         plugins: their names.
         settings: lines of its rabbitmq.conf.
     """
-    if shutil.which("rabbitmq-server") is None:
-        raise Missing("there is no RabbitMQ to compare with: on Debian, apt-get install rabbitmq-server")
     with _ports() as port:
         folder = Path(tempfile.mkdtemp(prefix="warren-differential-", dir=SCRATCH))
         if "rabbitmq_management" in plugins:
@@ -73,4 +66,4 @@ def _ports() -> Iterator[int]:
                 continue
             yield base
             return
-    raise Missing(f"no free ports from {FIRST_PORT} on")
+    raise ClusterError(f"no free ports from {FIRST_PORT} on")

@@ -413,7 +413,10 @@ ROWS: dict[str, tuple[str, ...]] = {
         "open: close instead",
     ),
     "an authorization identity in PLAIN": ("start: authorisation id",),
-    "clients of AMQP 0-8": ("header: AMQP 0-8",),
+    "a wrong protocol header": (
+        *("header: AMQP 0-8", "header: AMQP 0-10", "header: AMQP 1.0*", "header: HTTP", "header: TLS"),
+        "header: a frame without a header",
+    ),
     "unknown methods, and what cannot be decoded": (
         *("frame: too large", "frame: unknown *", "content: short header", "content: no flags"),
         *("content: too few properties", "content: text longer *", "content: more bytes *"),
@@ -428,10 +431,10 @@ ROWS: dict[str, tuple[str, ...]] = {
     "a frame of an unknown type": ("frame: type *", "frame: protocol header again"),
     "a body that is too long": ("content: body too long*", "content: size above all limits"),
     "a content header's weight is 0": ("content: weight",),
-    "`delivery-mode` other than 1 and 2": ("content: delivery mode *",),
     "a channel.close-ok that nobody waits for": ("method: channel.close-ok unasked",),
     "a method with content that only a broker sends": ("method: basic.deliver from a client",),
-    "an unknown exchange type is 503": ("method: exchange of *",),
+    "error texts print odd values": ("method: exchange of no type",),
+    "a channel that declares its own direct reply-to address": ("method: passive declare of another's *",),
     "to bind or unbind `amq.rabbitmq.reply-to`": ("method: bind of direct reply",),
 }
 """What rows of docs/deviations.md begin with, and the cases that they explain."""

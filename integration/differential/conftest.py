@@ -4,7 +4,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from integration.differential.brokers import Address, Missing, both
+from bench.rabbitmq import Missing
+from integration.differential.brokers import Address, both
 
 
 @pytest.fixture(scope="package")

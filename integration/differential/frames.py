@@ -14,7 +14,8 @@ import sys
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
-from integration.differential.brokers import Address, Missing, both
+from bench.rabbitmq import Missing
+from integration.differential.brokers import Address, both
 from integration.differential.cases import CASES, Case, Stage
 from integration.raw import HEADER, METHOD
 from node.wire.methods import (

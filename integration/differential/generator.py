@@ -1,4 +1,7 @@
-"""Sequences of operations from a seed. A seed has a theme, which says what is likely; everything is possible."""
+"""Sequences of operations from a seed. A seed has a theme, which says what is likely; everything is possible.
+
+Every other round of the themes has odd values.
+"""
 
 import random
 from collections.abc import Callable
@@ -11,6 +14,7 @@ from integration.differential.arguments import (
     queue_arguments,
     quorum_arguments,
 )
+from integration.differential.odd import with_odd_values
 from integration.differential.steps import Step
 from node.wire.methods import (
     BasicAck,
@@ -87,6 +91,7 @@ class Generator:
     def __init__(self, seed: int) -> None:
         self._chance = random.Random(seed)
         self._theme = seed % len(THEMES)
+        self._is_odd = seed // len(THEMES) % 2 == 1
         self._prefix = f"d{seed}."
         self._queues = [f"{self._prefix}q{number}" for number in range(3)]
         self._exchanges = [f"{self._prefix}x{number}" for number in range(3)]
@@ -102,7 +107,7 @@ class Generator:
         for kind in self._chance.choices(kinds, weights, k=self._chance.randint(STEPS_MIN, STEPS_MAX)):
             step: Callable[[], Step] = getattr(self, f"_{kind}")
             made.append(self._placed(step()))
-        return made
+        return [with_odd_values(each, self._chance) for each in made] if self._is_odd else made
 
     def _opening(self) -> list[Step]:
         if self._theme == CREATING:

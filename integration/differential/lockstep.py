@@ -98,8 +98,12 @@ class Lockstep:
         except Lost as error:
             result.difference = Difference(result.steps_done, {"0": [str(error)]}, {})
         finally:
-            self._clean(steps)
+            self.clean(steps)
         return result
+
+    def differences(self, step: Step) -> list[Difference]:
+        """Play one step, for a caller that does more between the steps. It calls `clean` at the end."""
+        return self._play(0, step)
 
     def _play(self, number: int, step: Step) -> list[Difference]:
         key = self._picked(step)
@@ -247,7 +251,7 @@ class Lockstep:
 
     # The end
 
-    def _clean(self, steps: list[Step]) -> None:
+    def clean(self, steps: list[Step]) -> None:
         """Take away what the sequence made, on both sides."""
         exchanges = {step.method.exchange for step in steps if isinstance(step.method, ExchangeDeclare)}
         for side in self.sides:

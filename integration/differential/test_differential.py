@@ -1,11 +1,13 @@
 """RabbitMQ and Warren say the same to the same operations, but for what docs/deviations.md tells."""
 
+import contextlib
 from pathlib import Path
 
 import pytest
 
 from integration.differential.brokers import Address
 from integration.differential.generator import THEMES, sequence
+from integration.differential.grid import grid
 from integration.differential.known import RULES
 from integration.differential.lockstep import Lockstep
 from integration.differential.shrink import shrunk
@@ -16,21 +18,33 @@ SEEDS = 4 * len(THEMES)
 DEVIATIONS = Path(__file__).parents[2] / "docs" / "deviations.md"
 
 
-@pytest.mark.slow
+def unexplained(sequences: dict[str, list[Step]], brokers: tuple[Address, list[Address]]) -> str:
+    """Each sequence that differs without a row, up to that step."""
+    rabbitmq, warren = brokers
+    lines = []
+    with contextlib.closing(Lockstep(rabbitmq, warren[0])) as lockstep:
+        for title, steps in sequences.items():
+            difference = lockstep.run(steps).difference
+            if difference is not None and difference.row is None:
+                lines += [
+                    f"{title}:",
+                    *(f"  {step}" for step in steps[: difference.step + 1]),
+                    f"{difference}",
+                ]
+    return "\n".join(lines)
+
+
+@pytest.mark.long
 @pytest.mark.timeout(300)
 def test_both_brokers_say_the_same(brokers: tuple[Address, list[Address]]) -> None:
     """A few seeds of each theme; `python -m integration.differential` runs thousands."""
-    rabbitmq, warren = brokers
-    lockstep = Lockstep(rabbitmq, warren[0])
-    try:
-        for seed in range(1, SEEDS + 1):
-            steps = sequence(seed)
-            difference = lockstep.run(steps).difference
-            if difference is not None and difference.row is None:
-                told = "\n".join(f"  {step}" for step in steps[: difference.step + 1])
-                pytest.fail(f"seed {seed}:\n{told}\n{difference}")
-    finally:
-        lockstep.close()
+    assert unexplained({f"seed {seed}": sequence(seed) for seed in range(1, SEEDS + 1)}, brokers) == ""
+
+
+@pytest.mark.long
+@pytest.mark.timeout(900)
+def test_both_brokers_treat_odd_values_alike(brokers: tuple[Address, list[Address]]) -> None:
+    assert unexplained(grid(), brokers) == ""
 
 
 def test_every_known_difference_is_a_row_of_the_deviations() -> None:

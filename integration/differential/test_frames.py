@@ -2,6 +2,8 @@
 
 from pathlib import Path
 
+import pytest
+
 from integration.differential.brokers import Address
 from integration.differential.cases import CASES, ROWS
 from integration.differential.frames import compare, is_wrong, report
@@ -16,6 +18,8 @@ def test_every_row_is_written_down_and_used() -> None:
     assert [row for row in ROWS if all(case.row != row for case in CASES.values())] == []
 
 
+@pytest.mark.long
+@pytest.mark.timeout(300)
 def test_what_is_wrong_is_answered_alike(brokers: tuple[Address, list[Address]]) -> None:
     """Every case: the methods with all their fields, and whether the connection ends."""
     rabbitmq, warren = brokers

@@ -1,12 +1,12 @@
-"""python -m integration.differential.api --seeds 1-500     (needs Debian's rabbitmq-server)"""
+"""python -m integration.differential.api --seeds 1-500     (needs RabbitMQ 4.2 on PATH)"""
 
 import argparse
 import sys
 from collections import Counter
 
-from integration.differential.api.play import play
+from bench.rabbitmq import Missing
+from integration.differential.api.shown import play_all
 from integration.differential.api.sides import both_apis
-from integration.differential.brokers import Missing
 
 
 def main() -> int:
@@ -14,11 +14,11 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m integration.differential.api", description=__doc__)
     parser.add_argument("--seeds", default="1-500", help="first-last, or one")
     first, _, last = parser.parse_args().seeds.partition("-")
-    asked, known, failed = 0, Counter[str](), 0
+    done, asked, known, failed = 0, 0, Counter[str](), 0
     try:
         with both_apis() as brokers:
-            for seed in range(int(first), int(last or first) + 1):
-                played = play(seed, *brokers)
+            for played in play_all(range(int(first), int(last or first) + 1), *brokers):
+                done += 1
                 asked += played.asked
                 known += played.known
                 if played.difference:
@@ -29,7 +29,7 @@ def main() -> int:
         return 2
     for row, count in known.most_common():
         print(f"{count:6} x {row}")
-    print(f"{asked} requests; {failed} sequences differ unexplained")
+    print(f"{done} sequences, {asked} requests; {failed} differ unexplained")
     return 1 if failed else 0
 
 

@@ -4,6 +4,7 @@ import http.client
 import json
 import re
 from base64 import b64encode
+from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 from integration.differential.api.requests import PASSWORD, Drawing, Request, part
@@ -16,13 +17,17 @@ SETTLED = {
     "routed", "payload", "payload_bytes", "payload_encoding", "properties", "redelivered",
     "message_count", "page", "page_size", "page_count", "item_count", "filtered_count", "items",
     "queues", "exchanges", "bindings", "policies", "parameters", "permissions", "topic_permissions",
-    "users", "vhosts", "global_parameters", "type",
+    "users", "vhosts", "global_parameters", "type", "default_queue_type", "metadata", "limits",
 }  # fmt: skip
 """Fields that say how things are set up. All others are statistics, or belong to the broker itself."""
 ADDED = {"queues", "vhosts"}
 """In definitions, these are lists of things. Only Warren tells them of users and virtual hosts as well."""
 
-OWN = frozenset(("amq.rabbitmq.trace", "internal_cluster_id", "/"))
+IDENTITY = ("vhost", "name", "user", "exchange", "source", "destination", "routing_key", "properties_key")
+ABSENT = ...
+"""Stands for a member that a body does not have."""
+
+OWN = frozenset(("amq.rabbitmq.trace", "amq.rabbitmq.event", "cluster_tags", "internal_cluster_id", "/"))
 """Names of what every RabbitMQ has. Its first virtual host has a description."""
 _HASH = re.compile("~[A-Za-z0-9_-]{6}$")
 """Ends the key of a binding with arguments. Clients take this key as it is."""
@@ -34,6 +39,11 @@ class Answer(NamedTuple):
     status: int
     location: str
     body: Any
+
+    @property
+    def is_done(self) -> bool:
+        """The broker did what was asked."""
+        return self.status < 300
 
     @property
     def is_refusal(self) -> bool:
@@ -48,7 +58,8 @@ class Answer(NamedTuple):
 class Broker:
     """One side. Args: port: of its HTTP API."""
 
-    def __init__(self, host: str, port: int) -> None:
+    def __init__(self, host: str, port: int, *, amqp_port: int) -> None:
+        self.amqp = (host, amqp_port)
         self._connection = http.client.HTTPConnection(host, port, timeout=30)
 
     def close(self) -> None:
@@ -72,25 +83,47 @@ class Broker:
         return Answer(answer.status, location, told)
 
 
+class Mismatch(NamedTuple):
+    """A place in two bodies where they differ. `path`: the names of members, with dots between."""
+
+    path: str
+    rabbitmq: Any
+    warren: Any
+
+    def __str__(self) -> str:
+        return f"{self.path}: RabbitMQ {self.rabbitmq!r}, Warren {self.warren!r}"
+
+
+def mismatches(rabbitmq: Any, warren: Any, path: str = "") -> Iterator[Mismatch]:
+    """Where two bodies differ. Empty is not absent, and 1 is neither 1.0 nor true."""
+    if isinstance(rabbitmq, dict) and isinstance(warren, dict):
+        for key in sorted({*rabbitmq, *warren}):
+            yield from mismatches(rabbitmq.get(key, ABSENT), warren.get(key, ABSENT), f"{path}.{key}")
+    elif isinstance(rabbitmq, list) and isinstance(warren, list) and len(rabbitmq) == len(warren):
+        for pair in zip(rabbitmq, warren, strict=True):
+            yield from mismatches(*pair, path)
+    elif (type(rabbitmq), rabbitmq) != (type(warren), warren):
+        yield Mismatch(path, rabbitmq, warren)
+
+
 def _settled(value: Any) -> Any:
     if isinstance(value, list):
-        rest = [_settled(each) for each in value if not _is_own(each)]
-        return sorted(rest, key=lambda each: json.dumps(each, sort_keys=True))
+        return sorted([_settled(each) for each in value if not _is_own(each)], key=_identity)
     if isinstance(value, dict):
         fields = SETTLED - ADDED if "name" in value else SETTLED
-        inner = {key: _inner(key, each) for key, each in value.items() if key in fields}
-        return {key: each for key, each in inner.items() if each not in (None, {}, "", [])}
+        return {key: _inner(key, each) for key, each in value.items() if key in fields}
     return _HASH.sub("~", value) if isinstance(value, str) else value
 
 
+def _identity(item: Any) -> str:
+    """Orders a list alike on both sides, even if some fields of its items differ."""
+    names = [item.get(key) for key in IDENTITY] if isinstance(item, dict) else None
+    return json.dumps([names, item], sort_keys=True)
+
+
 def _is_own(item: Any) -> bool:
-    """Whether each broker tells this in its own way: what is built in, empty parameters, and the default exchange."""
-    return isinstance(item, dict) and (
-        item.get("name") in OWN
-        or item.get("value") in ([], {})
-        or item.get("component") == "vhost-limits"
-        or (item.get("name") == "" and item.get("type") == "direct")
-    )
+    """Whether each broker tells this in its own way: what is built in, and limits as parameters."""
+    return isinstance(item, dict) and (item.get("name") in OWN or item.get("component") == "vhost-limits")
 
 
 def _inner(key: str, value: Any) -> Any:

@@ -3,9 +3,9 @@
 from collections import Counter
 from dataclasses import dataclass, field
 
-from integration.differential.api.answers import Answer, Broker, clean
-from integration.differential.api.known import explain
-from integration.differential.api.requests import Drawing
+from integration.differential.api.answers import Answer, Broker, clean, mismatches
+from integration.differential.api.known import explain, explain_field
+from integration.differential.api.requests import Drawing, Request
 
 
 @dataclass(slots=True)
@@ -22,28 +22,30 @@ class Played:
     known: Counter[str] = field(default_factory=Counter)
     difference: str = ""
 
+    def compare(self, request: Request, rabbitmq: Answer, warren: Answer) -> list[str]:
+        """Count a request and its known differences. Returns the other differences, one a line."""
+        self.asked += 1
+        if (rabbitmq.status, rabbitmq.location) != (warren.status, warren.location):
+            found = {f"RabbitMQ {rabbitmq}, Warren {warren}": explain(request, rabbitmq, warren)}
+        else:
+            found = {
+                str(each): explain_field(request, each) for each in mismatches(rabbitmq.body, warren.body)
+            }
+        self.known.update({row for row in found.values() if row is not None})
+        return [f"    {line}" for line, row in found.items() if row is None]
+
 
 def play(seed: int, rabbitmq: Broker, warren: Broker) -> Played:
     """Send the requests until the brokers are in different states."""
     drawing, played, sent = Drawing(seed), Played(), []
     for request in drawing.sequence():
         answers = rabbitmq.ask(request), warren.ask(request)
-        played.asked += 1
         sent.append(f"  {request}")
-        if answers[0] == answers[1]:
-            continue
-        row = explain(request, *answers)
-        if row is None:
-            lines = [f"seed {seed}:", *sent, f"    RabbitMQ: {answers[0]}", f"    Warren:   {answers[1]}"]
-            played.difference = "\n".join(lines)
+        if unexplained := played.compare(request, *answers):
+            played.difference = "\n".join([f"seed {seed}:", *sent, *unexplained])
             break
-        played.known[row] += 1
-        if request.method != "GET" and _is_done(answers[0]) != _is_done(answers[1]):
+        if request.method != "GET" and answers[0].is_done != answers[1].is_done:
             break
     for broker in (rabbitmq, warren):
         clean(broker, drawing)
     return played
-
-
-def _is_done(answer: Answer) -> bool:
-    return answer.status < 300

@@ -14,6 +14,11 @@ LENGTH = 40
 TAGS = ("", "management", "policymaker", "monitoring", "administrator", "management,impersonator", "own")
 PATTERNS = (".*", "^q", "^x$", "", "a|b")
 WRONG: tuple[Any, ...] = (None, 5, "text", True, [], {}, -1)
+ODD: tuple[Any, ...] = (
+    *(None, "", [], {}, False, 0, 1.5, 1.0, 2**40, "a\0b", "ä€😀"),
+    *([None, "", [], {}], {"": None, "e": {}, "l": []}),
+)
+"""What JSON can say, and callers seldom do."""
 PASSWORD = "secret"
 
 
@@ -53,6 +58,7 @@ class Drawing:
             *(self._topic_permission, self._user, self._vhost, self._limit, self._parameter),
             *(self._look, self._look, self._look, self._look),
         )
+        self._is_odd = seed % 2 == 0
         self._caller = chance.choice((*self.users, "guest", "guest"))
 
     def sequence(self) -> list[Request]:
@@ -75,7 +81,41 @@ class Drawing:
             request = self._chance.choice(self._kinds)()
             user = self._caller if self._chance.random() < 0.5 else "guest"
             body = self._spoilt(request.body)
-            made.append(request._replace(user=user, body=body, is_spoilt=body != request.body))
+            is_spoilt = body != request.body
+            made.append(request._replace(user=user, body=self._with_odd_values(body), is_spoilt=is_spoilt))
+        return [*made, *self._set_and_cleared()] if self._is_odd else made
+
+    def _with_odd_values(self, body: Any) -> Any:
+        """In every other sequence, odd values come where the caller may choose any value."""
+        if not self._is_odd or not isinstance(body, dict) or self._chance.random() < 0.5:
+            return body
+        odd = {self._chance.choice(("a", "", "ä")): self._chance.choice(ODD)}
+        places = {"arguments": odd, "properties": {"headers": odd}}
+        return {key: places.get(key, value) for key, value in body.items()}
+
+    def _set_and_cleared(self) -> list[Request]:
+        """Something is set, then cleared, and read after each step. It has a virtual host and a user of its own."""
+        vhost, user = part(self.vhosts[1]), self.users[1]
+        odd, secret = self._chance.choice(ODD), {"password": PASSWORD}
+        policy = {"pattern": "", "definition": {"max-length": 1}, "apply-to": "queues"}
+        topic = {"exchange": "", "write": "", "read": ""}
+        path, bodies, shown = self._chance.choice((
+            (f"vhosts/{vhost}", [{"description": "d", "tags": "a"}, {"description": "", "tags": ""}], "definitions"),
+            (f"vhosts/{vhost}", [{"description": "d", "tags": ["a"]}, {}, {"tags": []}], f"definitions/{vhost}"),
+            (f"users/{user}", [{"tags": "a", **secret}, {"tags": [], **secret}], "definitions"),
+            (f"user-limits/{user}/max-channels", [{"value": 1}, {"value": -1}, None], f"user-limits/{user}"),
+            (f"user-limits/{user}/max-channels", [{"value": 1}, None], f"users/{user}"),
+            (f"vhost-limits/{vhost}/max-queues", [{"value": 1}, {"value": -1}, None], f"vhost-limits/{vhost}"),
+            (f"policies/{vhost}/p", [policy, None], f"policies/{vhost}"),
+            (f"operator-policies/{vhost}/p", [policy, None], f"operator-policies/{vhost}"),
+            (f"permissions/{vhost}/{user}", [_permission("", "", ""), None], f"users/{user}/permissions"),
+            (f"topic-permissions/{vhost}/{user}", [topic, None], f"users/{user}/topic-permissions"),
+            (f"global-parameters/of-{self.vhosts[0]}", [{"value": 1}, {"value": odd}, None], "global-parameters"),
+        ))  # fmt: skip
+        made = [Request("DELETE", f"vhosts/{vhost}"), Request("DELETE", f"users/{user}")]
+        made += [Request("PUT", f"vhosts/{vhost}"), Request("PUT", f"users/{user}", {"tags": "", **secret})]
+        for body in bodies:
+            made += [Request("DELETE" if body is None else "PUT", path, body), Request("GET", shown)]
         return made
 
     def _spoilt(self, body: Any) -> Any:

@@ -18,7 +18,7 @@ def both_apis() -> Iterator[tuple[Broker, Broker]]:
         rabbitmq(("rabbitmq_management",)) as (host, port),
         tempfile.TemporaryDirectory(prefix="warren-differential-", dir=SCRATCH) as folder,
         Cluster(Path(folder), nodes=1) as cluster,
-        contextlib.closing(Broker(host, port + MANAGEMENT_OFFSET)) as one,
-        contextlib.closing(Broker(HOST, cluster.nodes[0].http)) as other,
+        contextlib.closing(Broker(host, port + MANAGEMENT_OFFSET, amqp_port=port)) as one,
+        contextlib.closing(Broker(HOST, cluster.nodes[0].http, amqp_port=cluster.nodes[0].amqp)) as other,
     ):
         yield one, other

@@ -4,32 +4,39 @@ from pathlib import Path
 
 import pytest
 
-from integration.differential.api.known import RULES
-from integration.differential.api.play import play
+from bench.rabbitmq import Missing
+from integration.differential.api.answers import ABSENT, mismatches
+from integration.differential.api.known import FIELD_RULES, INTEGERS, RULES
 from integration.differential.api.requests import Drawing
+from integration.differential.api.shown import play_all
 from integration.differential.api.sides import both_apis
-from integration.differential.brokers import Missing
 
-SEEDS = 20
+SEEDS = 10
 DEVIATIONS = Path(__file__).parents[3] / "docs/deviations.md"
 
 
-@pytest.mark.slow
+@pytest.mark.long
+@pytest.mark.timeout(600)
 def test_both_apis_say_the_same() -> None:
     """A few seeds; `python -m integration.differential.api` runs hundreds."""
     try:
         with both_apis() as brokers:
-            for seed in range(1, SEEDS + 1):
-                difference = play(seed, *brokers).difference
-                assert not difference, difference
+            found = [played.difference for played in play_all(range(1, SEEDS + 1), *brokers)]
+            assert "\n".join(filter(None, found)) == ""
     except Missing as error:
         pytest.skip(str(error))
 
 
 def test_every_known_difference_is_a_row_of_the_deviations() -> None:
     rows = [line.removeprefix("| ") for line in DEVIATIONS.read_text().splitlines()]
-    assert [known for _, known in RULES if not any(row.startswith(known) for row in rows)] == []
+    named = [INTEGERS, *(known for _, known in (*RULES, *FIELD_RULES))]
+    assert [known for known in named if not any(row.startswith(known) for row in rows)] == []
 
 
 def test_a_seed_gives_the_same_requests_again() -> None:
     assert Drawing(7).sequence() == Drawing(7).sequence()
+
+
+def test_empty_is_not_absent_and_types_count() -> None:
+    rabbitmq, warren = [{"a": {}, "b": 1, "c": [1], "d": ""}], [{"b": True, "c": [1.0], "d": ""}]
+    assert list(mismatches(rabbitmq, warren)) == [(".a", {}, ABSENT), (".b", 1, True), (".c", 1, 1.0)]
