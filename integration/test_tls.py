@@ -5,8 +5,10 @@ import base64
 import json
 import socket
 import ssl
+import subprocess
 import urllib.request
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
@@ -83,6 +85,22 @@ def test_certificate_logs_its_user_in(cluster: ProtectedCluster) -> None:
         connection.channel().queue_declare("alice-1")
         with pytest.raises(ChannelClosedByBroker, match="refused for user 'alice'"):
             connection.channel().queue_declare("bob-1")
+
+
+def test_user_under_the_former_spelling_logs_in(cluster: ProtectedCluster, tmp_path: Path) -> None:
+    """Warren 0.3 took the first of several common names, where RabbitMQ joins them."""
+    node, authority = cluster.nodes[0], cluster.authority.file
+    put(cluster, node, "users/carol", password_hash="", tags="")
+    put(cluster, node, "permissions/%2F/carol", configure="", write="", read="")
+    script = (
+        "openssl req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key -subj /CN=carol/CN=staff"
+        f" | openssl x509 -req -CA {authority} -CAkey {authority.with_suffix('.key')} -set_serial 1 -out pem"
+    )
+    subprocess.run(["bash", "-c", script], cwd=tmp_path, check=True, capture_output=True)
+    where = cluster.parameters(node, "carol")
+    where.ssl_options.context.load_cert_chain(tmp_path / "pem", tmp_path / "key")
+    with Client(where) as connection, pytest.raises(ChannelClosedByBroker, match="refused for user 'carol'"):
+        connection.channel().queue_declare("q")
 
 
 def _can_log_in(cluster: ProtectedCluster, node: Node, user: str) -> bool:
