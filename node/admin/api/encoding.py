@@ -12,6 +12,7 @@ from itertools import islice
 from typing import Any, Final, TypeVar
 
 from node.pace import rest
+from node.wire.primitives import shown_bytes
 
 TOGETHER: Final = 10
 """So many rows become text together, before somebody looks at the clock."""
@@ -96,5 +97,5 @@ def _finite(value: Any) -> Any:
 def _plain(value: object) -> object:
     """Bytes, which tables of AMQP may hold and JSON may not."""
     if isinstance(value, bytes):
-        return value.decode(errors="replace")
+        return shown_bytes(value)
     raise TypeError(f"{type(value).__name__} has no JSON")

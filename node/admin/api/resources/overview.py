@@ -33,6 +33,7 @@ class Overview(Resource, path="overview"):
             "cluster_name": shown_name(call.node),
             "erlang_version": "",
             "erlang_full_version": "",
+            "default_queue_type": "classic",
             "rates_mode": "basic",
             "exchange_types": [
                 {"name": name, "description": f"{name} exchange", "enabled": True}

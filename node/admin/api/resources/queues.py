@@ -177,6 +177,7 @@ def _show(
         "durable": record.durable,
         "auto_delete": record.auto_delete,
         "exclusive": record.exclusive,
+        "internal": False,
         "arguments": dict(record.arguments),
         **_show_pause(node, record),
         **show_counts(ready, unacked),

@@ -109,6 +109,7 @@ async def show_vhost(node: ManagedNode, name: str, traffic: ClusterTraffic) -> d
     described = {
         "description": notes.description,
         "tags": list(notes.tags),
+        "default_queue_type": "classic",  # what a queue is called that is declared without a type
         PROTECTION: _is_protected(node, name),
     }
     return {
