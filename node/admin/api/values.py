@@ -60,6 +60,8 @@ def properties_of(given: Any) -> BasicProperties:
     if not isinstance(given, dict):
         raise refusals.bad_request("properties must be an object")
     known = {each.name: given[each.name] for each in fields(BasicProperties) if each.name in given}
+    if known.get("headers") == []:  # PHP and Lua write an empty table so
+        known["headers"] = {}
     for name, value in known.items():
         if name in NUMBERS and (not isinstance(value, int) or isinstance(value, bool)):
             raise refusals.bad_request(f"[not_int,{name}]")

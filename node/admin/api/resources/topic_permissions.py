@@ -58,8 +58,6 @@ class TopicPermissionsThere(Resource, path="topic-permissions/{vhost}/{user}", s
     async def put(self, call: Call) -> Created | None:
         """Set both patterns for the exchange that the body names."""
         exchange, write, read = texts_of(call, "exchange", "write", "read")
-        if not exchange:
-            raise refusals.bad_request("exchange must name a topic exchange")
         if len(check_unicode("exchange", exchange)) > NAME_BYTES_MAX:
             raise refusals.bad_request(f"exchange has more than {NAME_BYTES_MAX} bytes")
         user, vhost = user_and_vhost(call)
