@@ -94,6 +94,7 @@ def node_families(managed: ManagedNode, queues: dict[str, int], *, is_aggregated
     yield from _process(row)
     yield from _messages(core)
     yield from _raft(core)
+    yield from _peers(managed)
     frontend = core.frontend
     yield _gauge("connections", "Open connections.", frontend.connection_count)
     yield _gauge("channels", "Open channels.", frontend.channel_count)
@@ -132,6 +133,20 @@ def _process(row: Row) -> Iterator[Family]:
     )
     is_full = row["fd_used"] >= row["fd_total"] or row["sockets_used"] >= row["sockets_total"]
     yield _gauge("alarms_file_descriptor_limit", "1: no more clients can connect.", is_full)
+
+
+def _peers(managed: ManagedNode) -> Iterator[Family]:
+    """What RabbitMQ's rules for lost nodes and broken links read."""
+    status = managed.status.status()
+    peers = [member for member in status.members if member.name != status.node]
+    lost = sum([not peer.is_up for peer in peers])
+    yield _gauge("unreachable_cluster_peers_count", "Other nodes that this one does not reach.", lost)
+    links = GaugeMetricFamily(
+        "erlang_vm_dist_node_state", "The link to another node. 3: up; 1: being dialled.", labels=["peer"]
+    )
+    for peer in peers:
+        links.add_metric([peer.name], 3 if peer.is_up else 1)
+    yield links
 
 
 def _messages(core: NodeCore) -> Iterator[Family]:

@@ -2,10 +2,12 @@
 
 import asyncio
 import re
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from node.admin.ports import MemberStatus
 from tests.admin.api.asking import Asking
 
 ROOT = Path(__file__).parents[2]
@@ -42,3 +44,21 @@ def test_metrics_exist(file: Path) -> None:
     named = set(re.findall(r"\b(?:warren|rabbitmq)_\w+", file.read_text()))
     assert named
     assert {name for name in named if name.removesuffix("_bucket") not in known} == set()
+
+
+def test_lost_peer_shows_in_the_metrics_that_rabbitmqs_rules_read(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The nodes that still run report it: a node that is gone has no metrics."""
+    asking = Asking()
+    own = asking.node.status.status()
+    members = [
+        MemberStatus(1, own.node, "", is_up=True),
+        MemberStatus(2, "b", "", is_up=True),
+        MemberStatus(3, "c", "", is_up=False),
+    ]
+    monkeypatch.setattr(asking.node.status, "status", lambda: replace(own, members=tuple(members)))
+    lines = asyncio.run(asking.read("/metrics")).splitlines()
+    assert [line for line in lines if line.startswith(("erlang_vm", "rabbitmq_unreachable"))] == [
+        "rabbitmq_unreachable_cluster_peers_count 1.0",
+        'erlang_vm_dist_node_state{peer="b"} 3.0',
+        'erlang_vm_dist_node_state{peer="c"} 1.0',
+    ]
