@@ -8,6 +8,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from node.facts.here import CLOSED, ROWS_MAX, Here
+from node.facts.samples import Key, key_of
 from node.facts.stats import add
 from node.pace import rest
 from node.session.client import Kind, Row
@@ -19,6 +20,8 @@ LOGGED_MAX: Final = 500
 """Characters of a reason that the log has."""
 TRAFFIC_S: Final = 2.0
 """Counters are asked for again after this time. Whoever asks sooner gets the same ones."""
+KEYS_MAX: Final = 500
+"""Series in one question."""
 
 PATIENCE_S: Final = 2.0
 """A node has so long for its answer. One that is frozen, and not dead, is noticed by this alone."""
@@ -27,6 +30,8 @@ SILENT_S_MAX: Final = 0.2
 
 Ask = Callable[[int, bytes], Awaitable[list[bytes] | None]]
 """Asks a peer; see `cluster.transport.network.Network.ask`."""
+Changes = dict[Key, dict[str, list[tuple[int, int]]]]
+"""For each series and each of its columns: at the time with which index it has changed, and by how much."""
 
 
 class Reported(NamedTuple):
@@ -59,8 +64,7 @@ class ClusterTraffic:
             elif kind == "held":
                 self.held[name] = found
             else:
-                key = (kind, tuple(name) if isinstance(name, list) else name)
-                self._counted.setdefault(key, []).append(found)
+                self._counted.setdefault(key_of(kind, name), []).append(found)
 
     @property
     def churn(self) -> Counted:
@@ -70,6 +74,10 @@ class ClusterTraffic:
     def queue(self, uid: int) -> Counted:
         """Of a queue."""
         return add(self._counted.get(("queue", uid), []))
+
+    def growth(self, key: Key) -> dict[str, float]:
+        """How fast the numbers of messages change in an exclusive queue, or in those of a vhost."""
+        return {name: rate for name, (_, rate) in add(self._counted.get(key, [])).items()}
 
     def exchange(self, vhost: str, name: str) -> Counted:
         """Of an exchange."""
@@ -144,6 +152,28 @@ class Everywhere:
         # Whoever gives up waiting must not take the answer from the others that wait for it.
         return await asyncio.shield(known[1])
 
+    async def samples(self, keys: Sequence[Key], times_s: Sequence[int]) -> Changes:
+        """How these series have changed in the whole cluster. Nodes of older releases have none."""
+        changes: Changes = {}
+        for is_replicated in (True, False):
+            wanted = [key for key in keys if key[0].startswith("replicated") == is_replicated]
+            for start in range(0, len(wanted), KEYS_MAX):
+                some = wanted[start : start + KEYS_MAX]
+                question = {"about": "samples", "keys": some, "times": list(times_s)}
+                rows = await self._ask_here(question) if is_replicated else (await self.ask(question)).rows
+                for number, index, changed in rows:
+                    for name, change in changed.items():
+                        changes.setdefault(some[number], {}).setdefault(name, []).append((index, change))
+                    await rest()
+        return changes
+
+    def growth(self, key: Key, traffic: ClusterTraffic) -> dict[str, float]:
+        """How fast the numbers of messages in a series change."""
+        return self.here.samples.rates(key) if key[0].startswith("replicated") else traffic.growth(key)
+
+    async def _ask_here(self, question: Row) -> list[Any]:
+        return [row async for part in self.here.answer(question) for row in part]
+
     async def _ask_traffic(self, question: Row) -> ClusterTraffic:
         answer = await self.ask(question)
         traffic = ClusterTraffic(answer.silent)
@@ -155,11 +185,9 @@ class Everywhere:
     async def ask(self, question: Row) -> Reported:
         """Ask all nodes at once, this one too."""
         asked = json.dumps(question).encode()
-        own: list[Any] = []
         answers = asyncio.gather(*[peer.ask(asked) for peer in self._peers.values()])
-        async for part in self.here.answer(question):
-            own += part
-        rows, silent = own, []
+        rows = await self._ask_here(question)
+        silent = []
         for name, parts in zip(self._peers, await answers, strict=True):
             if parts is None:
                 silent.append(name)

@@ -6,6 +6,8 @@ from typing import Any, Final
 from cluster.types import memory_of
 from node.core import NodeCore
 from node.facts.history import History
+from node.facts.samples import PROCESS, Key, Samples, key_of
+from node.facts.stats import churn_rates
 from node.facts.totals import own_totals
 from node.pace import rest
 from node.recent_lines import LineSearch, RecentLines
@@ -31,6 +33,7 @@ class Here:
 
     Attributes:
         history: what this node remembers of the cluster.
+        samples: the time series of what it counts itself.
     """
 
     def __init__(
@@ -52,6 +55,7 @@ class Here:
         self.describe = describe
         self._lines = lines
         self.history = History()
+        self.samples = Samples()
 
     async def answer(self, question: dict[str, Any]) -> AsyncIterator[list[Any]]:
         """The rows that answer a question, in parts. A question that this release does not know has none."""
@@ -78,7 +82,9 @@ class Here:
             case {"about": "traffic"}:
                 return self._traffic(question.get("queues"))
             case {"about": "node"}:
-                return iter([self.describe()])
+                return iter([self._node()])
+            case {"about": "samples", "keys": list(keys), "times": list(times_s)}:
+                return self._changes(keys, times_s)
             case {"about": "history"}:
                 return iter([(self._name, *row) for row in self.history.rows()])
             case {"about": "log", "node": node, "wanted": wanted}:
@@ -87,6 +93,19 @@ class Here:
             case {"close": str(name), "reason": str(reason)}:
                 return self._close(name, reason)
         return iter(())
+
+    def _node(self) -> Row:
+        rates = self.samples.rates(("node", self._name))
+        details = {f"{name}_details": {"rate": round(rates.get(name, 0.0), 2)} for name in PROCESS}
+        churn = self._core.frontend.ledger.churn.counted(self._core.now_ms())
+        return self.describe() | details | churn_rates(churn)
+
+    def _changes(self, keys: list[Any], times_s: list[int]) -> Iterator[Any]:
+        """Rows with the index of a key, the index of a time, and what has changed then."""
+        for number, (kind, name) in enumerate(keys):
+            yield None
+            for index, changes in self.samples.changes(key_of(kind, name), times_s):
+                yield [number, index, changes]
 
     def _of_clients(
         self, kind: Kind, connection: str | None = None, queue: dict[str, str] | None = None
@@ -139,6 +158,14 @@ class Here:
         machine = self._core.queues[memory_of(self._core.node_id)]
         for uid in list(machine.queue_uids()):
             yield ["held", uid, machine.counts(uid)]
+            yield from self._growth(("exclusive queue", uid))
+        for vhost in list(self._core.topology.vhosts()):
+            yield from self._growth(("exclusive vhost", vhost))
+
+    def _growth(self, key: Key) -> Iterator[Any]:
+        """How fast numbers of messages change, in the shape of counters: older nodes take it, and never read it."""
+        rates = self.samples.rates(key)
+        yield [*key, {name: (0, rate) for name, rate in rates.items()}] if rates else None
 
     def _close(self, name: str, reason: str) -> Iterator[bool | None]:
         """Close a connection by its name; a row says that it was here."""

@@ -9,6 +9,7 @@ from typing import Final
 from node.core import NodeCore
 from node.facts.everywhere import Everywhere
 from node.facts.history import STEP_S, History, Row
+from node.facts.sampling import sample_forever
 from node.facts.totals import count, queues_in
 
 ASKED_MAX: Final = 30
@@ -16,7 +17,13 @@ ASKED_MAX: Final = 30
 
 
 async def record(core: NodeCore, facts: Everywhere) -> None:
-    """Note again and again how much goes on in the cluster."""
+    """Note again and again how much goes on in the cluster, and in each queue, exchange and vhost."""
+    async with asyncio.TaskGroup() as tasks:
+        tasks.create_task(sample_forever(core, facts.here))
+        await _record_totals(core, facts)
+
+
+async def _record_totals(core: NodeCore, facts: Everywhere) -> None:
     history = facts.here.history
     left = ASKED_MAX
     while True:

@@ -1,17 +1,19 @@
 """`/api/exchanges`: exchanges. In a path the default exchange is called `amq.default`, in JSON its name is empty."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from itertools import chain
 from typing import Any
 
 from node.admin.api import refusals
 from node.admin.api.call import Call
 from node.admin.api.described import FLAG, OBJECT, TEXT, takes
+from node.admin.api.details import SampleRange, range_query
 from node.admin.api.listing import Listing
 from node.admin.api.resource import Created, Resource
 from node.admin.api.resources.policies import governing_exchange
 from node.broker.topology.records import ExchangeRecord
 from node.facts.everywhere import ClusterTraffic
+from node.facts.samples import Key
 from node.facts.stats import exchange_stats
 from node.wire.methods import ExchangeDeclare, ExchangeDelete
 
@@ -19,6 +21,7 @@ from node.wire.methods import ExchangeDeclare, ExchangeDelete
 class AllExchanges(Resource, path="exchanges"):
     """The exchanges of all virtual hosts that the caller may enter."""
 
+    @takes(query=range_query("msg_rates"))
     async def get(self, call: Call) -> Listing[Any]:
         """A list."""
         topology = call.node.core.topology
@@ -30,6 +33,7 @@ class AllExchanges(Resource, path="exchanges"):
 class ExchangesOfVhost(Resource, path="exchanges/{vhost}"):
     """The exchanges of a virtual host."""
 
+    @takes(query=range_query("msg_rates"))
     async def get(self, call: Call) -> Listing[Any]:
         """A list."""
         return await _list(call, call.node.core.topology.exchanges(call.vhost))
@@ -38,9 +42,13 @@ class ExchangesOfVhost(Resource, path="exchanges/{vhost}"):
 class OneExchange(Resource, path="exchanges/{vhost}/{exchange}"):
     """One exchange."""
 
+    @takes(query=range_query("msg_rates"))
     async def get(self, call: Call) -> dict[str, Any]:
         """The same as in the lists."""
-        return show_exchange(find_exchange(call), await call.node.facts.traffic([]))
+        record = find_exchange(call)
+        shown = show_exchange(record, await call.node.facts.traffic([]))
+        await SampleRange(call, "msg_rates").fill(shown["message_stats"], [_key(record)])
+        return shown
 
     @takes(
         optional={
@@ -93,9 +101,21 @@ def find_exchange(call: Call) -> ExchangeRecord:
 
 async def _list(call: Call, records: Iterable[ExchangeRecord]) -> Listing[ExchangeRecord]:
     traffic = await call.node.facts.traffic([])
-    return Listing(
-        records, lambda record: show_exchange(record, traffic), lambda record: (record.vhost, record.name)
-    )
+    counters = SampleRange(call, "msg_rates")
+
+    async def prepare(rows: Sequence[ExchangeRecord]) -> None:
+        await counters.load(map(_key, rows), rows=len(rows))
+
+    def show(record: ExchangeRecord) -> dict[str, Any]:
+        shown = show_exchange(record, traffic)
+        counters.add_to(shown["message_stats"], [_key(record)])
+        return shown
+
+    return Listing(records, show, lambda record: (record.vhost, record.name), prepare=prepare)
+
+
+def _key(record: ExchangeRecord) -> Key:
+    return "exchange", (record.vhost, record.name)
 
 
 def show_exchange(record: ExchangeRecord, traffic: ClusterTraffic) -> dict[str, Any]:

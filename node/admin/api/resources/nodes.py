@@ -4,6 +4,8 @@ from typing import Any
 
 from node.admin.api import refusals
 from node.admin.api.call import Call, Tag
+from node.admin.api.described import takes
+from node.admin.api.details import SampleRange, range_query
 from node.admin.api.listing import Listing
 from node.admin.api.resource import Resource
 from node.facts.process import absent
@@ -25,6 +27,7 @@ ALARMS = {"memory": "mem_alarm", "disk": "disk_free_alarm"}
 class AllNodes(Resource, path="nodes", sees=Tag.MONITORING):
     """All nodes, also those that are down."""
 
+    @takes(query=range_query("node_stats"))
     async def get(self, call: Call) -> Listing[Any]:
         """A list."""
         return Listing(await _nodes(call))
@@ -33,6 +36,7 @@ class AllNodes(Resource, path="nodes", sees=Tag.MONITORING):
 class OneNode(Resource, path="nodes/{node}", sees=Tag.MONITORING):
     """One node."""
 
+    @takes(query=range_query("node_stats"))
     async def get(self, call: Call) -> dict[str, Any]:
         """The same as in the list."""
         return await _one(call, call["node"])
@@ -75,7 +79,10 @@ def _check(row: Row) -> dict[str, Any]:
 
 async def _nodes(call: Call) -> list[Row]:
     answer = await call.node.facts.nodes()
-    return [*answer.rows, *map(absent, answer.silent)]
+    samples = SampleRange(call, "node_stats")
+    await samples.load([("node", row["name"]) for row in answer.rows], rows=len(answer.rows))
+    rows = [samples.add_to(row, [("node", row["name"])]) for row in answer.rows]
+    return [*rows, *map(absent, answer.silent)]
 
 
 async def _one(call: Call, name: str) -> Row:

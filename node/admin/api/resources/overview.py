@@ -4,26 +4,34 @@ from typing import Any
 
 import node
 from node.admin.api.call import Call, Tag
+from node.admin.api.described import takes
+from node.admin.api.details import SampleRange, range_query, show_lengths
 from node.admin.api.resource import Resource
 from node.admin.api.resources.cluster import shown_name
-from node.admin.api.resources.queues import count_vhost, show_counts
+from node.admin.api.resources.queues import count_vhost, lengths_keys
 from node.amqp.handshake import AmqpOptions
 from node.broker.topology.exchanges.exchange_type import ExchangeType
 from node.facts.everywhere import ClusterTraffic
+from node.facts.samples import RETENTION
 from node.facts.stats import churn_rates, message_stats
 from node.facts.totals import Totals
 
-RATE = {"rate": 0.0}
+AGES_S = [age_s for age_s, _ in RETENTION]
 
 
 class Overview(Resource, path="overview"):
     """The cluster at a glance."""
 
+    @takes(query=range_query("lengths", "msg_rates"))
     async def get(self, call: Call) -> dict[str, Any]:
         """What the caller may know."""
         status = call.node.status.status()
         version = AmqpOptions().version
         traffic = await call.node.facts.traffic([])
+        vhosts, counters = call.open_vhosts(), SampleRange(call, "msg_rates")
+        stats = await counters.fill(
+            message_stats(traffic.vhosts(vhosts)), [("vhost", name) for name in vhosts]
+        )
         known: dict[str, Any] = {
             # Tools choose by this what they expect. So it is the version of RabbitMQ whose behaviour is here.
             "rabbitmq_version": version,
@@ -35,11 +43,17 @@ class Overview(Resource, path="overview"):
             "erlang_full_version": "",
             "default_queue_type": "classic",
             "rates_mode": "basic",
+            "sample_retention_policies": dict.fromkeys(("global", "basic", "detailed"), AGES_S),
+            "disable_stats": False,
+            "enable_queue_totals": False,  # it counts only where statistics are disabled
+            "is_op_policy_updating_enabled": True,
+            "cluster_tags": {},
+            "node_tags": {},
             "exchange_types": [
                 {"name": name, "description": f"{name} exchange", "enabled": True}
                 for name in sorted(ExchangeType.by_name)
             ],
-            "message_stats": message_stats(traffic.vhosts(call.open_vhosts())),
+            "message_stats": stats,
             "churn_rates": churn_rates(traffic.churn),
             **await _totals(call, traffic),
         }
@@ -53,6 +67,7 @@ class Overview(Resource, path="overview"):
                         "protocol": each.protocol,
                         "ip_address": each.host,
                         "port": each.port,
+                        "tls": each.protocol in ("amqp/ssl", "https"),
                     }
                     for each in call.node.ports
                 ],
@@ -74,8 +89,9 @@ async def _totals(call: Call, traffic: ClusterTraffic) -> dict[str, Any]:
         sum(column) for column in zip(Totals(0, 0, 0, 0), *counted, strict=True)
     ]
     exchanges = sum([sum(1 for _ in topology.exchanges(vhost)) for vhost in vhosts])
-    messages = show_counts(ready, unacked)
+    keys = lengths_keys(vhosts)
+    lengths = show_lengths(ready, unacked, [call.node.facts.growth(key, traffic) for key in keys])
     return {
         "object_totals": {**traffic.open, "consumers": consumers, "queues": queues, "exchanges": exchanges},
-        "queue_totals": messages | {f"{name}_details": RATE for name in messages},
+        "queue_totals": await SampleRange(call, "lengths").fill(lengths, keys),
     }

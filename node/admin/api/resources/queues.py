@@ -11,12 +11,14 @@ from cluster.types import owner_of
 from node.admin.api import refusals
 from node.admin.api.call import Call, ManagedNode, Tag
 from node.admin.api.described import FLAG, OBJECT, takes
+from node.admin.api.details import SampleRange, range_query, show_lengths
 from node.admin.api.listing import PAGE_SIZE_MAX, Listing
 from node.admin.api.resource import Created, Resource
 from node.admin.api.resources.connections import consumers_of
 from node.admin.api.resources.policies import explained, governing
 from node.broker.topology.records import QueueRecord
 from node.facts.everywhere import ClusterTraffic
+from node.facts.samples import Key
 from node.facts.stats import counter, message_stats
 from node.facts.totals import Totals, total
 from node.pace import each
@@ -31,6 +33,8 @@ COUNTS: dict[str, Callable[[tuple[int, int, int]], int]] = {
     "consumers": itemgetter(2),
 }
 """What `counts_of` tells, by the column of the list."""
+RATES = {f"{name}_details.rate": f"{name}_details" for name in COUNTS if name != "consumers"}
+RANGES = range_query("lengths", "msg_rates")
 PLACES = ("node", "leader")
 """Columns that `_places` tells."""
 
@@ -38,6 +42,7 @@ PLACES = ("node", "leader")
 class AllQueues(Resource, path="queues"):
     """The queues of all virtual hosts that the caller may enter."""
 
+    @takes(query=RANGES)
     async def get(self, call: Call) -> Listing[Any]:
         """A list."""
         topology = call.node.core.topology
@@ -53,6 +58,7 @@ class DetailedQueues(AllQueues, path="queues/detailed"):
 class QueuesOfVhost(Resource, path="queues/{vhost}"):
     """The queues of a virtual host."""
 
+    @takes(query=RANGES)
     async def get(self, call: Call) -> Listing[Any]:
         """A list."""
         return await _list(call, call.node.core.topology.queues(call.vhost))
@@ -61,10 +67,13 @@ class QueuesOfVhost(Resource, path="queues/{vhost}"):
 class OneQueue(Resource, path="queues/{vhost}/{queue}"):
     """One queue."""
 
+    @takes(query=RANGES)
     async def get(self, call: Call) -> dict[str, Any]:
         """The same as in the lists, with its consumers, and in `settings` where each setting comes from."""
         record = find_queue(call)
         shown = show_queue(call.node, record, await call.node.facts.traffic([record.uid]))
+        await SampleRange(call, "lengths", ends_ahead=True).fill(shown, [_lengths_key(record)])
+        await SampleRange(call, "msg_rates").fill(shown["message_stats"], [("queue", record.uid)])
         consumers = await (await consumers_of(call, record)).answer({})
         return {**shown, "consumer_details": consumers, "settings": explained(record)}
 
@@ -129,6 +138,7 @@ def find_queue(call: Call) -> QueueRecord:
 
 async def _list(call: Call, records: Iterable[QueueRecord]) -> Listing[QueueRecord]:
     facts = call.node.facts
+    lengths, counters = SampleRange(call, "lengths", ends_ahead=True), SampleRange(call, "msg_rates")
     # All queues of a group are in the same places.
     places = cache(partial(_places, call.node))
     # The counters of 10,000 queues are much to ask for: they are needed if all are shown, or sorted by them.
@@ -137,6 +147,13 @@ async def _list(call: Call, records: Iterable[QueueRecord]) -> Listing[QueueReco
     async def prepare(rows: Sequence[QueueRecord]) -> None:
         nonlocal known
         known = await facts.traffic([row.uid for row in rows] if len(rows) <= PAGE_SIZE_MAX else None)
+        await lengths.load(map(_lengths_key, rows), rows=len(rows))
+        await counters.load((("queue", row.uid) for row in rows), rows=len(rows))
+
+    def show(record: QueueRecord) -> dict[str, Any]:
+        shown = _show(call.node, record, known, places(record.group))
+        counters.add_to(shown["message_stats"], [("queue", record.uid)])
+        return lengths.add_to(shown, [_lengths_key(record)])
 
     # Queues without a message come last in any order, because who sorts by its time looks for old or new ones.
     never_s = -math.inf if call.query.get("sort_reverse") == "true" else math.inf
@@ -147,6 +164,10 @@ async def _list(call: Call, records: Iterable[QueueRecord]) -> Listing[QueueReco
         if column in COUNTS:
             read = COUNTS[column]
             return lambda record: read(counts_of(call.node, record, known))
+        if column in RATES:
+            return lambda record: show_lengths(0, 0, [facts.growth(_lengths_key(record), known)])[
+                RATES[column]
+            ]["rate"]
         if column in PLACES:
             return lambda record: places(record.group)[column]
         count = counter(column.removeprefix(STATS)) if column.startswith(STATS) else None
@@ -154,7 +175,7 @@ async def _list(call: Call, records: Iterable[QueueRecord]) -> Listing[QueueReco
 
     return Listing(
         records,
-        lambda record: _show(call.node, record, known, places(record.group)),
+        show,
         lambda record: (record.vhost, record.name),
         value_in,
         prepare,
@@ -180,7 +201,7 @@ def _show(
         "internal": False,
         "arguments": dict(record.arguments),
         **_show_pause(node, record),
-        **show_counts(ready, unacked),
+        **show_lengths(ready, unacked, [node.facts.growth(_lengths_key(record), traffic)]),
         **_show_bytes(node, record),
         OLDEST: _oldest_s(node, record),
         "consumers": consumers,
@@ -222,9 +243,13 @@ def _show_pause(node: ManagedNode, record: QueueRecord) -> dict[str, Any]:
     return {"state": "paused", "pause": {"by": pause.by.decode(errors="replace"), "since_ms": pause.ts}}
 
 
-def show_counts(ready: int, unacked: int) -> dict[str, int]:
-    """Numbers of messages in JSON."""
-    return {"messages": ready + unacked, "messages_ready": ready, "messages_unacknowledged": unacked}
+def _lengths_key(record: QueueRecord) -> Key:
+    return "exclusive queue" if owner_of(record.group) else "replicated queue", record.uid
+
+
+def lengths_keys(vhosts: Iterable[str]) -> list[Key]:
+    """The series that add up to the numbers of messages in these virtual hosts."""
+    return [(kind, vhost) for vhost in vhosts for kind in ("replicated vhost", "exclusive vhost")]
 
 
 async def count_vhost(node: ManagedNode, vhost: str, traffic: ClusterTraffic) -> Totals:

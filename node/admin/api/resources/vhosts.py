@@ -1,13 +1,15 @@
 """`/api/vhosts`: virtual hosts."""
 
+from collections.abc import Sequence
 from typing import Any
 
 from node.admin.api import refusals
 from node.admin.api.call import Call, ManagedNode, Tag
 from node.admin.api.described import FLAG, TAGS, TEXT, takes
+from node.admin.api.details import SampleRange, show_lengths
 from node.admin.api.listing import Listing
 from node.admin.api.resource import Created, Resource
-from node.admin.api.resources.queues import count_vhost, show_counts
+from node.admin.api.resources.queues import RANGES, count_vhost, lengths_keys
 from node.admin.api.values import check_unicode, tags_of
 from node.broker.topology import changes
 from node.broker.topology.records import VhostNotes
@@ -15,6 +17,7 @@ from node.broker.version import Behaviour
 from node.facts.everywhere import ClusterTraffic
 from node.facts.stats import message_stats
 from node.limits import DESCRIPTION_SIZE_MAX
+from node.pace import rest
 
 PROTECTION = "protected_from_deletion"
 """The global parameter `protected_from_deletion:NAME` protects a virtual host. So it moves with the definitions."""
@@ -23,25 +26,27 @@ PROTECTION = "protected_from_deletion"
 class Vhosts(Resource, path="vhosts"):
     """The virtual hosts that the caller may enter; all of them for monitoring."""
 
+    @takes(query=RANGES)
     async def get(self, call: Call) -> Listing[Any]:
         """A list."""
         sees_all = call.has(Tag.MONITORING)
         names = [name for name in call.node.core.topology.vhosts() if sees_all or call.may_enter(name)]
-        traffic = await call.node.facts.traffic([])
-        return Listing([await show_vhost(call.node, name, traffic) for name in names])
+        return Listing(await _with_samples(call, names))
 
 
 class OneVhost(Resource, path="vhosts/{vhost}", sees=Tag.ADMINISTRATOR, changes=Tag.ADMINISTRATOR):
     """One virtual host."""
 
+    @takes(query=RANGES)
     async def get(self, call: Call) -> dict[str, Any]:
         """The same as in the list."""
-        return await show_vhost(call.node, call.vhost, await call.node.facts.traffic([]))
+        return (await _with_samples(call, [call.vhost]))[0]
 
     @takes(optional={"description": TEXT, "tags": TAGS, "tracing": FLAG})
     async def put(self, call: Call) -> Created | None:
         """Make it, or change its description and tags. Who makes it gets all permissions there."""
-        name, user, body = call["vhost"], call.caller.name, call.body()
+        name, user = call["vhost"], call.caller.name
+        body = {key: "" if value is None else value for key, value in call.body().items()}
         if call.flag("tracing"):
             raise refusals.bad_request("tracing must be false: Warren cannot trace messages")
         topology = call.node.core.topology
@@ -102,6 +107,20 @@ class VhostProtection(Resource, path="vhosts/{vhost}/deletion/protection", chang
             )
 
 
+async def _with_samples(call: Call, names: Sequence[str]) -> list[dict[str, Any]]:
+    lengths, counters = SampleRange(call, "lengths"), SampleRange(call, "msg_rates")
+    await lengths.load(lengths_keys(names), rows=len(names))
+    await counters.load([("vhost", name) for name in names], rows=len(names))
+    traffic = await call.node.facts.traffic([])
+    rows = []
+    for name in names:
+        shown = await show_vhost(call.node, name, traffic)
+        counters.add_to(shown["message_stats"], [("vhost", name)])
+        rows.append(lengths.add_to(shown, lengths_keys([name])))
+        await rest()
+    return rows
+
+
 async def show_vhost(node: ManagedNode, name: str, traffic: ClusterTraffic) -> dict[str, Any]:
     """A virtual host in JSON."""
     totals = await count_vhost(node, name, traffic)
@@ -119,7 +138,9 @@ async def show_vhost(node: ManagedNode, name: str, traffic: ClusterTraffic) -> d
         "tracing": False,
         "cluster_state": dict.fromkeys(node.names.values(), "running"),
         "queues": totals.queues,
-        **show_counts(totals.ready, totals.unacked),
+        **show_lengths(
+            totals.ready, totals.unacked, [node.facts.growth(key, traffic) for key in lengths_keys([name])]
+        ),
         "message_stats": message_stats(traffic.vhosts([name])),
     }
 
