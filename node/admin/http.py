@@ -199,10 +199,17 @@ def build(source: StatusSource, managed: ManagedNode | None = None) -> web.Appli
     app.router.add_get("/health/stoppable", resources.stoppable)
     Scrapes(source, managed).add_to(app)
     page.add_to(app)
+    if managed is not None:
+        # The startup probe of RabbitMQ's operator, without a login. A node that has groups knows all members.
+        app.router.add_get("/api/health/checks/reached-target-cluster-size", _is_formed)
     api = resources.too_early if managed is None else Api(managed, refused_logins).answer
     # A name in the path may contain a line break. The dot of a pattern does not match line breaks.
     app.router.add_route("*", r"/api/{path:[\s\S]+}", api)
     return app
+
+
+async def _is_formed(_request: web.Request) -> web.Response:
+    return web.json_response({"status": "ok"})
 
 
 class _Resources:

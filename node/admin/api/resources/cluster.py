@@ -14,6 +14,11 @@ from node.broker.version import Behaviour
 FEATURES = {
     "implicit_default_bindings": "Default bindings are now implicit, instead of being stored in the database",
     "quorum_queue": "Support queues of type `quorum`",
+    "detailed_queues_endpoint": "The list of queues is at /api/queues/detailed, too",
+    "drop_unroutable_metric": "Messages without a queue are counted",
+    "empty_basic_get_metric": "A basic.get that finds no message is counted",
+    "stream_queue": "Listed because NServiceBus does not start without it. Queues of type `stream` are refused",
+    "virtual_host_metadata": "Virtual hosts have a description and tags",
     "user_limits": "Configure connection and channel limits for a user",
 }
 """What clients find here of that which RabbitMQ calls a feature flag."""

@@ -1,6 +1,8 @@
 """`/api/health/checks` and `/api/aliveness-test`: whether all is well, as 200 or 503, for monitoring."""
 
+import asyncio
 import datetime as dt
+from itertools import chain
 from typing import Any
 
 from cluster.envelope import Health
@@ -8,11 +10,15 @@ from cluster.types import METADATA_GROUP
 from node.admin.api import refusals
 from node.admin.api.call import Call
 from node.admin.api.resource import Failed, Resource
+from node.broker.topology.permissions import read_pattern
+from node.pace import those
 from node.wire.methods import BasicGet, BasicPublish, ConfirmSelect, QueueDeclare
 from node.wire.properties import BasicProperties
 
 WELL = {"status": "ok"}
 ALIVENESS_QUEUE = "aliveness-test"
+NAMED_MAX = 1000
+"""Queues that a failed check names."""
 SHORTAGES = {"disk": Health.LOW_ON_DISK, "memory": Health.LOW_ON_MEMORY}
 """Alarms for which publishers wait."""
 UNIT_DAYS = {"days": 1.0, "weeks": 7.0, "months": 365 / 12, "years": 365.0}
@@ -73,6 +79,65 @@ class VirtualHosts(Resource, path="health/checks/virtual-hosts"):
         return WELL if raft.leader else _failed("No majority of the nodes answers")
 
 
+class MetadataStore(Resource, path="health/checks/metadata-store/initialized"):
+    """Whether this node has the metadata."""
+
+    async def get(self, call: Call) -> dict[str, Any]:  # noqa: ARG002  # the same for everybody
+        """Always well: until it has them, all of the API answers 503."""
+        return WELL
+
+
+class MetadataStoreWithData(MetadataStore, path="health/checks/metadata-store/initialized/with-data"):
+    """The same: the login has found its user there."""
+
+
+class ConnectionLimit(Resource, path="health/checks/below-node-connection-limit"):
+    """Whether this node takes more clients."""
+
+    async def get(self, call: Call) -> dict[str, Any] | Failed:
+        """Well if it has fewer than it may."""
+        row = call.node.facts.here.describe()
+        count, limit = row["sockets_used"], row["sockets_total"]
+        return (
+            WELL
+            if count < limit
+            else _failed("node connection limit is reached", connections=count, limit=limit)
+        )
+
+
+class Leaderless(Resource, path="health/checks/quorum-queues-without-elected-leaders/all-vhosts"):
+    """Whether all replicated queues that the caller may see have a leader."""
+
+    async def get(self, call: Call) -> dict[str, Any] | Failed:
+        """Well if this node knows a leader of each."""
+        core = call.node.core
+        vhosts = [call.vhost] if "vhost" in call.path else call.open_vhosts()
+        pattern = await asyncio.to_thread(read_pattern, call.path.get("pattern", ""))
+        groups = {gid for gid in core.shards if not core.host.groups[gid].raft.leader}
+        records = chain.from_iterable([core.topology.queues(vhost) for vhost in vhosts]) if groups else ()
+        queues = await those(lambda record: record.group in groups and pattern.matches(record.name), records)
+        if not queues:
+            return WELL
+        named = [{"name": record.name, "virtual_host": record.vhost} for record in queues[:NAMED_MAX]]
+        return _failed("Detected quorum queues without an elected leader", queues=named, count=len(queues))
+
+
+class LeaderlessByPattern(
+    Leaderless, path="health/checks/quorum-queues-without-elected-leaders/all-vhosts/pattern/{pattern}"
+):
+    """Those whose names match."""
+
+
+class LeaderlessInVhost(Leaderless, path="health/checks/quorum-queues-without-elected-leaders/vhost/{vhost}"):
+    """Those of a virtual host."""
+
+
+class LeaderlessInVhostByPattern(
+    Leaderless, path="health/checks/quorum-queues-without-elected-leaders/vhost/{vhost}/pattern/{pattern}"
+):
+    """Those of a virtual host whose names match."""
+
+
 class QuorumCritical(Resource, path="health/checks/node-is-quorum-critical"):
     """Whether this node may be stopped."""
 
@@ -118,13 +183,16 @@ class ProtocolListener(Resource, path="health/checks/protocol-listener/{protocol
     """Whether this node speaks a protocol with clients."""
 
     async def get(self, call: Call) -> dict[str, Any] | Failed:
-        """Well if it does."""
+        """Well if it does. Several protocols are separated by commas."""
         wanted = {"amqp091": "amqp", "amqp0.9.1": "amqp", "amqps": "amqp/ssl"}
-        protocol = wanted.get(call["protocol"].lower(), call["protocol"].lower())
+        asked = [wanted.get(name, name) for name in call["protocol"].lower().split(",")]
         protocols = sorted({each.protocol for each in call.node.ports})
-        if protocol in protocols:
-            return WELL | {"protocol": protocol}
-        return _failed("No active listener", missing=call["protocol"], protocols=protocols)
+        missing = [name for name in asked if name not in protocols]
+        if not missing:
+            return WELL | {"protocol": ",".join(asked), "protocols": protocols}
+        # For one protocol it is a text, as in RabbitMQ 3.
+        shown = call["protocol"] if len(asked) == 1 else missing
+        return _failed("No active listener", missing=shown, protocols=protocols)
 
 
 class CertificateExpiration(Resource, path="health/checks/certificate-expiration/{within}/{unit}"):
