@@ -36,7 +36,7 @@ Key = tuple[str, Hashable]
 Values = tuple[int, ...]
 
 
-class Series:
+class TimeSeries:
     """Values that hold from their time until the next point. The first point also holds for all time before it."""
 
     __slots__ = ("_times_s", "_values", "newest", "seen_s")
@@ -92,7 +92,7 @@ class Samples:
 
     def __init__(self, budget_bytes: int = BUDGET_BYTES) -> None:
         self._budget_bytes = budget_bytes
-        self._series: dict[Key, Series] = {}
+        self._series: dict[Key, TimeSeries] = {}
         self._now_s = 0  # of the round that runs
         self._complete_s = (0, 0)  # of the last two rounds that have ended
 
@@ -115,7 +115,7 @@ class Samples:
                 return
             # What the first round finds has not grown from nothing: it was there before the node started.
             last_s = self._complete_s[1]
-            series = Series(last_s, (0,) * len(values)) if last_s else Series(self._now_s, values)
+            series = TimeSeries(last_s, (0,) * len(values)) if last_s else TimeSeries(self._now_s, values)
             self._series[key] = series
         series.note(self._now_s, values, self._budget_bytes // len(self._series))
 

@@ -1,7 +1,7 @@
 """The `*_details` beside a number: its rate, and its samples if the query asks for a range of time.
 
 As in RabbitMQ, `lengths_age=60&lengths_incr=5` asks for the numbers of messages of the last minute, five seconds apart.
-`msg_rates_age` and `node_stats_age` do the same for counters of messages and for the numbers of a node.
+The prefixes "msg_rates" and "node_stats" do the same for counters of messages and for the numbers of a node.
 """
 
 import re
