@@ -70,7 +70,7 @@ class AccountsMachine(TopologyState):
         self._user(user)
         self._vhost(vhost)
         # Whether they compile is for those who make commands (permissions.py).
-        check_sizes(configure, write, read)
+        check_sizes(configure, write, read, version=self.version)
         current = self._permissions[user].get(vhost)
         uid = current.uid if current is not None else self._new_uid(meta)
         self._put_permission(PermissionRow(uid, user, vhost, Permission(configure, write, read)))
@@ -86,7 +86,7 @@ class AccountsMachine(TopologyState):
     ) -> None:
         self._user(user)
         self._vhost(vhost)
-        check_sizes(write, read)
+        check_sizes(write, read, version=self.version)
         current = self._topic_permissions.get((user, vhost), {}).get(exchange)
         uid = current.uid if current is not None else self._new_uid(meta)
         self._put_topic_permission(TopicRow(uid, user, vhost, exchange, TopicPermission(write, read)))
