@@ -6,6 +6,7 @@ from typing import Any
 
 from cluster.origin import HEADER
 from node.broker.queue_arguments import NEVER_REACHED_BYTES
+from node.broker.events import EVENT_EXCHANGE
 from node.broker.queues import commands
 from node.broker.queues.commands import Deed, Facts, MessageOptions, Parts, Pick, QueueConfig
 from node.broker.queues.pausing import pause_queue
@@ -196,9 +197,19 @@ def _declare_exchange(rng: random.Random) -> Parts:
 def _declare_queue(rng: random.Random) -> Parts:
     place = {"group": rng.randint(1, 3), "session": rng.randint(1, 3)}
     flags = {"durable": True, "exclusive": rng.random() < 0.2, "auto_delete": rng.random() < 0.2}
-    kind: Table = rng.choice(({}, {}, {"x-queue-type": "quorum"}, {"x-queue-type": "undefined"}))
+    kind: Table = rng.choice(({}, {}, {"x-queue-type": "quorum"}))
     arguments = rng.choice(list(QUEUES.values())) | kind
     return changes.declare_queue(1, "/", _name(rng), arguments=arguments, **place, **flags)
+
+
+def _declare_as_rabbitmq_4(rng: random.Random) -> Parts:
+    arguments: Table = {
+        "x-queue-version": 1,
+        "x-queue-type": "undefined",
+        "x-consumer-timeout": rng.randint(1, 9),
+    }
+    flags = {"durable": True, "exclusive": False, "auto_delete": False}
+    return changes.declare_queue(1, "/", "r", arguments=arguments, group=1, session=1, **flags)
 
 
 def _binding(rng: random.Random) -> tuple[str, str, str, str, Table]:
@@ -245,6 +256,9 @@ CHANGES: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
     (1, lambda rng: changes.add_user(1, _name(rng), b"salt", b"hash", ("monitoring",))),
     (1, lambda rng: changes.delete_user(1, _name(rng))),
     (2, lambda rng: changes.set_permissions(1, _name(rng), "/", ".*", "^x", "")),
+    (1, lambda _: changes.set_permissions(1, "guest", "/", "a" * 300, "", "")),
+    (1, lambda rng: changes.bind_exchange(1, "/", "amq.topic", EVENT_EXCHANGE, _name(rng), {})),
+    (2, _declare_as_rabbitmq_4),
     (1, lambda rng: changes.clear_permissions(1, _name(rng), "/")),
     (2, lambda rng: changes.set_topic_permission(1, _name(rng), "/", _name(rng), "^x", "")),
     (1, lambda rng: changes.clear_topic_permissions(1, _name(rng), "/", rng.choice(("", "a")))),
