@@ -98,7 +98,7 @@ class DefaultUser:
 
     @property
     def _is_open_to_guest(self) -> bool:
-        return not self._config.peers and "guest" not in self._config.loopback_users
+        return len(self._config.members) == 1 and "guest" not in self._config.loopback_users
 
     async def _catch_up(self) -> None:
         """Wait for a majority of the nodes, however long that takes: without one, nobody knows the stored password."""

@@ -101,7 +101,9 @@ def test_reset_gives_back_what_was_lost(harm: changes.Parts, caplog: pytest.LogC
 
 
 def default_user(alone: Alone, settings: dict[str, str]) -> DefaultUser:
-    return DefaultUser(load(None, settings), alone.core, Administration(alone.core, alone.turn))
+    config = load(None, settings)
+    config = config.with_members([member.name for member in config.members])  # as `node.app.run` does
+    return DefaultUser(config, alone.core, Administration(alone.core, alone.turn))
 
 
 @pytest.mark.parametrize("user", ["guest", "shop"])
