@@ -42,7 +42,7 @@ def load_settings(file: Path | None, flags: Mapping[str, str], root: Path = Path
         return own
     translation = translate(found.entries)
     taken = set(own.model_fields_set)
-    notes, defaults = list(found.notes), {}
+    notes, defaults = [*found.notes, *translation.notes], {}
     if is_image:
         # Images have always set these by variables, which go before the file. A node must not move because of that.
         for name in (*_IMAGE_ADDRESSES, "data"):

@@ -44,12 +44,12 @@ def read_all(environment: Mapping[str, str], folder: Path) -> Sources:
     found = Sources()
     for file in _config_files(variables, folder):
         if file.suffix == ".config":
-            found.entries += keys.from_erlang_config(_read(file), str(file))
+            found.entries += keys.from_erlang_config(_read(file, found.notes), str(file))
         else:
-            found.entries += keys.from_conf(_read(file), str(file), environment)
+            found.entries += keys.from_conf(_read(file, found.notes), str(file), environment)
     for name in ("RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS", "RABBITMQ_SERVER_START_ARGS"):
         found.entries += keys.from_erlang_flags(variables.pop(name, ""), name)
-    found.plugins = _plugins(variables, folder)
+    found.plugins = _plugins(variables, folder, found.notes)
     found.entries += _entries_of(variables, keys.IMAGE_VARIABLES)
     if (file := folder / "rabbitmq-env.conf").is_file():
         found.notes.append(f"{file} is not read: set its variables in the environment of the container")
@@ -96,18 +96,19 @@ def _config_files(variables: dict[str, str], folder: Path) -> list[Path]:
     return [*files, advanced] if advanced.exists() else files
 
 
-def _plugins(variables: dict[str, str], folder: Path) -> dict[str, str]:
+def _plugins(variables: dict[str, str], folder: Path, notes: list[str]) -> dict[str, str]:
     file = Path(variables.pop("RABBITMQ_ENABLED_PLUGINS_FILE", folder / "enabled_plugins"))
     if listed := variables.pop("RABBITMQ_ENABLED_PLUGINS", ""):
         return dict.fromkeys(listed.replace(",", " ").split(), "RABBITMQ_ENABLED_PLUGINS")
-    return dict.fromkeys(keys.plugins_of(_read(file), str(file)), str(file)) if file.exists() else {}
+    return dict.fromkeys(keys.plugins_of(_read(file, notes), str(file)), str(file)) if file.exists() else {}
 
 
-def _read(file: Path) -> str:
+def _read(file: Path, notes: list[str]) -> str:
     if file.is_dir():
-        raise ConfigError(
-            f"{file} is a directory: Docker makes one if the file that is mounted does not exist"
+        notes.append(
+            f"{file} is a directory, and is not read: Docker makes one if a mounted file does not exist"
         )
+        return ""
     try:
         return read_text(file)
     except TextError as error:

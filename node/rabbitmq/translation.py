@@ -57,7 +57,7 @@ _TRUE_ALREADY = re.compile(
     r"|definitions\.skip_if_unchanged=true|auth_backends\.\d+=(rabbit_auth_backend_)?internal"
     r"|auth_mechanisms\.\d+=(PLAIN|AMQPLAIN|EXTERNAL)|proxy_protocol=false|anonymous_login_user=none"
     r"|management\.listener\.ip=(0\.0\.0\.0|::)|management\.listener\.ssl=false"
-    r"|listeners\.ssl=none|log\.console\.formatter=plaintext"
+    r"|listeners\.ssl=none|ssl_options\.fail_if_no_peer_cert=false|log\.console\.formatter=plaintext"
 )
 """Lines that ask for what a node does anyway."""
 _LEVELS = {"debug": "debug", "info": "info", "notice": "info", "warning": "warning"} | dict.fromkeys(
@@ -80,11 +80,13 @@ class Translation:
     Args:
         signing_keys: files with keys for tokens. A node reads only one file.
         unused: entries that have no effect.
+        notes: further lines for the log.
     """
 
     settings: dict[str, Setting] = field(default_factory=dict)
     signing_keys: list[ConfEntry] = field(default_factory=list)
     unused: list[ConfEntry] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
 
 
 def translate(entries: Iterable[ConfEntry]) -> Translation:
@@ -104,6 +106,7 @@ class _Translator:
         self._listeners()
         self._tls()
         self._logins()
+        self._passwords()
         self._oauth()
         self._log()
         self._result.unused += [
@@ -178,10 +181,10 @@ class _Translator:
                 if settings.setdefault(setting, Setting(entry.value, entry)).value != entry.value:
                     self._result.unused.append(entry)
         verify = self._left.pop("ssl_options.verify", None)
-        required = self._left.pop("ssl_options.fail_if_no_peer_cert", None)
-        authority = self._left.pop("ssl_options.cacertfile", None)
         if verify is None or verify.value != "verify_peer":
             return  # nobody is asked for a certificate
+        required = self._left.pop("ssl_options.fail_if_no_peer_cert", None)
+        authority = self._left.pop("ssl_options.cacertfile", None)
         if authority is not None:
             self._set("tls_authority_file", authority.value, authority)
         if required is not None and required.value == "true":
@@ -200,6 +203,17 @@ class _Translator:
                     raise ConfigError(f"{entry.origin}: must be {'true or false' if user else 'none'}")
                 users = users | {user: entry.value == "true"} if user else {}
             self._set("loopback_users", ",".join(user for user in users if users[user]), entries[0])
+
+    def _passwords(self) -> None:
+        """A node always takes passwords. Where RabbitMQ took none, the log says so, and guest stays outside."""
+        for prefix, wanted in (("auth_backends.", "internal"), ("auth_mechanisms.", "PLAIN")):
+            entries = [entry for key, entry in self._left.items() if key.startswith(prefix)]
+            if entries and not any(entry.value.endswith(wanted) for entry in entries):
+                before = self._result.settings.get("loopback_users")
+                self._set("loopback_users", f"guest,{before.value if before else ''}", entries[0])
+                self._result.notes.append(
+                    f"{entries[0].place}: {prefix}* cannot turn off logins with the passwords of stored users"
+                )
 
     def _oauth(self) -> None:
         """RabbitMQ takes tokens only if they are one of its backends."""

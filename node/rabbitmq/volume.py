@@ -28,6 +28,8 @@ def choose_data(root: Path, environment: Mapping[str, str]) -> tuple[Path, list[
         for mount in sorted(mounts, reverse=True)  # a mount inside another one goes first
         if mount == home or home / "mnesia" in (mount, mount.parent)
     ]
+    if mounted:  # a folder inside the volume may not exist yet, and could not be made there
+        named = [place for place in named if place in mounts or not place.is_relative_to(home)]
     places = [place / FOLDER for place in (*named, *mounted)]
     used = [place for place in (own, *places, home / "mnesia" / FOLDER) if has_data(place)]
     data = (used or places or [own])[0]

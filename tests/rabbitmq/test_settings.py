@@ -8,6 +8,7 @@ from tests.rabbitmq.conftest import Container
 
 TLS = "listeners.ssl.default = 5671\nssl_options.certfile = /c.pem\nssl_options.keyfile = /k.pem\n"
 OAUTH = (
+    "auth_backends.2 = internal\n"
     "auth_backends.1 = oauth2\nauth_oauth2.resource_server_id = mq\nauth_oauth2.issuer = https://id.test\n"
 )
 CLUSTER = {"WARREN_PEERS": "n1=n1:7672,n2=n2:7672,n3=n3:7672", "WARREN_CLUSTER_SECRET": "s" * 16}
@@ -69,7 +70,7 @@ def test_files_of_a_rabbitmq_on_the_same_machine_are_not_read(container: Contain
         ("loopback_users.guest = true", "loopback_users", "('guest',)"),
         (TLS, "amqps", "0.0.0.0:5671"),
         (
-            TLS + "ssl_options.cacertfile = /a.pem\nssl_options.verify = verify_none",
+            TLS + "ssl_options.verify = verify_none",
             "tls_authority_file",
             "None",
         ),
@@ -232,3 +233,20 @@ def test_guest_gets_in_from_afar_only_at_a_single_node_that_began_so(
 def test_cluster_with_warrens_own_definitions_keeps_guest(container: Container) -> None:
     assert container.load(WARREN_DEFINITIONS="/d.json").definitions_replace_guest
     assert not container.load(**CLUSTER).definitions_replace_guest
+
+
+@pytest.mark.parametrize(
+    "conf", ["auth_backends.1 = ldap", "auth_mechanisms.1 = EXTERNAL\nloopback_users = none"]
+)
+def test_guest_stays_outside_where_rabbitmq_took_no_passwords(container: Container, conf: str) -> None:
+    config = container.load(conf)
+    assert config.loopback_users == ("guest",)
+    assert "cannot turn off logins with the passwords" in config.notes[0]
+
+
+def test_directory_that_docker_made_for_a_missing_file_is_named_and_stops_nothing(
+    container: Container,
+) -> None:
+    for name in ("rabbitmq.conf", "enabled_plugins"):
+        (container.root / "etc/rabbitmq" / name).mkdir(parents=True)
+    assert ["is a directory" in note for note in container.load().notes] == [True, True]

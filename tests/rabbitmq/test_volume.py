@@ -44,6 +44,10 @@ def test_read_only_volume_and_mounted_cookie_are_no_place_for_data(container: Co
 def test_variables_name_the_place(container: Container) -> None:
     container.mount(HOME)
     assert (
+        container.load(RABBITMQ_MNESIA_BASE=str(container.root / HOME / "db")).data
+        == container.root / HOME / "warren"
+    )
+    assert (
         container.load(RABBITMQ_MNESIA_BASE=str(container.root / "mq")).data == container.root / "mq/warren"
     )
     assert str(container.load(WARREN_DATA="/data").data) == "/data"
