@@ -89,6 +89,7 @@ class Bootstrap:
             self._reached,
             self._tls.for_peers,
             secret=self._config.cluster_secret.encode(),
+            former_secret=self._config.former_cluster_secret.encode(),
         )
 
     def _standing(self, node: int) -> Standing:
