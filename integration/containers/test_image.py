@@ -47,6 +47,20 @@ def test_it_trusts_nobody_of_the_machine_that_built_it(engine: docker.DockerClie
     assert ask(engine, image, "sh", "-c", "ls /usr/local/share/ca-certificates 2>/dev/null; true") == ""
 
 
+def test_it_trusts_the_public_authorities(engine: docker.DockerClient, image: str) -> None:
+    """The keys of a public OAuth server are fetched over HTTPS."""
+    count = "import ssl; print(len(ssl.create_default_context().get_ca_certs()))"
+    assert int(ask(engine, image, "python3", "-c", count)) > 50
+
+
+def test_setuid_helper_stays_in_the_volume(engine: docker.DockerClient, image: str) -> None:
+    """It refuses names that lead out of /var/lib/rabbitmq, and makes the folder for a name that does not."""
+    script = """cd /var/lib/rabbitmq; ln -s /opt link; mkdir mnesia
+        for name in .. /opt link link/. mnesia; do /usr/local/libexec/warren-make-data $name; echo -n "$? "; done
+        stat -c %u mnesia/warren /opt/warren; ls -d /var/lib/warren 2>/dev/null; true"""
+    assert ask(engine, image, "bash", "-c", script).split() == ["1", "1", "1", "1", "0", "5672", "0"]
+
+
 def test_it_runs_the_compiled_codec(engine: docker.DockerClient, image: str) -> None:
     assert ask(engine, image, "python3", "-c", "from node.wire import codec; print(codec.COMPILED)") == "True"
 
