@@ -209,6 +209,11 @@ class Config(BaseSettings):
         description="a new cluster gets no guest if the definitions have users and no default user is set",
     )
     loopback_users: NamesField = Field(("guest",), description="users who may connect only from this machine")
+    events_need_tag: bool = Field(
+        True,
+        description="only users with the tag monitoring or administrator may bind to amq.rabbitmq.event, "
+        "which shows what happens in all virtual hosts",
+    )
 
     oauth_resource_server_id: str = Field(
         "",
