@@ -5,8 +5,8 @@ from collections.abc import Callable
 from typing import Any
 
 from cluster.origin import HEADER
-from node.broker.queue_arguments import NEVER_REACHED_BYTES
 from node.broker.events import EVENT_EXCHANGE
+from node.broker.queue_arguments import NEVER_REACHED_BYTES
 from node.broker.queues import commands
 from node.broker.queues.commands import Deed, Facts, MessageOptions, Parts, Pick, QueueConfig
 from node.broker.queues.pausing import pause_queue
