@@ -12,6 +12,7 @@ from node.wire.properties import BasicProperties
 
 EVENT_VHOST = "/"
 EVENT_EXCHANGE = "amq.rabbitmq.event"
+NO_DESTINATION = f"exchange '{EVENT_EXCHANGE}' takes only events of the broker: it cannot be a destination"
 ACTOR = "user_who_performed_action"
 INTERNAL_USER = "rmq-internal"
 """The actor of what the broker does by itself."""
@@ -26,6 +27,11 @@ class Event(NamedTuple):
 
     routing_key: str
     headers: Mapping[str, Any]
+
+
+def is_event_exchange(vhost: str, exchange: str) -> bool:
+    """No message of a client may get into this exchange: it would pass for an event."""
+    return exchange == EVENT_EXCHANGE and vhost == EVENT_VHOST
 
 
 def event_properties(event: Event, now_ms: int) -> BasicProperties:

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from cluster.ports import Awaited, LostEntry
 from cluster.types import METADATA_GROUP
 from node.broker.effects import Refused
+from node.broker.events import is_event_exchange
 from node.broker.queues import commands, commands_read
 from node.broker.queues.commands import MessageOptions
 from node.broker.queues.death import buried, is_cycle, moved, routing_keys_of
@@ -306,7 +307,9 @@ class Outlet:
             has_key=own_key is not None,
         )
         view = Opened(properties, node.draw)
-        if len(keys) == 1:
+        if is_event_exchange(record.vhost, exchange):
+            reached = None
+        elif len(keys) == 1:
             reached = node.topology.route(record.vhost, exchange, keys[0], view)
         else:  # one walk for all keys, as for a publish: CC may have thousands
             reached = node.topology.route_all(record.vhost, exchange, list(dict.fromkeys(keys)), view)

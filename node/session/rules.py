@@ -2,16 +2,18 @@
 
 from typing import TYPE_CHECKING
 
+from node.broker.events import EVENT_EXCHANGE, is_event_exchange
 from node.broker.queues import commands
 from node.broker.topology.records import QueueRecord
 from node.broker.version import Behaviour
+from node.errors import AccessRefused
 from node.session.grant import Identity
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from node.broker.topology.machine import TopologyMachine
-    from node.errors import AccessRefused, NotAllowed
+    from node.errors import NotAllowed
     from node.session.client import ClientSession
     from node.session.ports import NodePort
     from node.session.shared import Shared
@@ -73,6 +75,20 @@ def has_tag(session: "ClientSession", tag: str) -> bool:
         return tag in session.grant.tags
     user = session.node.topology.user(session.user)
     return user is not None and tag in user.tags
+
+
+def check_events(session: "ClientSession", source: str) -> None:
+    """Raise 403 if the source of a new binding is the event exchange, and the user may not see all vhosts.
+
+    The permission to read is not enough: `.*` gives it, also where it was set before there were events.
+    """
+    if not is_event_exchange(session.vhost, source) or not session.shared.options.events_need_tag:
+        return
+    if not has_tag(session, "monitoring") and not has_tag(session, "administrator"):
+        raise AccessRefused(
+            f"exchange '{EVENT_EXCHANGE}' shows all vhosts: to bind to it, give the user the tag monitoring, "
+            "or set events_need_tag to false on the nodes"
+        )
 
 
 def ensure(shared: "Shared", record: QueueRecord) -> None:

@@ -41,6 +41,7 @@ class SessionOptions:
         request_timeout_ms: how long a request waits for a majority.
         loopback_users: users who may log in only from this host.
         takes_tokens: True: clients may log in with a token in place of a password.
+        events_need_tag: False: the permission to read the event exchange is enough to bind to it.
     """
 
     amqp: "AmqpOptions"
@@ -51,6 +52,7 @@ class SessionOptions:
     request_timeout_ms: int = 10_000
     loopback_users: tuple[str, ...] = ("guest",)
     takes_tokens: bool = False
+    events_need_tag: bool = True
 
 
 class Shared:

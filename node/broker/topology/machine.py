@@ -16,7 +16,7 @@ from typing import Any
 from cluster.machine import Meta, Row
 from cluster.types import memory_of
 from node.broker.effects import Reply
-from node.broker.events import EVENT_EXCHANGE, EVENT_VHOST
+from node.broker.events import EVENT_EXCHANGE, EVENT_VHOST, NO_DESTINATION, is_event_exchange
 from node.broker.queue_arguments import settings_of
 from node.broker.topology.accounts.limits import QUEUES, is_reached, too_many_queues
 from node.broker.topology.arguments import (
@@ -264,7 +264,10 @@ class TopologyMachine(PoliciesMachine):
         _check_not_default(source)
         _check_not_default(destination)
         node = self._find_exchange(host, source)
-        self._bind(meta, host, node, self._find_exchange(host, destination), key, arguments)
+        target = self._find_exchange(host, destination)
+        if is_event_exchange(vhost, destination):
+            raise AccessRefused(NO_DESTINATION)
+        self._bind(meta, host, node, target, key, arguments)
 
     def _bind(
         self,

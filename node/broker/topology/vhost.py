@@ -6,7 +6,7 @@ for what it touches. For example, it takes longer to delete a queue if the queue
 
 from collections.abc import Collection, Iterable, Sequence
 
-from node.broker.events import EVENT_EXCHANGE, EVENT_VHOST
+from node.broker.events import EVENT_EXCHANGE, EVENT_VHOST, is_event_exchange
 from node.broker.topology.graph import IMPLIED, Binding, ExchangeNode, QueueNode
 from node.broker.topology.message import Message
 from node.broker.topology.policies.definition import ALTERNATE
@@ -238,9 +238,11 @@ class Vhost:
             known = [key for key in routing_keys if key in self.queues]
             following = [Binding(IMPLIED, node, self.queues[key], key, EMPTY) for key in known]
         alternate = node.record.alternate
-        if not following and alternate is not None and alternate in self.exchanges:
-            return (Binding(IMPLIED, node, self.exchanges[alternate], "", EMPTY),)
-        return following
+        if following or alternate is None or alternate not in self.exchanges:
+            return following
+        if is_event_exchange(self.name, alternate):
+            return ()  # nobody may forge events
+        return (Binding(IMPLIED, node, self.exchanges[alternate], "", EMPTY),)
 
     def _keep(self, node: ExchangeNode, key: str, route: tuple[QueueRecord, ...]) -> None:
         weight = len(route) + 4

@@ -32,7 +32,7 @@ from node.session.amqp.lookup import (
     state_of,
 )
 from node.session.direct_reply import QUEUE as REPLY_QUEUE
-from node.session.rules import check_access, check_topic, create, ensure
+from node.session.rules import check_access, check_events, check_topic, create, ensure
 from node.session.script import Script
 from node.wire import methods
 
@@ -280,6 +280,7 @@ def _bind_exchange(
     check_access(session, "read", "exchange", source)
     check_topic(session, "read", source, method.routing_key)
     if isinstance(method, methods.ExchangeBind):
+        check_events(session, source)
         yield from _check_memory(
             channel,
             "binding",
@@ -304,6 +305,7 @@ def _bind_queue(
     check_topic(session, "read", exchange, routing_key)
     reply_queue.check_bindable(queue)
     if isinstance(method, methods.QueueBind):
+        check_events(session, exchange)
         yield from _check_memory(
             channel,
             "binding",
