@@ -10,7 +10,7 @@ from node.broker.topology.policies import syntax
 from node.broker.topology.policies.charsets import ANY, Charset
 from node.broker.topology.policies.syntax import PatternError, Tree
 
-SIZE_MAX: Final = 5000
+SIZE_MAX: Final = 10_000
 """Parts of a pattern, with its counted repetitions written out."""
 
 
@@ -24,9 +24,9 @@ class Goal:
 
 @dataclass(slots=True, eq=False)
 class Consume:
-    """Reads one character."""
+    """Reads one character. Args: bit: of its charset in `Nfa.charsets`."""
 
-    charset: Charset
+    bit: int
     following: "Node"
 
 
@@ -79,6 +79,9 @@ class Nfa:
         self.lookbehinds: dict[Tree, tuple[Node, Goal]] = {}
         self.charsets: dict[Charset, int] = {}
         self._size = 0
+        # By the identity of a tree: to hash a large one again for each repetition would take long.
+        self._bits: dict[int, int] = {}
+        self._behind: dict[int, tuple[Node, Goal]] = {}
         self.goal = Goal()
         anywhere = syntax.Repeat(syntax.Character(ANY), 0, None)
         self.start = self._build(syntax.Series((anywhere, tree)), self.goal, self.goal)
@@ -89,8 +92,9 @@ class Nfa:
             raise PatternError("its repetitions are too long")
         match tree:
             case syntax.Character(charset):
-                self.charsets.setdefault(charset, 1 << len(self.charsets))
-                return Consume(charset, following)
+                if id(tree) not in self._bits:
+                    self._bits[id(tree)] = self.charsets.setdefault(charset, 1 << len(self.charsets))
+                return Consume(self._bits[id(tree)], following)
             case syntax.Series(items):
                 for item in reversed(items):
                     following = self._build(item, following, goal)
@@ -106,13 +110,13 @@ class Nfa:
                 return Assert(*self._lookaround(tree), tree.is_negated, following)
 
     def _lookaround(self, tree: syntax.Lookaround) -> tuple[Node, Goal]:
-        if tree.is_behind and tree.body in self.lookbehinds:
-            return self.lookbehinds[tree.body]
+        if id(tree) in self._behind:
+            return self._behind[id(tree)]
         goal = Goal(is_behind=tree.is_behind)
-        start = self._build(tree.body, goal, goal)
+        built = self._build(tree.body, goal, goal), goal
         if tree.is_behind:
-            self.lookbehinds[tree.body] = (start, goal)
-        return start, goal
+            built = self._behind[id(tree)] = self.lookbehinds.setdefault(tree.body, built)
+        return built
 
     def _repeat(self, tree: syntax.Repeat, following: Node, goal: Goal) -> Node:
         def ordered(more: Node) -> list[Node]:

@@ -94,7 +94,7 @@ class States:
             variable, if_true, if_false = self._formulas.nodes[formula]
             node, goal = self._threads[variable]
             advanced = self._advance(if_false, character, behind)
-            if isinstance(node, Consume) and character & self._nfa.charsets[node.charset]:
+            if isinstance(node, Consume) and character & node.bit:
                 going_on = self._closure(node.following, goal, behind)
                 advanced = self._formulas.choose(
                     going_on, self._advance(if_true, character, behind), advanced
@@ -161,7 +161,7 @@ class States:
     def _variable(self, node: Consume | Goal, goal: Goal) -> Formula:
         if (node, goal) not in self._variables:
             self._threads.append((node, goal))
-            tag = self._nfa.charsets[node.charset] if isinstance(node, Consume) else 0
+            tag = node.bit if isinstance(node, Consume) else 0
             self._variables[node, goal] = self._formulas.new_variable(tag)
         return self._variables[node, goal]
 
