@@ -34,7 +34,7 @@ def check_pattern(pattern: str) -> None:
     compile_pattern(pattern)
 
 
-def check_sizes(*patterns: str, version: int = 0) -> None:
+def check_sizes(*patterns: str, version: int) -> None:
     """Raise 406 for a pattern that is too long in this version of the behaviour. All replicas agree on this."""
     size_max = PATTERN_SIZE_MAX if version >= Behaviour.RABBITMQ_4 else OLD_PATTERN_SIZE_MAX
     if any(len(pattern) > size_max for pattern in patterns):
