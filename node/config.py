@@ -467,6 +467,11 @@ def load(file: Path | None, flags: Mapping[str, str]) -> Config:
         for name, advice in _FORMER_NOTES.items()
         if (name, getattr(config, name)) in former
     ]
+    notes += [
+        f"{name} begins or ends with white space, which is part of the value"
+        for name in SECRETS
+        if (value := getattr(config, name)) != value.strip()
+    ]
     config._former_cluster_secret = former.get(("cluster_secret", config.cluster_secret), "")
     config._notes = tuple(notes)
     return config

@@ -300,6 +300,14 @@ def test_a_secret_that_earlier_releases_read_otherwise_is_noted(tmp_path: Path) 
     assert load(file, {"cluster_secret": SECRET * 2}).former_cluster_secret == ""
 
 
+def test_a_space_at_the_end_of_a_secret_is_noted(tmp_path: Path) -> None:
+    """`echo word > file` of Windows writes one. It stays, because earlier releases have stored it."""
+    (tmp_path / "password").write_bytes(b"word \r\n")
+    config = load(None, {"default_password_file": str(tmp_path / "password")})
+    assert config.default_password == "word "
+    assert config.notes == ("default_password begins or ends with white space, which is part of the value",)
+
+
 def test_secret_is_in_no_error_text(tmp_path: Path) -> None:
     """It would end up in a log."""
     assert "hush" not in complaint(write(tmp_path, 'cluster_secret = "hush"'), {})
