@@ -6,7 +6,8 @@ is read in steps: Python's parser reads each text and each number, and lists and
 
 import json
 import re
-from collections.abc import Generator
+from collections.abc import Callable, Generator
+from functools import partial
 from typing import Any, Final
 
 from node.limits import JSON_DEPTH_MAX
@@ -21,6 +22,8 @@ VALUES_OF_ADMINISTRATOR_MAX: Final = 1_000_000
 """Definitions with 80,000 queues have fewer."""
 STEP: Final = 100
 """So many values are read before somebody looks at the clock."""
+
+OnRepeated = Callable[[str], None]
 
 _blank = re.compile(r"[ \t\n\r]*")
 _value = json.JSONDecoder().scan_once  # type: ignore[attr-defined]  # typeshed does not know it
@@ -37,8 +40,14 @@ class TooDeep(ValueError):
         super().__init__(f"the JSON is nested too deep: the limit is {JSON_DEPTH_MAX} levels")
 
 
-async def read_json(raw: bytes | bytearray, values_max: int = VALUES_MAX) -> Any:
-    """Read a text in JSON. Args: values_max: a short text may have more.
+async def read_json(
+    raw: bytes | bytearray, values_max: int = VALUES_MAX, on_repeated: OnRepeated = lambda _key: None
+) -> Any:
+    """Read a text in JSON.
+
+    Args:
+        values_max: a short text may have more.
+        on_repeated: gets each key that its object has already. The last value counts.
 
     Raises:
         ValueError: it is none.
@@ -46,13 +55,13 @@ async def read_json(raw: bytes | bytearray, values_max: int = VALUES_MAX) -> Any
     """
     if len(raw) <= SHORT_BYTES:
         try:
-            value = json.loads(raw)
+            value = json.loads(raw, object_pairs_hook=partial(_make_object, on_repeated))
         except RecursionError:
             raise TooDeep from None
         if is_deeper(value, JSON_DEPTH_MAX):
             raise TooDeep
         return value
-    steps = _read(raw.decode(json.detect_encoding(raw), "surrogatepass"), values_max)
+    steps = _read(raw.decode(json.detect_encoding(raw), "surrogatepass"), values_max, on_repeated)
     while True:
         try:
             next(steps)
@@ -61,12 +70,22 @@ async def read_json(raw: bytes | bytearray, values_max: int = VALUES_MAX) -> Any
         await rest()
 
 
+def _make_object(on_repeated: OnRepeated, pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    made: dict[str, Any] = {}
+    for key, value in pairs:
+        if key in made:
+            on_repeated(key)
+        made[key] = value
+    return made
+
+
 class _Open:
     """A list or an object that has not ended."""
 
-    __slots__ = ("_key", "_value", "end")
+    __slots__ = ("_key", "_on_repeated", "_value", "end")
 
-    def __init__(self, value: Any, end: str) -> None:
+    def __init__(self, value: Any, end: str, on_repeated: OnRepeated) -> None:
+        self._on_repeated = on_repeated
         self._value = value
         self._key = ""
         self.end = end
@@ -84,15 +103,17 @@ class _Open:
 
     def put(self, value: Any) -> None:
         if self.end == "}":
+            if self._key in self._value:
+                self._on_repeated(self._key)
             self._value[self._key] = value
         else:
             self._value.append(value)
 
 
-def _read(text: str, values_max: int) -> Generator[None, None, Any]:
+def _read(text: str, values_max: int, on_repeated: OnRepeated) -> Generator[None, None, Any]:
     """Read the text in steps of a few values, and return what it says."""
     whole: list[Any] = []
-    opened = [_Open(whole, "")]
+    opened = [_Open(whole, "", on_repeated)]
     at = _skip(text, 0)
     for count in range(values_max):
         if count % STEP == 0:
@@ -102,7 +123,7 @@ def _read(text: str, values_max: int) -> Generator[None, None, Any]:
             value: Any
             value, end = ([], "]") if sign == "[" else ({}, "}")
             opened[-1].put(value)
-            opened.append(_Open(value, end))
+            opened.append(_Open(value, end, on_repeated))
             at = _skip(text, at + 1)
             if len(opened) - 1 > JSON_DEPTH_MAX:
                 raise TooDeep
