@@ -23,6 +23,9 @@ NAME_SIZE_MAX = 255
 class AccountsMachine(TopologyState):
     """The handlers. Each checks first and changes then."""
 
+    version: int
+    """Of the behaviour that the group has come to."""
+
     def __init__(self) -> None:
         super().__init__()
         self._effects: list[Any] = []
