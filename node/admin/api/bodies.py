@@ -23,7 +23,7 @@ VALUES_OF_ADMINISTRATOR_MAX: Final = 1_000_000
 STEP: Final = 100
 """So many values are read before somebody looks at the clock."""
 
-OnRepeated = Callable[[str], None]
+OnRepeated = Callable[[str], None] | None
 
 _blank = re.compile(r"[ \t\n\r]*")
 _value = json.JSONDecoder().scan_once  # type: ignore[attr-defined]  # typeshed does not know it
@@ -41,13 +41,14 @@ class TooDeep(ValueError):
 
 
 async def read_json(
-    raw: bytes | bytearray, values_max: int = VALUES_MAX, on_repeated: OnRepeated = lambda _key: None
+    raw: bytes | bytearray, values_max: int = VALUES_MAX, on_repeated: OnRepeated = None
 ) -> Any:
     """Read a text in JSON.
 
     Args:
         values_max: a short text may have more.
-        on_repeated: gets each key that its object has already. The last value counts.
+        on_repeated: gets each key that its object has already. Then the first value counts, as in RabbitMQ.
+            None: the last one counts.
 
     Raises:
         ValueError: it is none.
@@ -73,9 +74,10 @@ async def read_json(
 def _make_object(on_repeated: OnRepeated, pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     made: dict[str, Any] = {}
     for key, value in pairs:
-        if key in made:
+        if on_repeated is not None and key in made:
             on_repeated(key)
-        made[key] = value
+        else:
+            made[key] = value
     return made
 
 
@@ -102,12 +104,12 @@ class _Open:
         return at
 
     def put(self, value: Any) -> None:
-        if self.end == "}":
-            if self._key in self._value:
-                self._on_repeated(self._key)
-            self._value[self._key] = value
-        else:
+        if self.end != "}":
             self._value.append(value)
+        elif self._on_repeated is not None and self._key in self._value:
+            self._on_repeated(self._key)
+        else:
+            self._value[self._key] = value
 
 
 def _read(text: str, values_max: int, on_repeated: OnRepeated) -> Generator[None, None, Any]:
