@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 
 from node.admin.ports import Caller, UnansweredError
 from node.administration import Administration
+from node.broker.events import INTERNAL_USER
 from node.broker.topology import changes
 from node.broker.version import Behaviour
 from node.config import ConfigError
@@ -153,8 +154,8 @@ async def _plan(core: NodeCore, administration: Administration, file: Definition
 
 
 async def _import(administration: Administration, file: DefinitionsFile, plan: ImportPlan) -> None:
-    caller = Caller(str(file.path), ())
-    text = f"definitions: {len(plan.steps)} things"
+    caller = Caller(INTERNAL_USER, ())
+    text = f"definitions: {len(plan.steps)} things of {file.path}"
     await carry_out(plan, lambda wanted: administration.change_all(caller, text, wanted))
     await administration.change(
         caller,

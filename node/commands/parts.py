@@ -44,9 +44,11 @@ def in_parts(definitions: dict[str, Any]) -> Iterator[dict[str, Any]]:
     for name in [name for name in ORDER if name not in LOGINS]:
         for thing in sections[name]:
             size_bytes, values = _measure(thing)
-            if part and (part_bytes + size_bytes > PART_BYTES_MAX or part_values + values > PART_VALUES_MAX):
+            if part_values and (
+                part_bytes + size_bytes > PART_BYTES_MAX or part_values + values > PART_VALUES_MAX
+            ):
                 yield part
-                part, part_bytes, part_values = {}, 0, 0
+                part, part_bytes, part_values = {"product_name": definitions.get("product_name")}, 0, 0
             part.setdefault(name, []).append(thing)
             part_bytes += size_bytes
             part_values += values

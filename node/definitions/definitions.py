@@ -7,7 +7,7 @@ import node
 from node.amqp import AmqpOptions
 from node.core import NodeCore
 from node.definitions.accounts import PermissionSection, TopicPermissionSection, UserSection, VhostSection
-from node.definitions.nested import unnest
+from node.definitions.nested import unnest, with_owner
 from node.definitions.passwords import OWN, with_hashes
 from node.definitions.plan import ImportPlan, make_plan
 from node.definitions.routes import BindingSection, ExchangeSection, QueueSection
@@ -15,6 +15,7 @@ from node.definitions.section import Section, Thing
 from node.definitions.settings import GlobalParameterSection, ParameterSection, PolicySection
 from node.pace import each
 
+PRODUCT = "Warren"
 FOR_RABBITMQ = "RabbitMQ cannot check passwords that were set in Warren. After an import there, set those of"
 
 
@@ -49,7 +50,7 @@ class Definitions:
         version = AmqpOptions().version
         found: dict[str, Any] = {"rabbit_version": version, "rabbitmq_version": version}
         if vhost is None:
-            found |= {"product_name": "Warren", "product_version": node.__version__}
+            found |= {"product_name": PRODUCT, "product_version": node.__version__}
         for section in self._sections:
             if vhost is None or section.is_in_vhost:
                 found[section.name] = self._things(section, vhost)
@@ -64,9 +65,19 @@ class Definitions:
         for thing in section.present(self._core.topology):
             yield section.written(thing) if vhost is None or thing.pop("vhost") == vhost else None
 
-    async def plan(self, wanted: Mapping[str, Any], vhost: str | None = None) -> ImportPlan:
-        """What an import would change. Raises WrongDefinitions. Args: vhost: see `make_plan`."""
+    async def plan(
+        self, wanted: Mapping[str, Any], vhost: str | None = None, owner: str | None = None
+    ) -> ImportPlan:
+        """What an import would change. Raises WrongDefinitions.
+
+        Args:
+            vhost: see `make_plan`.
+            owner: the user who gets all permissions in new vhosts, as in RabbitMQ. An export of Warren comes back
+                exactly as it was, so it gives none.
+        """
         topology, wanted = self._core.topology, unnest(wanted, vhost)
         if vhost is None:
+            if owner is not None and wanted.get("product_name") != PRODUCT:
+                wanted = with_owner(wanted, owner, set(topology.vhosts()))
             wanted = {**wanted, UserSection.name: await with_hashes(topology, wanted.get(UserSection.name))}
         return await make_plan(topology, self._sections, wanted, vhost)

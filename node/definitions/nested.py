@@ -1,6 +1,6 @@
-"""RabbitMQ writes some things inside of others. Here they move to the sections in which Warren reads them."""
+"""RabbitMQ writes some things inside of others, and implies some. Here they get their place in their own sections."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Any
 
 from node.definitions.section import Thing
@@ -33,6 +33,17 @@ def unnest(definitions: Mapping[str, Any], vhost: str | None) -> dict[str, Any]:
             protections.append({"name": f"{PROTECTION}:{name}", "value": True})
     _prepend(found, "permissions", permissions)
     _prepend(found, "global_parameters", protections)
+    return found
+
+
+def with_owner(definitions: Mapping[str, Any], user: str, vhosts: Collection[str]) -> dict[str, Any]:
+    """Give whoever imports all permissions in each vhost that is not among `vhosts`, unless the file has others."""
+    found = dict(definitions)
+    given = {str(each.get("vhost")) for each in _things(found, "permissions") if each.get("user") == user}
+    names = [each["name"] for each in _things(found, "vhosts") if isinstance(each.get("name"), str)]
+    patterns = dict.fromkeys(("configure", "write", "read"), ".*")
+    new = [name for name in dict.fromkeys(names) if name not in vhosts and name not in given]
+    _prepend(found, "permissions", [{"user": user, "vhost": name, **patterns} for name in new])
     return found
 
 

@@ -130,7 +130,7 @@ async def make_plan(
         WrongDefinitions: they make no sense.
     """
     planner = _Planner(topology, sections)
-    planner.plan.left_out.extend(_unread_sections(sections, definitions, vhost))
+    planner.plan.left_out.extend(_unread(sections, definitions, vhost))
     for section in sections:
         is_wanted = vhost is None or section.is_in_vhost
         await planner.read(section, _written(section, definitions, vhost) if is_wanted else [])
@@ -138,7 +138,7 @@ async def make_plan(
     return planner.plan
 
 
-def _unread_sections(
+def _unread(
     sections: Sequence[Section], definitions: Mapping[str, Any], vhost: str | None
 ) -> Iterator[Remark]:
     known = {section.name: section for section in sections}
@@ -150,13 +150,21 @@ def _unread_sections(
             yield Remark(names, "definitions have no such section")
         elif vhost is not None and not known[name].is_in_vhost:
             yield Remark(names, "an import into one vhost does not read it")
+        elif isinstance(value, list):
+            for number, entry in enumerate(value, 1):
+                if not isinstance(entry, dict):  # RabbitMQ skips such entries
+                    yield Remark(
+                        {"kind": known[name].title, "name": f"number {number}"}, "it is not an object"
+                    )
 
 
 def _written(section: Section, definitions: Mapping[str, Any], vhost: str | None) -> list[Thing]:
     things = definitions.get(section.name) or []
-    if not isinstance(things, list) or not all(isinstance(thing, dict) for thing in things):
+    if not isinstance(things, list):
         raise WrongDefinitions(f"{section.name} must be a list of objects")
-    return [thing if vhost is None else {**thing, "vhost": vhost} for thing in things]
+    return [
+        thing if vhost is None else {**thing, "vhost": vhost} for thing in things if isinstance(thing, dict)
+    ]
 
 
 class _Planner:

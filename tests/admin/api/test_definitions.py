@@ -82,7 +82,9 @@ def test_export_is_what_was_imported(ask: Asking) -> None:
     assert ask("POST", "definitions", DEFINITIONS).status == 200
     exported = ask("GET", "definitions").json
     guest = exported["users"].pop(0)
-    assert exported["permissions"].pop(0)["user"] == guest["name"] == "guest"
+    own = [each for each in exported["permissions"] if each["user"] == guest["name"] == "guest"]
+    assert [each["vhost"] for each in own] == ["/", "v"]  # whoever makes a vhost may use it, as in RabbitMQ
+    exported["permissions"] = [each for each in exported["permissions"] if each not in own]
     assert {key: exported[key] for key in DEFINITIONS if key != "rabbit_version"} == {
         key: value for key, value in DEFINITIONS.items() if key != "rabbit_version"
     }
@@ -203,6 +205,7 @@ def test_dry_run_shows_the_difference_and_changes_nothing(ask: Asking) -> None:
             "there is no exchange 'amq.rabbitmq.trace'",
         ),
         ({"policies": [POLICY | {"priority": 1.5}]}, "its priority must be a whole number"),
+        ({"vhosts": ["v"]}, "it is not an object"),
         ({"queue": [QUEUE]}, "definitions have no such section"),
         (
             {"permissions": [PERMISSION | {"read": r"(a)\1"}]},
@@ -233,7 +236,7 @@ def test_what_cannot_be_here_is_left_out_with_the_reason(
     ("wanted", "reason"),
     [
         ({"queues": {}}, ""),
-        ({"queues": [1]}, "queues must be a list of objects"),
+        ({"queues": QUEUE}, "queues must be a list of objects"),
         ({"queues": [{"vhost": "/"}]}, "name must be a text in {'vhost': '/'}"),
         (
             {"queues": [QUEUE | {"arguments": 1}]},

@@ -141,6 +141,17 @@ def test_what_rabbitmq_nests_in_users_and_vhosts_is_imported(ask: Asking) -> Non
     assert ask("DELETE", "vhosts/v").status == 412
 
 
+def test_whoever_imports_gets_only_the_permissions_that_the_file_names_for_them(ask: Asking) -> None:
+    """And none in a vhost that was there before."""
+    ask.add_vhost("old")
+    own = ALL | {"user": "guest", "vhost": "new", "write": ""}
+    ask("POST", "definitions", {"vhosts": [{"name": "old"}, {"name": "new"}], "permissions": [own]})
+    assert (ask("GET", "permissions/old/guest").status, ask("GET", "permissions/new/guest").json) == (
+        404,
+        own,
+    )
+
+
 def test_import_into_a_vhost_names_the_sections_that_it_does_not_read(ask: Asking) -> None:
     answer = ask("POST", "definitions/%2F", {"users": [ANNA], "vhosts": [], "queues": [QUEUE]})
     assert [(each["kind"], each["name"]) for each in answer.json["left_out"]] == [("section", "users")]

@@ -65,8 +65,9 @@ async def _import(call: Call, vhost: str | None) -> dict[str, Any] | None:
     if not isinstance(call.content, dict):
         cause = "the file is empty" if call.content is None else "the file is not a JSON object"
         raise refusals.bad_request(NOT_JSON, {"file": cause})
+    owner = call.caller.name if call.caller.grant is None else None  # else only the token gives permissions
     try:
-        plan = await Definitions(call.node.core).plan(call.content, vhost)
+        plan = await Definitions(call.node.core).plan(call.content, vhost, owner)
     except WrongDefinitions as error:
         raise refusals.bad_request(str(error)) from None
     if call.asks_for("dry_run"):
