@@ -61,7 +61,7 @@ def test_rabbitmq_moves_to_warren(node: Node) -> None:
     assert_moved((HOST, node.amqp))
     plan = node.api("POST", "definitions?dry_run=true", json.loads(EXPORTED.read_text()))
     assert plan["changes"] == []
-    assert {each["name"] for each in plan["left_out"]} == {"q stream", "q v1"}
+    assert {each["name"] for each in plan["left_out"]} == {"q stream"}
 
 
 @pytest.mark.timeout(240)

@@ -84,6 +84,8 @@ def _read_password(user: str) -> str:
         raise RequestError("the two passwords differ")
     if not password:
         raise RequestError("the password is empty")
+    if password != password.strip():
+        note("the password begins or ends with white space, which is part of it")
     return password
 
 

@@ -3,6 +3,7 @@
 The other side is a small HTTP server that gives the answers of RabbitMQ's management.
 """
 
+import io
 import json
 import threading
 from collections.abc import Iterator
@@ -12,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from node.cli import main
+from node.commands import users
 from node.commands.api import ApiClient
 from node.commands.output import table
 from node.commands.request import Target
@@ -320,3 +322,35 @@ def test_dry_run_does_not_import_into_rabbitmq(peer: type[Peer], tmp_path: Path)
 def test_names_cannot_steer_the_terminal() -> None:
     lines = table(["NAME", "N"], [["a\x1b[2J", "1"], ["주문", "2"]]).split("\n")
     assert lines == ["NAME      N", "a\\x1b[2J  1", "주문      2"]
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-be", "utf-32"])
+def test_a_piped_password_is_the_same_in_each_encoding(
+    monkeypatch: pytest.MonkeyPatch, encoding: str
+) -> None:
+    """PowerShell writes a byte order mark into a pipe."""
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO("größe\r\n\r\n".encode(encoding))))
+    assert users._read_password("anna") == "größe"
+
+
+def test_the_password_that_an_earlier_release_stored_is_tried_second(
+    peer: type[Peer], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    """It has the byte order mark of its file."""
+    (tmp_path / "password").write_text("c\n", encoding="utf-8-sig")
+    where = ApiClient(None).target.where
+    monkeypatch.delenv("WARREN_URL")
+    monkeypatch.setenv("WARREN_DEFAULT_PASSWORD_FILE", str(tmp_path / "password"))
+    api = ApiClient(None)
+    api.target = api.target._replace(where=where)
+    peer.answers = [(401, '{"reason":"Login failed"}'), (200, "[]")]
+    assert api.target.password == "c"
+    assert (api.get("users"), api.target.password) == ([], "\ufeffc")
+
+
+def test_default_user_may_come_from_the_variables_of_rabbitmq(monkeypatch: pytest.MonkeyPatch) -> None:
+    """As in a compose file that was written for its image."""
+    monkeypatch.delenv("WARREN_URL", raising=False)
+    monkeypatch.setenv("RABBITMQ_DEFAULT_USER", "shop")
+    monkeypatch.setenv("RABBITMQ_DEFAULT_PASS", "cups")
+    assert ApiClient(None).target[1:] == ("shop", "cups")
