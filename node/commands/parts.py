@@ -34,9 +34,11 @@ def in_parts(definitions: dict[str, Any]) -> Iterator[dict[str, Any]]:
     sections["bindings"] = sorted(
         sections["bindings"], key=lambda each: isinstance(each, dict) and "warren_arguments" in each
     )
-    # The node names the sections that it does not know. It need not get all that they hold for that.
+    # The node names the sections that it does not know. It need not get the objects in them for that.
     part: dict[str, Any] = {
-        name: value[:1] if isinstance(value, list) else value
+        name: [None if isinstance(each, dict) else each for each in value]
+        if isinstance(value, list)
+        else value
         for name, value in definitions.items()
         if name not in ORDER
     }

@@ -8,6 +8,9 @@ from node.limits import JSON_DEPTH_MAX
 from node.textfile import TextError, decode
 from node.wire.extent import is_deeper
 
+REPEATED = "warren_repeated_keys"
+"""The member that `note_repeated` adds. It travels with the definitions from the command to the node."""
+
 
 def parse_definitions(raw: bytes, name: str) -> dict[str, Any]:
     """The definitions in a file.
@@ -19,8 +22,19 @@ def parse_definitions(raw: bytes, name: str) -> dict[str, Any]:
     too_deep = TextError(f"{name} is nested deeper than {JSON_DEPTH_MAX} levels")
     if not text.strip():
         raise TextError(f"{name} is empty")
+    repeated: list[str] = []
+
+    def make_object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+        made: dict[str, Any] = {}
+        for key, value in pairs:
+            if key in made:
+                repeated.append(key)  # the first one counts, as in RabbitMQ
+            else:
+                made[key] = value
+        return made
+
     try:
-        definitions = json.loads(text)
+        definitions = json.loads(text, object_pairs_hook=make_object)
     except ValueError as error:
         raise TextError(f"{name} is not JSON: {error}") from None
     except RecursionError:
@@ -29,7 +43,14 @@ def parse_definitions(raw: bytes, name: str) -> dict[str, Any]:
         raise TextError(f"{name} holds no definitions: it is not a JSON object")
     if is_deeper(definitions, JSON_DEPTH_MAX):
         raise too_deep
+    note_repeated(definitions, repeated)
     return definitions
+
+
+def note_repeated(definitions: object, keys: list[str]) -> None:
+    """Keep the keys that stood twice in one object of a file, so that the import can name them."""
+    if keys and isinstance(definitions, dict):
+        definitions[REPEATED] = list(dict.fromkeys(keys))
 
 
 def merge(files: Iterable[dict[str, Any]]) -> dict[str, Any]:

@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 
 from node.broker.topology.machine import TopologyMachine
 from node.broker.version import Behaviour
+from node.definitions.files import REPEATED
 from node.definitions.section import (
     Command,
     Named,
@@ -144,6 +145,12 @@ def _unread(
     known = {section.name: section for section in sections}
     for name, value in definitions.items():
         if name in HEADER or is_empty(value) or is_comment(name):
+            continue
+        if name == REPEATED and isinstance(value, list):
+            for key in [str(key)[:NAME_BYTES_MAX] for key in value if not is_comment(str(key))]:
+                yield Remark(
+                    {"kind": "member", "name": key}, "an object has it twice, and only the first one counts"
+                )
             continue
         names = {"kind": "section", "name": name[:NAME_BYTES_MAX]}
         if name not in known:

@@ -9,6 +9,7 @@ from node.admin.api.bodies import VALUES_MAX, VALUES_OF_ADMINISTRATOR_MAX, TooDe
 from node.admin.api.call import NO_JSON, Call, Tag
 from node.admin.api.multipart import uploaded_file
 from node.admin.api.resource import Resource
+from node.definitions.files import note_repeated
 from node.errors import forget_frames
 from node.textfile import TextError, decode
 
@@ -42,8 +43,13 @@ async def read_content(request: web.Request, resource: Resource, call: Call) -> 
         raise refusals.RequestRefused(413, "bad_request", f"the body has more than {bytes_max} bytes{advice}")
     if resource.is_bulk:
         raw = uploaded_file(request.headers.get("Content-Type", ""), raw)
+    repeated: list[str] = []
     try:
-        return await read_json(raw, values_max) if raw and not raw.isspace() else None
+        content = (
+            await read_json(raw, values_max, repeated.append if resource.is_bulk else None)
+            if raw and not raw.isspace()
+            else None
+        )
     except TooDeep as error:
         raise refusals.bad_request(str(error)) from None
     except ValueError as error:
@@ -52,6 +58,8 @@ async def read_content(request: web.Request, resource: Resource, call: Call) -> 
         return NO_JSON
     except TooManyValues as error:
         raise refusals.RequestRefused(413, "bad_request", f"{error}{advice}") from None
+    note_repeated(content, repeated)
+    return content
 
 
 def _cause(raw: bytearray, error: ValueError) -> str:

@@ -14,7 +14,7 @@ from node.broker.version import Behaviour
 from node.definitions.definitions import Definitions
 from tests.admin.api.asking import Asking
 from tests.admin.api.test_definitions import ANNA, BINDING, EXCHANGE, OLD, OPERATOR, POLICY, QUEUE
-from tests.admin.api.test_own_export import by_command
+from tests.admin.api.test_own_export import at_the_start, by_command
 
 ALL = {"configure": ".*", "write": ".*", "read": ".*"}
 SHOVEL = {"vhost": "/", "component": "shovel", "name": "mover", "value": {"src-uri": "amqp://u:hush@h"}}
@@ -155,6 +155,23 @@ def test_whoever_imports_gets_only_the_permissions_that_the_file_names_for_them(
 def test_import_into_a_vhost_names_the_sections_that_it_does_not_read(ask: Asking) -> None:
     answer = ask("POST", "definitions/%2F", {"users": [ANNA], "vhosts": [], "queues": [QUEUE]})
     assert [(each["kind"], each["name"]) for each in answer.json["left_out"]] == [("section", "users")]
+
+
+@pytest.mark.parametrize("padding", [0, 40_000])
+@pytest.mark.parametrize(
+    "way", [at_the_start, by_command, lambda ask, file: ask("POST", "definitions", file.read_bytes())]
+)
+def test_a_section_that_stands_twice_is_named(
+    ask: Asking, tmp_path: Path, caplog: pytest.LogCaptureFixture, way: Any, padding: int
+) -> None:
+    """RabbitMQ takes the first one, and drops the other in silence. Long bodies have a parser of their own."""
+    file = tmp_path / "d.json"
+    file.write_text(f'{{"queues": {json.dumps([QUEUE])}, "_": 1, "_": 2,{" " * padding}"queues": []}}')
+    way(ask, file)
+    assert [line for line in caplog.messages if "left out" in line] == [
+        "definitions: left out: member ['queues']: an object has it twice, and only the first one counts"
+    ]
+    assert ask.core.topology.queue("/", "jobs") is not None
 
 
 def test_a_refusal_by_the_cluster_names_everything(ask: Asking) -> None:
