@@ -8,8 +8,9 @@ import pika
 import pika.exceptions
 import pytest
 
+from bench.rabbitmq import Missing
 from integration.clients.waiting import Client
-from integration.differential.brokers import Address, Missing, rabbitmq
+from integration.differential.brokers import Address, rabbitmq
 from integration.harness import HOST, Cluster, Node, temporary_directory, wait_for
 from integration.scene import confirming
 
