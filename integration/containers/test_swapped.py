@@ -199,3 +199,21 @@ def test_data_that_exist_stay_in_their_place_and_closed_to_guest(
     second = run(volumes_from=[first.id], volumes=[f"{tmp_path}:/var/lib/rabbitmq"])
     assert_guest_is_refused(second)
     assert list(tmp_path.iterdir()) == []
+
+
+def test_folder_that_cannot_be_taken_over_ends_it_with_one_line(
+    engine: docker.DockerClient, image: str, tmp_path: Path
+) -> None:
+    volumes = [f"{tmp_path}:/var/lib/rabbitmq"]
+    with pytest.raises(docker.errors.ContainerError) as caught:
+        engine.containers.run(image, name=new_name(), volumes=volumes, cap_drop=["ALL"], remove=True)
+    (line,) = caught.value.stderr.decode().splitlines()
+    assert "chown 5672 DIRECTORY" in line
+
+
+def test_definitions_are_there_when_the_log_says_that_it_has_started(run: Callable[..., Container]) -> None:
+    """Testcontainers connects at once, and only once."""
+    definitions = Path(__file__).parent / "swapped/legacy/definitions.json"
+    broker = run(volumes=[f"{definitions}:/d.json:ro"], environment={"WARREN_DEFINITIONS": "/d.json"})
+    assert "definitions: imported" in log(broker).partition(STARTED)[0]
+    assert_guest_is_refused(broker)

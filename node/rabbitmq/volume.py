@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from node.rabbitmq.sources import DATA_VARIABLES
-from node.startup import has_data
+from node.startup import StartupError, has_data
 
 FOLDER = "warren"
 HOME = "var/lib/rabbitmq"
@@ -37,8 +37,7 @@ def choose_data(root: Path, environment: Mapping[str, str]) -> tuple[Path, list[
     if data == own and places:
         notes.append(f"the data stay in {own}, where they are: the volume at {places[0].parent} is not used")
     elif data.is_relative_to(home) and not _is_ours(data):
-        # The folder of a bind mount belongs to root or to RabbitMQ. If this fails, the claim of the directory says so.
-        subprocess.run([root / HELPER, *data.parent.relative_to(home).parts], check=False)  # noqa: S603
+        _make(data, root)
     return data, notes
 
 
@@ -53,6 +52,23 @@ def notes_on_rabbitmq_data(root: Path, environment: Mapping[str, str]) -> list[s
             )
             return [note]
     return []
+
+
+def _make(data: Path, root: Path) -> None:
+    """Get a folder in a mount that belongs to root or to RabbitMQ. Raises StartupError."""
+    below = data.parent.relative_to(root / HOME).parts
+    has_failed = subprocess.run([root / HELPER, *below], check=False).returncode != 0  # noqa: S603
+    is_there = os.access(data.parent, os.F_OK)
+    if (
+        has_failed
+        and is_there
+        and not any(os.access(each, os.W_OK | os.X_OK) for each in (data, data.parent))
+    ):
+        user = os.geteuid()
+        raise StartupError(
+            f"user {user} may not write to the volume at {data.parent}, and this container may not change owners "
+            f"(to allow it, on the host: chown {user} DIRECTORY, and chown -R {user} DIRECTORY/{FOLDER} if that exists)"
+        )
 
 
 def _writable_mounts(root: Path) -> Sequence[Path]:
