@@ -50,6 +50,8 @@ def load_settings(file: Path | None, flags: Mapping[str, str], root: Path = Path
                 taken.remove(name)
                 notes.append(f"{file}: {name} has no effect in the image: set {ENV_PREFIX}{name.upper()}")
         defaults = _image_defaults(own, taken, translation, root, notes)
+    if "rabbitmq_event_exchange" in found.plugins:
+        defaults["events_need_tag"] = "false"  # who enables the plugin shows events to all who may read them
     followed = {name: each for name, each in translation.settings.items() if name not in taken}
     notes += [
         f"{each.entry.origin} has no effect: Warren's own setting goes first"

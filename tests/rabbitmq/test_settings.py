@@ -112,6 +112,13 @@ def test_proxy_protocol_is_expected_from_every_client(container: Container) -> N
     ]
 
 
+def test_plugin_of_events_opens_them_to_users_without_a_tag(container: Container) -> None:
+    assert container.load().events_need_tag
+    container.write("etc/rabbitmq/enabled_plugins", "[rabbitmq_event_exchange].\n")
+    assert not container.load().events_need_tag
+    assert container.load(WARREN_EVENTS_NEED_TAG="true").events_need_tag
+
+
 def test_signing_keys_are_joined(container: Container) -> None:
     lines = [f"auth_oauth2.signing_keys.{name} = {container.write(name, name)}\n" for name in ("one", "two")]
     joined = container.load(OAUTH + "".join(lines)).oauth_keys_file
