@@ -69,4 +69,5 @@ def _session_options(config: Config) -> SessionOptions:
         room_bytes_max=share_bytes,
         loopback_users=config.loopback_users,
         takes_tokens=bool(config.oauth_resource_server_id),
+        events_need_tag=config.events_need_tag,
     )

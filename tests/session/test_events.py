@@ -13,6 +13,7 @@ from node.broker.topology.machine import TopologyMachine
 from node.broker.topology.records import Scope, VhostNotes
 from node.broker.version import Behaviour
 from node.session import events
+from node.session.grant import Identity, read_scopes
 from node.session.ports import LocalEnd
 from node.wire import methods as m
 from node.wire.primitives import Decimal, Long
@@ -26,8 +27,8 @@ Parts = tuple[bytes, ...]
 class Audit:
     """A node with a client that listens to events."""
 
-    def __init__(self, *patterns: str) -> None:
-        self.broker = Loopback()
+    def __init__(self, *patterns: str, **options: Any) -> None:
+        self.broker = Loopback(**options)
         self.listener = self.client()
         self.listener.call(m.QueueDeclare(queue="audit", durable=True), m.QueueDeclareOk)
         self.listener.call(m.BasicConsume(queue="audit", no_ack=True), m.BasicConsumeOk)
@@ -337,11 +338,76 @@ def test_clients_cannot_publish_to_the_exchange_or_delete_it() -> None:
 def test_binding_needs_the_permission_to_read_the_exchange() -> None:
     audit = Audit()
     audit.change(
-        changes.add_user(0, "u", b"s", b"h"), changes.set_permissions(0, "u", "/", ".*", ".*", "^audit$")
+        changes.add_user(0, "u", b"s", b"h", ("monitoring",)),
+        changes.set_permissions(0, "u", "/", ".*", ".*", "^audit$"),
     )
     client = audit.client("u")
     client.send(1, m.QueueBind(queue="audit", exchange=EVENT_EXCHANGE, routing_key="#"))
     assert refusal(client) == 403
+
+
+@pytest.mark.parametrize("has_token", [False, True])
+@pytest.mark.parametrize(
+    "bind",
+    [
+        m.QueueBind(queue="audit", exchange=EVENT_EXCHANGE),
+        m.QueueBind(queue="audit", exchange=EVENT_EXCHANGE + "\n"),
+        m.ExchangeBind(destination="amq.topic", source=EVENT_EXCHANGE),
+    ],
+)
+@pytest.mark.parametrize(
+    ("tag", "needs_tag", "is_bound"),
+    [
+        ("policymaker", True, False),
+        ("monitoring", True, True),
+        ("administrator", True, True),
+        ("other", False, True),
+    ],
+)
+def test_binding_needs_a_tag_that_sees_all_vhosts(
+    bind: m.Method, tag: str, *, needs_tag: bool, is_bound: bool, has_token: bool
+) -> None:
+    audit = Audit(events_need_tag=needs_tag, takes_tokens=True)
+    if has_token:
+        grant = read_scopes([f"tag:{tag}", "read:*/*/*", "write:*/*"], "", 3600)
+        audit.broker.tokens["eyJh.b.c"] = Identity("u", grant)
+    else:
+        audit.change(
+            changes.add_user(0, "u", b"s", b"h", (tag,)),
+            changes.set_permissions(0, "u", "/", ".*", ".*", ".*"),
+        )
+    client = audit.connect().login(user="eyJh.b.c" if has_token else "u").open()
+    client.send(1, bind)
+    assert audit.broker.topology.has_event_bindings == is_bound
+    if not is_bound:
+        (closed,) = client.take_methods()
+        assert closed.reply_code == 403
+        assert closed.reply_text.endswith("the tag monitoring, or set events_need_tag to false on the nodes")
+
+
+def test_exchange_is_no_destination_of_a_binding() -> None:
+    client = Audit().client()
+    client.send(1, m.ExchangeBind(destination=EVENT_EXCHANGE, source="amq.topic", routing_key="#"))
+    assert refusal(client) == 403
+
+
+@pytest.mark.parametrize(("exchange", "expected"), [("amq.topic", ["alarm.set"] * 2), (EVENT_EXCHANGE, [])])
+def test_dead_letters_and_unrouted_messages_do_not_pass_for_events(
+    exchange: str, expected: list[str]
+) -> None:
+    audit = Audit("alarm.*")
+    client = audit.client()
+    client.call(m.QueueBind(queue="audit", exchange="amq.topic", routing_key="#"), m.QueueBindOk)
+    client.call(
+        m.ExchangeDeclare(exchange="x", type="direct", arguments={"alternate-exchange": exchange}),
+        m.ExchangeDeclareOk,
+    )
+    arguments = {"x-dead-letter-exchange": exchange, "x-max-length": 0}
+    client.call(m.QueueDeclare(queue="alarm.set", durable=True, arguments=arguments), m.QueueDeclareOk)
+    client.write(content(1, "alarm.set", b"", exchange="x"))
+    client.write(content(1, "alarm.set", b""))
+    audit.broker.tick(50)
+    assert audit.keys() == expected
 
 
 @pytest.mark.parametrize(
