@@ -91,7 +91,15 @@ class Swapped:
             channel = confirming(connection)
             declare(channel, "kept")
             send(channel, "kept", "one")
+        anonymous = [
+            mount["Name"]
+            for container in self._engine.containers.list(all=True, filters={"name": self._name})
+            for mount in container.attrs["Mounts"]
+            if mount["Destination"] == "/data"
+        ]
         self.run("down")
+        for volume in anonymous:  # `down` leaves them behind
+            self._engine.volumes.get(volume).remove()
         with connect(self.up(name), login, vhost, port) as connection:
             assert drain(confirming(connection), "kept") == ["one"]
 
