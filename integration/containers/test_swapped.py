@@ -130,7 +130,7 @@ def run(engine: docker.DockerClient, image: str) -> Iterator[Callable[..., Conta
         return container
 
     yield started
-    for container in containers:
+    for container in reversed(containers):  # a later one may use the volume of an earlier one
         container.remove(force=True, v=True)
 
 
