@@ -67,11 +67,13 @@ def test_rabbitmq_moves_to_warren(node: Node) -> None:
 
 @pytest.mark.timeout(240)
 def test_warren_moves_to_rabbitmq(node: Node) -> None:
-    """RabbitMQ imports all that Warren exports."""
+    """RabbitMQ imports all that Warren exports, but for the policies of mirrored queues, which the export names."""
     with temporary_directory() as directory:
         directory.chmod(0o755)  # RabbitMQ has a user of its own
         file = directory / "definitions.json"
-        file.write_text(json.dumps(node.api("GET", "definitions")))
+        exported = node.api("GET", "definitions")
+        exported["policies"] = [each for each in exported["policies"] if "ha-mode" not in each["definition"]]
+        file.write_text(json.dumps(exported))
         try:
             with rabbitmq(PLUGINS, [f"load_definitions = {file}"]) as address:
                 assert_moved(address)

@@ -7,6 +7,7 @@ import node
 from node.amqp import AmqpOptions
 from node.core import NodeCore
 from node.definitions.accounts import PermissionSection, TopicPermissionSection, UserSection, VhostSection
+from node.definitions.exporting import refused_by_rabbitmq
 from node.definitions.nested import unnest, with_owner
 from node.definitions.passwords import OWN, with_hashes
 from node.definitions.plan import ImportPlan, make_plan
@@ -54,12 +55,13 @@ class Definitions:
         for section in self._sections:
             if vhost is None or section.is_in_vhost:
                 found[section.name] = self._things(section, vhost)
+        notes = await each(str, refused_by_rabbitmq(self._core.topology, vhost))
         if vhost is None:
             users = found[UserSection.name] = await each(lambda user: user, found[UserSection.name])
             without = [user["name"] for user in users if OWN in user and not user["password_hash"]]
             if without:
-                found["notes"] = [f"{FOR_RABBITMQ} {', '.join(without)}"]
-        return found
+                notes.append(f"{FOR_RABBITMQ} {', '.join(without)}")
+        return found | {"notes": notes} if notes else found
 
     def _things(self, section: Section, vhost: str | None) -> Iterator[Thing | None]:
         for thing in section.present(self._core.topology):

@@ -12,6 +12,7 @@ from node.broker.topology import changes
 from node.broker.topology.passwords import verify_password
 from node.broker.topology.records import Scope
 from node.definitions.definitions import FOR_RABBITMQ
+from node.definitions.exporting import REFUSED
 from node.definitions.routes import BindingSection
 from tests.admin.api.asking import Asking
 from tests.broker.topology.driver import Topology
@@ -150,6 +151,19 @@ def test_export_says_whose_password_rabbitmq_cannot_check(ask: Asking) -> None:
     assert ask("POST", "definitions", exported).status == 204
     assert verify_password(ask.core.topology.user("bo"), "b")
     assert ask("POST", "definitions?dry_run=true", exported).json["changes"] == []
+
+
+def test_export_says_what_rabbitmq_would_refuse(ask: Asking) -> None:
+    """It stays in the file, because Warren must get it back."""
+    policy, user = (
+        POLICY | {"definition": {"ha-mode": "all", "expires": 9}},
+        ANNA | {"limits": {"max-publish-rate": 5}},
+    )
+    ask("POST", "definitions", {"policies": [policy], "users": [user]})
+    assert ask("GET", "definitions").json["notes"] == [
+        f"{REFUSED} ha-mode from the policy 'p' in the vhost '/'",
+        f"{REFUSED} max-publish-rate from the limits of the user 'anna'",
+    ]
 
 
 def test_export_of_a_vhost_fits_into_another(ask: Asking) -> None:
