@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterable, Iterator
 
+from node.broker.events import NO_DESTINATION, is_event_exchange
 from node.broker.queue_arguments import QUEUE_ARGUMENTS
 from node.broker.topology import changes
 from node.broker.topology.arguments import NO_TYPE, check_alternate, check_queue_arguments
@@ -255,6 +256,8 @@ class BindingSection(Section):
         key, arguments = thing["routing_key"], exact_table(thing, "arguments")
         _check_name(thing, "routing_key")
         if thing["destination_type"] == "exchange":
+            if is_event_exchange(thing["vhost"], thing["destination"]):
+                raise PreconditionFailed(NO_DESTINATION)
             return [lambda ticket: changes.bind_exchange(ticket, *ends, key, arguments)]
         return [lambda ticket: changes.bind_queue(ticket, *ends, key, arguments, 0)]
 

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from node.broker.events import NO_DESTINATION
 from node.broker.topology import changes
 from node.broker.topology.passwords import verify_password
 from node.broker.topology.records import Scope
@@ -220,6 +221,10 @@ def test_dry_run_shows_the_difference_and_changes_nothing(ask: Asking) -> None:
         ),
         ({"policies": [POLICY | {"priority": 1.5}]}, "its priority must be a whole number"),
         ({"vhosts": ["v"]}, "it is not an object"),
+        (
+            {"bindings": [BINDING | {"destination": "amq.rabbitmq.event", "destination_type": "exchange"}]},
+            NO_DESTINATION,
+        ),
         ({"queue": [QUEUE]}, "definitions have no such section"),
         (
             {"permissions": [PERMISSION | {"read": r"(a)\1"}]},
