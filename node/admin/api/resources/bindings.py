@@ -14,8 +14,10 @@ from node.admin.api.listing import Listing
 from node.admin.api.resource import Created, Resource
 from node.admin.api.resources.exchanges import exchange_name, find_exchange
 from node.admin.api.resources.queues import find_queue
+from node.broker.events import EVENT_EXCHANGE
 from node.broker.topology.records import BindingRecord
 from node.broker.values import encode_table
+from node.errors import AccessRefused
 from node.pace import those
 from node.wire.methods import ExchangeBind, ExchangeUnbind, QueueBind, QueueUnbind
 
@@ -89,8 +91,14 @@ class BindingsBetween(Resource, path="bindings/{vhost}/e/{exchange}/{kind}/{dest
             if to_exchange
             else QueueBind(queue=target, exchange=source, routing_key=routing_key, arguments=arguments)
         )
-        async with call.amqp(call.vhost) as client:
-            await client.ask(bind)
+        try:
+            async with call.amqp(call.vhost) as client:
+                await client.ask(bind)
+        except AccessRefused as error:
+            # The user may have all permissions and still be refused here, so the cause is needed.
+            if EVENT_EXCHANGE in (source, target):
+                raise refusals.not_allowed(error.text) from None
+            raise
         key = properties_key(routing_key, arguments)
         return Created(f"{quote_plus(target)}/{quote(key, safe='~')}")
 
