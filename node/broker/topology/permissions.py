@@ -23,7 +23,7 @@ OLD_PATTERN_SIZE_MAX: Final = 255
 
 _TOKEN: Final = re.compile(r"\\.|\[\^?\]?(?:\\.|[^\]])*\]|\(\?[=!]|\)[*+?{]|.", re.DOTALL)
 _NEW_SYNTAX: Final = re.compile(
-    r"\\(?![dDwWsStnfrAzZ])[0-9A-Za-z]|\[.*\[[:.=]|\(\?(?![:=!])|[*+?}]\+|\\[dws]-[^\[]*\]"
+    r"\\(?![dDwWsStnfrAzZ])[0-9A-Za-z]|\[.*\[[:.=]|\(\?(?![:=!])|[*+?}]\+|\{,|\\[dws]-[^\[]*\]"
 )
 _NOT_FOR_PYTHON: Final = re.compile(r"\(|\\(?![dDwWsS])[0-9A-Za-z]|\{,|\[.*(\[|--|&&|~~|\|\|)", re.DOTALL)
 """Python would be slow with it, or read it in another way than PCRE."""

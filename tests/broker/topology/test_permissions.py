@@ -147,7 +147,7 @@ def test_name_in_a_topic_pattern_stands_for_itself() -> None:
         ("^[[:alpha:]]$", "a", True),
         ("^[[:alpha:]]$", "a]", False),
         (r"a\Z", "a\n", True),
-        ("^a{,2}$", "a", False),
+        ("^a{,}$", "a", False),
     ],
 )
 def test_simple_pattern_is_read_as_pcre_where_python_differs(

@@ -45,7 +45,8 @@ _UNSUPPORTED: Final = (
     (r"\(\*[A-Z:]", "verbs such as (*SKIP) are not supported"),
 )
 _QUANTIFIERS: Final = {"*": (0, None), "+": (1, None), "?": (0, 1)}
-_COUNTED: Final = r"\{([0-9]+)(,?)([0-9]*)\}"
+_COUNTED: Final = r"\{(?=,?[0-9])([0-9]*)(,?)([0-9]*)\}"
+"""`{,3}` is `{0,3}`, as in Python and in newer versions of PCRE."""
 
 
 def parse(pattern: str, *, is_caseless: bool = False) -> Tree:
@@ -130,7 +131,7 @@ class _Parser:
         counted = self._take(_COUNTED)
         if not counted:
             return None  # any other brace is text
-        least = int(counted[1])
+        least = int(counted[1] or 0)
         most = int(counted[3]) if counted[3] else None if counted[2] else least
         if most is not None and most < least:
             raise PatternError("numbers out of order in {}")

@@ -36,6 +36,7 @@ def test_pattern_finds_what_python_finds(seed: int) -> None:
         ("(?i)^Dead[-_ ]letters$", ["dead-LETTERS", "DEAD letters"], ["dead.letters"]),
         ("^[a-z]{2,3}$", ["ab", "abc"], ["a", "abcd", "AB"]),
         ("^é+$", ["éé"], ["e"]),
+        (r"^job\.\d{,3}$", ["job.", "job.12"], ["job.1234"]),
         ("a{x", ["a{x"], ["a"]),
         ("^((?!dlq).)*$", ["jobs", "dl.q", ""], ["jobs.dlq", "dlq"]),
         ("^jobs.*(?<!dlq|_error)$", ["jobs", "jobs.dlq.1"], ["jobs.dlq", "jobs_error"]),
