@@ -19,6 +19,7 @@ FOR_OPERATORS = frozenset(
         "max-in-memory-length",
         "max-in-memory-bytes",
         "overflow",
+        "queue-master-locator",
         "queue-version",
         "target-group-size",
     }
@@ -40,6 +41,7 @@ WITHOUT_EFFECT = frozenset(
         "routing-key",
         "shards-per-node",
         "stream-filter-size-bytes",
+        "target-group-size",
     }
 )
 """Taken so that definitions of RabbitMQ can be imported, and kept as they are."""
