@@ -215,3 +215,14 @@ def test_health_check_names_queues_without_a_leader() -> None:
     ask.core.host.groups[SHARD].raft.leader = 0
     assert ask("GET", f"{check}/vhost/%2F").json["queues"] == [{"name": "jobs", "virtual_host": "/"}]
     assert ask("GET", f"{check}/all-vhosts/pattern/other").status == 200
+
+
+def test_policy_keys_about_placement_are_taken_from_both_kinds_of_policy() -> None:
+    """They have no effect here. The operator's value counts where both have one."""
+    ask = Asking()
+    ask.alone.declare("jobs")
+    for kind, locator in (("policies", "client-local"), ("operator-policies", "min-masters")):
+        definition = {"queue-master-locator": locator, "target-group-size": 3}
+        assert ask("PUT", f"{kind}/%2F/p", {"pattern": "", "definition": definition}).status == 201
+    effective = ask("GET", "queues/%2F/jobs").json["effective_policy_definition"]
+    assert effective == {"queue-master-locator": "min-masters", "target-group-size": 3}
