@@ -19,6 +19,15 @@ groups:
           summary: "{{ $labels.instance }} serves no clients"
           description: "Start it. If a majority of the nodes is away, nothing can be published."
 
+      # The other nodes report it, so it also fires for a node that has vanished from the targets of Prometheus.
+      - alert: WarrenPeerUnreachable
+        expr: max by (job, peer) (erlang_vm_dist_node_state{job="warren"} < 3)
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "other nodes do not reach {{ $labels.peer }}"
+          description: "Start it, or repair its links. `warren status` says how many more failures the cluster survives."
+
       - alert: WarrenConfirmsAreSlow
         expr: >-
           histogram_quantile(0.99, sum by (job, le) (rate(warren_confirm_seconds_bucket{job="warren"}[5m]))) > 0.5

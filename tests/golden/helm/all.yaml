@@ -562,6 +562,16 @@ spec:
       for: 2m
       labels:
         severity: critical
+    - alert: WarrenPeerUnreachable
+      annotations:
+        description: Start it, or repair its links. `warren status` says how many more
+          failures the cluster survives.
+        summary: other nodes do not reach {{ $labels.peer }}
+      expr: max by (job, peer) (erlang_vm_dist_node_state{job="shop-warren-nodes", namespace="sales"}
+        < 3)
+      for: 2m
+      labels:
+        severity: critical
     - alert: WarrenConfirmsAreSlow
       annotations:
         description: Look for a slow disk (warren_flush_seconds) or a slow network between
