@@ -40,13 +40,15 @@ _REASONS = {
 def _default_login() -> tuple[str, SecretFile]:
     """Name and password of the default user, if the settings of the node are variables here, as in its container."""
     user = os.environ.get("WARREN_DEFAULT_USER", os.environ.get("RABBITMQ_DEFAULT_USER") or "guest")
-    if file := os.environ.get("WARREN_DEFAULT_PASSWORD_FILE"):
-        try:
-            return user, read_secret_file(Path(file))
-        except TextError as error:
-            raise ConfigError(f"WARREN_DEFAULT_PASSWORD_FILE: {error}") from None
-    password = os.environ.get("WARREN_DEFAULT_PASSWORD", os.environ.get("RABBITMQ_DEFAULT_PASS") or "guest")
-    return user, SecretFile(password, None)
+    for variable in ("WARREN_DEFAULT_PASSWORD", "RABBITMQ_DEFAULT_PASS"):
+        if file := os.environ.get(f"{variable}_FILE"):
+            try:
+                return user, read_secret_file(Path(file))
+            except TextError as error:
+                raise ConfigError(f"{variable}_FILE: {error}") from None
+        if variable in os.environ and (os.environ[variable] or variable.startswith("WARREN_")):
+            return user, SecretFile(os.environ[variable], None)
+    return user, SecretFile("guest", None)
 
 
 class ApiClient:

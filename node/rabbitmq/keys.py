@@ -146,12 +146,28 @@ def _flattened(name: str, term: Term, place: str) -> Iterator[ConfEntry]:
     elif key == "loopback_users":
         yield ConfEntry(key, "none", place, name)
         yield from (ConfEntry(f"{key}.{user}", "true", place, name) for user in term)
+    elif key in ("auth_backends", "auth_mechanisms"):
+        for number, each in enumerate(term, start=1):
+            # Of a pair, the first one checks logins.
+            first = each[0] if isinstance(each, tuple) and each else each
+            yield ConfEntry(f"{key}.{number}", str(first), place, name)
     elif key.startswith("listeners."):
         for number, each in enumerate(term, start=1):
-            address = each if isinstance(each, str) else ":".join(map(str, each))
+            address = each if isinstance(each, str) else ":".join(map(_host, each))
             yield ConfEntry(f"{key}.{number}", address, place, name)
     elif pairs := _pairs(term):
         for inner, value in pairs:
             yield from _flattened(f"{name}.{inner}", value, place)
     else:
         yield ConfEntry(name, "", place, name)
+
+
+def _host(term: Term) -> str:
+    """Erlang writes an IP address as a tuple of numbers: four for IPv4, eight for IPv6."""
+    if not isinstance(term, tuple):
+        return str(term)
+    if len(term) == 4:
+        return ".".join(map(str, term))
+    return ":".join(
+        f"{int(str(part)):x}" if str(part).isdecimal() else str(part).removeprefix("16#") for part in term
+    )

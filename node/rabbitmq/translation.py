@@ -102,6 +102,11 @@ class _Translator:
     def run(self) -> Translation:
         for key, setting in _SAME.items():
             self._copy(key, setting)
+        password = self._result.settings.get("default_password")
+        if password is not None and password.entry.place and password.value.startswith("encrypted:"):
+            raise ConfigError(
+                f"{password.entry.origin}: Warren cannot decrypt it: set RABBITMQ_DEFAULT_PASS_FILE"
+            )
         self._limits()
         self._listeners()
         self._tls()
@@ -157,6 +162,9 @@ class _Translator:
             del self._left["management.listener.ssl"]
         self._listener("https" if is_tls else "http", self._take(r"management\.listener\.port"))
         self._listener("https", self._take(r"management\.ssl\.port"))
+        if (https := self._result.settings.get("https")) and "http" not in self._result.settings:
+            # RabbitMQ has no plain port then. A node always has one, which the health checks ask.
+            self._set("http", f"127.0.0.1:{15673 if https.value.endswith(':15672') else 15672}", https.entry)
         if (entry := self._left.get("proxy_protocol")) and entry.value == "true":
             self._set("proxy_protocol_from", "0.0.0.0/0,::/0", self._left.pop(entry.key))
 
@@ -208,6 +216,8 @@ class _Translator:
         """A node always takes passwords. Where RabbitMQ took none, the log says so, and guest stays outside."""
         for prefix, wanted in (("auth_backends.", "internal"), ("auth_mechanisms.", "PLAIN")):
             entries = [entry for key, entry in self._left.items() if key.startswith(prefix)]
+            # A backend for authorization checks no password.
+            entries = [entry for entry in entries if not entry.key.endswith(".authz")]
             if entries and not any(entry.value.endswith(wanted) for entry in entries):
                 before = self._result.settings.get("loopback_users")
                 self._set("loopback_users", f"guest,{before.value if before else ''}", entries[0])

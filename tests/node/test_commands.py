@@ -354,3 +354,12 @@ def test_default_user_may_come_from_the_variables_of_rabbitmq(monkeypatch: pytes
     monkeypatch.setenv("RABBITMQ_DEFAULT_USER", "shop")
     monkeypatch.setenv("RABBITMQ_DEFAULT_PASS", "cups")
     assert ApiClient(None).target[1:] == ("shop", "cups")
+
+
+def test_password_may_come_from_the_file_that_rabbitmq_names(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    monkeypatch.delenv("WARREN_URL", raising=False)
+    (tmp_path / "password").write_text("cups\n")
+    monkeypatch.setenv("RABBITMQ_DEFAULT_PASS_FILE", str(tmp_path / "password"))
+    assert ApiClient(None).target.password == "cups"

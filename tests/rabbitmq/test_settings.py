@@ -11,6 +11,7 @@ OAUTH = (
     "auth_backends.2 = internal\n"
     "auth_backends.1 = oauth2\nauth_oauth2.resource_server_id = mq\nauth_oauth2.issuer = https://id.test\n"
 )
+HTTPS = "management.ssl.certfile = /c\nmanagement.ssl.keyfile = /k\n"
 CLUSTER = {"WARREN_PEERS": "n1=n1:7672,n2=n2:7672,n3=n3:7672", "WARREN_CLUSTER_SECRET": "s" * 16}
 
 
@@ -58,6 +59,9 @@ def test_files_of_a_rabbitmq_on_the_same_machine_are_not_read(container: Contain
         ("listeners.tcp = none", "amqp", "127.0.0.1:5672"),
         ("management.tcp.port = 8080\nmanagement.tcp.ip = 127.0.0.1", "http", "127.0.0.1:8080"),
         ("management.listener.port = 8080\nmanagement.listener.ssl = false", "http", "0.0.0.0:8080"),
+        (HTTPS + "management.ssl.port = 15671", "http", "127.0.0.1:15672"),
+        (HTTPS + "management.ssl.port = 15672", "http", "127.0.0.1:15673"),
+        (HTTPS + "management.ssl.port = 15671\nmanagement.tcp.port = 15672", "http", "0.0.0.0:15672"),
         ("prometheus.tcp.port = 9419", "metrics", "0.0.0.0:9419"),
         ("heartbeat = 30", "heartbeat_s", "30"),
         ("channel_max = 0", "channels_max", "65535"),
@@ -251,9 +255,43 @@ def test_guest_stays_outside_where_rabbitmq_took_no_passwords(container: Contain
     assert "cannot turn off logins with the passwords" in config.notes[0]
 
 
+@pytest.mark.parametrize(
+    ("name", "text", "is_open"),
+    [
+        ("rabbitmq.conf", "auth_backends.1.authn = ldap\nauth_backends.1.authz = internal", False),
+        ("advanced.config", "[{rabbit, [{auth_backends, [rabbit_auth_backend_ldap]}]}].", False),
+        ("advanced.config", "[{rabbit, [{auth_backends, [{ldap, rabbit_auth_backend_internal}]}]}].", False),
+        ("advanced.config", "[{rabbit, [{auth_mechanisms, ['EXTERNAL']}]}].", False),
+        ("advanced.config", "[{rabbit, [{auth_backends, [ldap, rabbit_auth_backend_internal]}]}].", True),
+    ],
+)
+def test_each_spelling_of_backends_counts_for_guest(
+    container: Container, name: str, text: str, is_open: bool
+) -> None:
+    container.write(f"etc/rabbitmq/{name}", text)
+    assert ("guest" not in container.load().loopback_users) == is_open
+
+
+def test_encrypted_password_is_not_taken_for_the_password(container: Container) -> None:
+    with pytest.raises(ConfigError, match="default_pass: Warren cannot decrypt it"):
+        container.load("default_pass = encrypted:abc")
+
+
 def test_directory_that_docker_made_for_a_missing_file_is_named_and_stops_nothing(
     container: Container,
 ) -> None:
     for name in ("rabbitmq.conf", "enabled_plugins"):
         (container.root / "etc/rabbitmq" / name).mkdir(parents=True)
     assert ["is a directory" in note for note in container.load().notes] == [True, True]
+
+
+@pytest.mark.parametrize(
+    ("listener", "host"),
+    [("{{127,0,0,1}, 5673}", "127.0.0.1"), ("{{16#fd00,0,0,0,0,0,0,10}, 5673}", "fd00:0:0:0:0:0:0:a")],
+)
+def test_erlang_writes_addresses_as_tuples(container: Container, listener: str, host: str) -> None:
+    rare = "{other, [{numbers, [16#ff, $a, 1.0e-3]}]}"
+    container.write(
+        "etc/rabbitmq/advanced.config", f"[{{rabbit, [{{tcp_listeners, [{listener}]}}]}}, {rare}]."
+    )
+    assert tuple(container.load().amqp) == (host, 5673)
