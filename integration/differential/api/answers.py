@@ -67,6 +67,12 @@ class Broker:
 
     def ask(self, request: Request) -> Answer:
         """The answer, without what may differ."""
+        status, location, body = self.ask_whole(request)
+        # A refusal is told by each broker in its own words.
+        return Answer(status, _HASH.sub("~", location), _settled(body) if status < 400 else None)
+
+    def ask_whole(self, request: Request) -> Answer:
+        """The answer as it came. A body that is no JSON is left out."""
         password = "guest" if request.user == "guest" else PASSWORD
         login = b64encode(f"{request.user}:{password}".encode()).decode()
         body = None if request.body is None else json.dumps(request.body)
@@ -77,10 +83,8 @@ class Broker:
         except http.client.RemoteDisconnected:
             return Answer(500, "", None)
         raw = answer.read()
-        location = _HASH.sub("~", answer.getheader("Location") or "")
-        # A refusal is told by each broker in its own words.
-        told = _settled(json.loads(raw)) if raw and answer.status < 400 else None
-        return Answer(answer.status, location, told)
+        is_json = bool(raw) and "json" in answer.getheader("Content-Type", "")
+        return Answer(answer.status, answer.getheader("Location", ""), json.loads(raw) if is_json else None)
 
 
 class Mismatch(NamedTuple):

@@ -35,17 +35,28 @@ class Played:
         return [f"    {line}" for line, row in found.items() if row is None]
 
 
+def _import_refusal(rabbitmq: Broker, warren: Broker) -> str:
+    """Why Warren would not import all that RabbitMQ exports now; empty if it would."""
+    exported = rabbitmq.ask_whole(Request("GET", "definitions")).body
+    plan = warren.ask_whole(Request("POST", "definitions?dry_run=true", exported))
+    return f"{plan.body['left_out'] or ''}" if plan.is_done else f"{plan}"
+
+
 def play(seed: int, rabbitmq: Broker, warren: Broker) -> Played:
     """Send the requests until the brokers are in different states."""
     drawing, played, sent = Drawing(seed), Played(), []
+    is_sound = True  # RabbitMQ stores some values of a wrong type, and exports them
     for request in drawing.sequence():
         answers = rabbitmq.ask(request), warren.ask(request)
         sent.append(f"  {request}")
+        is_sound = is_sound and not (request.is_spoilt and answers[0].is_done)
         if unexplained := played.compare(request, *answers):
             played.difference = "\n".join([f"seed {seed}:", *sent, *unexplained])
             break
         if request.method != "GET" and answers[0].is_done != answers[1].is_done:
             break
+    if is_sound and not played.difference and (refusal := _import_refusal(rabbitmq, warren)):
+        played.difference = "\n".join([f"seed {seed}:", *sent, f"    Warren's import: {refusal}"])
     for broker in (rabbitmq, warren):
         clean(broker, drawing)
     return played
