@@ -86,11 +86,16 @@ def _matched_by_value(step: Step, rabbitmq: str, warren: str) -> bool:
     """Only where a message goes differs, and it has a header that the brokers compare differently."""
     headers = (step.properties.headers if step.properties else None) or {}
     is_doubtful = any(type(each) is not bool and each in (1, [], {}) for each in headers.values())
-    return is_doubtful and not _CLOSE.search(rabbitmq + warren)
+    is_routed_apart = ("NO_ROUTE" in rabbitmq) != ("NO_ROUTE" in warren) or " messages, " in warren
+    return is_doubtful and is_routed_apart and bool(getattr(step.method, "exchange", ""))
 
 
 def _copies_of_a_letter(_: Step, rabbitmq: str, warren: str) -> bool:
     return "x-death" in warren and "CC: " in rabbitmq and "CC: " not in warren
+
+
+def _count_of_a_letter(step: Step, rabbitmq: str, warren: str) -> bool:
+    return "x-death" in warren and _only(_ATTEMPTS)(step, rabbitmq, warren)
 
 
 def _another_consumer(_: Step, rabbitmq: str, warren: str) -> bool:
@@ -103,11 +108,13 @@ def _another_consumer(_: Step, rabbitmq: str, warren: str) -> bool:
 _CLOSE = re.compile(r"reply_code=[45]\d\d|failed_\w+=\d+")
 _ODD_TEXT = re.compile(r"\\x|\\udc|[^\x00-\x7f]")
 _OF_ONE_KIND = re.compile("arg 'x-(delivery-limit|max-priority|queue-mode|queue-version)'")
+_ATTEMPTS = re.compile(r", x-delivery-count: Long\(\d+\)|redelivered=\w+")
 _CONSUMERS = re.compile(r"\d+ consumers|consumer_count=\d+")
 _CONSUMER_TAG = re.compile("consumer_tag='[^']*'")
 
 RULES: list[tuple[Rule, Known]] = [
     (_only(_CONSUMERS), Known("a quorum queue counts consumers", is_end=False, is_of_quorum=True)),
+    (_count_of_a_letter, Known("a dead letter from a quorum queue", is_end=False, is_of_quorum=True)),
     (_other_words, Known("error texts print odd values", is_end=False)),
     (
         _warren_says("basic.get operations are not supported by classic queues"),
