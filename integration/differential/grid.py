@@ -85,7 +85,8 @@ def _exchange_argument(argument: str, name: str, value: FieldValue) -> list[Step
 
 
 def _consumer_argument(argument: str, name: str, value: FieldValue) -> list[Step]:
-    consume = BasicConsume(queue=name, consumer_tag="t", arguments={argument: value})
+    """Without acks, because some of the values are timeouts that end at once."""
+    consume = BasicConsume(queue=name, consumer_tag="t", no_ack=True, arguments={argument: value})
     return [Step(QueueDeclare(queue=name, durable=True)), Step(consume), _publish("", name)]
 
 
