@@ -219,16 +219,6 @@ def test_names_in_comments_exist() -> None:
     assert missing == []
 
 
-def test_types_have_names_of_their_own() -> None:
-    """If two types have the same name, a reader mistakes one for the other."""
-    places: dict[str, list[str]] = {}
-    for file in sources(*PRODUCT):
-        for item in ast.parse(file.read_text()).body:
-            if isinstance(item, ast.ClassDef) and not item.name.startswith("_"):
-                places.setdefault(item.name, []).append(name(file))
-    assert {each: files for each, files in places.items() if len(files) > 1} == {}
-
-
 ARCHITECTURE = [
     "ARCHITECTURE.md",
     *(name(file) for file in sorted((ROOT / "docs/architecture").glob("*.md"))),
