@@ -9,13 +9,13 @@ from collections.abc import Mapping
 from enum import Enum
 from itertools import combinations
 
-from cluster.connectivity import Connectivity
+from cluster.connectivity import FailureDetector
 from cluster.envelope import Health
 from cluster.group import Group
 from cluster.leases import Leases
 
 
-class Service(Enum):
+class Readiness(Enum):
     """What a node does for clients. From STARTING and SERVING it takes a grace period to be cut off."""
 
     STARTING = "starting"  # it has not had its leases yet: clients wait
@@ -26,7 +26,7 @@ class Service(Enum):
     @property
     def is_cut_off(self) -> bool:
         """Whether clients are to go elsewhere."""
-        return self in (Service.NO_MAJORITY, Service.NO_LEADER)
+        return self in (Readiness.NO_MAJORITY, Readiness.NO_LEADER)
 
 
 class Availability:
@@ -45,7 +45,7 @@ class Availability:
         self,
         nodes: tuple[int, ...],
         groups: Mapping[int, Group],
-        connectivity: Connectivity,
+        connectivity: FailureDetector,
         leases: Leases,
         now_ms: int,
     ) -> None:
@@ -53,7 +53,7 @@ class Availability:
         self._groups = groups
         self._connectivity = connectivity
         self._leases = leases
-        self.service = Service.STARTING
+        self.service = Readiness.STARTING
         self.since_ms = now_ms
         self._awake_ms = now_ms  # the node has been running without a pause since then
         self._level_ms = now_ms  # when last no peer was better off than this node
@@ -69,18 +69,20 @@ class Availability:
         if service is not self.service:
             self.service, self.since_ms = service, now_ms
 
-    def _judge(self, now_ms: int) -> Service:
+    def _judge(self, now_ms: int) -> Readiness:
         connectivity = self._connectivity
         grace_ms = connectivity.grace_ms
         if not connectivity.has_majority(self._nodes):
             self._level_ms = self._minority_ms = now_ms
             is_over = now_ms - max(connectivity.majority_ms(now_ms), self._awake_ms) > grace_ms
-            return Service.NO_MAJORITY if is_over else self.service
-        if self._leases.lapsed and any(connectivity.says(n, Health.LEASED) for n in connectivity.contacts):
-            return Service.NO_LEADER if now_ms - self._level_ms > grace_ms else self.service
+            return Readiness.NO_MAJORITY if is_over else self.service
+        if self._leases.lapsed and any(
+            connectivity.reports_health(n, Health.LEASED) for n in connectivity.contacts
+        ):
+            return Readiness.NO_LEADER if now_ms - self._level_ms > grace_ms else self.service
         self._level_ms = now_ms
         may_be_electing = self._leases.lapsed and now_ms - self._minority_ms <= grace_ms
-        return self.service if may_be_electing else Service.SERVING
+        return self.service if may_be_electing else Readiness.SERVING
 
     def failures_tolerated(self) -> int:
         """How many more nodes may fail now, whichever they are, so that every group still has a quorum."""

@@ -9,21 +9,21 @@ broken link hands over to a voter that reaches more nodes.
 
 from collections.abc import Mapping
 
-from cluster.connectivity import Connectivity
+from cluster.connectivity import FailureDetector
 from cluster.group import Group
 from cluster.peer import Peer
 
 SETTLED_MS = 5_000
 """A peer must have been up, with all its links, for this long before leadership is handed back to it."""
-HAND_BACK_MS = 30_000
+REBALANCE_MS = 30_000
 """After a hand-back that failed, the next try waits this long: each try can block the group for an election timeout."""
 
 
-class Balance:
+class LeaderBalancer:
     """The leaderships of one node."""
 
     def __init__(
-        self, node: int, groups: Mapping[int, Group], peers: Mapping[int, Peer], connectivity: Connectivity
+        self, node: int, groups: Mapping[int, Group], peers: Mapping[int, Peer], connectivity: FailureDetector
     ) -> None:
         """Args: groups, peers, connectivity: of the host, which keeps them up to date."""
         self._node = node
@@ -37,7 +37,7 @@ class Balance:
         voters = group.raft.configuration.voters
         return voters[group.id % len(voters)]
 
-    def hand_back(self, now_ms: int) -> None:
+    def rebalance(self, now_ms: int) -> None:
         """Give the lead of one group back to the node that should have it, once that node is well.
 
         If this node should lead a group that has no leader, it campaigns.
@@ -52,7 +52,7 @@ class Balance:
                 continue
             if not group.leads or not self._is_settled(preferred, now_ms):
                 continue
-            if now_ms - group.offered_ms >= HAND_BACK_MS and group.raft.keeps_up(preferred):
+            if now_ms - group.offered_ms >= REBALANCE_MS and group.raft.keeps_up(preferred):
                 group.offered_ms = now_ms
                 group.raft.transfer_leader(preferred)
                 group.touch()
@@ -79,7 +79,7 @@ class Balance:
                 group.raft.transfer_leader(best)
                 group.touch()
 
-    def hand_over(self) -> bool:
+    def transfer_leadership(self) -> bool:
         """This node will stop: offer each group that it leads to another voter. False when nothing is left to offer."""
         leads = False
         for group in self._groups.values():
@@ -95,5 +95,5 @@ class Balance:
         """The voter in contact with the fewest broken links and, among those, the longest log; 0: there is none."""
         connectivity, progress = self._connectivity, group.raft.progress
         voters = group.raft.configuration.voters
-        able = [node for node in connectivity.contacts if node in voters and not progress[node].in_doubt]
+        able = [node for node in connectivity.contacts if node in voters and not progress[node].recovering]
         return max(able, key=lambda n: (-connectivity.broken_count(n), progress[n].match_index), default=0)

@@ -50,7 +50,7 @@ class Clock:
         # By node: how far its clock is ahead of this one, and when that was found.
         self._heard: dict[int, tuple[int, int]] = {}
 
-    def hear(self, node: int, clock_ms: int) -> None:
+    def observe(self, node: int, clock_ms: int) -> None:
         """The clock of another node showed `clock_ms` a moment ago."""
         self._told[node] = clock_ms
 

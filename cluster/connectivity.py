@@ -1,16 +1,16 @@
 """The failure detector: which nodes reach each other, as far as this node knows from its links and its peers' reports.
 
-Two nodes are in contact while envelopes pass in both directions. Each node sends each peer a `Report` several times in
-a grace period (`HostOptions.silent_ms_max`). The report echoes the receiver's clock, which proves when the receiver was
-last heard. So a link that works in one direction, or that delivers old envelopes, is no contact. The report also names
-the sender's own contacts. So every node learns of a broken link, also if it is at neither end.
+Two nodes are in contact while envelopes pass in both directions. Each node sends each peer a `HealthReport` several
+times in a grace period (`HostOptions.silent_ms_max`). The report echoes the receiver's clock, which proves when the
+receiver was last heard. So a link that works in one direction, or that delivers old envelopes, is no contact. The
+report also names the sender's own contacts. So every node learns of a broken link, also if it is at neither end.
 
 Invariant: a node loses contact with a peer after half a grace period, long before that peer may take it for dead.
 """
 
 from collections.abc import Container, Mapping
 
-from cluster.envelope import Health, Report
+from cluster.envelope import Health, HealthReport
 from cluster.peer import Peer
 
 REPORT_MS_MAX = 500
@@ -19,7 +19,7 @@ CONFIRM_REPORTS = 3
 """A link is broken once it was missing for so many reports: peers notice at different times that a node has gone."""
 
 
-class Connectivity:
+class FailureDetector:
     """The links between all nodes, as one node sees them.
 
     Args:
@@ -42,18 +42,20 @@ class Connectivity:
         self.broken: dict[tuple[int, int], int] = {}
         self.health = Health(0)
         self._reports: dict[
-            int, Report
+            int, HealthReport
         ] = {}  # the newest one of each contact; those of other peers are out of date
         self._alive = {node}  # this node, its contacts, and theirs
         self._missing: dict[
             tuple[int, int], int
         ] = {}  # as `broken`, with the links that are not confirmed yet
         self._suspected_ms: dict[int, int] = {}  # when a link of a node was last missing
-        self._reported: dict[int, tuple[int, Report]] = {}  # when each peer got its last report, and which
+        self._reported: dict[
+            int, tuple[int, HealthReport]
+        ] = {}  # when each peer got its last report, and which
 
     # -- inputs ----------------------------------------------------------------------------------------
 
-    def receive(self, node: int, report: Report, now_ms: int) -> None:
+    def receive(self, node: int, report: HealthReport, now_ms: int) -> None:
         """Take the report of a peer."""
         peer = self._peers[node]
         peer.report = report
@@ -79,13 +81,13 @@ class Connectivity:
             confirmed_ms = now_ms - CONFIRM_REPORTS * self.report_ms
             self.broken = {pair: since for pair, since in self._missing.items() if since <= confirmed_ms}
 
-    def forget_reported(self, node: int) -> None:
+    def reset_reported(self, node: int) -> None:
         """The link to a peer is new: the peer may lack the last report."""
         self._reported.pop(node, None)
 
     # -- reports ---------------------------------------------------------------------------------------
 
-    def due_reports(self, now_ms: int, addressed: Container[int]) -> list[tuple[int, Report]]:
+    def due_reports(self, now_ms: int, addressed: Container[int]) -> list[tuple[int, HealthReport]]:
         """The reports to send now, by peer: those that are periodic, and those that have news.
 
         Args:
@@ -94,7 +96,7 @@ class Connectivity:
         due = []
         shortages = tuple(self._shortages_at_first_hand())
         for node, peer in self._peers.items():
-            report = Report(peer.clock_ms, self.contacts, self.health, shortages)
+            report = HealthReport(peer.clock_ms, self.contacts, self.health, shortages)
             sent_ms, sent = self._reported.get(node, (0, None))
             period_ms = self.report_ms // 2 if node in addressed else self.report_ms
             if sent is None or now_ms - sent_ms >= period_ms or sent[1:] != report[1:]:
@@ -111,7 +113,7 @@ class Connectivity:
 
     # -- what follows from them ------------------------------------------------------------------------
 
-    def says(self, node: int, health: Health) -> bool:
+    def reports_health(self, node: int, health: Health) -> bool:
         """Whether this node, or a peer that it is in contact with, says this of itself."""
         if node == self._node:
             return health in self.health
@@ -155,7 +157,9 @@ class Connectivity:
         A node that is recovering does not count.
         """
         able = [
-            v for v in voters if v in self._alive and v not in without and not self.says(v, Health.RECOVERING)
+            v
+            for v in voters
+            if v in self._alive and v not in without and not self.reports_health(v, Health.RECOVERING)
         ]
         return any(
             sum([(min(leader, other), max(leader, other)) not in self._missing for other in able]) * 2

@@ -12,10 +12,10 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, Protocol
 
-from cluster.envelope import Envelope, Senseless
+from cluster.envelope import Envelope, PeerProtocolError
 from cluster.ports import GroupWrite
 from cluster.raft.spares import COMMIT_MS_MAX
-from cluster.sums import Disagreement
+from cluster.sums import Divergence
 from cluster.turn import Turn
 from cluster.version import NewerVersion
 
@@ -44,10 +44,10 @@ class Core(Protocol):
     def tick(self, now_ms: int) -> None:
         """Time has passed."""
 
-    def ask_all_if_late(self, now_ms: int) -> bool:
+    def broadcast_if_stalled(self, now_ms: int) -> bool:
         """Make sure that no commit waits for a slow peer. Returns whether to call this again after `LATE_S`."""
 
-    def has_news(self) -> bool:
+    def has_pending_work(self) -> bool:
         """Whether `flush` would do or tell anything."""
 
     def take_output(self) -> list[Any]:
@@ -95,9 +95,9 @@ class Driver:
         carry_out: Callable[[list[Any]], None],
         *,
         on_failure: Callable[[Exception], None] | None = None,
-        on_disagreement: Callable[[Disagreement], None] = lambda _: None,
-        begin_anew: Callable[[str], None] = lambda _: None,
-        on_endings: Callable[[list[tuple[int, int, str]]], None] = lambda _endings: None,
+        on_divergence: Callable[[Divergence], None] = lambda _: None,
+        resync: Callable[[str], None] = lambda _: None,
+        on_sessions_expired: Callable[[list[tuple[int, int, str]]], None] = lambda _endings: None,
     ) -> None:
         """Take over a core.
 
@@ -107,9 +107,9 @@ class Driver:
             carry_out: does what the core wants done with client sockets.
             on_failure: called when the core broke one of its own rules. Its state is then worth nothing, so the process
                 must end, and no turn follows. The event loop alone would only log the error. None: the error is raised.
-            on_disagreement: called when replicas turned out to differ.
-            begin_anew: this node must give up its store, for the given reason, and get its state from the others.
-            on_endings: takes the endings of a turn, for the log.
+            on_divergence: called when replicas turned out to differ.
+            resync: this node must give up its store, for the given reason, and get its state from the others.
+            on_sessions_expired: takes the endings of a turn, for the log.
         """
         self._core = core
         self._clock = clock
@@ -117,9 +117,9 @@ class Driver:
         self._send = send
         self._carry_out = carry_out
         self._on_failure = on_failure
-        self._on_disagreement = on_disagreement
-        self._begin_anew = begin_anew
-        self._on_endings = on_endings
+        self._on_disagreement = on_divergence
+        self._begin_anew = resync
+        self._on_endings = on_sessions_expired
         self._loop = asyncio.get_running_loop()
         self._planned = False
         self._ticking: asyncio.TimerHandle | None = None
@@ -141,7 +141,7 @@ class Driver:
     def notice(self) -> None:
         """Something came in. If it is news, plan a turn for the end of this pass of the event loop."""
         # Half of what comes in only confirms what is known, or has to wait for what is under way.
-        if not self._planned and not self._stopped and self._core.has_news():
+        if not self._planned and not self._stopped and self._core.has_pending_work():
             self.wake()
 
     def wake(self) -> None:
@@ -151,7 +151,7 @@ class Driver:
             self._loop.call_soon(self._turn)
 
     def receive(self, envelope: Envelope) -> None:
-        """An envelope of a peer arrived. Raises Senseless if the peer's link should end."""
+        """An envelope of a peer arrived. Raises PeerProtocolError if the peer's link should end."""
         try:
             self._guarded(self._core.receive, envelope)
         finally:
@@ -184,7 +184,7 @@ class Driver:
         self.notice()
 
     def _ask_all_if_late(self) -> None:
-        if self._core.ask_all_if_late(self._clock.now_ms()):
+        if self._core.broadcast_if_stalled(self._clock.now_ms()):
             self._looking = self._loop.call_later(LATE_S, self._look)
 
     def _turn(self) -> None:
@@ -195,7 +195,7 @@ class Driver:
             # Clients go first: a consumer works on its next message while the groups hear of its ack.
             if outputs := self._core.take_output():
                 self._carry_out(self._core.revoke_stale(outputs, self._clock.now_ms()))
-            if self._core.has_news():
+            if self._core.has_pending_work():
                 self._take_turn()
         except Exception as error:  # noqa: BLE001 - the root of a task
             self._fail(error)
@@ -205,7 +205,7 @@ class Driver:
             return
         try:
             call(*args)
-        except Senseless:  # the peer's fault: the core is sound
+        except PeerProtocolError:  # the peer's fault: the core is sound
             raise
         except Exception as error:  # noqa: BLE001 - the root of a task
             self._fail(error)
@@ -229,15 +229,15 @@ class Driver:
                 self._looking = self._loop.call_later(LATE_S, self._look)
         if turn.outputs:
             self._carry_out(self._core.revoke_stale(turn.outputs, self._clock.now_ms()))
-        for group, node, reason in turn.endings:
+        for group, node, reason in turn.expired_sessions:
             logger.info("group %d: the sessions of node %d end: %s", group, node, reason)
-        for found in turn.disagreements:
+        for found in turn.divergences:
             self._on_disagreement(found)
-        if turn.begin_anew:
+        if turn.resync:
             self.stop()
-            self._begin_anew(turn.begin_anew)
-        if turn.endings:
-            self._on_endings(turn.endings)
+            self._begin_anew(turn.resync)
+        if turn.expired_sessions:
+            self._on_endings(turn.expired_sessions)
         if turn.resets:
             logger.warning(
                 "groups %s took this node for dead: clients with state there are cut off", turn.resets

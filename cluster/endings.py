@@ -2,9 +2,9 @@
 
 from collections.abc import Mapping
 
-from cluster.connectivity import Connectivity
+from cluster.connectivity import FailureDetector
 from cluster.group import Group
-from cluster.memory import MemoryLink
+from cluster.memory import TransientLink
 from cluster.origin import ENDED, EPOCH_SHIFT
 from cluster.peer import Peer
 from cluster.types import METADATA_GROUP
@@ -13,15 +13,15 @@ VOUCHED_GRACES = 2
 """A node that others still reach gets so many grace periods. By then the lead has moved, or it has no clients."""
 
 
-class Endings:
+class SessionExpiry:
     """What one node does about processes that have ended."""
 
     def __init__(
         self,
         groups: Mapping[int, Group],
         peers: Mapping[int, Peer],
-        links: Mapping[int, MemoryLink],
-        connectivity: Connectivity,
+        links: Mapping[int, TransientLink],
+        connectivity: FailureDetector,
     ) -> None:
         """Args: all of the host, which keeps them up to date."""
         self._groups = groups

@@ -10,11 +10,11 @@ from enum import IntFlag
 from typing import Any, NamedTuple
 
 from cluster.raft.rpc import RaftMessage
-from cluster.sums import Sum
+from cluster.sums import ChecksumReport
 from cluster.types import Entry, SnapshotMeta
 
 
-class Senseless(ValueError):
+class PeerProtocolError(ValueError):
     """A peer said what no sound peer says. The part of the envelope before that was taken, the rest was not."""
 
 
@@ -93,14 +93,14 @@ class SnapshotPartReply(NamedTuple):
     transfer: int
 
 
-class Wanted(NamedTuple):
+class RepairRequest(NamedTuple):
     """The sender's row of a committed entry is damaged, and it asks for the entry."""
 
     group: int
     index: int  # type: ignore[assignment]  # the word of the log; tuple.index is not used
 
 
-class Found(NamedTuple):
+class RepairReply(NamedTuple):
     """The entry that the receiver wanted. `entries` is empty if the sender has no whole copy either.
 
     If the sender has not applied the entry, it may be another one with the same index, which was never committed.
@@ -112,7 +112,7 @@ class Found(NamedTuple):
     is_applied: bool = True
 
 
-class Anew(NamedTuple):
+class ResyncVote(NamedTuple):
     """`is_consent` True: the receiver may begin anew. False: the sender asks whether it may (replicas/anew.py)."""
 
     is_consent: bool
@@ -128,7 +128,7 @@ class Health(IntFlag):
     SHORTAGE = LOW_ON_DISK | LOW_ON_MEMORY
 
 
-class Report(NamedTuple):
+class HealthReport(NamedTuple):
     """How the sender and its links are (connectivity.py).
 
     Args:
@@ -144,10 +144,18 @@ class Report(NamedTuple):
 
 
 Rare = (
-    SnapshotOffer | SnapshotAccept | SnapshotPart | SnapshotPartReply | Sum | Wanted | Found | Anew | Report
+    SnapshotOffer
+    | SnapshotAccept
+    | SnapshotPart
+    | SnapshotPartReply
+    | ChecksumReport
+    | RepairRequest
+    | RepairReply
+    | ResyncVote
+    | HealthReport
 )
-"""What few envelopes have. A `Sum` has the checksums of the sender's replica, for a comparison of states."""
-Taker = Callable[[int, Any], None]
+"""What few envelopes have. A `ChecksumReport` has the checksums of the sender's replica, for a comparison of states."""
+Handler = Callable[[int, Any], None]
 """Takes one kind of rare message. Its arguments are the node that sent the message, and the message."""
 
 

@@ -20,7 +20,7 @@ NO_STORE = ""
 """What a former member with an empty store names as its store. No cluster can be founded with it."""
 
 
-class Founding(NamedTuple):
+class BootstrapRecord(NamedTuple):
     """The beginning of a cluster; every member keeps it in its store.
 
     Args:
@@ -36,7 +36,7 @@ class Founding(NamedTuple):
         return node <= len(self.stores) and self.stores[node - 1] == store
 
 
-class Standing(NamedTuple):
+class DiscoveryReply(NamedTuple):
     """What a node answers to another node that asks.
 
     Args:
@@ -47,7 +47,7 @@ class Standing(NamedTuple):
     """
 
     store: str
-    founding: Founding | None
+    founding: BootstrapRecord | None
     mark: int = 0
     boot: int = 0
 
@@ -60,10 +60,10 @@ def offered_store(store: str, member_of: str | None) -> str:
 def decide(
     node: int,
     store: str,
-    others: Mapping[int, Standing | None],
+    others: Mapping[int, DiscoveryReply | None],
     draw: Callable[[], str],
     member_of: str | None = None,
-) -> Founding | None:
+) -> BootstrapRecord | None:
     """The cluster in which a node with an empty store takes part from now on. None: the node goes on waiting.
 
     Args:
@@ -84,10 +84,10 @@ def decide(
     stores += [NO_STORE if answer is None else answer.store for _, answer in sorted(others.items())]
     if node != 1 or NO_STORE in stores:
         return None
-    return Founding(draw(), tuple(stores))
+    return BootstrapRecord(draw(), tuple(stores))
 
 
-def is_replaced(quarantined: str, founding: Founding, groups_in_doubt: int) -> bool:
+def is_replaced(quarantined: str, founding: BootstrapRecord, groups_in_doubt: int) -> bool:
     """Whether a quarantined store may be deleted: its own cluster has given back all that the store may hold.
 
     Args:

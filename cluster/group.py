@@ -19,17 +19,17 @@ from cluster.raft.core import Raft
 from cluster.raft.ready import Ready
 from cluster.raft.rpc import RaftMessage
 from cluster.raft.throttle import CatchUpThrottle
-from cluster.sums import Trail, answer
-from cluster.turn import Outcome
+from cluster.sums import RollingHash, compute_report
+from cluster.turn import GroupOutput
 from cluster.types import Entry, EntryKind, SnapshotMeta
 
 CHECKPOINT_BYTES = 8 * 1024 * 1024
 """After this much applied log, a new checkpoint is worth its cost. As much of the log stays for slow members."""
 CHECKPOINT_ENTRIES = 20_000
 """The same for logs of small entries, which a restart has to apply again one by one."""
-CALM_TICKS = 10
+IDLE_TICKS = 10
 """Ticks from one check of a group to the next. If nothing was applied in between, the group is calm, and is saved."""
-CALM_BYTES = 256 * 1024
+IDLE_BYTES = 256 * 1024
 """A calm group is saved only if this much is unsaved: a restart applies less in no time."""
 TRIMS_MAX = 512
 """Rows that one group trims in one turn: with many at once, the turn would take long."""
@@ -40,10 +40,10 @@ ASK_AGAIN_MS = 100
 
 
 @dataclass(slots=True)
-class Barrier:
+class ReadBarrier:
     """Someone waits until this replica is current."""
 
-    ticket: int
+    request_id: int
     submitted: int  # number of own commands that must be applied first
     first_token: int = 0  # token of its first read; an answer to this or a later read will do
     token: int = 0  # token of the read under way, 0: none
@@ -80,7 +80,7 @@ class Group:
         self.stream = stream
         self.origins = Origins()
         self.intake = Intake()
-        self.trail = Trail()
+        self.rolling_hash = RollingHash()
         self.throttle = CatchUpThrottle(raft)
         self.applied = 0
         self.applied_term = 0
@@ -98,7 +98,7 @@ class Group:
         self.resend_mark = 0  # seq of the oldest batch when the host last looked for overdue ones
         self._ready_term = 0  # the term in which this node leads and has applied an entry of its own
         self._put_off: list[Entry] = []  # committed entries that the next turn applies
-        self._barriers: list[Barrier] = []
+        self._barriers: list[ReadBarrier] = []
         self._next_token = 1
         self._refused: dict[int, int] = {}  # node -> bytes of its batch that the log did not take
         self._asked_again_ms = 0
@@ -126,7 +126,9 @@ class Group:
         view = self._store.view(self.id)
         meta = view.snapshot_meta()
         self.machine.version = version.to_follow(self.id, meta.machine_version, self._newest)
-        saved.restore(list(self._store.rows(self.id)), meta.index, self.origins, self.trail, self.machine)
+        saved.restore(
+            list(self._store.rows(self.id)), meta.index, self.origins, self.rolling_hash, self.machine
+        )
         self.applied, self.applied_term, self.last_ts = meta.index, meta.term, meta.ts
         self._checkpoint = self._forgettable = meta
         live = self.machine.live()
@@ -141,34 +143,34 @@ class Group:
         """Take part in the next turn, because there may be something to do."""
         self._touched[self.id] = self
 
-    def submit(self, parts: tuple[bytes, ...], *, is_patient: bool = False) -> None:
+    def submit(self, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:
         """Submit one command for this group, on this node's stream.
 
         Args:
-            is_patient: nobody waits for the command. It goes with the next one that somebody waits for, or after a
+            is_deferred: nobody waits for the command. It goes with the next one that somebody waits for, or after a
                 tick.
         """
-        self.stream.submit(parts, is_patient=is_patient)
+        self.stream.submit(parts, is_deferred=is_deferred)
         if self.stream.can_form:
             self.touch()
 
-    def barrier(self, ticket: int) -> None:
-        """Put the ticket into `Outcome.passed` once this replica is current (Raft dissertation 6.4)."""
+    def barrier(self, request_id: int) -> None:
+        """Put the ticket into `GroupOutput.passed` once this replica is current (Raft dissertation 6.4)."""
         # What was gathered becomes an entry behind all that is committed now. Once that entry is applied, so is the
         # rest, and nobody needs to ask how far it goes.
         index = self.applied if self.stream.has_gathered else 0
-        self._barriers.append(Barrier(ticket, self.stream.submitted, index=index))
+        self._barriers.append(ReadBarrier(request_id, self.stream.submitted, index=index))
         self.stream.hurry()
         self.touch()
 
-    def receive_batch(self, node: int, data: bytes, outcome: Outcome) -> None:
+    def receive_batch(self, node: int, data: bytes, outcome: GroupOutput) -> None:
         """Propose a batch of another node's stream if it is the next one. If one is missing, tell the node which."""
         sender, epoch, seq = HEADER.unpack_from(data)
         if sender == node and self.leads:
             self._take_batch(node, epoch, seq, data, outcome)
             self.touch()
 
-    def _take_batch(self, node: int, epoch: int, seq: int, data: bytes, outcome: Outcome) -> None:
+    def _take_batch(self, node: int, epoch: int, seq: int, data: bytes, outcome: GroupOutput) -> None:
         if self.intake.accepts(node, epoch, seq):
             index = self.raft.propose(EntryKind.BATCH, [data])
             if index is None:
@@ -184,17 +186,17 @@ class Group:
         if epoch > known or seq > expected:
             outcome.expects.append((node, Expect(self.id, self.raft.term, known, expected)))
 
-    def _ask_again(self, now_ms: int, outcome: Outcome) -> None:
+    def _ask_again(self, now_ms: int, outcome: GroupOutput) -> None:
         """Ask for refused batches once the log has room for them. Otherwise they would wait until they are overdue."""
         if not self.leads:
             self._refused.clear()
         elif now_ms - self._asked_again_ms >= ASK_AGAIN_MS:
-            wanted = [node for node, size in self._refused.items() if self.raft.has_room(size)]
+            wanted = [node for node, size in self._refused.items() if self.raft.has_capacity(size)]
             if wanted:
                 self._asked_again_ms = now_ms
                 outcome.expects.extend((node, self.expect_of(node)) for node in wanted)
 
-    def receive_expect(self, leader: int, expect: Expect, now_ms: int, outcome: Outcome) -> None:
+    def receive_expect(self, leader: int, expect: Expect, now_ms: int, outcome: GroupOutput) -> None:
         """The leader is ready for this node's stream from a seq on: send all batches that are not applied."""
         stream = self.stream
         said = (leader, expect.term, expect.epoch, expect.seq)
@@ -206,14 +208,14 @@ class Group:
             self._expected = said
             self.resend(expect.seq if expect.epoch == stream.epoch else 1, now_ms, outcome)
 
-    def resend(self, seq: int, now_ms: int, outcome: Outcome) -> None:
+    def resend(self, seq: int, now_ms: int, outcome: GroupOutput) -> None:
         """Send the stream's batches from seq on again, to the leader that asked for the stream last."""
         self.stream.resent_at_ms = now_ms
         for batch in self.stream.from_seq(seq):
             self._send_batch(batch.seq, batch.data, outcome)
         self.touch()
 
-    def _send_batch(self, seq: int, data: bytes, outcome: Outcome) -> None:
+    def _send_batch(self, seq: int, data: bytes, outcome: GroupOutput) -> None:
         if self.stream.leader != self.node:
             outcome.batches.append((self.stream.leader, Batch(self.id, data)))
         elif self.leads:
@@ -249,7 +251,7 @@ class Group:
         raft = self.raft
         raft.tick()
         messages = raft.take_messages()
-        if raft.ticks % CALM_TICKS == self.id % CALM_TICKS:
+        if raft.ticks % IDLE_TICKS == self.id % IDLE_TICKS:
             self._check_calm()
         if self.stream.has_gathered:
             self.stream.hurry()
@@ -260,7 +262,7 @@ class Group:
 
     # -- a turn ----------------------------------------------------------------------------------------
 
-    def collect(self, turn: int, now_ms: int, outcome: Outcome) -> None:
+    def collect(self, turn: int, now_ms: int, outcome: GroupOutput) -> None:
         """Do this group's share of a turn, with at most one Ready."""
         if self._put_off:
             self._apply(self._put_off, outcome)
@@ -279,13 +281,13 @@ class Group:
             self._pass_barriers(outcome)
         if self._refused:
             self._ask_again(now_ms, outcome)
-        self.latencies.look(now_ms)
+        self.latencies.observe(now_ms)
         self._housekeeping(outcome)
         self.raft.is_lazy = not (stream.pending or self._barriers or self.machine.serves())
         if self.raft.has_ready():
             self.touch()
 
-    def _carry_out(self, ready: Ready, outcome: Outcome) -> None:
+    def _carry_out(self, ready: Ready, outcome: GroupOutput) -> None:
         outcome.ready_number = ready.number
         outcome.messages = ready.messages
         outcome.messages_after_persist = ready.messages_after_persist
@@ -317,12 +319,12 @@ class Group:
             self.raft.is_leader or any(entry.kind == EntryKind.MEMBERSHIP for entry in committed)
         )
 
-    def _write(self, outcome: Outcome) -> GroupWrite:
+    def _write(self, outcome: GroupOutput) -> GroupWrite:
         if outcome.write is None:
             outcome.write = GroupWrite(self.id)
         return outcome.write
 
-    def _apply(self, entries: list[Entry], outcome: Outcome) -> None:
+    def _apply(self, entries: list[Entry], outcome: GroupOutput) -> None:
         for entry in entries:
             assert entry.index == self.applied + 1
             self.applied, self.applied_term = entry.index, entry.term
@@ -330,7 +332,7 @@ class Group:
             self._bytes_since += len(entry.data)
             self._unsaved_bytes += len(entry.data)
             self._entries_since += 1
-            self.trail.add(entry)
+            self.rolling_hash.add(entry)
             if entry.kind == EntryKind.BATCH:
                 self._apply_batch(entry, outcome)
             elif entry.kind == EntryKind.MEMBERSHIP:
@@ -338,7 +340,7 @@ class Group:
             elif entry.kind == EntryKind.ORIGIN_GONE:
                 self._apply_gone(entry, outcome)
             elif entry.kind == EntryKind.COMPARE:
-                outcome.sums.append(answer(self.id, entry, self.trail, self.machine))
+                outcome.checksums.append(compute_report(self.id, entry, self.rolling_hash, self.machine))
             elif entry.kind == EntryKind.VERSION:
                 self.machine.version = version.to_follow(self.id, version.decode(entry.data), self._newest)
             if self._ready_term != entry.term and entry.term == self.raft.term and self.raft.is_leader:
@@ -346,48 +348,48 @@ class Group:
         self.raft.time.last_ts = max(self.raft.time.last_ts, self.last_ts)
         self.raft.on_applied(self.applied)
 
-    def _apply_batch(self, entry: Entry, outcome: Outcome) -> None:
+    def _apply_batch(self, entry: Entry, outcome: GroupOutput) -> None:
         node, epoch, seq = HEADER.unpack_from(entry.data)
         if not self.origins.accepts(node, epoch, seq):
             return
         meta = Meta(entry.index, self.last_ts, node)
         known, expected = self.origins.get(node)
         if known != epoch and expected:
-            self.tell_sessions(self.machine.origin_gone(meta), outcome)
+            self.publish_effects(self.machine.origin_gone(meta), outcome)
         self.origins.advance(node, epoch, seq)
         effects = self.machine.apply(meta, entry.data, HEADER.size)
         if node == self.node and epoch == self.stream.epoch:
             self.stream.accept_applied(seq)
-            if self.raft.in_doubt:
-                doubt.end(self.raft)
+            if self.raft.recovering:
+                doubt.finish(self.raft)
             if self.stream.can_form or self._barriers:
                 self.touch()
-        self.tell_sessions(effects, outcome)
+        self.publish_effects(effects, outcome)
 
-    def _apply_gone(self, entry: Entry, outcome: Outcome) -> None:
+    def _apply_gone(self, entry: Entry, outcome: GroupOutput) -> None:
         node, epoch = GONE.unpack(entry.data)
         if not self.origins.end(node, epoch):
             return
         self._refused.pop(node, None)
         effects = self.machine.origin_gone(Meta(entry.index, self.last_ts, node))
         if node != self.node:
-            self.tell_sessions(effects, outcome)
+            self.publish_effects(effects, outcome)
         elif epoch == self.stream.epoch:
             self._reset(outcome)
 
-    def tell_sessions(self, effects: list[Any], outcome: Outcome) -> None:
+    def publish_effects(self, effects: list[Any], outcome: GroupOutput) -> None:
         """Keep effects from this epoch's first batch on. Earlier ones are of a replay, and their sessions are gone."""
         if effects and self.origins.get(self.node)[0] == self.stream.epoch:
             outcome.effects.extend(effects)
 
-    def _reset(self, outcome: Outcome) -> None:
+    def _reset(self, outcome: GroupOutput) -> None:
         self.stream.restart()
         self.submit(())  # an empty batch begins the new epoch without waiting for a client
         self._barriers.clear()
         outcome.effects.clear()
         outcome.reset = True
 
-    def _begin_leading(self, outcome: Outcome) -> None:
+    def _begin_leading(self, outcome: GroupOutput) -> None:
         self._ready_term = self.raft.term
         members = self.raft.configuration.voters + self.raft.configuration.learners
         self.intake.begin(self.origins, members)
@@ -414,12 +416,12 @@ class Group:
             barrier.token, barrier.asked_at_ms = token, now_ms
             barrier.first_token = barrier.first_token or token
 
-    def _pass_barriers(self, outcome: Outcome) -> None:
-        waiting: list[Barrier] = []
+    def _pass_barriers(self, outcome: GroupOutput) -> None:
+        waiting: list[ReadBarrier] = []
         for barrier in self._barriers:
             is_shown = barrier.submitted <= self.stream.applied
             if barrier.index and barrier.index <= self.applied and is_shown:
-                outcome.passed.append(barrier.ticket)
+                outcome.passed.append(barrier.request_id)
             else:
                 waiting.append(barrier)
         self._barriers = waiting
@@ -429,12 +431,12 @@ class Group:
     def _check_calm(self) -> None:
         """Have a calm group saved: then a restart has nothing to apply."""
         self.raft.time.now()
-        self._is_calm = self.applied == self._applied_before and self._unsaved_bytes >= CALM_BYTES
+        self._is_calm = self.applied == self._applied_before and self._unsaved_bytes >= IDLE_BYTES
         if self._is_calm:
             self.touch()
         self._applied_before = self.applied
 
-    def _housekeeping(self, outcome: Outcome) -> None:
+    def _housekeeping(self, outcome: GroupOutput) -> None:
         if self.held or self.busy or self.installing:
             return
         if self._bytes_since >= CHECKPOINT_BYTES or self._entries_since >= CHECKPOINT_ENTRIES:
@@ -450,20 +452,20 @@ class Group:
             if self._trims:
                 self.touch()
 
-    def _save(self, outcome: Outcome) -> None:
+    def _save(self, outcome: GroupOutput) -> None:
         """Save the state as it is now."""
         self._checkpoint = SnapshotMeta(
             self.applied, self.applied_term, self.last_ts, self.raft.configuration, self.machine.version
         )
         write = self._write(outcome)
         write.checkpoint = self._checkpoint
-        write.checkpoint_rows = saved.changed_rows(self.origins, self.trail, self.machine)
+        write.checkpoint_rows = saved.changed_rows(self.origins, self.rolling_hash, self.machine)
         write.hard_state = self.raft.hard_state
         self.busy = True
         self._is_calm = False
         self._unsaved_bytes = 0
 
-    def _forget(self, outcome: Outcome) -> None:
+    def _forget(self, outcome: GroupOutput) -> None:
         """Let the log begin after the checkpoint before this one. Checkpoints of a calm group do not count."""
         previous, self._forgettable = self._forgettable, self._checkpoint
         write = self._write(outcome)
@@ -484,7 +486,7 @@ class Group:
         gone.update(index for index in self.machine.take_dead() if index <= compact_to)
         self._trims = sorted(gone.union(self._trims))
 
-    def forget_soon(self) -> None:
+    def checkpoint_soon(self) -> None:
         """Save the state soon, and let the log begin later, because an entry in it cannot be read any more."""
         self._entries_since = CHECKPOINT_ENTRIES
         self.touch()
@@ -492,14 +494,14 @@ class Group:
     def compact_soon(self) -> None:
         """Take a step towards a log without applied entries, because a disk is nearly full. It takes two steps."""
         if self.applied >= self.raft.log.first_index:
-            self.forget_soon()
+            self.checkpoint_soon()
 
     def saved(self) -> None:
         """The checkpoint is durable."""
         self.busy = False
         self.touch()
 
-    def installed(self, outcome: Outcome) -> None:
+    def installed(self, outcome: GroupOutput) -> None:
         """The store holds another member's state, durably: load it."""
         self.staged, self.installing = [], False
         self.installs += 1

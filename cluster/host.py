@@ -10,26 +10,26 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from cluster.availability import Availability
-from cluster.balance import Balance
+from cluster.balance import LeaderBalancer
 from cluster.clock import Clock, LogTime
-from cluster.connectivity import Connectivity
-from cluster.edge import Edge
-from cluster.endings import Endings
-from cluster.envelope import Batch, Envelope, Expect, Health, Report, Taker
+from cluster.connectivity import FailureDetector
+from cluster.edge import PeerValidator
+from cluster.endings import SessionExpiry
+from cluster.envelope import Batch, Envelope, Expect, Handler, Health, HealthReport
 from cluster.group import Group
 from cluster.leases import Leases
 from cluster.machine import StateMachine
-from cluster.memory import MemoryGroup, MemoryLink
+from cluster.memory import TransientGroup, TransientLink
 from cluster.origin import EPOCH_SHIFT, OriginStream
 from cluster.peer import Peer
 from cluster.ports import AnyGroup, DamagedRow, LogStore, Stream
 from cluster.raft.core import Raft, RaftOptions
 from cluster.raft.rpc import HeartbeatReply, RaftMessage
-from cluster.replicas.comparison import Comparison
-from cluster.replicas.mending import Mending
-from cluster.replicas.transfers import Transfers
-from cluster.turn import Outcome, Turn
-from cluster.types import METADATA_GROUP, memory_of, owner_of
+from cluster.replicas.comparison import ConsistencyCheck
+from cluster.replicas.mending import EntryRepair
+from cluster.replicas.transfers import SnapshotTransfers
+from cluster.turn import GroupOutput, Turn
+from cluster.types import METADATA_GROUP, owner_of, transient_group_of
 from cluster.upgrade import Upgrade
 from cluster.version import FIRST
 
@@ -37,7 +37,7 @@ RESEND_MS = 1_000
 """If the oldest batch of a stream makes no progress for this long, the stream is sent again."""
 PAUSE_MS_MAX = 1_000
 """If turns and ticks are further apart, this node stood still. Then the silence of others proves nothing."""
-TICK_DUTIES = 10
+TICK_TASKS = 10
 """Ticks from one round of the host's less urgent duties to the next."""
 
 
@@ -100,43 +100,47 @@ class Host:
         self._touched_next: dict[int, Group] = {}  # these take part in the next turn, not in this one
         others = [node for node in options.nodes if node != options.node]
         self.peers = {node: Peer(mark=options.marks.get(node, 0), heard_ms=now_ms) for node in others}
-        self.links: dict[int, MemoryLink] = {}
-        self._dirty_links: dict[int, MemoryLink] = {}
+        self.links: dict[int, TransientLink] = {}
+        self._dirty_links: dict[int, TransientLink] = {}
         self._store = store
         self._turn = Turn(0)
         self._durable = self._written = 0
         self._waiting: deque[_Waiting] = deque()
-        self.connectivity = Connectivity(self.node, self.peers, options.silent_ms_max)
+        self.failure_detector = FailureDetector(self.node, self.peers, options.silent_ms_max)
         self.shortage = Health(0)  # set from outside: what this node is low on
         self.has_stalled = False  # it stood still for so long that it may count as dead; cleared from outside
-        self.balance = Balance(self.node, self.groups, self.peers, self.connectivity)
-        self.comparison = Comparison(self.node, self.groups, self.peers, self.clock, self._envelope)
+        self.balancer = LeaderBalancer(self.node, self.groups, self.peers, self.failure_detector)
+        self.consistency_check = ConsistencyCheck(
+            self.node, self.groups, self.peers, self.clock, self._envelope
+        )
         self.upgrade = Upgrade(options.version, self.groups, self.peers)
-        self._endings = Endings(self.groups, self.peers, self.links, self.connectivity)
+        self._endings = SessionExpiry(self.groups, self.peers, self.links, self.failure_detector)
         shared: Any = {"envelope": self._envelope, "dispatch": self._dispatch}
-        self.mending = Mending(self.node, self.groups, self.peers, store, self.clock, **shared)
-        shared["entry"] = self.mending.entry
-        self._transfers = Transfers(self.node, self.groups, store, self.clock, **shared)
-        self._takers: dict[type, Taker] = {Report: self._receive_report}
-        for part in (self.comparison, self.mending, self._transfers):
-            self._takers.update(part.takers())
+        self.repair = EntryRepair(self.node, self.groups, self.peers, store, self.clock, **shared)
+        shared["entry"] = self.repair.entry
+        self._transfers = SnapshotTransfers(self.node, self.groups, store, self.clock, **shared)
+        self._takers: dict[type, Handler] = {HealthReport: self._receive_report}
+        for part in (self.consistency_check, self.repair, self._transfers):
+            self._takers.update(part.handlers())
         self._later: dict[int, list[tuple[int, RaftMessage]]] = {}  # heartbeat replies that can wait, by peer
         self._answered: dict[tuple[int, int], int] = {}  # (group, leader) -> last token
         self._ticks = 0
         self._pause_ms_max = min(PAUSE_MS_MAX, options.silent_ms_max // 2)
         epoch = options.boot << EPOCH_SHIFT
         time = LogTime(self.clock, now_ms)
-        self.memory = MemoryGroup(machines[memory_of(options.node)], options.node, epoch, time)
+        self.transient = TransientGroup(machines[transient_group_of(options.node)], options.node, epoch, time)
         for node in self.peers:
-            group = memory_of(node)
-            self.links[group] = MemoryLink(OriginStream(options.node, group, epoch), self._dirty_links)
+            group = transient_group_of(node)
+            self.links[group] = TransientLink(OriginStream(options.node, group, epoch), self._dirty_links)
         for gid in sorted(machines):
-            if gid != self.memory.id:
+            if gid != self.transient.id:
                 self._open_group(gid, machines[gid], epoch, draw)
-        self.all.update({**self.groups, **self.links, self.memory.id: self.memory})
-        self._edge = Edge(options.nodes, self.groups, self.memory, self.links, options.version)
-        self.leases = Leases(options.nodes, self.groups, self.connectivity)
-        self.availability = Availability(options.nodes, self.groups, self.connectivity, self.leases, now_ms)
+        self.all.update({**self.groups, **self.links, self.transient.id: self.transient})
+        self._edge = PeerValidator(options.nodes, self.groups, self.transient, self.links, options.version)
+        self.leases = Leases(options.nodes, self.groups, self.failure_detector)
+        self.availability = Availability(
+            options.nodes, self.groups, self.failure_detector, self.leases, now_ms
+        )
         self._turn = Turn(1)
 
     def _open_group(
@@ -157,9 +161,9 @@ class Host:
 
     # -- inputs ----------------------------------------------------------------------------------------
 
-    def submit(self, group: int, parts: tuple[bytes, ...], *, is_patient: bool = False) -> None:
+    def submit(self, group: int, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:
         """Submit one command, in pieces, on this node's stream into any group; see `Group.submit`."""
-        self.all[group].submit(parts, is_patient=is_patient)
+        self.all[group].submit(parts, is_deferred=is_deferred)
 
     def stream(self, group: int) -> Stream:
         """This node's stream into any group, for reading."""
@@ -167,20 +171,20 @@ class Host:
 
     def log_time(self, group: int) -> int:
         """The present time in the log of a group. The group's queues go by this time."""
-        return (self.memory.time if group == self.memory.id else self.groups[group].raft.time).now()
+        return (self.transient.time if group == self.transient.id else self.groups[group].raft.time).now()
 
-    def barrier(self, group: int, ticket: int) -> None:
+    def barrier(self, group: int, request_id: int) -> None:
         """Put the ticket into `Turn.passed` once this replica of the group is current."""
-        self.groups[group].barrier(ticket)
+        self.groups[group].barrier(request_id)
 
     def entry_data(self, group: int, index: int) -> bytes:
         """Data of a live entry. Raises KeyError if it is gone, Awaited if another member is asked for it."""
-        if group == self.memory.id:
-            return self.memory.entries[index]
+        if group == self.transient.id:
+            return self.transient.entries[index]
         try:
             return self._store.data(group, index)
         except (KeyError, DamagedRow):
-            return self.mending.entry(group, index).data
+            return self.repair.entry(group, index).data
 
     def entry_time(self, group: int, index: int) -> int:
         """When a live entry was made, by the time of its log. 0: it cannot be read here, or it is in a memory group."""
@@ -199,7 +203,7 @@ class Host:
             self._send(group, group.tick())
             if group.stream.pending and group.raft.leader:
                 self._resend_overdue(group)
-        self.memory.hurry()
+        self.transient.hurry()
         # Replies that wait leave together with the heartbeats. So in a calm cluster one envelope has both.
         if self._ticks % self.options.heartbeat_ticks == 0:
             for node in list(self._later):
@@ -208,21 +212,21 @@ class Host:
         for link in self.links.values():
             if link.overdue(now_ms):
                 self._send_batches(link, link.resend(now_ms))
-        self.mending.tick()
+        self.repair.tick()
         self.upgrade.tick()
-        if self._ticks % TICK_DUTIES == 0:
+        if self._ticks % TICK_TASKS == 0:
             self._end_what_is_gone()
-            self.balance.avoid_broken_links(self.now_ms)
-            self.balance.hand_back(self.now_ms)
+            self.balancer.avoid_broken_links(self.now_ms)
+            self.balancer.rebalance(self.now_ms)
             self._transfers.drop_stalled()
-            self.comparison.tick()
+            self.consistency_check.tick()
 
-    def ask_all_if_late(self, now_ms: int) -> bool:
+    def broadcast_if_stalled(self, now_ms: int) -> bool:
         """Make sure that no commit waits for a slow member. Returns whether to call this again in some milliseconds."""
         self.set_clock(now_ms)
         is_waiting = False
         for group in self.groups.values():
-            if group.raft.ask_all_if_late():
+            if group.raft.broadcast_if_stalled():
                 is_waiting = True
                 if group.raft.has_ready():
                     group.touch()
@@ -239,7 +243,7 @@ class Host:
 
     def _resume(self, pause_ms: int) -> None:
         """This node stood still. That is no silence of the others, but they may have taken it for dead."""
-        connectivity = self.connectivity
+        connectivity = self.failure_detector
         if self.peers and pause_ms > connectivity.grace_ms - 2 * connectivity.report_ms:
             self.has_stalled = True
         self.availability.resume(self.now_ms)
@@ -251,7 +255,7 @@ class Host:
 
     def _check_links(self) -> None:
         """Judge the links again, act on what follows from them, and tell the peers."""
-        connectivity, now_ms = self.connectivity, self.now_ms
+        connectivity, now_ms = self.failure_detector, self.now_ms
         connectivity.update(now_ms)
         self.leases.update()
         connectivity.health = self._health()
@@ -267,17 +271,17 @@ class Host:
     def _health(self) -> Health:
         health = self.shortage
         is_stuck = self.leases.lapsed and self._store.is_full
-        if is_stuck or any(group.raft.in_doubt for group in self.groups.values()):
+        if is_stuck or any(group.raft.recovering for group in self.groups.values()):
             health |= Health.RECOVERING
         return health if self.leases.lapsed else health | Health.LEASED
 
-    def _receive_report(self, node: int, report: Report) -> None:
+    def _receive_report(self, node: int, report: HealthReport) -> None:
         known = self.peers[node].report
-        self.connectivity.receive(node, report, self.now_ms)
+        self.failure_detector.receive(node, report, self.now_ms)
         if known is None or known.contacts != report.contacts:
             self._end_what_is_gone()  # this peer may have been the last one to vouch for a dead node
 
-    def _send_batches(self, link: MemoryLink, batches: list[Batch]) -> None:
+    def _send_batches(self, link: TransientLink, batches: list[Batch]) -> None:
         if batches:
             self._envelope(link.via).batches += batches
 
@@ -289,7 +293,7 @@ class Host:
         # Its Expect may be lost; a leader that is not ready ignores the batches.
         stream.leader = group.raft.leader
         if group.resend_mark == oldest:
-            outcome = Outcome()
+            outcome = GroupOutput()
             group.resend(oldest, self.now_ms, outcome)
             self._dispatch(group, outcome)
         group.resend_mark = oldest
@@ -303,7 +307,7 @@ class Host:
             return
         peer.up, peer.ended, peer.version = True, False, version
         peer.heard_ms = peer.since_ms = peer.contact_ms = self.now_ms
-        self.connectivity.forget_reported(node)
+        self.failure_detector.reset_reported(node)
         self._check_links()
         for group in self.groups.values():
             if group.leads:
@@ -323,7 +327,7 @@ class Host:
             self._end_what_is_gone()
 
     def _end_what_is_gone(self) -> None:
-        self._turn.endings += self._endings.end_origins(self.now_ms)
+        self._turn.expired_sessions += self._endings.end_origins(self.now_ms)
         lost, unreachable = self._endings.give_up_links(self.now_ms)
         self._turn.lost += lost
         self._turn.unreachable += unreachable
@@ -335,21 +339,21 @@ class Host:
             return
         peer.boot, peer.ended, peer.version = boot, False, 0
         peer.report, peer.clock_ms = None, 0
-        self._follow_owner(self.links[memory_of(node)], boot)
+        self._follow_owner(self.links[transient_group_of(node)], boot)
         self._transfers.drop_peer(node)
         self._later.pop(node, None)
 
-    def _follow_owner(self, link: MemoryLink, boot: int) -> None:
+    def _follow_owner(self, link: TransientLink, boot: int) -> None:
         if link.follow(boot):
             self._turn.lost.append(link.id)
 
     def receive(self, envelope: Envelope) -> None:
-        """An envelope of a peer arrived. Raises Senseless if it says what no sound peer can say."""
+        """An envelope of a peer arrived. Raises PeerProtocolError if it says what no sound peer can say."""
         node, edge = envelope.sender, self._edge
         peer = self.peers.get(node)
         if peer is None or envelope.boot < peer.boot or envelope.to_boot not in (0, self.options.boot):
             return
-        edge.process(envelope)
+        edge.check_process(envelope)
         self._meet(node, envelope.boot)
         peer.heard_ms = self.now_ms
         peer.mark = max(peer.mark, envelope.mark)
@@ -357,26 +361,28 @@ class Host:
             peer.contact_ms = self.now_ms  # an older release echoes nothing, so to hear it must be enough
         if envelope.clock_ms:
             peer.clock_ms = envelope.clock_ms
-            self.clock.hear(node, envelope.clock_ms)
+            self.clock.observe(node, envelope.clock_ms)
         for gid, message in envelope.messages:
-            group = edge.message(gid, message)
+            group = edge.check_message(gid, message)
             self._send(group, group.step(message))
         for batch in envelope.batches:
-            edge.batch(node, envelope.boot, batch)
-            if batch.group == self.memory.id:
-                self._emit(batch.group, self.memory.receive_batch(node, batch, self.memory.time.stamp()))
+            edge.check_batch(node, envelope.boot, batch)
+            if batch.group == self.transient.id:
+                self._emit(
+                    batch.group, self.transient.receive_batch(node, batch, self.transient.time.stamp())
+                )
             elif batch.group in self.links:
                 self._relay_batch(batch)
             else:
                 group = self.groups[batch.group]
-                outcome = Outcome()
+                outcome = GroupOutput()
                 group.receive_batch(node, batch.data, outcome)
                 self._dispatch(group, outcome)
         for expect in envelope.expects:
-            edge.expect(node, expect)
+            edge.check_expect(node, expect)
             self._receive_expect(node, expect)
         for said in envelope.rare:
-            edge.rare(said)
+            edge.check_rare(said)
             self._takers[said.__class__](node, said)
 
     def _relay_batch(self, batch: Batch) -> None:
@@ -394,7 +400,7 @@ class Host:
                 self._emit(link.id, link.receive_expect(expect, self.now_ms))
             return
         group = self.groups[expect.group]
-        outcome = Outcome()
+        outcome = GroupOutput()
         group.receive_expect(node, expect, self.now_ms, outcome)
         self._dispatch(group, outcome)
 
@@ -406,7 +412,7 @@ class Host:
     def _finish(self, waiting: _Waiting) -> None:
         group = waiting.group
         if waiting.install:
-            outcome = Outcome()
+            outcome = GroupOutput()
             group.installed(outcome)
             self._dispatch(group, outcome)
         if waiting.ready_number:
@@ -437,7 +443,7 @@ class Host:
             self.active.update(self._touched)
             self._touched.clear()
             for group in touched:
-                outcome = Outcome()
+                outcome = GroupOutput()
                 group.collect(turn.number, self.now_ms, outcome)
                 self._dispatch(group, outcome)
         if METADATA_GROUP in self.active:
@@ -445,10 +451,10 @@ class Host:
             origins = self.groups[METADATA_GROUP].origins
             for link in self.links.values():
                 self._follow_owner(link, origins.get(link.owner)[0] >> EPOCH_SHIFT)
-        if self.memory.dirty:
-            self.active[self.memory.id] = self.memory
-            effects, expects = self.memory.collect(self.memory.time.stamp())
-            self._emit(self.memory.id, effects)
+        if self.transient.dirty:
+            self.active[self.transient.id] = self.transient
+            effects, expects = self.transient.collect(self.transient.time.stamp())
+            self._emit(self.transient.id, effects)
             for node, expect in expects:
                 self._envelope(node).expects.append(expect)
         for link in self._dirty_links.values():
@@ -467,13 +473,13 @@ class Host:
                 envelope.mark, envelope.clock_ms = mark, now_ms
         if turn.writes:
             self._store.note(turn.writes)
-            self.mending.noted()
+            self.repair.noted()
             self._written = turn.number
             for write in turn.writes:
                 if write.compact_to is not None:
                     self.groups[write.group].raft.log_compacted()
-        if self.comparison.has_news:
-            self.comparison.report(turn)
+        if self.consistency_check.has_pending_work:
+            self.consistency_check.report(turn)
         self._turn = Turn(turn.number + 1)
         self.active.clear()
         self._touched.update(self._touched_next)
@@ -483,14 +489,16 @@ class Host:
 
     def has_work(self) -> bool:
         """Whether another `flush` would do something now."""
-        return bool(self._touched or self.memory.dirty or self._dirty_links)
+        return bool(self._touched or self.transient.dirty or self._dirty_links)
 
-    def has_news(self) -> bool:
+    def has_pending_work(self) -> bool:
         """Whether a `flush` would do or tell anything now. Often what came in changes nothing."""
         if self.has_work():
             return True
         turn = self._turn
-        told = turn.envelopes or turn.effects or turn.writes or turn.passed or turn.lost or turn.endings
+        told = (
+            turn.envelopes or turn.effects or turn.writes or turn.passed or turn.lost or turn.expired_sessions
+        )
         return bool(told or turn.unreachable) or self._transfers.is_sending
 
     def _release_idle(self) -> None:
@@ -498,7 +506,7 @@ class Host:
         while self._waiting and self._waiting[0].turn <= self._durable:
             self._finish(self._waiting.popleft())
 
-    def _dispatch(self, group: Group, outcome: Outcome) -> None:
+    def _dispatch(self, group: Group, outcome: GroupOutput) -> None:
         """Put a group's outcome where it belongs in the turn."""
         write = outcome.write
         if write is not None:
@@ -522,14 +530,14 @@ class Host:
             if node != self.node:
                 self._envelope(node).expects.append(expect)
             else:
-                again = Outcome()
+                again = GroupOutput()
                 group.receive_expect(self.node, expect, self.now_ms, again)
                 self._dispatch(group, again)
         self._emit(group.id, outcome.effects)
         if outcome.passed:
             self._turn.passed += self.leases.renew(group.id, outcome.passed)
-        for one in outcome.sums:
-            self.comparison.applied(group, one)
+        for one in outcome.checksums:
+            self.consistency_check.applied(group, one)
         if outcome.reset:
             self._turn.resets.append(group.id)
             self.leases.revoke(group.id)

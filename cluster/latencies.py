@@ -8,7 +8,7 @@ from cluster.origin import OriginStream
 from cluster.raft.core import Raft
 
 
-class Wait:
+class Stopwatch:
     """How long it takes until a count has reached a position.
 
     Attributes:
@@ -52,10 +52,10 @@ class Latencies:
         self._raft = raft
         self._stream = stream
         self._epoch = stream.epoch
-        self.answers = Wait()
-        self.commits = Wait()
+        self.answers = Stopwatch()
+        self.commits = Stopwatch()
 
-    def look(self, now_ms: int) -> None:
+    def observe(self, now_ms: int) -> None:
         """See what has begun or ended in this turn."""
         stream, answers = self._stream, self.answers
         if stream.epoch != self._epoch:  # its commands were lost, and it counts from 0 again

@@ -11,7 +11,7 @@ No confirm and no read depends on a lease.
 
 from collections.abc import Mapping
 
-from cluster.connectivity import Connectivity
+from cluster.connectivity import FailureDetector
 from cluster.group import Group
 
 
@@ -27,7 +27,7 @@ class Leases:
     """
 
     def __init__(
-        self, nodes: tuple[int, ...], groups: Mapping[int, Group], connectivity: Connectivity
+        self, nodes: tuple[int, ...], groups: Mapping[int, Group], connectivity: FailureDetector
     ) -> None:
         self._nodes = nodes
         self._groups = groups
@@ -56,7 +56,7 @@ class Leases:
         """Take the tickets of a group's barriers that have passed. Returns those that are not for leases."""
         if self.lapsed.get(group) in passed:
             del self.lapsed[group]
-        return [ticket for ticket in passed if ticket > 0]
+        return [request_id for request_id in passed if request_id > 0]
 
     def _follows_leader(self, group: Group) -> bool:
         raft = group.raft

@@ -13,7 +13,7 @@ from cluster.clock import LogTime
 from cluster.envelope import Batch, Expect
 from cluster.machine import Meta, RemoteReply, StateMachine
 from cluster.origin import BATCH_BYTES_MAX, HEADER, Origins, OriginStream, PendingBatch
-from cluster.types import memory_of, owner_of
+from cluster.types import owner_of, transient_group_of
 
 RESEND_MS = 1_000
 TURN_BYTES_MAX = 8 * 1024 * 1024
@@ -22,7 +22,7 @@ FORGET_ENTRIES = 4_096
 """Nobody saves this group. After this many entries, the machine's notes for a checkpoint are thrown away."""
 
 
-class MemoryGroup:
+class TransientGroup:
     """The memory group of this node.
 
     Commands of the node's own sessions cannot get lost on the way, so their batches need no numbers. Otherwise the
@@ -39,7 +39,7 @@ class MemoryGroup:
     leads = True
 
     def __init__(self, machine: StateMachine, node: int, epoch: int, time: LogTime) -> None:
-        self.id = memory_of(node)
+        self.id = transient_group_of(node)
         self.time = time
         self.node = node
         self.epoch = epoch
@@ -61,7 +61,7 @@ class MemoryGroup:
         self._bytes = 0
 
     @property
-    def stream(self) -> "MemoryGroup":
+    def stream(self) -> "TransientGroup":
         """This group itself: it counts this node's commands."""
         return self
 
@@ -70,8 +70,8 @@ class MemoryGroup:
         """Whether the next turn has commands to apply."""
         return self.dirty
 
-    def submit(self, parts: tuple[bytes, ...], *, is_patient: bool = False) -> None:
-        """Submit one command of this node. `is_patient` is as in `Group.submit`."""
+    def submit(self, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:
+        """Submit one command of this node. `is_deferred` is as in `Group.submit`."""
         size = 0
         for part in parts:
             size += len(part)
@@ -80,7 +80,7 @@ class MemoryGroup:
         self._parts += parts
         self._bytes += size
         self.submitted += 1
-        if not is_patient:
+        if not is_deferred:
             self.dirty = True
 
     def _close(self) -> None:
@@ -140,7 +140,7 @@ class MemoryGroup:
         self._fresh.append(self._index)
         return self.machine.apply(Meta(self._index, ts, node), data, offset)
 
-    def forget_dead(self) -> None:
+    def evict_dead(self) -> None:
         """Drop the data of entries that nobody needs. Called when the effects of a turn have been carried out."""
         live = self.machine.live()
         for index in (*self._fresh, *self.machine.take_dead()):
@@ -152,7 +152,7 @@ class MemoryGroup:
             self.machine.checkpoint(full=False)
 
 
-class MemoryLink:
+class TransientLink:
     """This node's stream into the memory group of another node.
 
     Attributes:
@@ -162,7 +162,7 @@ class MemoryLink:
 
     leads = False
 
-    def __init__(self, stream: OriginStream, dirty: "dict[int, MemoryLink]") -> None:
+    def __init__(self, stream: OriginStream, dirty: "dict[int, TransientLink]") -> None:
         """Args: dirty: of the host; the links that have something to do in the next turn."""
         self.id = stream.group
         self.owner = owner_of(stream.group)
@@ -180,7 +180,7 @@ class MemoryLink:
             self.stream.restart()
         return is_over
 
-    def submit(self, parts: tuple[bytes, ...], *, is_patient: bool = False) -> None:  # noqa: ARG002 - here no command is
+    def submit(self, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:  # noqa: ARG002 - here no command is
         """Submit one command for the owner."""
         self.stream.submit(parts)
         self._dirty[self.id] = self

@@ -24,7 +24,7 @@ _ROW = struct.Struct(">QQ")
 BATCH_BYTES_MAX = 256 * 1024
 """A batch closes before it exceeds this. One live message keeps the row of its whole batch, so rows must stay small.
 A single command may be larger, and then gets a batch of its own."""
-TURNS_UNDER_WAY_MAX = 3
+TURNS_IN_FLIGHT_MAX = 3
 """Turns with batches that are not applied yet. More turns at once would only make batches smaller."""
 BATCH_BESIDE_BYTES_MIN = 16 * 1024
 """While batches are under way, new commands wait for their end, unless there are this many bytes of them. A round of
@@ -93,19 +93,19 @@ class OriginStream:
         if not self._turns_under_way:
             return self._is_urgent
         is_worth_it = self._is_urgent and self._bytes >= BATCH_BESIDE_BYTES_MIN
-        return is_worth_it and self._turns_under_way < TURNS_UNDER_WAY_MAX
+        return is_worth_it and self._turns_under_way < TURNS_IN_FLIGHT_MAX
 
     def hurry(self) -> None:
         """Take patient commands in the next `form`, too: they have waited long enough, or somebody needs them now."""
         self._is_urgent = bool(self._ends)
 
-    def submit(self, parts: tuple[bytes, ...], *, is_patient: bool = False) -> None:
+    def submit(self, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:
         """Gather one command; it becomes part of a batch in a later `form`.
 
         Args:
-            is_patient: the command alone makes no batch. It goes with the batch of another command, or after `hurry`.
+            is_deferred: the command alone makes no batch. It goes with the batch of another command, or after `hurry`.
         """
-        if not is_patient:
+        if not is_deferred:
             self._is_urgent = True
         self._parts.extend(parts)
         size = 0

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from cluster.envelope import Report
+from cluster.envelope import HealthReport
 
 
 @dataclass(slots=True)
@@ -21,4 +21,4 @@ class Peer:
     version: int = 0  # the newest version that its program knows; 0: the program has not said so yet
     clock_ms: int = 0  # its own clock in its newest envelope
     contact_ms: int = 0  # it is known to have heard this node at this time or later
-    report: Report | None = None  # its newest one; None: there was none yet, or its release makes none
+    report: HealthReport | None = None  # its newest one; None: there was none yet, or its release makes none

@@ -34,7 +34,7 @@ class DamagedRow(Exception):
     index: int | None
 
 
-class Awaited(Exception):
+class RepairPending(Exception):
     """The row of the entry is damaged, and this node asks another member for the entry. Read it again later."""
 
 
@@ -172,5 +172,5 @@ class AnyGroup(Protocol):
     def leads(self) -> bool:
         """Whether this node answers for the group."""
 
-    def submit(self, parts: tuple[bytes, ...], *, is_patient: bool = False) -> None:
+    def submit(self, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:
         """Submit one command, in pieces, on this node's stream; see `Group.submit`."""

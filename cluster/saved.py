@@ -2,7 +2,7 @@
 
 from cluster.machine import Row, StateMachine
 from cluster.origin import Origins
-from cluster.sums import Trail
+from cluster.sums import RollingHash
 from cluster.types import SnapshotMeta
 
 ORIGIN_ROWS = b"o"
@@ -10,7 +10,7 @@ MACHINE_ROWS = b"m"
 TRAIL_ROW = b"t"
 
 
-def changed_rows(origins: Origins, trail: Trail, machine: StateMachine) -> list[Row]:
+def changed_rows(origins: Origins, trail: RollingHash, machine: StateMachine) -> list[Row]:
     """The rows that changed since the last call."""
     rows: list[Row] = [(ORIGIN_ROWS + k, v) for k, v in origins.rows(full=False)]
     rows.append((TRAIL_ROW, trail.row()))
@@ -19,7 +19,7 @@ def changed_rows(origins: Origins, trail: Trail, machine: StateMachine) -> list[
 
 
 def restore(
-    rows: list[tuple[bytes, bytes]], applied: int, origins: Origins, trail: Trail, machine: StateMachine
+    rows: list[tuple[bytes, bytes]], applied: int, origins: Origins, trail: RollingHash, machine: StateMachine
 ) -> None:
     """Restore streams, trail and machine from the rows that were saved at `applied`."""
     cut = len(ORIGIN_ROWS)
@@ -37,7 +37,7 @@ def is_state(rows: list[tuple[bytes, bytes]], meta: SnapshotMeta, machine: State
     blank = machine.blank()
     blank.version = meta.machine_version
     try:
-        restore(rows, meta.index, Origins(), Trail(), blank)
+        restore(rows, meta.index, Origins(), RollingHash(), blank)
     except Exception:  # noqa: BLE001 - senseless rows may raise anything
         return False
     return True

@@ -24,13 +24,13 @@ _TRAIL = struct.Struct(">Q")
 _THING = struct.Struct(">QI")
 
 
-class Question(NamedTuple):
+class ChecksumRequest(NamedTuple):
     """What an entry of kind COMPARE asks for.
 
     Args:
         start: where the part of the state begins; 0: with the first thing in it.
         size: how many things the part has at most.
-        trail_anew: every member begins its `Trail` anew here, because one of them does not know its trail.
+        trail_anew: every member begins its `RollingHash` anew here, because one of them does not know its trail.
     """
 
     start: int
@@ -42,17 +42,17 @@ class Question(NamedTuple):
         return _QUESTION.pack(*self)
 
     @classmethod
-    def decode(cls, data: bytes) -> "Question":
+    def decode(cls, data: bytes) -> "ChecksumRequest":
         """Read what `encode` made."""
         return cls(*_QUESTION.unpack(data))
 
 
-def is_question(data: bytes) -> bool:
+def is_checksum_request(data: bytes) -> bool:
     """Whether this can be the data of a COMPARE entry."""
-    return len(data) == _QUESTION.size and Question.decode(data).size <= SIZE_MAX
+    return len(data) == _QUESTION.size and ChecksumRequest.decode(data).size <= SIZE_MAX
 
 
-class Sum(NamedTuple):
+class ChecksumReport(NamedTuple):
     """The checksums that one member computed for a group as of the entry `index`.
 
     Args:
@@ -67,20 +67,20 @@ class Sum(NamedTuple):
     start: int
     size: int
     following: int
-    trail: int
+    rolling_hash: int
     state: bytes
 
     @property
-    def is_sound(self) -> bool:
-        """Whether `state` is of the form that `answer` gives it."""
+    def is_valid(self) -> bool:
+        """Whether `state` is of the form that `compute_report` gives it."""
         return len(self.state) % _THING.size == 0
 
-    def things(self) -> set[tuple[int, int]]:
+    def entities(self) -> set[tuple[int, int]]:
         """(uid, checksum) of each thing in `state`."""
         return set(_THING.iter_unpack(self.state))
 
 
-class Disagreement(NamedTuple):
+class Divergence(NamedTuple):
     """Replicas of a group that should be the same and are not.
 
     Args:
@@ -95,11 +95,11 @@ class Disagreement(NamedTuple):
     index: int  # type: ignore[assignment]  # the word of the log; tuple.index is not used
     sides: tuple[tuple[int, ...], ...]
     wrong: tuple[int, ...]
-    things: tuple[int, ...]
+    entities: tuple[int, ...]
     since_ms: int
 
 
-class Trail:
+class RollingHash:
     """A running checksum of all entries that a replica has applied. It is part of the saved state.
 
     Two logs may have different messages at the same place. The state machine may not notice, because it never sees
@@ -127,11 +127,11 @@ class Trail:
         self.value = _TRAIL.unpack(rows[0])[0] if rows else int(not applied)
 
 
-def answer(group: int, entry: Entry, trail: Trail, machine: StateMachine) -> Sum:
+def compute_report(group: int, entry: Entry, trail: RollingHash, machine: StateMachine) -> ChecksumReport:
     """Compute the checksums for a COMPARE entry. All entries up to this one are applied, and no later one."""
-    question = Question.decode(entry.data)
+    question = ChecksumRequest.decode(entry.data)
     if question.trail_anew:
         trail.value = 1
     sums, following = machine.checksums(question.start, question.size)
     state = b"".join([_THING.pack(*thing) for thing in sums.items()])
-    return Sum(group, entry.index, question.start, question.size, following, trail.value, state)
+    return ChecksumReport(group, entry.index, question.start, question.size, following, trail.value, state)

@@ -18,11 +18,11 @@ from typing import Any
 from cluster.envelope import Batch, Envelope, Expect
 from cluster.ports import GroupWrite
 from cluster.raft.rpc import RaftMessage
-from cluster.sums import Disagreement, Sum
+from cluster.sums import ChecksumReport, Divergence
 
 
 @dataclass(slots=True)
-class Outcome:
+class GroupOutput:
     """What one group wants written, sent and told in a turn."""
 
     write: GroupWrite | None = None
@@ -34,7 +34,7 @@ class Outcome:
     effects: list[Any] = field(default_factory=list)
     passed: list[int] = field(default_factory=list)  # tickets of barriers
     snapshots_wanted: list[int] = field(default_factory=list)
-    sums: list[Sum] = field(default_factory=list)
+    checksums: list[ChecksumReport] = field(default_factory=list)
     reset: bool = False
     goes_on: bool = False  # the group has more to do, once all this is carried out
 
@@ -54,8 +54,8 @@ class Turn:
         unreachable: memory groups of other nodes that may still have their queues. Commands for them were given up.
         outputs: what the sessions want done with the sockets of clients.
         endings: (group, node, reason) of each process that this node, as the group's leader, declared dead.
-        disagreements: replicas that turned out to differ.
-        begin_anew: why this node must give up its store and begin anew now. Empty: it need not.
+        divergences: replicas that turned out to differ.
+        resync: why this node must give up its store and begin anew now. Empty: it need not.
         more: there is more to do, and nothing to wait for.
     """
 
@@ -67,8 +67,8 @@ class Turn:
     resets: list[int] = field(default_factory=list)
     lost: list[int] = field(default_factory=list)
     unreachable: list[int] = field(default_factory=list)
-    endings: list[tuple[int, int, str]] = field(default_factory=list)
-    disagreements: list[Disagreement] = field(default_factory=list)
-    begin_anew: str = ""
+    expired_sessions: list[tuple[int, int, str]] = field(default_factory=list)
+    divergences: list[Divergence] = field(default_factory=list)
+    resync: str = ""
     outputs: list[Any] = field(default_factory=list)
     more: bool = False

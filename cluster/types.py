@@ -10,23 +10,23 @@ from typing import NamedTuple, NewType
 NodeId = NewType("NodeId", int)
 """A node of the cluster: 1, 2, 3 ... in the order of the sorted names. No id is used for another node later."""
 GroupId = NewType("GroupId", int)
-"""A Raft group: 0 is the metadata group, 1..N are shards. Ids from `MEMORY_GROUP` on are memory groups."""
+"""A Raft group: 0 is the metadata group, 1..N are shards. Ids from `TRANSIENT_GROUP` on are memory groups."""
 Term = NewType("Term", int)
 Index = NewType("Index", int)
 
 METADATA_GROUP = GroupId(0)
-MEMORY_GROUP = 1 << 16
-"""Groups from here on have no log, and only one member. See `memory_of`."""
+TRANSIENT_GROUP = 1 << 16
+"""Groups from here on have no log, and only one member. See `transient_group_of`."""
 
 
-def memory_of(node: int) -> GroupId:
+def transient_group_of(node: int) -> GroupId:
     """The group that lives in the memory of a node. It ends with the node's process."""
-    return GroupId(MEMORY_GROUP + node)
+    return GroupId(TRANSIENT_GROUP + node)
 
 
 def owner_of(group: int) -> int:
     """The node in whose memory a group lives; 0 for a replicated group."""
-    return max(0, group - MEMORY_GROUP)
+    return max(0, group - TRANSIENT_GROUP)
 
 
 class EntryKind(IntEnum):
@@ -64,13 +64,13 @@ class HardState(NamedTuple):
     Args:
         term, commit: see the paper.
         vote: node that got this replica's vote in the term; 0: none.
-        in_doubt: this replica may have forgotten votes, and entries that it acknowledged (cluster/raft/doubt.py).
+        recovering: this replica may have forgotten votes, and entries that it acknowledged (cluster/raft/doubt.py).
     """
 
     term: int
     vote: int
     commit: int
-    in_doubt: bool = False
+    recovering: bool = False
 
 
 @dataclass(slots=True, frozen=True)

@@ -48,7 +48,7 @@ def to_follow(group: int, number: int, newest: int) -> int:
     return max(number, FIRST)
 
 
-def objection(newest: int, reached: int) -> str:
+def incompatibility(newest: int, reached: int) -> str:
     """Why a node can take no part in a cluster; empty if it can.
 
     Args:

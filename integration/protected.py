@@ -7,7 +7,7 @@ from typing import Any
 import pika
 
 from integration.harness import HOST, Cluster, Node
-from node.tls.authority import Authority
+from node.tls.authority import CertificateAuthority
 
 ABOVE = 3000
 """A node's port for AMQP with TLS lies so far above that without."""
@@ -18,7 +18,7 @@ class ProtectedCluster(Cluster):
 
     def __init__(self, directory: Path) -> None:
         super().__init__(directory)
-        self.authority = Authority(directory / "certs")
+        self.authority = CertificateAuthority(directory / "certs")
         for node in self.nodes:
             certificate, key = self.authority.make(node.name, (HOST, "localhost"))
             lines = {"amqps": f"{HOST}:{node.amqp + ABOVE}", "https": f"{HOST}:{node.http + ABOVE}"}

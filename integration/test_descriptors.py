@@ -10,7 +10,7 @@ import pika
 import pytest
 
 from integration.harness import HOST, Cluster, wait_for
-from node.tls.authority import Authority
+from node.tls.authority import CertificateAuthority
 
 LIMIT = 256
 
@@ -23,7 +23,7 @@ def test_probes_store_and_clients_inside_go_on_in_a_crowd(tmp_path: Path) -> Non
         amqps, https, metrics = [
             probes.enter_context(socket.create_server((HOST, 0))).getsockname()[1] for _ in range(3)
         ]
-    certificate, key = Authority(tmp_path).make("n1", [HOST])
+    certificate, key = CertificateAuthority(tmp_path).make("n1", [HOST])
     settings = {"amqps": f"{HOST}:{amqps}", "https": f"{HOST}:{https}", "metrics": f"{HOST}:{metrics}"}
     settings |= {"tls_certificate_file": str(certificate), "tls_key_file": str(key)}
     with Cluster(tmp_path, 1, settings) as cluster, contextlib.ExitStack() as crowd:

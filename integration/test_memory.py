@@ -19,7 +19,7 @@ GROWTH_BYTES_MAX = 128 * MIB
 MESSAGE_BYTES = 16 * MIB
 ATTACKERS = 12
 READERS = 20
-PATIENCE_S = 40.0
+TIMEOUT_S = 40.0
 """Two looks at who does not go on, and the message itself, on a busy machine."""
 QUEUE = "memory"
 NEWS = "amq.fanout"
@@ -61,7 +61,7 @@ def _confirm_s(client: Raw, message: bytes) -> float:
 
 
 def _publisher(node: Node) -> Raw:
-    client = Raw(node, PATIENCE_S).open()
+    client = Raw(node, TIMEOUT_S).open()
     client.send(method(1, 50, 10, b"\0\0" + short(QUEUE) + b"\x02" + bytes(4)))  # queue.declare, durable
     client.wait(50, 11)
     client.send(method(1, 85, 10, b"\0"))  # confirm.select
@@ -83,7 +83,7 @@ def test_half_messages_leave_room_for_others(node: Node, stack: contextlib.ExitS
     before = private_bytes(node.pid)
     attackers = [stack.enter_context(_send_half(node)) for _ in range(ATTACKERS)]
     assert private_bytes(node.pid) - before < GROWTH_BYTES_MAX
-    assert wait_for(lambda: [alarm["name"] for alarm in node.status()["alarms"]] == ["memory"], PATIENCE_S)
+    assert wait_for(lambda: [alarm["name"] for alarm in node.status()["alarms"]] == ["memory"], TIMEOUT_S)
     took_s: list[float] = []
     waiting = threading.Thread(target=lambda: took_s.append(_confirm_s(large, _message(MESSAGE_BYTES))))
     waiting.start()
@@ -101,17 +101,17 @@ def test_half_messages_leave_room_for_others(node: Node, stack: contextlib.ExitS
 def test_memory_comes_back_when_clients_leave_amid_messages(node: Node) -> None:
     """Again and again, without the collector's help: the last leaves as much behind as the first."""
     _send_half(node).socket.close()
-    assert wait_for(lambda: node.metric("warren_unfinished_message_bytes") == 0, PATIENCE_S)
+    assert wait_for(lambda: node.metric("warren_unfinished_message_bytes") == 0, TIMEOUT_S)
     before = private_bytes(node.pid)
     for _ in range(30):
         _send_half(node).socket.close()
-    assert wait_for(lambda: node.metric("warren_unfinished_message_bytes") == 0, PATIENCE_S)
+    assert wait_for(lambda: node.metric("warren_unfinished_message_bytes") == 0, TIMEOUT_S)
     assert private_bytes(node.pid) - before < 3 * MESSAGE_BYTES
 
 
 def _listener(node: Node) -> Raw:
     """A client with an exclusive queue that hears all news."""
-    client = Raw(node, PATIENCE_S).open()
+    client = Raw(node, TIMEOUT_S).open()
     client.send(method(1, 50, 10, b"\0\0" + short("") + b"\x04" + bytes(4)))  # queue.declare, exclusive
     client.wait(50, 11)
     client.send(
@@ -133,7 +133,7 @@ def test_clients_that_do_not_read_are_cut_off(node: Node, stack: contextlib.Exit
     before = private_bytes(node.pid)
     news = method(1, 60, 40, b"\0\0" + short(NEWS) + short("") + b"\0")
     _confirm_s(publisher, _message(MESSAGE_BYTES, news))
-    worst, deadline = 0, time.monotonic() + PATIENCE_S
+    worst, deadline = 0, time.monotonic() + TIMEOUT_S
     while "is cut off" not in node.log():
         assert time.monotonic() < deadline
         worst = max(worst, private_bytes(node.pid) - before)

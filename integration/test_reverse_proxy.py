@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from integration.harness import HOST, Cluster, Node, wait_for
-from node.tls.authority import Authority
+from node.tls.authority import CertificateAuthority
 
 PAGE = Path(__file__).parents[1] / "docs/operating/reverse-proxy.md"
 NAME = "broker.example.com"
@@ -70,7 +70,7 @@ def nginx(server: str, node: Node, folder: Path) -> Iterator[Proxy]:
     """Run a `server` block. Only its ports and the files of its certificate are replaced."""
     with socket.create_server((HOST, 0)) as probe:
         port = probe.getsockname()[1]
-    authority = Authority(folder)
+    authority = CertificateAuthority(folder)
     certificate, key = authority.make("proxy", [NAME])
     server = re.sub(r"listen \d+", f"listen {HOST}:{port}", server).replace(":15672", f":{node.http}")
     server = server.replace("/etc/ssl/broker.pem", str(certificate)).replace("/etc/ssl/broker.key", str(key))

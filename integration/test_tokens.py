@@ -26,7 +26,7 @@ from integration.harness import HOST, Cluster, Node, wait_for
 from integration.neighbour import in_peace
 from integration.raw import HEADER, Raw
 from integration.test_operating import DOCS, RUN_S_MAX, commands
-from node.tls.authority import Authority
+from node.tls.authority import CertificateAuthority
 from node.wire.methods import ConnectionStartOk, method_frame
 from tests.oauth.server import Answers
 from tests.oauth.signer import AUDIENCE, Signer
@@ -155,7 +155,7 @@ def test_token_opens_the_http_api(node: Node, signer: Signer) -> None:
 
 def test_keys_come_from_the_address_of_the_server(tmp_path: Path, signer: Signer) -> None:
     """The first login fetches them, and the next one needs no server."""
-    authority = Authority(tmp_path / "certs")
+    authority = CertificateAuthority(tmp_path / "certs")
     with Answers(authority, signer.key_set) as server:
         settings = {
             "oauth_resource_server_id": AUDIENCE,

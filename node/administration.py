@@ -19,7 +19,7 @@ from node.broker.values import check_unframed
 from node.broker.version import Behaviour
 from node.core import NodeCore
 from node.errors import AmqpError, PreconditionFailed
-from node.pace import give_way, rest
+from node.pace import yield_if_due, yield_to_loop
 from node.session.grant import Identity
 from node.session.rules import follow
 
@@ -37,7 +37,7 @@ CURRENT_S_MAX = 1.0
 """So long a request waits until this node knows what the others know."""
 VERSION_S_MAX = 10.0
 """So long a request waits for the first meeting of all nodes."""
-LOOK_S = 0.05
+POLL_S = 0.05
 NO_SESSION = 0
 """No session has this number, so to close it changes nothing. Its answer shows that all earlier commands are done."""
 
@@ -59,7 +59,7 @@ class Administration:
         user, grant = identity
         if grant is not None:
             return Caller(user, grant.tags, grant)
-        record = self._core.topology.user(user)
+        record = self._core.metadata.user(user)
         return Caller(user, record.tags if record is not None else ())
 
     async def require(self, version: Behaviour) -> None:
@@ -77,7 +77,7 @@ class Administration:
                 raise PreconditionFailed(
                     "this needs all nodes to be up, and to run the newest release: repeat it when they do"
                 )
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)
 
     async def change(self, caller: Caller, text: str, command: Callable[[int], commands.Parts]) -> Any:
         """Have the metadata group carry out a command, and return its reply, or raise it if it is an AmqpError.
@@ -108,7 +108,9 @@ class Administration:
             answers = []
             for command in wanted[start : start + TOGETHER_MAX]:
                 answers.append(self._ask(METADATA_GROUP, command, caller.name))
-                await rest()  # a command with large arguments takes milliseconds to make, and to apply
+                await (
+                    yield_if_due()
+                )  # a command with large arguments takes milliseconds to make, and to apply
             replies += await asyncio.gather(*answers)
         await self._follow(
             [policy for reply in replies if isinstance(reply, PolicyChanged) for policy in reply.policies]
@@ -123,7 +125,7 @@ class Administration:
         check_unframed(arguments)
         change = f"queue {queue!r} in vhost {vhost!r}: {dict(arguments)}"
         record = await self.change(
-            caller, change, lambda ticket: changes.change_queue(ticket, vhost, queue, arguments)
+            caller, change, lambda request_id: changes.change_queue(request_id, vhost, queue, arguments)
         )
         assert isinstance(record, QueueRecord), "what the topology replies"
         await self._bring((record,))
@@ -136,14 +138,14 @@ class Administration:
         for vhost, policies in by_vhost.items():
             at_once = max(1, MATCHED_MAX // len(policies))
             behind: list[QueueRecord] = []
-            for number, record in enumerate(list(self._core.topology.queues(vhost)), 1):
-                if any(policy.governs(record.type, record.name) for policy in policies):
+            for number, record in enumerate(list(self._core.metadata.queues(vhost)), 1):
+                if any(policy.applies_to(record.type, record.name) for policy in policies):
                     behind.append(record)
                 if len(behind) >= FOLLOWING_MAX:
                     await self._bring(behind)
                     behind = []
                 elif number % at_once == 0:
-                    await give_way()
+                    await yield_to_loop()
             await self._bring(behind)
 
     async def _bring(self, records: Sequence[QueueRecord]) -> None:
@@ -157,13 +159,13 @@ class Administration:
         await asyncio.gather(*[self._bring_to(group, uids) for group, uids in by_group.items()])
 
     async def _bring_to(self, group: int, uids: Sequence[int]) -> None:
-        topology = self._core.topology
+        topology = self._core.metadata
         there = [uid for uid in uids if topology.queue_by_uid(uid) is not None]
         if there:
             *others, last = there
             parts = [part for uid in others for part in follow(topology, uid, 0)]
             # One answer is enough: a group carries out its commands in their order.
-            await self._ask(group, lambda ticket: (*parts, *follow(topology, last, ticket)))
+            await self._ask(group, lambda request_id: (*parts, *follow(topology, last, request_id)))
 
     async def submit(
         self, caller: Caller, change: str, group: int, command: Callable[[int], commands.Parts]
@@ -187,7 +189,7 @@ class Administration:
         self._core.submit(METADATA_GROUP, command)
         self._wake()
 
-    async def be_current(self) -> None:
+    async def await_metadata(self) -> None:
         """Wait until this node knows the metadata that was current when this was called.
 
         Without a majority, it goes on after `CURRENT_S_MAX`, because then people want to look at the cluster, too.
@@ -202,12 +204,12 @@ class Administration:
 
     async def catch_up(self) -> None:
         """Wait until this node knows all metadata that was committed before. Raises UnansweredError."""
-        await self._ask(METADATA_GROUP, lambda ticket: changes.close_session(ticket, NO_SESSION))
+        await self._ask(METADATA_GROUP, lambda request_id: changes.close_session(request_id, NO_SESSION))
 
-    async def ask_queue(self, record: QueueRecord) -> object:
+    async def query_queue(self, record: QueueRecord) -> object:
         """Wait until this node knows what its group has done with a queue; returns how the queue is."""
         answer = _Answer()
-        self._core.frontend.ask_queue(answer, record.group, record.uid)
+        self._core.frontend.query_queue(answer, record.group, record.uid)
         self._wake()
         return await answer.future
 
@@ -215,7 +217,7 @@ class Administration:
         self, group: int, command: Callable[[int], commands.Parts], user: str = INTERNAL_USER
     ) -> asyncio.Future[object]:
         answer = _Answer()
-        self._core.frontend.ask(answer, group, command, user)
+        self._core.frontend.submit_request(answer, group, command, user)
         self._wake()
         return answer.future
 

@@ -33,35 +33,35 @@ from node.config import Config, ConfigError
 from node.core import TICK_MS
 from node.default_user import DefaultUser
 from node.descriptors import clients_max, raise_limit
-from node.facts.everywhere import Everywhere, answer_peer
-from node.facts.here import Here
-from node.facts.process import Process
+from node.facts.everywhere import ClusterStats, answer_peer
+from node.facts.here import LocalStats
+from node.facts.process import ProcessStats
 from node.facts.recording import record
-from node.healing import begin_anew
+from node.healing import resync
 from node.loading import DefinitionsFile, begin_load, read_definitions
-from node.logins import Logins
-from node.memory import MemoryAlarm, Slack, look_for_garbage, return_large, trim, usable_bytes
+from node.logins import Authenticator
+from node.memory import HeapTrimmer, MemoryAlarm, set_mmap_threshold, trim, tune_gc, usable_bytes
 from node.oauth.keys import KeysError
-from node.oauth.tokens import Tokens, make_tokens
+from node.oauth.tokens import TokenVerifier, make_tokens
 from node.rabbitmq.image import announce_start, publish_addresses
-from node.recent_lines import RecentLines, remember
+from node.recent_lines import LogBuffer, install_log_buffer
 from node.server.listener import Listener
 from node.session.grant import Identity
 from node.session.ports import CheckLogin, Output
-from node.shortage import disk_alarm, give_room_back
+from node.shortage import disk_alarm, reclaim_disk_space
 from node.sockets import listen
 from node.startup import DataDirectory, StartupError, claim
 from node.status import CoreStatus, LocalAlarm
 from node.store.errors import DamagedStore, StoreError
 from node.store.writer import Writer
 from node.tls.certificates import CertificateError
-from node.tls.guard import TlsGuard
-from node.watch import Watch
+from node.tls.guard import TlsContexts
+from node.watch import ClusterMonitor
 from node.wire import codec
 
 logger = logging.getLogger(__name__)
 
-HAND_OVER_S = 3.0
+LEADERSHIP_TRANSFER_S = 3.0
 """A node that stops waits at most this long until others lead its groups and its clients have said goodbye."""
 WATCH_S = 1.0
 """Between two rounds of a node's housekeeping."""
@@ -70,7 +70,7 @@ POLL_S = 0.25
 
 
 @dataclass(slots=True, frozen=True)
-class Claimed:
+class Resources:
     """What a node holds before it starts."""
 
     directory: DataDirectory
@@ -79,11 +79,11 @@ class Claimed:
     amqps: list[socket.socket]
     https: list[socket.socket]
     metrics: list[socket.socket]
-    tls: TlsGuard
-    tokens: Tokens | None
+    tls: TlsContexts
+    tokens: TokenVerifier | None
     definitions: DefinitionsFile | None
     levels: logs.Levels
-    lines: RecentLines
+    lines: LogBuffer
 
 
 def run(config: Config) -> int:
@@ -93,15 +93,15 @@ def run(config: Config) -> int:
         StartupError: the node cannot start.
         ConfigError: it is the wrong program for these data, so that another start would not help.
     """
-    levels, lines = logs.begin(config.log_level, config.log_format, config.name), remember()
+    levels, lines = logs.configure(config.log_level, config.log_format, config.name), install_log_buffer()
     for note in config.notes:
         logger.warning("%s", note)
-    return_large()
+    set_mmap_threshold()
     raise_limit()
     definitions = read_definitions(config.definitions) if config.definitions is not None else None
-    gc.disable()  # until `look_for_garbage`: restoring the saved state makes many objects and no garbage
+    gc.disable()  # until `tune_gc`: restoring the saved state makes many objects and no garbage
     try:
-        guard, tokens = TlsGuard(config), make_tokens(config)
+        guard, tokens = TlsContexts(config), make_tokens(config)
     except (CertificateError, KeysError) as error:
         raise ConfigError(str(error)) from error
     amqp = listen(config.amqp, "amqp")
@@ -112,7 +112,7 @@ def run(config: Config) -> int:
     if len(config.members) > 1:
         for tried in listen(config.cluster, "cluster"):
             tried.close()  # gRPC opens it itself, and is worse at saying why it cannot
-    claimed = Claimed(
+    claimed = Resources(
         claim(config), amqp, http, amqps, https, metrics, guard, tokens, definitions, levels, lines
     )
     publish_addresses(config)
@@ -120,7 +120,7 @@ def run(config: Config) -> int:
     try:
         return uvloop.run(Node(config, claimed).main())
     except DamagedStore as damage:
-        begin_anew(config, damage)
+        resync(config, damage)
     except (StoreError, TransportError) as error:
         raise StartupError(str(error)) from error
     except NewerVersion as error:
@@ -163,7 +163,7 @@ def _with_members(config: Config, names: list[str]) -> Config:
 class Node:
     """One running node."""
 
-    def __init__(self, config: Config, claimed: Claimed) -> None:
+    def __init__(self, config: Config, claimed: Resources) -> None:
         self._config = config
         self._claimed = claimed
         self._clock = ProcessClock()
@@ -176,7 +176,7 @@ class Node:
         self._watching: asyncio.TimerHandle | None = None
         self._founding: asyncio.Task[None] | None = None
         self._comparing: asyncio.Task[None] | None = None
-        self._slack = Slack(trim)
+        self._slack = HeapTrimmer(trim)
         self._loading: asyncio.Task[None] | None = None
         self._recording: asyncio.Task[None] | None = None
 
@@ -217,9 +217,9 @@ class Node:
         marks = {node: peer.mark for node, peer in bootstrap.known.items()}
         core = self._core = make_core(config, store, environment.boot, marks, self._clock.now_ms())
         self._healing = bootstrap.attach(core.host)
-        self._claimed.tls.has_user = lambda name: core.topology.user(name) is not None
-        self._logins = Logins(lambda: core.topology, self._claimed.tokens)
-        self._watch = Watch(core.host.groups, core.names)
+        self._claimed.tls.has_user = lambda name: core.metadata.user(name) is not None
+        self._logins = Authenticator(lambda: core.metadata, self._claimed.tokens)
+        self._watch = ClusterMonitor(core.host.groups, core.names)
         self._driver = driver = Driver(
             core,
             self._clock,
@@ -227,9 +227,9 @@ class Node:
             self._send,
             self._carry_out,
             on_failure=self._failed,
-            on_disagreement=lambda found: logger.error("%s", self._status.tell(found)),
-            begin_anew=self._begin_anew,
-            on_endings=self._watch.sessions_ended,
+            on_divergence=lambda found: logger.error("%s", self._status.format_divergence(found)),
+            resync=self._begin_anew,
+            on_sessions_expired=self._watch.sessions_ended,
         )
         self._listener = Listener(
             core.frontend,
@@ -252,7 +252,7 @@ class Node:
         )
         self._build_management(here)
 
-    def _build_management(self, here: Here) -> None:
+    def _build_management(self, here: LocalStats) -> None:
         """Wire what operators see and change: status, metrics and the HTTP API."""
         config, core, names = self._config, self._core, self._core.names
         self._status = CoreStatus(
@@ -270,7 +270,7 @@ class Node:
             flushes_ms=self._writer.flushes_ms,
         )
         self._administration = Administration(core, self._driver.wake)
-        self._facts = Everywhere(here, {node: names[node] for node in core.host.peers}, self._network.ask)
+        self._facts = ClusterStats(here, {node: names[node] for node in core.host.peers}, self._network.query)
         managed = ManagedNode(
             core,
             self._status,
@@ -285,9 +285,9 @@ class Node:
         self._scraped = AdminServer(build_metrics(self._status, managed))
         self._default_user = DefaultUser(config, core, self._administration)
 
-    def _make_here(self) -> Here:
+    def _make_here(self) -> LocalStats:
         config, core = self._config, self._core
-        process = Process(
+        process = ProcessStats(
             config.name,
             core,
             sockets_max=clients_max(config.connections_max),
@@ -295,10 +295,10 @@ class Node:
             disk_bytes_min=max(config.disk_free_bytes_min, self._environment.space.low_bytes),
             disk_free_bytes=self._environment.free_bytes,
         )
-        return Here(
+        return LocalStats(
             config.name,
             core,
-            socket_of=self._listener.facts,
+            socket_of=self._listener.socket_stats,
             name_of=self._listener.name_of,
             wake=self._driver.wake,
             describe=lambda: process.row() | self._status.attention(),
@@ -315,7 +315,7 @@ class Node:
         if self._bootstrap.is_new:
             # A signal does not end this, or the configured user would never be made. A failure does.
             imported = claimed.definitions.users if claimed.definitions is not None else frozenset()
-            self._founding = asyncio.create_task(self._default_user.found(imported))
+            self._founding = asyncio.create_task(self._default_user.create(imported))
             self._founding.add_done_callback(_raise_again)
             await asyncio.wait([self._founding])
         await self._admin.start(claimed.http, claimed.https, claimed.tls.for_http)
@@ -332,7 +332,7 @@ class Node:
         self._recording.add_done_callback(_raise_again)
         self._comparing = asyncio.create_task(self._default_user.check(is_new=self._bootstrap.is_new))
         self._comparing.add_done_callback(_raise_again)
-        look_for_garbage()
+        tune_gc()
         logger.info(
             "node %s of cluster %s serves AMQP on %s (warren %s)",
             config.name,
@@ -412,19 +412,19 @@ class Node:
         self._polling = asyncio.get_running_loop().call_later(POLL_S, self._poll_resources)
 
     def _look_around(self) -> None:
-        of_peers = self._core.host.connectivity.shortages().values()
+        of_peers = self._core.host.failure_detector.shortages().values()
         if self._disk_text is not None or any(each & Health.LOW_ON_DISK for each in of_peers):
-            give_room_back(self._core.host.groups.values(), self._environment, self._writer)
+            reclaim_disk_space(self._core.host.groups.values(), self._environment, self._writer)
         self._driver.wake()
-        self._healing.look()
-        self._claimed.tls.look()
-        levels = self._core.topology.parameter("", "", logs.PARAMETER)
+        self._healing.poll()
+        self._claimed.tls.reload()
+        levels = self._core.metadata.parameter("", "", logs.PARAMETER)
         self._claimed.levels.follow(levels.value if levels is not None else {})
-        self._listener.look()
+        self._listener.poll()
         frontend = self._core.frontend
-        messages_bytes = frontend.begun_bytes + frontend.unread_bytes + frontend.pending_bytes
-        self._slack.look(messages_bytes + self._claimed.tls.held_bytes)
-        self._watch.look(self._status.alarms())
+        messages_bytes = frontend.partial_bytes + frontend.unread_bytes + frontend.pending_bytes
+        self._slack.poll(messages_bytes + self._claimed.tls.held_bytes)
+        self._watch.poll(self._status.alarms())
         self._watching = asyncio.get_running_loop().call_later(WATCH_S, self._look_around)
 
     async def _hand_over(self) -> None:
@@ -433,7 +433,7 @@ class Node:
         self._core.frontend.close_all("broker forced connection closure with reason 'shutdown'")
         self._driver.wake()
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(HAND_OVER_S):
-                while self._core.host.balance.hand_over() or self._core.frontend.connection_count:
+            async with asyncio.timeout(LEADERSHIP_TRANSFER_S):
+                while self._core.host.balancer.transfer_leadership() or self._core.frontend.connection_count:
                     self._driver.wake()
                     await asyncio.sleep(TICK_MS / 1000)

@@ -12,7 +12,7 @@ from node.amqp import AmqpOptions
 from node.broker.version import NEWEST
 from node.config import Config
 from node.core import TICK_MS, NodeCore
-from node.limits import HANDED_IN_BYTES_MAX, MEMORY_SHARES
+from node.limits import MEMORY_SHARES, SUBMITTED_BYTES_MAX
 from node.memory import usable_bytes
 from node.session.shared import SessionOptions
 
@@ -65,8 +65,8 @@ def _session_options(config: Config) -> SessionOptions:
     )
     return SessionOptions(
         amqp,
-        node_bytes_max=min(share_bytes, HANDED_IN_BYTES_MAX),
-        room_bytes_max=share_bytes,
+        node_bytes_max=min(share_bytes, SUBMITTED_BYTES_MAX),
+        budget_bytes_max=share_bytes,
         loopback_users=config.loopback_users,
         takes_tokens=bool(config.oauth_resource_server_id),
         events_need_tag=config.events_need_tag,

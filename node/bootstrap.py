@@ -6,7 +6,7 @@ import logging
 import socket
 from collections.abc import Callable, Mapping
 
-from cluster.founding import Standing, offered_store
+from cluster.founding import DiscoveryReply, offered_store
 from cluster.host import Host
 from cluster.peer import Peer
 from cluster.placement import first_configuration
@@ -14,19 +14,19 @@ from cluster.transport.hello import PeerIdentity
 from node.admin.http import AdminServer, build
 from node.broker.version import NEWEST
 from node.config import Config
-from node.healing import TRUST, Healing, past_of
-from node.joining import Joining, Neighbour, Place
+from node.healing import TRUST, Recovery, history_of
+from node.joining import ConfiguredPeer, Discoverer, DiscoveryResult
 from node.startup import DataDirectory
 from node.store.environment import Environment
 from node.store.errors import DiskFull
 from node.store.faults import FAULTS
-from node.store.folder import pass_over
+from node.store.folder import skip_sequence
 from node.store.log_store import LmdbStore
 from node.store.quarantine import quarantined, sync_folder
-from node.store.relations import Relations
+from node.store.relations import ClusterRecords
 from node.store.space import release_reserve
-from node.tls.guard import TlsGuard
-from node.waiting import WaitingStatus
+from node.tls.guard import TlsContexts
+from node.waiting import BootstrapStatus
 
 logger = logging.getLogger(__name__)
 
@@ -43,27 +43,27 @@ class Bootstrap:
         is_new: the cluster was founded by this start.
     """
 
-    def __init__(self, config: Config, directory: DataDirectory, tls: TlsGuard, now_ms: int) -> None:
+    def __init__(self, config: Config, directory: DataDirectory, tls: TlsContexts, now_ms: int) -> None:
         self._config = config
         self._directory = directory
         self._tls = tls
         self._now_ms = now_ms
         self._path = config.data / "store"
-        self._past = past_of(directory)
+        self._past = history_of(directory)
         self.known: Mapping[int, Peer] = {}
         self.is_new = False
         self._reached: Callable[[], int] = lambda: 0  # highest version that a group has come to
 
     async def join(self, http: list[socket.socket], https: list[socket.socket], stop: asyncio.Event) -> bool:
         """Learn from the other nodes what the store is worth, and answer probes meanwhile; False: told to stop."""
-        waiting = WaitingStatus(self._config)
+        waiting = BootstrapStatus(self._config)
         admin = AdminServer(build(waiting))
         await admin.start([each.dup() for each in http], [each.dup() for each in https], self._tls.for_http)
         try:
-            if not await self._open_when_there_is_space(waiting.tell, stop):
+            if not await self._open_when_there_is_space(waiting.set_reason, stop):
                 return False
-            place = await Joining(
-                self.identity(), self.endpoint, self.peers, waiting.tell, stop, past=self._past
+            place = await Discoverer(
+                self.identity(), self.endpoint, self.peers, waiting.set_reason, stop, past=self._past
             ).find()
         finally:
             await admin.close()
@@ -71,11 +71,11 @@ class Bootstrap:
             self._take_place(place)
         return place is not None
 
-    def attach(self, host: Host) -> Healing:
+    def attach(self, host: Host) -> Recovery:
         """From now on the running host knows the peers and the versions. Returns what watches the store's repair."""
         self.known = host.peers
         self._reached = lambda: host.upgrade.reached
-        return Healing(host, self.store, self._relations)
+        return Recovery(host, self.store, self._relations)
 
     def identity(self) -> PeerIdentity:
         """This process, as its peers get to know it."""
@@ -92,13 +92,13 @@ class Bootstrap:
             former_secret=self._config.former_cluster_secret.encode(),
         )
 
-    def _standing(self, node: int) -> Standing:
+    def _standing(self, node: int) -> DiscoveryReply:
         """What this node tells another one that asks."""
         known = self.known.get(node, Peer())
         store, founding = self.environment.uuid, self._relations.founding
         if founding is None:
             store = offered_store(store, self._past.member_of)
-        return Standing(store, founding, known.mark, known.boot)
+        return DiscoveryReply(store, founding, known.mark, known.boot)
 
     @property
     def endpoint(self) -> tuple[str, int]:
@@ -106,11 +106,11 @@ class Bootstrap:
         return self._config.cluster.host, self._config.cluster.port
 
     @property
-    def peers(self) -> dict[int, Neighbour]:
+    def peers(self) -> dict[int, ConfiguredPeer]:
         """The other nodes."""
         members = enumerate(self._config.members, start=1)
         return {
-            node: Neighbour(member.name, (member.address.host, member.address.port))
+            node: ConfiguredPeer(member.name, (member.address.host, member.address.port))
             for node, member in members
             if node != self._config.node_id
         }
@@ -140,7 +140,7 @@ class Bootstrap:
             self._open_store().environment.close_and_drop_journal()
         self.store = self._open_store()
         self.environment = self.store.environment
-        self._relations = Relations(self.environment)
+        self._relations = ClusterRecords(self.environment)
         self.known = {node: Peer(mark=mark) for node, mark in self._relations.marks().items()}
 
     def _open_store(self) -> LmdbStore:
@@ -154,20 +154,20 @@ class Bootstrap:
         )
         return LmdbStore(environment, config.cache_bytes_max)
 
-    def _take_place(self, place: Place) -> None:
+    def _take_place(self, place: DiscoveryResult) -> None:
         """Go on above what other nodes remember of this one, and create the groups that the store lacks."""
         config, environment = self._config, self.environment
         environment.begin_above(place.boot)
         is_founder = place.founding.is_founder(config.node_id, environment.uuid)
         if self._past.is_trusted:
-            pass_over(environment, place.mark)
+            skip_sequence(environment, place.mark)
             (self._path / TRUST).unlink()
             sync_folder(self._path)
         if self._relations.founding is None:
             # A former member's empty store may be a copy of the founder's, from before all that the node promised.
             is_founder = is_founder and self._past.member_of is None
-            pass_over(environment, place.mark)
-            self._relations.found(place.founding)
+            skip_sequence(environment, place.mark)
+            self._relations.set_bootstrap_record(place.founding)
             self.is_new = is_founder
             if not is_founder:
                 logger.warning(
@@ -177,7 +177,7 @@ class Bootstrap:
         nodes = tuple(range(1, len(config.members) + 1))
         for group in range(config.shards + 1):
             configuration = first_configuration(group, nodes, config.replicas)
-            self.store.form(group, configuration, in_doubt=not is_founder)
+            self.store.form(group, configuration, recovering=not is_founder)
 
 
 def _formation(config: Config) -> str:

@@ -45,7 +45,7 @@ def _bare(host: str) -> str:
     return host.strip("[]").partition("%")[0]
 
 
-class Refusals:
+class RejectionLog:
     """Tells the log who was refused, and from where.
 
     Args:
@@ -58,7 +58,7 @@ class Refusals:
         self._ends_s = 0.0
         self._count = 0  # in this period
 
-    def tell(self, who: str, reason: str) -> None:
+    def log(self, who: str, reason: str) -> None:
         """Somebody was refused."""
         now_s = self._now_s()
         if now_s >= self._ends_s:
@@ -74,7 +74,7 @@ class Refusals:
             )
 
 
-class RefusedLogins(Refusals):
+class FailedLoginLog(RejectionLog):
     """Logins that were refused, and clients that did not come as far as that."""
 
     def __init__(self, now_s: Callable[[], float] = time.monotonic) -> None:
@@ -83,4 +83,4 @@ class RefusedLogins(Refusals):
     def note(self, user: str, address: str, reason: str) -> None:
         """A login was refused. Without a user, the client was refused before it named one."""
         who = f"user {user[:NAME_CHARS_MAX]!r}" if user else "a client"
-        self.tell(f"{who} from {address}", reason)
+        self.log(f"{who} from {address}", reason)

@@ -207,10 +207,10 @@ def _add_certs(parser: argparse.ArgumentParser) -> None:
 def _certs(options: argparse.Namespace) -> int:
     if find_spec("cryptography") is None:
         raise StartupError("certs needs the package cryptography: pip install cryptography")
-    from node.tls.authority import Authority
+    from node.tls.authority import CertificateAuthority
 
     try:
-        authority = Authority(options.directory)
+        authority = CertificateAuthority(options.directory)
         certificate, key = authority.make(options.name, [host for host in options.hosts.split(",") if host])
     except ValueError as error:
         raise ConfigError(str(error)) from None

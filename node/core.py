@@ -13,17 +13,17 @@ from cluster.host import Host, HostOptions
 from cluster.machine import StateMachine
 from cluster.ports import LogStore
 from cluster.turn import Turn
-from cluster.types import METADATA_GROUP, GroupId, memory_of
+from cluster.types import METADATA_GROUP, GroupId, transient_group_of
 from node.broker.effects import Reply
 from node.broker.queues import commands
 from node.broker.queues.machine import QueueMachine
-from node.broker.queues.memory_queues import MemoryQueueMachine, decode_refusal
+from node.broker.queues.memory_queues import TransientQueueMachine, decode_rejection
 from node.broker.topology import changes
 from node.broker.topology.accounts.limits import STORED_BYTES, is_reached
-from node.broker.topology.machine import TopologyMachine
+from node.broker.topology.machine import MetadataMachine
 from node.broker.topology.news import QueueDeleted
 from node.broker.topology.records import OUTSIDE_METADATA, QueueRecord, Scope
-from node.reviews import Reviews
+from node.reviews import Backfiller
 from node.session.frontend import Frontend
 from node.session.ports import Output
 from node.session.rules import creation, follow
@@ -64,15 +64,15 @@ class NodeCore:
         """Args: shards: how many there are; draw: an integer within bounds; draw_bytes: for names."""
         self.node_id = options.node
         self.names: Mapping[int, str] = {}
-        self.topology = TopologyMachine(options.node)
+        self.metadata = MetadataMachine(options.node)
         self.shards = {GroupId(gid): QueueMachine(options.node) for gid in range(1, shards + 1)}
         self.queues: dict[int, QueueMachine] = dict(self.shards.items())
-        self.queues[memory_of(options.node)] = self._memory = MemoryQueueMachine(options.node)
-        machines: dict[int, StateMachine] = {METADATA_GROUP: self.topology, **self.queues}
+        self.queues[transient_group_of(options.node)] = self._memory = TransientQueueMachine(options.node)
+        machines: dict[int, StateMachine] = {METADATA_GROUP: self.metadata, **self.queues}
         self.host = Host(options, store, machines, draw, now_ms)
         self.frontend = Frontend(sessions, self)
         self.frontend.fence(self.host.leases.lapsed)
-        self._reviews = Reviews(self.host.mending.entry, self.host.submit)
+        self._reviews = Backfiller(self.host.repair.entry, self.host.submit)
         self._draw_bytes = draw_bytes
         self._asked: dict[int, tuple[int, int]] = {}  # group and uid that somebody asked for, by ticket
         self._ids = 0
@@ -89,10 +89,10 @@ class NodeCore:
 
     # -- NodePort --------------------------------------------------------------------------------------
 
-    def submit(self, group: int, parts: tuple[bytes, ...], *, is_patient: bool = False) -> None:
+    def submit(self, group: int, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:
         """One command, or several that belong together, onto this node's origin stream of a group."""
-        self.host.submit(group, parts, is_patient=is_patient)
-        if group in self.host.links and (tickets := commands.tickets(parts)):
+        self.host.submit(group, parts, is_deferred=is_deferred)
+        if group in self.host.links and (tickets := commands.request_ids(parts)):
             # The owner's machine replies to its own node only; here "carried out" is reply enough.
             handed_over = self._handed_over.setdefault(group, deque())
             handed_over.append((self.host.stream(group).submitted, tickets))
@@ -121,31 +121,31 @@ class NodeCore:
         replica = self.host.groups.get(group)
         return 0 if replica is None else replica.latencies.answers.last_ms
 
-    def ask_queue(self, group: int, uid: int, ticket: int) -> None:
+    def query_queue(self, group: int, uid: int, request_id: int) -> None:
         """Ask a group for one of its queues. Each node has a replica of each shard: it answers once it is current."""
         if group in self.shards:
-            self._asked[ticket] = (group, uid)
-            self.host.barrier(group, ticket)
+            self._asked[request_id] = (group, uid)
+            self.host.barrier(group, request_id)
         else:
-            self.host.submit(group, commands.probe(ticket, uid))
+            self.host.submit(group, commands.probe(request_id, uid))
 
-    def has_heard(self, group: int, uid: int) -> bool:
+    def knows_queue(self, group: int, uid: int) -> bool:
         """Whether the replica here has the queue. The memory of another node hears of its queues from that node."""
         machine = self.queues.get(group)
         return machine is None or machine.has_queue(uid)
 
     def idle_consumer(self, uid: int) -> tuple[int, int] | None:
         """Who would get a plain message of a queue in this node's memory at once; see `NodePort`."""
-        group = self.host.memory
+        group = self.host.transient
         return self._memory.idle_consumer(uid) if group.applied == group.submitted else None
 
-    def barrier(self, ticket: int) -> None:
+    def barrier(self, request_id: int) -> None:
         """`Frontend.on_barrier(ticket)` once the metadata is current here."""
-        self.host.barrier(METADATA_GROUP, ticket)
+        self.host.barrier(METADATA_GROUP, request_id)
 
-    def heed_metadata(self, *, is_needed: bool) -> None:
+    def subscribe_metadata(self, *, is_needed: bool) -> None:
         """Whether this node hears of each change of the metadata at once."""
-        self.topology.is_needed = is_needed
+        self.metadata.is_needed = is_needed
 
     def entry_data(self, group: int, index: int) -> bytes:
         """Data of a live entry; see `NodePort`."""
@@ -167,7 +167,7 @@ class NodeCore:
         self._ids += 1
         return self._ids
 
-    def draw(self, size_bytes: int) -> bytes:
+    def random_bytes(self, size_bytes: int) -> bytes:
         """Unpredictable bytes."""
         return self._draw_bytes(size_bytes)
 
@@ -204,13 +204,13 @@ class NodeCore:
             self._repair()
         self._bring_news()
 
-    def ask_all_if_late(self, now_ms: int) -> bool:
+    def broadcast_if_stalled(self, now_ms: int) -> bool:
         """See that no commit waits for a node that is slow; whether to call it again in some milliseconds."""
-        return self.host.ask_all_if_late(now_ms)
+        return self.host.broadcast_if_stalled(now_ms)
 
-    def has_news(self) -> bool:
+    def has_pending_work(self) -> bool:
         """Whether `flush` would do or tell anything."""
-        return self.frontend.has_news() or self.host.has_news()
+        return self.frontend.has_pending_work() or self.host.has_pending_work()
 
     def take_output(self) -> list[Output]:
         """What clients can be told at once, without any work of the groups."""
@@ -245,7 +245,7 @@ class NodeCore:
         outputs = self.frontend.take_output()
         if self.host.has_stalled:
             outputs = self.revoke_stale(outputs, now_ms)
-        self.host.memory.forget_dead()
+        self.host.transient.evict_dead()
         turn = self.host.close_turn()
         turn.resets, turn.outputs = resets, outputs
         turn.more = turn.more or self.frontend.has_work
@@ -255,7 +255,7 @@ class NodeCore:
         """Send clients away while this node is cut off, and hold publishers back while any node is low on something."""
         host = self.host
         self.frontend.set_cut_off(is_cut_off=host.availability.service.is_cut_off)
-        shortages = {self.node_id: host.shortage} | host.connectivity.shortages()
+        shortages = {self.node_id: host.shortage} | host.failure_detector.shortages()
         short = next((node for node, shortage in shortages.items() if shortage), 0)
         reason = None
         if short:
@@ -290,7 +290,9 @@ class NodeCore:
             self._handed_over.pop(group, None)
             frontend.on_group_unreachable(group)
         for group in turn.resets:
-            self._asked = {ticket: asked for ticket, asked in self._asked.items() if asked[0] != group}
+            self._asked = {
+                request_id: asked for request_id, asked in self._asked.items() if asked[0] != group
+            }
             frontend.on_group_reset(group)
         for group, effects in turn.effects:
             if group == METADATA_GROUP:
@@ -298,16 +300,16 @@ class NodeCore:
                     if isinstance(effect, QueueDeleted):
                         self._drop_queue(effect.record)
             elif group in self.host.links:
-                effects = list(map(decode_refusal, effects))
+                effects = list(map(decode_rejection, effects))
             frontend.on_effects(group, effects)
         if self._handed_over:
             self._reply_handed_over()
-        for ticket in turn.passed:
-            if ticket in self._asked:
-                group, uid = self._asked.pop(ticket)
-                frontend.on_effects(group, (Reply(ticket, self.queues[group].state(uid)),))
+        for request_id in turn.passed:
+            if request_id in self._asked:
+                group, uid = self._asked.pop(request_id)
+                frontend.on_effects(group, (Reply(request_id, self.queues[group].state(uid)),))
             else:
-                frontend.on_barrier(ticket)
+                frontend.on_barrier(request_id)
         turn.lost, turn.unreachable, turn.resets, turn.effects, turn.passed = [], [], [], [], []
 
     def _reply_handed_over(self) -> None:
@@ -315,7 +317,7 @@ class NodeCore:
             applied = self.host.stream(group).applied
             replies: list[Reply] = []
             while handed_over and handed_over[0][0] <= applied:
-                replies += [Reply(ticket, 0) for ticket in handed_over.popleft()[1]]
+                replies += [Reply(request_id, 0) for request_id in handed_over.popleft()[1]]
             if not handed_over:
                 del self._handed_over[group]
             if replies:
@@ -341,20 +343,20 @@ class NodeCore:
     def _carry_out_duties(self) -> None:
         """Unused auto-delete queues leave the metadata, and their shard follows; long assignments go on."""
         for gid in self.host.active:
-            if gid in self.queues and self.queues[gid].has_duties:
+            if gid in self.queues and self.queues[gid].has_leader_tasks:
                 self._dutiful[gid] = self.queues[gid]
         for gid, machine in list(self._dutiful.items()):
-            if not machine.has_duties:
+            if not machine.has_leader_tasks:
                 del self._dutiful[gid]
             elif self.host.all[gid].leads:
                 self._see_to(gid, machine)
-        for group in self.frontend.letters.groups:
+        for group in self.frontend.dead_lettering.groups:
             if not self.host.all[group].leads:
-                self.frontend.letters.leave(group)
+                self.frontend.dead_lettering.leave(group)
 
     def _do_what_is_due(self) -> None:
         """Time is part of the log: what is due happens when an entry says that it is."""
-        if self.frontend.letters.groups:
+        if self.frontend.dead_lettering.groups:
             self._carry_out_duties()
         for gid, machine in self.queues.items():
             is_due = self._is_due(gid, machine) and self.host.all[gid].leads
@@ -364,8 +366,8 @@ class NodeCore:
     def _review(self) -> None:
         """Messages of queues with other settings are read again."""
         for gid, machine in self.shards.items():
-            if machine.unreviewed and self.host.groups[gid].leads:
-                self._reviews.carry_on(gid, machine)
+            if machine.backfill_pending and self.host.groups[gid].leads:
+                self._reviews.step(gid, machine)
             else:
                 self._reviews.leave(gid)
 
@@ -373,7 +375,7 @@ class NodeCore:
         """Hold back the publishers of the vhosts that store too much. Each node finds that in its own replicas."""
         full = {
             vhost: limits[STORED_BYTES]
-            for vhost, limits in self.topology.all_limits(Scope.VHOST).items()
+            for vhost, limits in self.metadata.all_limits(Scope.VHOST).items()
             if STORED_BYTES in limits and is_reached(limits, STORED_BYTES, self._stored_bytes(vhost))
         }
         self.frontend.set_full(full)
@@ -383,7 +385,7 @@ class NodeCore:
         return sum(
             [
                 queues[record.group].stored_bytes(record.uid)
-                for record in self.topology.queues(vhost)
+                for record in self.metadata.queues(vhost)
                 if record.group in queues
             ]
         )
@@ -393,12 +395,14 @@ class NodeCore:
         return due_ts > 0 and due_ts <= self.host.log_time(group)
 
     def _see_to(self, group: int, machine: QueueMachine) -> None:
-        duties = machine.duties()
+        duties = machine.leader_tasks()
         self._leave(group, duties.expired)
         if duties.lettered:
-            self.frontend.letters.forward(group, {uid: machine.letters(uid) for uid in duties.lettered})
+            self.frontend.dead_lettering.forward(
+                group, {uid: machine.dead_letters(uid) for uid in duties.lettered}
+            )
         else:
-            self.frontend.letters.leave(group)
+            self.frontend.dead_lettering.leave(group)
         if duties.unfinished and not self.host.stream(group).is_busy:
             self.host.submit(group, commands.tick())
 
@@ -410,7 +414,7 @@ class NodeCore:
             if uid in self._leaving or is_new:
                 continue
             self._leaving[uid] = None
-            if self.topology.queue_by_uid(uid) is not None:
+            if self.metadata.queue_by_uid(uid) is not None:
                 self.host.submit(METADATA_GROUP, changes.delete_queue(0, uid))
             else:
                 self._forget(group, uid)
@@ -421,7 +425,7 @@ class NodeCore:
         The end of this node's own epoch takes its exclusive queues out of the metadata without a word to the node.
         """
         self._leaving.clear()
-        self._load = {gid: len(self.topology.uids_in(gid)) for gid in self.shards}
+        self._load = {gid: len(self.metadata.uids_in(gid)) for gid in self.shards}
         left = REPAIRS_MAX
         is_compared = not self._to_compare
         for gid, machine in self.queues.items():
@@ -429,7 +433,7 @@ class NodeCore:
                 self._forget_sources(gid, machine)
                 if self._is_told(gid):
                     left -= self._clear_group(gid, machine, left)
-                    self._to_compare.extend(self.topology.uids_in(gid) if is_compared else ())
+                    self._to_compare.extend(self.metadata.uids_in(gid) if is_compared else ())
 
     def _is_told(self, group: int) -> bool:
         """Whether a group has carried out what the last repairs have asked of it."""
@@ -450,22 +454,22 @@ class NodeCore:
         some = self._to_compare[-COMPARED_MAX:]
         del self._to_compare[-COMPARED_MAX:]
         for uid in some:
-            record = self.topology.queue_by_uid(uid)
+            record = self.metadata.queue_by_uid(uid)
             if record is None or not self.host.all[record.group].leads:
                 continue
             machine = self.queues[record.group]
             followed = machine.followed(uid)
             if followed is None:
                 if record.group in self.shards:  # only who declared an exclusive queue may create it
-                    self._tell(record.group, creation(self.topology, record))
-            elif followed[0] != record.in_force and followed[1] < self.topology.revision:
-                self._tell(record.group, follow(self.topology, uid, 0))
+                    self._tell(record.group, creation(self.metadata, record))
+            elif followed[0] != record.effective_arguments and followed[1] < self.metadata.revision:
+                self._tell(record.group, follow(self.metadata, uid, 0))
 
     def _forget_sources(self, group: int, machine: QueueMachine) -> None:
         """Queues that are deleted send no more dead letters: which ones came need not be known any longer."""
         known_index = self.host.groups[METADATA_GROUP].applied
         for uid in machine.source_uids()[:REPAIRS_MAX]:
-            if uid >> 16 <= known_index and self.topology.queue_by_uid(uid) is None:
+            if uid >> 16 <= known_index and self.metadata.queue_by_uid(uid) is None:
                 self.host.submit(group, commands.forget_source(uid))
 
     def _clear_group(self, group: int, machine: QueueMachine, most: int) -> int:
@@ -473,7 +477,7 @@ class NodeCore:
 
         Where both have the same queues it costs one look-up each: an idle node may have very many.
         """
-        wanted, present = self.topology.uids_in(group), machine.queue_uids()
+        wanted, present = self.metadata.uids_in(group), machine.queue_uids()
         if wanted == present:
             return 0
         known_index = self.host.groups[METADATA_GROUP].applied

@@ -40,7 +40,7 @@ class DefaultUser:
         self._core = core
         self._administration = administration
 
-    async def found(self, imported_users: Set[str] = frozenset()) -> None:
+    async def create(self, imported_users: Set[str] = frozenset()) -> None:
         """Begin a new cluster with the configured user in the place of guest.
 
         A single node has done so when this returns, so guest never has a moment in which others could log in.
@@ -90,7 +90,7 @@ class DefaultUser:
         """Warn if everybody who reaches a single node can log in as guest, with the password that all know."""
         if self._is_open_to_guest:
             await self._catch_up()
-            if await asyncio.to_thread(verify_password, self._core.topology.user("guest"), "guest"):
+            if await asyncio.to_thread(verify_password, self._core.metadata.user("guest"), "guest"):
                 logger.warning(
                     "user 'guest' with the password 'guest' may log in from other machines: "
                     "unless this node is for development, change that password, or set WARREN_LOOPBACK_USERS=guest"
@@ -110,7 +110,7 @@ class DefaultUser:
             return
 
     async def _compare(self) -> None:
-        name, topology = self._config.default_user, self._core.topology
+        name, topology = self._config.default_user, self._core.metadata
         user = topology.user(name)
         is_right = await asyncio.to_thread(verify_password, user, self._config.default_password)
         if self._config.reset_default_user:

@@ -18,12 +18,12 @@ from http import HTTPStatus
 from pathlib import Path
 from types import FrameType
 
-from node.commands.request import RequestError, Target, ask
+from node.commands.request import RequestError, Target, send_request
 from node.config import Config, ConfigError, load
 from node.memory import usable_bytes
 from node.show import Json, fetch
 from node.startup import StartupError, is_running, lock_directory, read_pid, write_file, write_pid
-from node.tls.authority import Authority
+from node.tls.authority import CertificateAuthority
 
 HOST = "127.0.0.1"
 METRICS_ABOVE = 20
@@ -132,7 +132,7 @@ def _write_config(options: DevOptions, names: list[str], number: int) -> Path:
 
 def _tls(options: DevOptions, name: str, number: int) -> dict[str, str]:
     """The settings for TLS. The ports go down from those without TLS: 5671, 5670 ..., as 5672 is taken."""
-    authority = Authority(options.data.absolute() / "certs")
+    authority = CertificateAuthority(options.data.absolute() / "certs")
     certificate, key = authority.make(name, ("localhost", HOST, "::1"))
     files = {
         "certificate_file": str(certificate),
@@ -350,7 +350,10 @@ def _welcome(children: list[Child], took_s: float) -> str:
 def _page(config: Config) -> str:
     """The address of the management page, or how to get the page if the node has none."""
     url = f"http://{config.http}"
-    if ask(Target.parse(url, "http"), "GET", "/", timeout_s=READY_S_MAX).status == HTTPStatus.NOT_FOUND:
+    if (
+        send_request(Target.parse(url, "http"), "GET", "/", timeout_s=READY_S_MAX).status
+        == HTTPStatus.NOT_FOUND
+    ):
         return "page     not built: install npm, then install Warren again (in a clone: make page)"
     return f"page     {url}  user guest, password guest"
 

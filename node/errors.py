@@ -13,7 +13,7 @@ REPLY_TEXT_BYTES_MAX = 255
 _CUT = "..."
 
 
-def forget_frames(error: BaseException) -> None:
+def drop_traceback(error: BaseException) -> None:
     """Drop the traceback of an error. Call this when the error is caught and not raised again.
 
     The traceback holds the frames of Python's stack, and such a frame may hold the error. Only the garbage collector
@@ -52,9 +52,9 @@ class AmqpError(Exception):
             cls.reply_name = reply_name
             AmqpError.by_reply_code[reply_code] = cls
 
-    def forget_frames(self) -> None:
-        """See the function `forget_frames`."""
-        forget_frames(self)
+    def drop_traceback(self) -> None:
+        """See the function `drop_traceback`."""
+        drop_traceback(self)
 
     @property
     def reply_text(self) -> str:
@@ -148,5 +148,5 @@ class AmqpNotImplemented(HardError, reply_code=540, reply_name="NOT_IMPLEMENTED"
 class InternalError(HardError, reply_code=541, reply_name="INTERNAL_ERROR"):
     """A fault of the node itself."""
 
-    def forget_frames(self) -> None:
+    def drop_traceback(self) -> None:
         """Keep them: they go to the log, where they lead to the cause."""

@@ -16,11 +16,11 @@ from typing import NoReturn
 from cluster.founding import is_replaced
 from cluster.host import Host
 from node.config import Config
-from node.startup import DataDirectory, Past, StartupError, stored_cluster_id
+from node.startup import DataDirectory, DirectoryHistory, StartupError, stored_cluster_id
 from node.store.errors import DamagedStore, DiskFull, StoreError
 from node.store.log_store import LmdbStore
 from node.store.quarantine import cluster_of, discard, quarantine, quarantined
-from node.store.relations import Relations
+from node.store.relations import ClusterRecords
 from node.store.salvage import salvage
 
 logger = logging.getLogger(__name__)
@@ -35,7 +35,7 @@ TRUST = "trust"
 """An operator makes this file in a store to have it used, although it is older than what other nodes remember."""
 
 
-class Healing:
+class Recovery:
     """Looks, about once a second, after what may have to heal: this node's store, and those of others.
 
     Args:
@@ -43,10 +43,10 @@ class Healing:
         relations: where the marks of the other nodes' stores are written down.
     """
 
-    def __init__(self, host: Host, store: LmdbStore, relations: Relations) -> None:
+    def __init__(self, host: Host, store: LmdbStore, relations: ClusterRecords) -> None:
         self._groups = host.groups
         self._peers = host.peers
-        self._mending = host.mending
+        self._mending = host.repair
         self._store = store
         self._path = store.environment.path
         self._relations = relations
@@ -56,7 +56,7 @@ class Healing:
         self._is_ill = bool(quarantined(self._path)) or self._in_doubt > 0
         self._work: asyncio.Future[None] | None = None
 
-    def look(self) -> None:
+    def poll(self) -> None:
         """Delete quarantined stores once every group is whole; write down what is new of other nodes."""
         self._looks += 1
         if self._work is not None and not self._work.done():
@@ -72,7 +72,7 @@ class Healing:
 
     @property
     def _in_doubt(self) -> int:
-        return sum(group.raft.in_doubt for group in self._groups.values())
+        return sum(group.raft.recovering for group in self._groups.values())
 
     def close(self) -> None:
         """Write down the last of it, when no other thread writes any more."""
@@ -113,7 +113,7 @@ class Healing:
                 self._marks = marks
 
 
-def past_of(directory: DataDirectory) -> Past:
+def history_of(directory: DataDirectory) -> DirectoryHistory:
     """Find out whether the node of a directory has been a member of a cluster, whatever its store holds."""
     store = directory.path / "store"
     kept = quarantined(store)
@@ -125,10 +125,10 @@ def past_of(directory: DataDirectory) -> Past:
         f"start such a node; or stop this one and {way_back}; "
         "or give the data up and empty the data directories of all nodes (docs/operating/lost-disk.md)"
     )
-    return Past(member_of, advice, is_trusted=(store / TRUST).exists())
+    return DirectoryHistory(member_of, advice, is_trusted=(store / TRUST).exists())
 
 
-def begin_anew(config: Config, damage: DamagedStore) -> NoReturn:
+def resync(config: Config, damage: DamagedStore) -> NoReturn:
     """Quarantine the store, and start this program again in the same process.
 
     Raises:

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from cluster.availability import Service
+from cluster.availability import Readiness
 from cluster.envelope import Health
 from cluster.host import Host
 from node.admin.ports import AlarmStatus
@@ -20,9 +20,9 @@ class ClusterHealth:
         """None if this node can serve clients; else why not, as it goes on after "this node"."""
         host = self._host
         service = host.availability.service
-        if service is Service.SERVING:
+        if service is Readiness.SERVING:
             return None
-        if not host.connectivity.has_majority(host.options.nodes):
+        if not host.failure_detector.has_majority(host.options.nodes):
             return f"has no majority: it does not reach {self._named(self._out_of_contact())}"
         groups = ", ".join(map(str, sorted(host.leases.lapsed)))
         return (
@@ -40,8 +40,8 @@ class ClusterHealth:
         causes = [f"{self._names[node]} is away" for node in self._out_of_contact()]
         causes += [
             f"{self._names[node]} recovers its data"
-            for node in host.connectivity.contacts
-            if host.connectivity.says(node, Health.RECOVERING)
+            for node in host.failure_detector.contacts
+            if host.failure_detector.reports_health(node, Health.RECOVERING)
         ]
         text = f"{len(groups)} of {len(host.groups)} groups would have no majority without this node"
         return f"{text}: {', '.join(causes) or 'the others do not reach each other'}"
@@ -49,16 +49,18 @@ class ClusterHealth:
     def partitions(self) -> list[str]:
         """The nodes that are alive and that this one does not reach."""
         own = self._host.node
-        return [self._names[a if b == own else b] for a, b in self._host.connectivity.broken if own in (a, b)]
+        return [
+            self._names[a if b == own else b] for a, b in self._host.failure_detector.broken if own in (a, b)
+        ]
 
     def alarms(self) -> Iterator[AlarmStatus]:
         """Those that are on now."""
         host = self._host
-        availability, broken = host.availability, host.connectivity.broken
+        availability, broken = host.availability, host.failure_detector.broken
         text = f"this node {self.unready_reason()}; it sends its clients to other nodes"
-        if availability.service is Service.NO_MAJORITY:
+        if availability.service is Readiness.NO_MAJORITY:
             yield AlarmStatus("no_majority", text, availability.since_ms)
-        elif availability.service is Service.NO_LEADER:
+        elif availability.service is Readiness.NO_LEADER:
             yield AlarmStatus("cut_off", text, availability.since_ms)
         if broken:
             links = ", ".join([f"{self._names[a]} and {self._names[b]}" for a, b in broken])
@@ -72,7 +74,7 @@ class ClusterHealth:
     def _peers_low_on(self, resource: Health, name: str) -> tuple[str, int] | None:
         """Text and beginning of an alarm."""
         nodes = [
-            node for node, shortage in self._host.connectivity.shortages().items() if shortage & resource
+            node for node, shortage in self._host.failure_detector.shortages().items() if shortage & resource
         ]
         if not nodes:
             self._short_since_ms.pop(resource, None)
@@ -81,7 +83,7 @@ class ClusterHealth:
         return text, self._short_since_ms.setdefault(resource, self._host.now_ms)
 
     def _out_of_contact(self) -> list[int]:
-        return [node for node in self._host.peers if node not in self._host.connectivity.contacts]
+        return [node for node in self._host.peers if node not in self._host.failure_detector.contacts]
 
     def _named(self, nodes: Iterable[int]) -> str:
         return ", ".join([self._names[node] for node in nodes])

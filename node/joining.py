@@ -12,19 +12,19 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from cluster.founding import NO_STORE, Founding, Standing, decide
+from cluster.founding import NO_STORE, BootstrapRecord, DiscoveryReply, decide
 from cluster.transport.hello import PeerIdentity
-from cluster.transport.meeting import Meeting
+from cluster.transport.meeting import Discovery
 from cluster.transport.server import Endpoint
-from node.startup import Past
+from node.startup import DirectoryHistory
 from node.store.errors import DamagedStore
 
 ASK_AGAIN_S = 0.3
 
-Answers = dict[int, Standing | str]
+Answers = dict[int, DiscoveryReply | str]
 
 
-class Neighbour(NamedTuple):
+class ConfiguredPeer(NamedTuple):
     """Another node, as the configuration names it."""
 
     name: str
@@ -32,7 +32,7 @@ class Neighbour(NamedTuple):
 
 
 @dataclass(slots=True, frozen=True)
-class Place:
+class DiscoveryResult:
     """What the other nodes told a node about itself.
 
     Args:
@@ -40,12 +40,12 @@ class Place:
         boot, mark: what they remember of its earlier processes and stores; it must go on above that.
     """
 
-    founding: Founding
+    founding: BootstrapRecord
     boot: int
     mark: int
 
 
-class Joining:
+class Discoverer:
     """One search for a node's place.
 
     Args:
@@ -61,11 +61,11 @@ class Joining:
         self,
         identity: PeerIdentity,
         listen: Endpoint,
-        peers: Mapping[int, Neighbour],
+        peers: Mapping[int, ConfiguredPeer],
         tell: Callable[[str], None],
         stop: asyncio.Event,
         *,
-        past: Past,
+        past: DirectoryHistory,
     ) -> None:
         self._identity = identity
         self._listen = listen
@@ -73,16 +73,16 @@ class Joining:
         self._tell = tell
         self._stop = stop
         self._past = past
-        self._meeting = Meeting(identity, {node: peer.address for node, peer in peers.items()})
+        self._meeting = Discovery(identity, {node: peer.address for node, peer in peers.items()})
 
-    async def find(self) -> Place | None:
+    async def find(self) -> DiscoveryResult | None:
         """Return the node's place; None if the node was told to stop before it had one.
 
         Raises:
             DamagedStore: another node remembers more of this store than it holds.
             TransportError: the cluster's port cannot be had.
         """
-        answers = await self._meeting.ask()
+        answers = await self._meeting.query()
         own = self._identity.standing(0)
         if own.founding is not None:
             if not self._past.is_trusted:
@@ -93,7 +93,8 @@ class Joining:
         try:
             while not self._stop.is_set():
                 heard = {
-                    node: answer if isinstance(answer, Standing) else None for node, answer in answers.items()
+                    node: answer if isinstance(answer, DiscoveryReply) else None
+                    for node, answer in answers.items()
                 }
                 founding = decide(
                     self._identity.node, own.store, heard, lambda: str(uuid.uuid4()), self._past.member_of
@@ -103,14 +104,14 @@ class Joining:
                 self._tell(self._awaited(answers))
                 with contextlib.suppress(TimeoutError):
                     await asyncio.wait_for(self._stop.wait(), ASK_AGAIN_S)
-                answers = await self._meeting.ask()
+                answers = await self._meeting.query()
         finally:
             await self._meeting.close()
         return None
 
     def _compare(self, answers: Answers) -> None:
         for node, answer in answers.items():
-            if isinstance(answer, Standing) and answer.mark > self._identity.mark():
+            if isinstance(answer, DiscoveryReply) and answer.mark > self._identity.mark():
                 raise DamagedStore(
                     f"the data of this node are older than what it has acknowledged to {self._peers[node].name}"
                 )
@@ -139,9 +140,9 @@ class Joining:
         return f"waits for {self._peers[1].name} to found the cluster"
 
 
-def _place(founding: Founding, answers: Answers) -> Place:
-    told = [answer for answer in answers.values() if isinstance(answer, Standing)]
-    return Place(
+def _place(founding: BootstrapRecord, answers: Answers) -> DiscoveryResult:
+    told = [answer for answer in answers.values() if isinstance(answer, DiscoveryReply)]
+    return DiscoveryResult(
         founding,
         max((answer.boot for answer in told), default=0),
         max((answer.mark for answer in told), default=0),

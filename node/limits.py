@@ -49,7 +49,7 @@ UNREAD_BYTES_MAX: Final = 1024 * 1024
 MEMORY_SHARES: Final = 10
 """A tenth of the node's memory is for messages that clients have begun to send. One that is complete takes two to four
 times its length on its way, and what is not bounded by the node's memory needs room, too."""
-HANDED_IN_BYTES_MAX: Final = 256 * 1024 * 1024
+SUBMITTED_BYTES_MAX: Final = 256 * 1024 * 1024
 """Published by all clients and not applied yet. More would not make the node faster, but confirms later."""
 
 HANDSHAKE_TIMEOUT_MS: Final = 10_000

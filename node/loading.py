@@ -20,14 +20,14 @@ from node.config import ConfigError
 from node.core import NodeCore
 from node.definitions.definitions import Definitions
 from node.definitions.files import merge, parse_definitions
-from node.definitions.importing import carry_out
+from node.definitions.importing import run_import
 from node.definitions.plan import ImportPlan
-from node.definitions.section import WrongDefinitions
+from node.definitions.section import InvalidDefinitions
 from node.definitions.settings import LOADED
 from node.errors import PreconditionFailed
 from node.textfile import TextError, read_bytes
 
-LOOK_S = 0.2
+POLL_S = 0.2
 """Between two attempts while the import has to wait for other nodes."""
 
 logger = logging.getLogger(__name__)
@@ -132,11 +132,11 @@ async def load(
             logger.warning("definitions: %s waits for %s", file.path, awaited)
             reported = awaited
         on_postponed()
-        await asyncio.sleep(LOOK_S)
+        await asyncio.sleep(POLL_S)
 
 
 def _is_imported(core: NodeCore, file: DefinitionsFile) -> bool:
-    loaded = core.topology.parameter("", "", LOADED)
+    loaded = core.metadata.parameter("", "", LOADED)
     return loaded is not None and loaded.value == file.checksum
 
 
@@ -148,7 +148,7 @@ async def _plan(core: NodeCore, administration: Administration, file: Definition
         return None
     try:
         return await Definitions(core).plan(file.definitions)
-    except WrongDefinitions as error:
+    except InvalidDefinitions as error:
         logger.error("definitions: %s is not imported: %s", file.path, error)  # noqa: TRY400 - the text says it all
         return None
 
@@ -156,9 +156,9 @@ async def _plan(core: NodeCore, administration: Administration, file: Definition
 async def _import(administration: Administration, file: DefinitionsFile, plan: ImportPlan) -> None:
     caller = Caller(INTERNAL_USER, ())
     text = f"definitions: {len(plan.steps)} things of {file.path}"
-    await carry_out(plan, lambda wanted: administration.change_all(caller, text, wanted))
+    await run_import(plan, lambda wanted: administration.change_all(caller, text, wanted))
     await administration.change(
         caller,
         "definitions: imported",
-        lambda ticket: changes.set_parameter(ticket, "", "", LOADED, file.checksum),
+        lambda request_id: changes.set_parameter(request_id, "", "", LOADED, file.checksum),
     )

@@ -18,13 +18,13 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from weakref import WeakValueDictionary
 
-from node.amqp.handshake import UNCHECKED, describe_refusal
-from node.broker.topology.machine import TopologyMachine
+from node.amqp.handshake import UNCHECKED, describe_login_failure
+from node.broker.topology.machine import MetadataMachine
 from node.broker.topology.passwords import uses_scrypt, verify_password
 from node.broker.topology.records import UserRecord
 from node.callers import network_of
-from node.oauth.tokens import Tokens
-from node.patience import WAIT_S_MAX, Patience
+from node.oauth.tokens import TokenVerifier
+from node.patience import WAIT_S_MAX, LoginThrottle
 from node.session.grant import Identity, is_token
 from node.session.ports import WRONG, CheckLogin
 
@@ -38,16 +38,16 @@ THREADS_MAX = 4
 """Checks that are made at once, and never on more than half of the cores: the others are for messages."""
 
 
-class Logins:
+class Authenticator:
     """Checks passwords against the users of the metadata. Args: tokens: None: nobody logs in with a token."""
 
-    def __init__(self, topology: Callable[[], TopologyMachine], tokens: Tokens | None = None) -> None:
+    def __init__(self, topology: Callable[[], MetadataMachine], tokens: TokenVerifier | None = None) -> None:
         self._topology = topology
         self._tokens = tokens
         self._key = secrets.token_bytes(32)
         self._right: dict[bytes, None] = {}  # digests of logins
         self._wrong: dict[bytes, None] = {}
-        self._patience = Patience()
+        self._patience = LoginThrottle()
         self._checks: dict[tuple[str, bytes], asyncio.Task[bool]] = {}  # under way, by address and digest
         self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()  # by address
         self._answers: set[asyncio.Task[None]] = set()
@@ -84,7 +84,7 @@ class Logins:
         """Check a client's login and call `result` in the loop, now or later. It gets what `identify` returns."""
         if request.mechanism in UNCHECKED:
             is_known = bool(request.user) and self._topology().user(request.user) is not None
-            refusal = describe_refusal(request.mechanism, request.user)
+            refusal = describe_login_failure(request.mechanism, request.user)
             _tell(request, Identity(request.user) if is_known else refusal, result)
             return
         if self._remembered(request.user, request.password):
@@ -97,7 +97,9 @@ class Logins:
     async def _answer(self, request: CheckLogin, result: Callable[[int, Identity | str], None]) -> None:
         _tell(request, await self.identify(request.user, request.password, request.address), result)
 
-    async def _check_token(self, tokens: Tokens, user: str, token: str, address: str) -> Identity | str:
+    async def _check_token(
+        self, tokens: TokenVerifier, user: str, token: str, address: str
+    ) -> Identity | str:
         """A right token never waits for the wrong ones that others send from the same address."""
         async with self._turns.setdefault(f"tokens from {address}", asyncio.Lock()):
             answer = await tokens.check(token, user)
@@ -121,7 +123,7 @@ class Logins:
                     self._threads, self._verify, user, password, is_scrypt_used
                 )
         if is_right:
-            self._patience.forgive(address, user)
+            self._patience.reset(address, user)
         return is_right
 
     def _verify(self, user: str, password: str, is_scrypt_used: bool) -> bool:

@@ -27,7 +27,7 @@ class Area(NamedTuple):
         modules: whose lines belong to it, and those of the modules below them.
     """
 
-    tells: str
+    description: str
     modules: tuple[str, ...]
 
 
@@ -49,7 +49,7 @@ AREAS = {
 }
 
 
-def begin(level: str, shape: Literal["text", "json"], node: str) -> "Levels":
+def configure(level: str, shape: Literal["text", "json"], node: str) -> "Levels":
     """Let this process write its log to stderr. Args: level: of all areas. node: its name."""
     handler = logging.StreamHandler(sys.stderr)
     handler.setFormatter(_Lines() if shape == "text" else _Json(node))

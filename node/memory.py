@@ -177,7 +177,7 @@ def _free_object_bytes() -> int:
     return 0
 
 
-def look_for_garbage() -> None:
+def tune_gc() -> None:
     """Have Python look for objects that only need each other, without holding up the event loop for long.
 
     There are hardly any: a client's connection leaves none, and a broken link to another node leaves a few. What was
@@ -188,7 +188,7 @@ def look_for_garbage() -> None:
     gc.enable()
 
 
-def return_large() -> None:
+def set_mmap_threshold() -> None:
     """Have the C library give every large piece of memory back to the kernel as soon as it is free.
 
     By itself it does so once. It then expects more pieces of that size, and each thread that had one keeps its memory.
@@ -200,7 +200,7 @@ def return_large() -> None:
         library.mallopt(_TRIM_THRESHOLD, 2 * LARGE_BYTES)
 
 
-class Slack:
+class HeapTrimmer:
     """What the C library keeps when large messages are gone: it returns a page only if all that lies above it is free.
 
     Args:
@@ -211,7 +211,7 @@ class Slack:
         self._trim = trim
         self._most_bytes = 0
 
-    def look(self, held_bytes: int) -> None:
+    def poll(self, held_bytes: int) -> None:
         """Called once a second with what clients have under way; gives memory back when hardly any of it is left."""
         self._most_bytes = max(self._most_bytes, held_bytes)
         if self._most_bytes >= SLACK_BYTES and held_bytes * 8 <= self._most_bytes:

@@ -34,7 +34,7 @@ class _Loop:
 _loops: Final[WeakKeyDictionary[asyncio.AbstractEventLoop, _Loop]] = WeakKeyDictionary()
 
 
-async def each(
+async def map_cooperatively(
     work: Callable[[Thing], Result], things: Iterable[Thing], *, at_once: int = AT_ONCE
 ) -> list[Result]:
     """The same as `list(map(work, things))`, in pieces.
@@ -47,16 +47,16 @@ async def each(
     return await _in_pieces(partial(map, work), things, at_once)
 
 
-async def those(is_wanted: Callable[[Thing], bool], things: Iterable[Thing]) -> list[Thing]:
+async def filter_cooperatively(is_wanted: Callable[[Thing], bool], things: Iterable[Thing]) -> list[Thing]:
     """The same as `list(filter(is_wanted, things))`, in pieces."""
     return await _in_pieces(partial(filter, is_wanted), things, AT_ONCE)
 
 
-async def drop(things: list[Any]) -> None:
+async def clear_cooperatively(things: list[Any]) -> None:
     """Empty a long list in pieces. Otherwise Python frees at once what nobody else needs, when the list itself goes."""
     while things:
         del things[-AT_ONCE:]
-        await rest()
+        await yield_if_due()
 
 
 async def _in_pieces(
@@ -72,14 +72,14 @@ async def _in_pieces(
     return results
 
 
-async def rest() -> None:
+async def yield_if_due() -> None:
     """End a piece of work if it is time. Called again and again by what takes long, between any two steps."""
     loop = _here()
     if perf_counter() - loop.since_s > PIECE_S:
         await _give_way(loop)
 
 
-async def give_way() -> None:
+async def yield_to_loop() -> None:
     """End a piece of work."""
     await _give_way(_here())
 

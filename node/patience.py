@@ -9,7 +9,7 @@ WAIT_S_MAX = 8.0
 KNOWN_MAX = 10_000
 
 
-class Patience:
+class LoginThrottle:
     """Remembers who has sent wrong passwords, by the address and the user's name. The time is given, in seconds."""
 
     def __init__(self) -> None:
@@ -32,6 +32,6 @@ class Patience:
         self._until[key] = until
         return max(0.0, wait_s)
 
-    def forgive(self, address: str, user: str) -> None:
+    def reset(self, address: str, user: str) -> None:
         """The password was right."""
         self._until.pop((address, user), None)

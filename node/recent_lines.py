@@ -16,7 +16,7 @@ TEXT_MAX: Final = 2000
 """Letters of one line. The log itself has the others, too."""
 
 
-class LineSearch(NamedTuple):
+class LogQuery(NamedTuple):
     """Which lines somebody wants to read.
 
     Args:
@@ -32,7 +32,7 @@ class LineSearch(NamedTuple):
     text: str = ""
 
 
-class RecentLines(QueueHandler):
+class LogBuffer(QueueHandler):
     """Takes each line that the log gets, and forgets the oldest ones. Any thread may write."""
 
     def __init__(self) -> None:
@@ -59,7 +59,7 @@ class RecentLines(QueueHandler):
         while len(self._lines) > LINES_MAX or self._bytes > BYTES_MAX:
             self._bytes -= sys.getsizeof(self._lines.popleft()["message"])
 
-    def find(self, wanted: LineSearch) -> list[dict[str, Any]]:
+    def find(self, wanted: LogQuery) -> list[dict[str, Any]]:
         """The newest lines that match, the newest first."""
         levels, text = (*LEVELS[LEVELS.index(wanted.level) :], "critical"), wanted.text.lower()
         found: list[dict[str, Any]] = []
@@ -72,9 +72,9 @@ class RecentLines(QueueHandler):
         return found
 
 
-def remember() -> RecentLines:
+def install_log_buffer() -> LogBuffer:
     """Keep what this process writes to its log from now on."""
-    lines = RecentLines()
+    lines = LogBuffer()
     logging.getLogger().addHandler(lines)
     return lines
 

@@ -7,12 +7,12 @@ applies. After a change of leader, the new leader goes on from what was applied.
 from collections.abc import Callable
 from typing import NamedTuple
 
-from cluster.ports import Awaited
+from cluster.ports import RepairPending
 from cluster.types import Entry
 from node.broker.queues import commands, commands_read
-from node.broker.queues.commands import Facts
+from node.broker.queues.commands import EntryTraits
 from node.broker.queues.machine import QueueMachine
-from node.broker.queues.online import Review
+from node.broker.queues.online import Backfill
 
 ENTRIES_MAX = 16_384
 """Entries of which one command tells. Each command has all members go through the whole queue."""
@@ -23,16 +23,16 @@ READ_BYTES_MAX = 4 << 20
 class _Reading(NamedTuple):
     """What is read for a queue, or was told and is not applied yet. Args: unreviewed: of the queue, as it began."""
 
-    unreviewed: tuple[int, int]
-    wanted: Review
-    facts: list[Facts]
+    backfill_pending: tuple[int, int]
+    wanted: Backfill
+    facts: list[EntryTraits]
 
 
-class Reviews:
+class Backfiller:
     """See the module.
 
     Args:
-        read: returns an entry of a group with live messages; see `cluster.replicas.mending.Mending.entry`.
+        read: returns an entry of a group with live messages; see `cluster.replicas.mending.EntryRepair.entry`.
         submit: sends a command into a group.
     """
 
@@ -43,22 +43,22 @@ class Reviews:
         self._submit = submit
         self._readings: dict[int, dict[int, _Reading]] = {}  # by group and uid
 
-    def carry_on(self, group: int, machine: QueueMachine) -> None:
+    def step(self, group: int, machine: QueueMachine) -> None:
         """Read more entries for each queue of the group that needs a review. This node must lead the group.
 
         When all entries for one review are read, the review is sent to the group.
         """
         readings = self._readings.setdefault(group, {})
-        for uid, unreviewed in machine.unreviewed.items():
+        for uid, backfill_pending in machine.backfill_pending.items():
             reading = readings.get(uid)
-            if reading is None or reading.unreviewed != unreviewed:
-                reading = _Reading(unreviewed, machine.to_review(uid, ENTRIES_MAX), [])
+            if reading is None or reading.backfill_pending != backfill_pending:
+                reading = _Reading(backfill_pending, machine.to_backfill(uid, ENTRIES_MAX), [])
             elif not reading.wanted.commands:
                 continue  # it was told
             readings[uid] = reading
             if self._read_on(group, reading):
                 wanted = reading.wanted
-                self._submit(group, commands.review(uid, wanted.revision, wanted.last, reading.facts))
+                self._submit(group, commands.backfill(uid, wanted.revision, wanted.last, reading.facts))
 
     def leave(self, group: int) -> None:
         """Another node leads the group now, or nothing in it is unreviewed."""
@@ -74,7 +74,7 @@ class Reviews:
             if entry is None or entry.index != index:
                 try:
                     entry = self._read(group, index)
-                except Awaited:
+                except RepairPending:
                     return False
                 except KeyError:
                     wanted.commands.pop()  # nobody will get these messages
@@ -82,7 +82,7 @@ class Reviews:
                 left_bytes -= len(entry.data)
             wanted.commands.pop()
             facts.append(
-                commands_read.read_facts(
+                commands_read.read_traits(
                     entry.data, index, command_offset, entry.ts, has_sizes=wanted.has_sizes
                 )
             )

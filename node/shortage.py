@@ -26,7 +26,7 @@ def disk_alarm(environment: Environment, free_bytes_min: int) -> str | None:
     return text + "".join(f"; {place} takes space, too" for place in quarantined(environment.path))
 
 
-def give_room_back(groups: Iterable[Group], environment: Environment, writer: Writer) -> None:
+def reclaim_disk_space(groups: Iterable[Group], environment: Environment, writer: Writer) -> None:
     """Take the next step. Call this about once a second while any node is low on disk.
 
     A full node may wait for a snapshot of this one, without the messages that are gone.
@@ -34,4 +34,4 @@ def give_room_back(groups: Iterable[Group], environment: Environment, writer: Wr
     for group in groups:
         group.compact_soon()
     if not environment.space.stalled:  # else each call would use up a segment that a purge may need
-        writer.fold_soon()
+        writer.flush_soon()

@@ -7,7 +7,7 @@ from typing import cast
 
 from node.commands.api import DEFAULT_URL, VARIABLE
 from node.commands.output import table
-from node.commands.request import RequestError, Target, ask
+from node.commands.request import RequestError, Target, send_request
 
 TIMEOUT_S = 10.0
 QUEUES_SHOWN_MAX = 50
@@ -39,7 +39,7 @@ def fetch(url: str, path: str, *, timeout_s: float, option: str = "--url") -> Js
         RequestError: no answer, or not that of a node.
     """
     target = Target.parse(url, option)
-    answer = ask(target, "GET", path, timeout_s=timeout_s)
+    answer = send_request(target, "GET", path, timeout_s=timeout_s)
     if answer.status >= 300:
         raise RequestError(
             f"{target.where}{path}: {answer.status} {answer.body[:200].decode('utf-8', 'replace').strip()}"

@@ -54,7 +54,7 @@ class DirectoryIdentity:
 
 
 @dataclass(slots=True, frozen=True)
-class Past:
+class DirectoryHistory:
     """What a data directory says of its node, beside the store.
 
     Args:

@@ -15,9 +15,9 @@ import node
 from cluster.clock import CLOSE_MS
 from cluster.group import Group
 from cluster.histogram import LATENCIES_MS, Histogram
-from cluster.sums import Disagreement
+from cluster.sums import Divergence
 from cluster.types import METADATA_GROUP, owner_of
-from node.admin.api.order import in_order
+from node.admin.api.order import sorted_cooperatively
 from node.admin.ports import (
     AlarmStatus,
     MemberStatus,
@@ -32,9 +32,9 @@ from node.callers import is_loopback
 from node.config import Config
 from node.core import NodeCore
 from node.health import ClusterHealth
-from node.pace import each
+from node.pace import map_cooperatively
 from node.session.grant import Identity
-from node.session.ports import FROM_AFAR
+from node.session.ports import NOT_LOOPBACK
 
 LEADERLESS_MS_MAX = 5_000
 """A group without a leader for this long is an alarm, not an election."""
@@ -107,10 +107,10 @@ class CoreStatus:
             is_ready=self.unready_reason() is None,
             members=list(self._members()),
             shards=[
-                self._shard(group, len(core.topology.uids_in(gid))) for gid, group in core.host.groups.items()
+                self._shard(group, len(core.metadata.uids_in(gid))) for gid, group in core.host.groups.items()
             ],
             alarms=self.alarms(),
-            queue_count=core.topology.queue_count,
+            queue_count=core.metadata.queue_count,
             connections=core.frontend.connection_count,
             channels=core.frontend.channel_count,
             uptime_s=int(time.monotonic() - self._started_s),
@@ -119,7 +119,7 @@ class CoreStatus:
 
     def _members(self) -> Iterator[MemberStatus]:
         for index, peer in enumerate(self._config.members, start=1):
-            is_up = index == self._core.node_id or index in self._core.host.connectivity.contacts
+            is_up = index == self._core.node_id or index in self._core.host.failure_detector.contacts
             yield MemberStatus(index, peer.name, str(peer.address), is_up)
 
     def _shard(self, group: Group, queues: int) -> ShardStatus:
@@ -161,7 +161,7 @@ class CoreStatus:
     def attention(self) -> dict[str, Any]:
         """What the other nodes tell people of this one: its alarms, its broken links, and replicas that are behind."""
         # How far a node is that does not answer, nobody knows.
-        up = [self._names[node] for node in self._core.host.connectivity.contacts]
+        up = [self._names[node] for node in self._core.host.failure_detector.contacts]
         behind = [
             {"group": gid, "node": replica.node, "lag": replica.lag}
             for gid, group in self._core.host.groups.items()
@@ -197,8 +197,8 @@ class CoreStatus:
         yield from self._health.alarms()
         yield from self._leaderless_alarms(now)
         yield from self._healing(now)
-        for found in self._core.host.comparison.disagreements:
-            yield AlarmStatus("replicas_differ", self.tell(found), found.since_ms)
+        for found in self._core.host.consistency_check.divergences:
+            yield AlarmStatus("replicas_differ", self.format_divergence(found), found.since_ms)
         yield from self._damaged()
         for name, ask in self._local_alarms:
             if text := ask():
@@ -214,29 +214,27 @@ class CoreStatus:
         self._full_since_ms = (self._full_since_ms or now_ms) if waiting else 0
         if waiting:
             text = (
-                f"unfinished messages take {frontend.begun_bytes >> 20} MiB, about all that memory_bytes_max leaves "
+                f"unfinished messages take {frontend.partial_bytes >> 20} MiB, about all that memory_bytes_max leaves "
                 f"for them: {waiting} connections wait until others have finished theirs"
             )
             yield AlarmStatus("memory", text, self._full_since_ms)
 
     def _healing(self, now_ms: int) -> Iterator[AlarmStatus]:
         groups, peers = self._core.host.groups, self._core.host.peers
-        in_doubt = sum(group.raft.in_doubt for group in groups.values())
-        if not in_doubt:
+        recovering = sum(group.raft.recovering for group in groups.values())
+        if not recovering:
             self._healing_since_ms = 0
             return
         self._healing_since_ms = self._healing_since_ms or now_ms
         away = [self._names[node] for node, peer in peers.items() if not peer.up]
-        text = (
-            f"{in_doubt} of {len(groups)} groups get back from the other nodes what this node's disk has lost"
-        )
+        text = f"{recovering} of {len(groups)} groups get back from the other nodes what this node's disk has lost"
         if away:
             text += f"; start {', '.join(away)}: without this node a majority must be up"
         yield AlarmStatus("healing", text, self._healing_since_ms)
 
     def _damaged(self) -> Iterator[AlarmStatus]:
         """One for all messages that no node gives back and that clients wait for, and one for those that are lost."""
-        mending, now_ms = self._core.host.mending, self._core.host.now_ms
+        mending, now_ms = self._core.host.repair, self._core.host.now_ms
         overdue = {(one.group, one.index): one for one in mending.overdue()}
         lost = {entry: at_ms for entry, at_ms in mending.lost.items() if now_ms - at_ms < LOST_MS}
         # Counted while the queues still have them.
@@ -271,14 +269,14 @@ class CoreStatus:
             counts.update(self._held[entry])
         told = []
         for uid, count in counts.items():
-            record = self._core.topology.queue_by_uid(uid)
+            record = self._core.metadata.queue_by_uid(uid)
             name = f"'{record.name}' of vhost '{record.vhost}'" if record is not None else str(uid)
             told.append(f"{count} of queue {name}")
         others = len(told) - QUEUES_NAMED_MAX
         named = ", ".join(told[:QUEUES_NAMED_MAX]) + (f" and of {others} more queues" if others > 0 else "")
         return named or f"{len({group for group, _ in entries})} groups cannot go on"
 
-    def tell(self, found: Disagreement) -> str:
+    def format_divergence(self, found: Divergence) -> str:
         """Say for people which replicas differ, and what comes of it."""
         sides = [" and ".join([self._names[node] for node in side]) for side in found.sides]
         text = f"the replicas of group {found.group} differ{self._things(found)} as of entry {found.index}"
@@ -287,19 +285,19 @@ class CoreStatus:
             return f"{text}: {wrong} against the majority ({sides[0]}); {wrong} begins anew from the others"
         return f"{text}: {' against '.join(sides)}; there is no majority that shows which is right"
 
-    def _things(self, found: Disagreement) -> str:
+    def _things(self, found: Divergence) -> str:
         """Name the queues that differ, as far as this node knows them."""
-        records = [self._core.topology.queue_by_uid(uid) for uid in found.things]
+        records = [self._core.metadata.queue_by_uid(uid) for uid in found.entities]
         names = [f"'{record.name}' of vhost '{record.vhost}'" for record in records if record is not None]
         named = names[:QUEUES_NAMED_MAX]
-        others = len(found.things) - len(named)
+        others = len(found.entities) - len(named)
         if not named:
             return ""
         return f" in queue {', '.join(named)}" + (f" and {others} more" if others else "")
 
     def _leaderless_alarms(self, now: int) -> Iterator[AlarmStatus]:
         """One for all groups that lack the same voters."""
-        peers, contacts = self._core.host.peers, self._core.host.connectivity.contacts
+        peers, contacts = self._core.host.peers, self._core.host.failure_detector.contacts
         lacking: dict[str, list[int]] = {}
         for gid, group in self._core.host.groups.items():
             if group.raft.leader:
@@ -315,10 +313,10 @@ class CoreStatus:
 
     async def queues(self, start: int, count: int) -> list[QueueStatus]:
         """At most `count` queues from the `start`-th in the order of vhost and name."""
-        all_queues = list(self._core.topology.queues())
+        all_queues = list(self._core.metadata.queues())
         wanted = slice(start, start + count)
-        records = await in_order(all_queues, lambda record: (record.vhost, record.name), wanted)
-        return await each(self._queue, records)
+        records = await sorted_cooperatively(all_queues, lambda record: (record.vhost, record.name), wanted)
+        return await map_cooperatively(self._queue, records)
 
     def _queue(self, record: QueueRecord) -> QueueStatus:
         machine = self._core.queues.get(record.group)
@@ -333,11 +331,11 @@ class CoreStatus:
         """None if the node serves clients."""
         if not self.serving:
             return "starting"
-        if any(group.raft.in_doubt for group in self._core.host.groups.values()):
+        if any(group.raft.recovering for group in self._core.host.groups.values()):
             # A rolling restart must not go on to the next node while this one cannot stand in for it.
             return "gets back from the other nodes what its disk has lost"
         host, refusals = self._core.host, self._refusals()
-        if refusals and not host.connectivity.has_majority(host.options.nodes):
+        if refusals and not host.failure_detector.has_majority(host.options.nodes):
             return "; ".join([f"node {self._names[node]} {why}" for node, why in refusals.items()])
         return self._health.unready_reason()
 
@@ -363,7 +361,7 @@ class CoreStatus:
                 "unfinished_message_bytes",
                 "Length of the messages that clients have begun to send and not finished.",
                 "gauge",
-                [({}, float(self._core.frontend.begun_bytes))],
+                [({}, float(self._core.frontend.partial_bytes))],
             ),
             Metric(
                 "unread_bytes",
@@ -413,4 +411,4 @@ class CoreStatus:
         if isinstance(answer, str):
             return answer
         is_from_afar = answer.user in self._config.loopback_users and not is_loopback(address)
-        return FROM_AFAR if is_from_afar else answer
+        return NOT_LOOPBACK if is_from_afar else answer

@@ -12,7 +12,7 @@ from node.session.ports import WRONG
 logger = logging.getLogger(__name__)
 
 
-class WaitingStatus:
+class BootstrapStatus:
     """Implements `node.admin.ports.StatusSource` for a node that serves nobody yet."""
 
     def __init__(self, config: Config) -> None:
@@ -22,7 +22,7 @@ class WaitingStatus:
         self._text = "asks the other nodes for its place"
         self._since_ms = time.time_ns() // 1_000_000
 
-    def tell(self, text: str) -> None:
+    def set_reason(self, text: str) -> None:
         """Take what the node waits for, in words; each new text is logged once."""
         if text != self._text:
             self._text = text

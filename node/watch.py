@@ -9,7 +9,7 @@ from node.admin.ports import AlarmStatus
 logger = logging.getLogger(__name__)
 
 
-class Watch:
+class ClusterMonitor:
     """Looks at a node now and then, and writes one line for what changed together."""
 
     def __init__(self, groups: Mapping[int, Group], names: Mapping[int, str]) -> None:
@@ -28,7 +28,7 @@ class Watch:
         for _, node, reason in endings:
             self._endings[node, reason] = self._endings.get((node, reason), 0) + 1
 
-    def look(self, alarms: list[AlarmStatus]) -> None:
+    def poll(self, alarms: list[AlarmStatus]) -> None:
         """Tell what has happened since the last look."""
         for (node, reason), count in self._endings.items():
             logger.info("the sessions of node %s end in %d groups: %s", self._names[node], count, reason)

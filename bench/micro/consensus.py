@@ -13,7 +13,7 @@ from cluster.envelope import Envelope
 from cluster.host import Host, HostOptions
 from cluster.machine import Meta, Row
 from cluster.placement import first_configuration
-from cluster.types import MEMORY_GROUP, GroupId
+from cluster.types import TRANSIENT_GROUP, GroupId
 from cluster.version import FIRST
 from tests.sim.disk import Disk
 
@@ -86,7 +86,7 @@ class Cluster:
             for group in self.groups:
                 self.disks[node].form(group, first_configuration(group, NODES, 3))
             machines: dict[GroupId, Any] = {GroupId(group): Counter() for group in self.groups}
-            machines[GroupId(MEMORY_GROUP + node)] = Counter()
+            machines[GroupId(TRANSIENT_GROUP + node)] = Counter()
             self.machines[node] = machines
             # Timeouts differ by the node's number: one of them is first, without chance.
             self.hosts[node] = Host(
@@ -126,7 +126,7 @@ class Cluster:
         while moved:
             moved = False
             for host in self.hosts.values():
-                if not host.has_news():
+                if not host.has_pending_work():
                     continue
                 moved = True
                 turn = host.flush(self.now_ms)

@@ -12,7 +12,7 @@ from itertools import count
 from bench.micro.deliver import Deaf
 from cluster.machine import Meta
 from node.broker.topology import changes
-from node.broker.topology.machine import TopologyMachine
+from node.broker.topology.machine import MetadataMachine
 from node.wire import methods
 from node.wire.methods import Method, method_frame
 from tests.session.client import Client
@@ -25,7 +25,7 @@ BEST_OF = 7
 
 def apply_us(existing: int) -> float:
     """Microseconds that a replica of the metadata takes for a declaration."""
-    machine, numbers, index = TopologyMachine(1), count(), count(1)
+    machine, numbers, index = MetadataMachine(1), count(), count(1)
 
     def declare(requests: int) -> float:
         entries = [HEADER + _command(next(numbers)) for _ in range(requests)]

@@ -20,7 +20,7 @@ from aiohttp.test_utils import TestServer
 
 from node.admin.http import build
 from node.broker.topology import changes
-from node.memory import look_for_garbage
+from node.memory import tune_gc
 from node.wire.methods import BasicConsume
 from tests.admin.api.asking import Asking
 
@@ -63,7 +63,7 @@ def main() -> None:
     gc.disable()  # as a node does while it restores its state
     asking = Asking()
     _fill(asking)
-    look_for_garbage()
+    tune_gc()
     for number in range(CONNECTIONS):  # clients come to a node that runs
         asking.connect().send(1, BasicConsume(queue=f"queue-{number}"))
     asking.tell_the_truth()

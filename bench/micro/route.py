@@ -11,8 +11,8 @@ from itertools import count
 from bench.micro.timing import best_us
 from cluster.machine import Meta
 from node.broker.topology import changes as commands
-from node.broker.topology.machine import TopologyMachine
-from node.session.publishing.plans import Plan, Plans
+from node.broker.topology.machine import MetadataMachine
+from node.session.publishing.plans import PlanCache, RoutePlan
 
 HEADER = bytes(18)
 VHOST = "/"
@@ -24,7 +24,7 @@ class Topology:
 
     def __init__(self, exchange_type: str, bindings: int, key: str) -> None:
         """`key`: binding key of each, with the binding's number for {}."""
-        self.machine = TopologyMachine(1)
+        self.machine = MetadataMachine(1)
         self._index = 0
         self._apply(
             commands.declare_exchange(
@@ -90,9 +90,9 @@ def main() -> None:
     for name, topology, exchange, key in rows:
         first, again, found = topology.cost_us(exchange, key)
         print(f"{name:<28} {first:>9.2f} {again:>9.2f}  {found:>6}")
-    plans, args = Plans(), b"\x00\x02q1\x00"
+    plans, args = PlanCache(), b"\x00\x02q1\x00"
     plans.known(1)
-    plans.keep(args, "", Plan(((1, (7,)),)))
+    plans.keep(args, "", RoutePlan(((1, (7,)),)))
     known = best_us(lambda: plans.known(1).get(args))
     print(f"{'known to the user':<28} {known:>9.2f}")
 

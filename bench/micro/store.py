@@ -29,7 +29,7 @@ def turns(store: LmdbStore, groups: int, entries: int, size_bytes: int) -> Itera
             first = turn * entries + 1
             batch = [Entry(first + i, 1, EntryKind.BATCH, 0, data) for i in range(entries)]
             writes.append(GroupWrite(group, entries=batch, hard_state=HardState(1, 1, first - 1)))
-        if journal.unfolded_bytes + groups * entries * (size_bytes + 8192) > SEGMENT_BYTES:
+        if journal.unflushed_bytes + groups * entries * (size_bytes + 8192) > SEGMENT_BYTES:
             journal.begin(journal.sequence)
         began = time.perf_counter()
         journal.append(record.encode(writes))

@@ -11,7 +11,7 @@ in doubt may have forgotten its votes (doubt.py).
 
 from typing import TYPE_CHECKING
 
-from cluster.ports import Awaited
+from cluster.ports import RepairPending
 from cluster.raft import follower, leader
 from cluster.raft.membership import is_voter
 from cluster.raft.quorum import Election, vote_outcome
@@ -48,15 +48,15 @@ def can_campaign(raft: "Raft") -> bool:
       and elect two leaders.
     """
     log = raft.log
-    if raft.role is Role.LEADER or raft.in_doubt or not is_voter(raft.configuration, raft.id):
+    if raft.role is Role.LEADER or raft.recovering or not is_voter(raft.configuration, raft.id):
         return False
-    if log.pending_snapshot is not None or log.installing is not None or raft.ticks < raft.aside_until:
+    if log.pending_snapshot is not None or log.installing is not None or raft.ticks < raft.no_campaign_until:
         return False
     index = log.applied + 1
     while index <= log.commit:
         try:
             entries = log.entries(index, log.commit + 1, SCAN_BYTES_MAX)
-        except Awaited:
+        except RepairPending:
             return False
         if any(entry.kind == EntryKind.MEMBERSHIP for entry in entries):
             return False
@@ -168,7 +168,7 @@ def step_request_vote(raft: "Raft", message: RequestVote) -> None:
     free = raft.voted_for == message.source or (raft.voted_for == 0 and raft.leader == 0)
     if message.pre and message.term > raft.term:
         free = True
-    is_allowed = free and not raft.in_doubt
+    is_allowed = free and not raft.recovering
     granted = is_allowed and raft.log.is_up_to_date(message.last_log_index, message.last_log_term)
     _learn_commit(raft, message)
     commit = raft.log.commit

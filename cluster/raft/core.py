@@ -78,10 +78,37 @@ class Raft:
     """
 
     __slots__ = (
-        "applying", "applying_bytes", "aside_until", "campaign_in", "clock", "configuration", "draw",
-        "election_elapsed", "election_timeout", "id", "in_doubt", "is_lazy", "is_transfer", "leader", "leadership",
-        "log", "messages", "messages_after_persist", "number", "options", "read_states", "role", "self_vote_number",
-        "snapshots_wanted", "soft_state", "stored", "term", "ticks", "time", "voted_for", "votes",
+        "applying",
+        "applying_bytes",
+        "campaign_in",
+        "clock",
+        "configuration",
+        "draw",
+        "election_elapsed",
+        "election_timeout",
+        "id",
+        "is_lazy",
+        "is_transfer",
+        "leader",
+        "leadership",
+        "log",
+        "messages",
+        "messages_after_persist",
+        "no_campaign_until",
+        "number",
+        "options",
+        "read_states",
+        "recovering",
+        "role",
+        "self_vote_number",
+        "snapshots_wanted",
+        "soft_state",
+        "stored",
+        "term",
+        "ticks",
+        "time",
+        "voted_for",
+        "votes",
     )  # fmt: skip
 
     def __init__(
@@ -100,10 +127,10 @@ class Raft:
         self.clock = clock
         self.time = LogTime(clock)
         self.ticks = 0
-        self.aside_until = 0  # this member does not campaign before this tick; see `damage.stand_aside`
+        self.no_campaign_until = 0  # this member does not campaign before this tick; see `damage.step_down`
         self.role = Role.FOLLOWER
         self.term, self.voted_for = self.stored.term, self.stored.vote
-        self.in_doubt = self.stored.in_doubt
+        self.recovering = self.stored.recovering
         self.leader = 0
         self.leadership: Leadership | None = None
         self.votes: dict[int, bool] = {}
@@ -141,7 +168,7 @@ class Raft:
     @property
     def hard_state(self) -> HardState:
         """What this member must find again after a restart."""
-        return HardState(self.term, self.voted_for, self.log.commit, self.in_doubt)
+        return HardState(self.term, self.voted_for, self.log.commit, self.recovering)
 
     @property
     def is_leader(self) -> bool:
@@ -158,7 +185,7 @@ class Raft:
         """What this leader knows of each peer, by node id. Empty if this member does not lead."""
         return self.leadership.progress if self.leadership is not None else {}
 
-    def has_room(self, size_bytes: int) -> bool:
+    def has_capacity(self, size_bytes: int) -> bool:
         """Whether this leader has room for an entry: not in a hand-over, nor if too much is uncommitted already."""
         lead = self.leadership
         if lead is None or lead.transferee:
@@ -263,9 +290,9 @@ class Raft:
         """A client of the peer waits for the entry at `index`."""
         leader.peer_waits(self, peer, index)
 
-    def ask_all_if_late(self) -> bool:
+    def broadcast_if_stalled(self) -> bool:
         """Send entries to all members if a commit is late (spares.py). Returns whether to call this again soon."""
-        return leader.ask_all_if_late(self)
+        return leader.broadcast_if_stalled(self)
 
     def report_unreachable(self, peer: int) -> None:
         """Messages to the peer were lost, but its process may live."""
@@ -294,7 +321,7 @@ class Raft:
             or self.snapshots_wanted
             or self.term != stored.term
             or self.voted_for != stored.vote
-            or self.in_doubt is not stored.in_doubt
+            or self.recovering is not stored.recovering
             or self.leader != soft.leader
             or self.role is not soft.role
         )
@@ -349,7 +376,7 @@ class Raft:
         is_known = (
             self.term == stored.term
             and self.voted_for == stored.vote
-            and self.in_doubt is stored.in_doubt
+            and self.recovering is stored.recovering
             and (not with_commit or self.log.commit == stored.commit)
         )
         if is_known:
@@ -442,7 +469,7 @@ class Raft:
         self.snapshots_wanted = []
         self.reset_election_timer()
 
-    def hear(self, leader: int) -> None:
+    def on_leader_message(self, leader: int) -> None:
         """A message of this term's leader arrived."""
         assert self.leader in (0, leader), f"two leaders in term {self.term}: {self.leader} and {leader}"
         self.leader = leader

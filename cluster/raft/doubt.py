@@ -26,23 +26,23 @@ if TYPE_CHECKING:
     from cluster.raft.leader import Leadership
 
 
-def end(raft: "Raft") -> None:
+def finish(raft: "Raft") -> None:
     """This member has applied an entry that was proposed after its process had started: nothing is missing any more."""
-    raft.in_doubt = False
+    raft.recovering = False
     if raft.leader not in (0, raft.id):
         # Tell the leader at once that it may count this member again. It may have nothing to send that asks for an
         # answer.
         raft.messages_after_persist.append(AppendReply(raft.id, raft.leader, raft.term, raft.commit))
 
 
-def hear(lead: "Leadership", progress: Progress, message: AppendReply) -> None:
+def on_append_reply(lead: "Leadership", progress: Progress, message: AppendReply) -> None:
     """Take the answer of a peer that is or was in doubt. The peer may have forgotten entries that it acknowledged."""
-    fell_into_doubt = message.in_doubt and not progress.in_doubt
+    fell_into_doubt = message.recovering and not progress.recovering
     has_forgotten = message.rejected and message.index <= progress.match_index
-    if fell_into_doubt or (message.in_doubt and has_forgotten):
-        progress.forget(message.index)
+    if fell_into_doubt or (message.recovering and has_forgotten):
+        progress.reset(message.index)
         if lead.transferee == progress.id:
             lead.transferee = 0
-    if message.in_doubt is not progress.in_doubt:
-        progress.in_doubt = message.in_doubt
+    if message.recovering is not progress.recovering:
+        progress.recovering = message.recovering
         lead.wants_broadcast = True

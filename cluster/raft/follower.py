@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 def step_append(raft: "Raft", message: AppendEntries) -> None:
     """Store the leader's entries, if the logs match before them, and learn up to where the log is committed."""
-    raft.hear(message.source)
+    raft.on_leader_message(message.source)
     log = raft.log
     previous, entries = message.prev_log_index, message.entries
     if previous < log.commit:
@@ -54,10 +54,10 @@ def acknowledge(raft: "Raft", index: int) -> None:
             and (last.target, last.term) == (raft.leader, raft.term)
         ):
             last.index = max(last.index, index)
-            last.lazy, last.in_doubt = raft.is_lazy, raft.in_doubt
+            last.lazy, last.recovering = raft.is_lazy, raft.recovering
             return
     waiting.append(
-        AppendReply(raft.id, raft.leader, raft.term, index, lazy=raft.is_lazy, in_doubt=raft.in_doubt)
+        AppendReply(raft.id, raft.leader, raft.term, index, lazy=raft.is_lazy, recovering=raft.recovering)
     )
 
 
@@ -72,7 +72,7 @@ def _reject(raft: "Raft", message: AppendEntries) -> None:
             rejected=True,
             hint_index=hint_index,
             hint_term=hint_term,
-            in_doubt=raft.in_doubt,
+            recovering=raft.recovering,
         )
     )
 
@@ -82,9 +82,9 @@ def step_heartbeat(raft: "Raft", message: Heartbeat) -> None:
 
     A member in doubt does not take it over: it may have forgotten entries that the leader still counts on.
     """
-    raft.hear(message.source)
-    token = 0 if raft.in_doubt else message.token
-    if not raft.in_doubt:
+    raft.on_leader_message(message.source)
+    token = 0 if raft.recovering else message.token
+    if not raft.recovering:
         raft.log.commit_to(message.leader_commit)
     # Leaves at once: the reply says where this member stands at this moment, and a later crash does not change that.
     raft.messages.append(HeartbeatReply(raft.id, message.source, raft.term, token))
@@ -92,7 +92,7 @@ def step_heartbeat(raft: "Raft", message: Heartbeat) -> None:
 
 def step_snapshot(raft: "Raft", message: InstallSnapshot) -> None:
     """The leader's saved state is complete here: install it, unless this log has got that far by itself."""
-    raft.hear(message.source)
+    raft.on_leader_message(message.source)
     log, meta = raft.log, message.meta
     if meta.index <= log.commit:
         acknowledge(raft, log.commit)
@@ -114,7 +114,7 @@ def step_timeout_now(raft: "Raft", message: TimeoutNow) -> None:
     """
     if message.source != raft.leader:
         return
-    raft.aside_until = 0  # the leader takes no proposals while it waits for this member
+    raft.no_campaign_until = 0  # the leader takes no proposals while it waits for this member
     if candidate.can_campaign(raft):
         candidate.become_candidate(raft, transfer=True)
 

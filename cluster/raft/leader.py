@@ -11,19 +11,19 @@ new commit index at once. Two kinds of peers hear of it later:
 - A peer at which nobody waits (`AppendReply.lazy`) learns the new commit index with the next append or heartbeat.
 - A peer with a batch of its own still uncommitted learns the new commit index together with that batch.
 
-`spares` says which peers also get new entries later.
+`lazy_followers` says which peers also get new entries later.
 """
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from cluster.ports import Awaited, Compacted
+from cluster.ports import Compacted, RepairPending
 from cluster.raft import doubt, membership
-from cluster.raft.damage import holds_up, stand_aside
+from cluster.raft.damage import blocks_followers, step_down
 from cluster.raft.log import size_bytes
 from cluster.raft.membership import LEAVE_JOINT, MembershipChange, MembershipRefused
-from cluster.raft.progress import Flow, Progress
+from cluster.raft.progress import Progress, ProgressState
 from cluster.raft.quorum import Election, joint_value, vote_outcome
 from cluster.raft.reads import ReadRounds
 from cluster.raft.ready import ReadState, Role
@@ -36,7 +36,7 @@ from cluster.raft.rpc import (
     ReadIndexReply,
     TimeoutNow,
 )
-from cluster.raft.spares import is_stuck, spares, window_bytes
+from cluster.raft.spares import is_stuck, lazy_followers, window_bytes
 from cluster.types import Entry, EntryKind
 
 if TYPE_CHECKING:
@@ -172,8 +172,8 @@ def tick(raft: "Raft") -> None:
     raft.election_elapsed += 1
     if raft.election_elapsed >= raft.options.election_ticks:
         raft.election_elapsed = 0
-        if holds_up(raft):
-            stand_aside(raft)
+        if blocks_followers(raft):
+            step_down(raft)
             return
         if not _has_quorum(raft, lead):
             raft.become_follower(raft.term, 0)
@@ -210,7 +210,7 @@ def maybe_commit(raft: "Raft") -> None:
     """Commit what a majority holds durably, if the last of these entries is of this term (Raft 5.4.2, figure 8)."""
     lead, log, configuration = raft.leadership, raft.log, raft.configuration
     assert lead is not None
-    matches = {progress.id: progress.match_index for progress in lead.peers if not progress.in_doubt}
+    matches = {progress.id: progress.match_index for progress in lead.peers if not progress.recovering}
     matches[raft.id] = log.persisted
     index = joint_value(configuration.voters, configuration.outgoing, matches)
     if index >= lead.term_start and log.commit_to(index):
@@ -224,14 +224,14 @@ def broadcast(raft: "Raft") -> None:
     assert lead is not None
     lead.wants_broadcast = False
     slices: Slices = {}
-    spare = spares(raft)
+    spare = lazy_followers(raft)
     for progress in lead.peers:
         try:
-            if progress.flow is Flow.REPLICATE and progress not in spare:
+            if progress.flow is ProgressState.REPLICATE and progress not in spare:
                 _feed(raft, progress, slices)
-            elif progress.flow is Flow.PROBE and not progress.is_paused:
+            elif progress.flow is ProgressState.PROBE and not progress.is_paused:
                 _probe(raft, progress, slices)
-        except Awaited:
+        except RepairPending:
             pass  # the peer gets the entry once its row is mended
     # Until an entry of this term is committed, an earlier leader may have given readers a higher commit index.
     if lead.reads.waiting and raft.log.commit >= lead.term_start:
@@ -280,8 +280,8 @@ def _can_wait(raft: "Raft", progress: Progress) -> bool:
     """
     lead = raft.leadership
     assert lead is not None
-    is_patient = progress.is_lazy or raft.log.commit < progress.awaited_index
-    return is_patient and lead.pending_change <= progress.commit_sent
+    is_deferred = progress.is_lazy or raft.log.commit < progress.awaited_index
+    return is_deferred and lead.pending_change <= progress.commit_sent
 
 
 def _probe(raft: "Raft", progress: Progress, slices: Slices) -> None:
@@ -343,9 +343,9 @@ def step_append_reply(raft: "Raft", message: AppendReply) -> None:
     if progress is None:
         return
     progress.is_active = True
-    was_in_doubt = progress.in_doubt
-    if was_in_doubt or message.in_doubt:
-        doubt.hear(lead, progress, message)
+    was_in_doubt = progress.recovering
+    if was_in_doubt or message.recovering:
+        doubt.on_append_reply(lead, progress, message)
     if progress.is_lazy and not message.lazy:
         lead.wants_broadcast = True
     progress.is_lazy = message.lazy
@@ -358,11 +358,11 @@ def step_append_reply(raft: "Raft", message: AppendReply) -> None:
         return
     assert message.index <= log.last_index, "a member holds more of this term than its leader"
     is_news = progress.accepted(message.index) or was_in_doubt
-    if progress.flow is Flow.PROBE:
+    if progress.flow is ProgressState.PROBE:
         if message.index == progress.match_index:
             progress.become_replicate()
             lead.wants_broadcast = True
-    elif progress.flow is Flow.SNAPSHOT and progress.match_index + 1 >= log.first_index:
+    elif progress.flow is ProgressState.SNAPSHOT and progress.match_index + 1 >= log.first_index:
         # The peer may have installed any snapshot: what counts is that its log reaches this one again.
         progress.become_replicate()
         lead.wants_broadcast = True
@@ -383,10 +383,10 @@ def step_heartbeat_reply(raft: "Raft", message: HeartbeatReply) -> None:
     if progress is None:
         return
     progress.is_active = True
-    if progress.flow is Flow.PROBE:
+    if progress.flow is ProgressState.PROBE:
         progress.is_paused = False
         lead.wants_broadcast = True
-    elif progress.flow is Flow.REPLICATE and progress.match_index < raft.log.last_index:
+    elif progress.flow is ProgressState.REPLICATE and progress.match_index < raft.log.last_index:
         progress.wants_echo = True
         lead.wants_broadcast = True
     if lead.reads.acknowledged(message.source, message.token):
@@ -404,7 +404,7 @@ def read(raft: "Raft", node: int, token: int) -> bool:
     assert lead is not None
     if lead.reads.count >= raft.options.reads_max:
         return False
-    lead.reads.ask(node, token)
+    lead.reads.add(node, token)
     lead.wants_broadcast = True
     return True
 
@@ -419,7 +419,7 @@ def _answer_reads(raft: "Raft", lead: Leadership) -> None:
                 raft.messages.append(ReadIndexReply(raft.id, node, raft.term, token, confirmed.commit))
 
 
-def ask_all_if_late(raft: "Raft") -> bool:
+def broadcast_if_stalled(raft: "Raft") -> bool:
     """Whether entries wait for a majority. If they wait for too long, even spare members get them."""
     lead, log = raft.leadership, raft.log
     if lead is None or log.commit == log.last_index:
@@ -447,7 +447,7 @@ def transfer(raft: "Raft", target: int) -> bool:
     if lead is None:
         return False
     progress = lead.progress.get(target)
-    if progress is None or progress.in_doubt or not membership.is_voter(raft.configuration, target):
+    if progress is None or progress.recovering or not membership.is_voter(raft.configuration, target):
         return False
     if lead.transferee != target:
         lead.transferee, lead.transfer_elapsed = target, 0
@@ -478,7 +478,7 @@ def unreachable(raft: "Raft", peer: int) -> None:
     """Messages to the peer were lost; its process may live."""
     lead = raft.leadership
     progress = lead.progress.get(peer) if lead is not None else None
-    if lead is not None and progress is not None and progress.flow is Flow.REPLICATE:
+    if lead is not None and progress is not None and progress.flow is ProgressState.REPLICATE:
         progress.become_probe(paused=True)
         lead.wants_broadcast = True
 
@@ -487,7 +487,7 @@ def snapshot_reported(raft: "Raft", peer: int, *, ok: bool) -> None:
     """The saved state was sent, or could not be. Go on when the peer answers, or after a heartbeat."""
     lead = raft.leadership
     progress = lead.progress.get(peer) if lead is not None else None
-    if progress is not None and progress.flow is Flow.SNAPSHOT:
+    if progress is not None and progress.flow is ProgressState.SNAPSHOT:
         progress.become_probe(paused=True, shipped=ok)
 
 

@@ -17,7 +17,7 @@ begins to show a write.
 
 from collections import deque
 
-from cluster.ports import Awaited, Compacted, DamagedRow, LogView, Unavailable
+from cluster.ports import Compacted, DamagedRow, LogView, RepairPending, Unavailable
 from cluster.types import Entry, SnapshotMeta
 
 TAIL_BYTES_MAX = 4 << 20
@@ -190,7 +190,7 @@ class RaftLog:
                     raise
                 self.damaged[index] = damage
                 if index == lo:
-                    raise Awaited from damage
+                    raise RepairPending from damage
                 return self.view.entries(lo, index, bytes_max)
         start = lo - self._offset
         found = self._tail[start : hi - self._offset]
@@ -268,7 +268,7 @@ class RaftLog:
         """Hand out entries for applying: at least one, or none if the row of the first one is damaged."""
         try:
             entries = self.entries(self.handed + 1, min(self.commit, self.persisted) + 1, bytes_max)
-        except Awaited:
+        except RepairPending:
             return []
         self.handed = entries[-1].index
         self._drop_tail()

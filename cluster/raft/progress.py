@@ -14,7 +14,7 @@ from enum import Enum
 NEVER = -1 << 62
 
 
-class Flow(Enum):
+class ProgressState(Enum):
     """How a leader sends entries to a peer."""
 
     PROBE = 0
@@ -37,7 +37,6 @@ class Progress:
         "fed_bytes",
         "flow",
         "id",
-        "in_doubt",
         "inflight_bytes",
         "inflights",
         "is_active",
@@ -45,17 +44,18 @@ class Progress:
         "is_paused",
         "match_index",
         "next_index",
+        "recovering",
         "snapshot_index",
         "wants_echo",
     )
 
     def __init__(self, peer: int, next_index: int, *, is_active: bool = False) -> None:
         self.id = peer
-        self.flow = Flow.PROBE
+        self.flow = ProgressState.PROBE
         self.match_index = 0
         self.next_index = next_index
         self.is_active = is_active
-        self.in_doubt = False  # the entries of the peer do not count (see doubt.py)
+        self.recovering = False  # the entries of the peer do not count (see doubt.py)
         self.is_lazy = False  # no client waits at the peer for commits
         self.is_paused = False  # PROBE: the one message is sent and not answered
         self.wants_echo = False  # send an append even without entries: its answer shows what was lost
@@ -66,28 +66,28 @@ class Progress:
         self.inflights: deque[tuple[int, int]] = deque()  # (last index, bytes) of each append not answered
         self.inflight_bytes = 0
 
-    def forget(self, index: int) -> None:
+    def reset(self, index: int) -> None:
         """The peer has forgotten entries that it acknowledged. Its first answer since then names `index`."""
         self.match_index, self.next_index = 0, index + 1
-        self._enter(Flow.PROBE)
+        self._enter(ProgressState.PROBE)
 
     def become_probe(self, *, paused: bool = False, shipped: bool = False) -> None:
         """Find out again where the logs match. `shipped`: the peer was sent a snapshot, so try after that one."""
         self.next_index = (max(self.match_index, self.snapshot_index) if shipped else self.match_index) + 1
-        self._enter(Flow.PROBE)
+        self._enter(ProgressState.PROBE)
         self.is_paused = paused
 
     def become_replicate(self) -> None:
         """The logs match up to match_index: send without waiting."""
         self.next_index = self.match_index + 1
-        self._enter(Flow.REPLICATE)
+        self._enter(ProgressState.REPLICATE)
 
     def become_snapshot(self, index: int) -> None:
         """Wait until the peer was sent the saved state of `index` or a newer one."""
-        self._enter(Flow.SNAPSHOT)
+        self._enter(ProgressState.SNAPSHOT)
         self.snapshot_index = index
 
-    def _enter(self, flow: Flow) -> None:
+    def _enter(self, flow: ProgressState) -> None:
         self.flow = flow
         self.is_paused = self.wants_echo = False
         self.commit_sent = self.snapshot_index = 0
@@ -115,12 +115,12 @@ class Progress:
 
     def rejected(self, index: int, next_index: int) -> bool:
         """The peer's log does not match at `index`: try `next_index`. Returns False if this rejection is an old one."""
-        if self.flow is Flow.REPLICATE:
+        if self.flow is ProgressState.REPLICATE:
             if index <= self.match_index:
                 return False
             self.become_probe()
             return True
-        if self.flow is Flow.SNAPSHOT or index != self.next_index - 1:
+        if self.flow is ProgressState.SNAPSHOT or index != self.next_index - 1:
             return False
         self.next_index = max(min(index, next_index), self.match_index + 1)
         self.is_paused = False

@@ -40,7 +40,7 @@ class ReadRounds:
         self._rounds: deque[Round] = deque()
         self._acks: dict[int, int] = {}
 
-    def ask(self, node: int, token: int) -> None:
+    def add(self, node: int, token: int) -> None:
         """Take a read; it joins the next round."""
         self.waiting.append(ReadRequest(node, token))
         self.count += 1

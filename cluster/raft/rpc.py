@@ -59,7 +59,7 @@ class AppendReply:
         hint_term: term of the member's entry at hint_index, 0 if unknown.
         lazy: no client waits at this member for commits. It is enough to tell it of them with the next append or
             heartbeat.
-        in_doubt: the member is in doubt, so a leader must not count this answer towards a majority.
+        recovering: the member is in doubt, so a leader must not count this answer towards a majority.
     """
 
     KIND: ClassVar[RpcKind] = RpcKind.APPEND_REPLY
@@ -71,7 +71,7 @@ class AppendReply:
     hint_index: int = 0
     hint_term: int = 0
     lazy: bool = False
-    in_doubt: bool = False
+    recovering: bool = False
 
 
 @dataclass(slots=True)

@@ -12,13 +12,13 @@ others little.
 from operator import attrgetter
 from typing import TYPE_CHECKING
 
-from cluster.raft.progress import NEVER, Flow, Progress
+from cluster.raft.progress import NEVER, Progress, ProgressState
 from cluster.raft.quorum import Election, vote_outcome
 
 if TYPE_CHECKING:
     from cluster.raft.core import Raft
 
-SPARE_BYTES_MAX = 512 << 10
+LAZY_BYTES_MAX = 512 << 10
 """A spare member that lacks more than this gets its entries now: one more message costs little beside them (ADR 17)."""
 BEHIND_BYTES_MAX = 2 << 20
 """Data under way to a member that catches up. Clients publish less in a round trip, so the member does catch up."""
@@ -26,18 +26,22 @@ COMMIT_MS_MAX = 10
 """If a commit takes longer, all members get the entries: the quick ones may be slow now, or have died in silence."""
 
 
-def spares(raft: "Raft") -> list[Progress]:
+def lazy_followers(raft: "Raft") -> list[Progress]:
     """Peers to which the leader need not send its newest entries yet."""
     lead, log, configuration = raft.leadership, raft.log, raft.configuration
     assert lead is not None
     if is_stuck(raft):
         return []
     idle = [
-        progress for progress in lead.peers if progress.flow is Flow.REPLICATE and _is_idle(raft, progress)
+        progress
+        for progress in lead.peers
+        if progress.flow is ProgressState.REPLICATE and _is_idle(raft, progress)
     ]
     if not idle:
         return idle
-    asked = {peer.id: True for peer in lead.peers if peer.flow is Flow.REPLICATE and not peer.in_doubt}
+    asked = {
+        peer.id: True for peer in lead.peers if peer.flow is ProgressState.REPLICATE and not peer.recovering
+    }
     asked[raft.id] = True
     spare: list[Progress] = []
     # Peers with the oldest logs become spare first. So peers that answer quickly stay in the majority that gets
@@ -47,7 +51,7 @@ def spares(raft: "Raft") -> list[Progress]:
         if vote_outcome(configuration.voters, configuration.outgoing, asked) is not Election.WON:
             asked[progress.id] = True
         elif (
-            lead.appended_bytes - progress.fed_bytes <= SPARE_BYTES_MAX
+            lead.appended_bytes - progress.fed_bytes <= LAZY_BYTES_MAX
             and progress.next_index <= log.last_index
         ):
             spare.append(progress)
@@ -64,7 +68,7 @@ def window_bytes(raft: "Raft", progress: Progress) -> int:
         return usual
     lead, configuration = raft.leadership, raft.configuration
     assert lead is not None
-    helpful = [peer for peer in lead.peers if peer is not progress and not peer.in_doubt]
+    helpful = [peer for peer in lead.peers if peer is not progress and not peer.recovering]
     others = {peer.id: True for peer in helpful if peer.fed_bytes != NEVER}
     others[raft.id] = True
     do_without = vote_outcome(configuration.voters, configuration.outgoing, others) is Election.WON
@@ -82,5 +86,5 @@ def _is_idle(raft: "Raft", progress: Progress) -> bool:
     """Whether nobody needs this peer now: no client, no doubt, no hand-over, no change of members, no lost append."""
     lead = raft.leadership
     assert lead is not None
-    is_needed = progress.wants_echo or progress.in_doubt or progress.id == lead.transferee
+    is_needed = progress.wants_echo or progress.recovering or progress.id == lead.transferee
     return progress.is_lazy and not is_needed and lead.pending_change <= progress.commit_sent

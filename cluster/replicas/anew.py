@@ -10,11 +10,11 @@ A node whose disk is damaged has no choice and does not ask.
 
 from collections.abc import Callable, Mapping
 
-from cluster.envelope import Anew, Envelope
+from cluster.envelope import Envelope, ResyncVote
 from cluster.peer import Peer
 
 
-class Consent:
+class ResyncLock:
     """What one node knows about who may begin anew."""
 
     def __init__(self, node: int, peers: Mapping[int, Peer], envelope: Callable[[int], Envelope]) -> None:
@@ -41,14 +41,14 @@ class Consent:
         peer = self._peers[node]
         return peer.up and self._agreed.get(node) == peer.boot
 
-    def ask(self) -> None:
+    def request(self) -> None:
         """Ask the peers that have not agreed. Call this again and again, because an envelope can get lost."""
         if self.reason:
             for node, peer in self._peers.items():
                 if peer.up and not self._has_agreed(node):
-                    self._envelope(node).rare.append(Anew(is_consent=False))
+                    self._envelope(node).rare.append(ResyncVote(is_consent=False))
 
-    def receive(self, node: int, said: Anew, *, is_whole: bool) -> None:
+    def receive(self, node: int, said: ResyncVote, *, is_whole: bool) -> None:
         """A peer asks or agrees.
 
         Args:
@@ -59,4 +59,4 @@ class Consent:
             self._agreed[node] = self._peers[node].boot
         elif is_whole:
             self._allowed[node] = self._peers[node].boot
-            self._envelope(node).rare.append(Anew(is_consent=True))
+            self._envelope(node).rare.append(ResyncVote(is_consent=True))

@@ -10,11 +10,11 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 
 from cluster.clock import Clock
-from cluster.envelope import Anew, Envelope, Taker
+from cluster.envelope import Envelope, Handler, ResyncVote
 from cluster.group import Group
 from cluster.peer import Peer
-from cluster.replicas.anew import Consent
-from cluster.sums import Disagreement, Question, Sum
+from cluster.replicas.anew import ResyncLock
+from cluster.sums import ChecksumReport, ChecksumRequest, Divergence
 from cluster.turn import Turn
 from cluster.types import EntryKind
 
@@ -38,14 +38,14 @@ class _Course:
     index: int = 0  # index of the last comparison
     following: int = 0  # where the next part begins
     began: int = 0  # index of the comparison of the first part
-    sums: dict[int, dict[int, Sum]] = field(default_factory=dict)  # by index and member
+    sums: dict[int, dict[int, ChecksumReport]] = field(default_factory=dict)  # by index and member
     # Comparisons that cannot be judged without the checksums of others.
     open: dict[int, None] = field(default_factory=dict)
     lacks_trail: bool = False  # a member does not know the checksum of its log
-    found: Disagreement | None = None
+    found: Divergence | None = None
 
 
-class Comparison:
+class ConsistencyCheck:
     """The comparisons of all groups of one node."""
 
     def __init__(
@@ -63,24 +63,24 @@ class Comparison:
         self._clock = clock
         self._envelope = envelope
         self._courses: dict[int, _Course] = {}
-        self._news: list[Disagreement] = []
-        self.consent = Consent(node, peers, envelope)
+        self._news: list[Divergence] = []
+        self.resync_lock = ResyncLock(node, peers, envelope)
 
     @property
-    def disagreements(self) -> Iterator[Disagreement]:
+    def divergences(self) -> Iterator[Divergence]:
         """The newest disagreement of each group, until a later comparison of the whole group finds none."""
         return (course.found for course in self._courses.values() if course.found is not None)
 
     @property
-    def has_news(self) -> bool:
+    def has_pending_work(self) -> bool:
         """Whether `report` has anything to report."""
-        return bool(self._news or (self.consent.reason and self.consent.is_complete))
+        return bool(self._news or (self.resync_lock.reason and self.resync_lock.is_complete))
 
     def report(self, turn: Turn) -> None:
         """Put into the turn what was found since the last one, and whether this node must begin anew."""
-        turn.disagreements, self._news = self._news, []
-        if self.consent.is_complete:
-            turn.begin_anew = self.consent.reason
+        turn.divergences, self._news = self._news, []
+        if self.resync_lock.is_complete:
+            turn.resync = self.resync_lock.reason
 
     def tick(self) -> None:
         """Ask for the comparisons that are due. Call this about twice a second."""
@@ -88,7 +88,7 @@ class Comparison:
             for index in list(course.open):
                 self._judge(self._groups[gid], index)
         self._ask()
-        self.consent.ask()
+        self.resync_lock.request()
 
     def _ask(self) -> None:
         """As a leader, have one group compared. Many at once would slow down what clients wait for."""
@@ -103,12 +103,12 @@ class Comparison:
         if due:
             gid = min(due)[1]
             group, course = self._groups[gid], self._courses[gid]
-            question = Question(course.following, PART_SIZE, course.lacks_trail)
+            question = ChecksumRequest(course.following, PART_SIZE, course.lacks_trail)
             if group.raft.propose(EntryKind.COMPARE, [question.encode()]) is not None:
                 course.due_ms = now_ms + COMPARE_MS
                 group.touch()
 
-    def applied(self, group: Group, mine: Sum) -> None:
+    def applied(self, group: Group, mine: ChecksumReport) -> None:
         """This node's replica has computed its checksums for a comparison: tell the others."""
         course = self._course(group.id)
         course.index, course.following = mine.index, mine.following
@@ -122,15 +122,15 @@ class Comparison:
                 self._envelope(member).rare.append(mine)
         self._receive_sum(self._node, mine)
 
-    def takers(self) -> Mapping[type, Taker]:
+    def handlers(self) -> Mapping[type, Handler]:
         """The functions that take what peers say about comparisons, and about who begins anew."""
-        return {Sum: self._receive_sum, Anew: self._receive_anew}
+        return {ChecksumReport: self._receive_sum, ResyncVote: self._receive_anew}
 
-    def _receive_anew(self, node: int, said: Anew) -> None:
-        is_whole = not any(group.raft.in_doubt for group in self._groups.values())
-        self.consent.receive(node, said, is_whole=is_whole)
+    def _receive_anew(self, node: int, said: ResyncVote) -> None:
+        is_whole = not any(group.raft.recovering for group in self._groups.values())
+        self.resync_lock.receive(node, said, is_whole=is_whole)
 
-    def _receive_sum(self, node: int, told: Sum) -> None:
+    def _receive_sum(self, node: int, told: ChecksumReport) -> None:
         course = self._course(told.group)
         course.sums.setdefault(told.index, {})[node] = told
         while len(course.sums) > KEPT_MAX:
@@ -148,7 +148,7 @@ class Comparison:
             return
         sides = _sides(sums)
         members = _members(group)
-        course.lacks_trail = any(not one.trail for one in sums.values())
+        course.lacks_trail = any(not one.rolling_hash for one in sums.values())
         if len(sides) < 2:
             if len(sums) == len(members):
                 del course.sums[index]
@@ -161,20 +161,22 @@ class Comparison:
         course.open.pop(index, None)
         wrong = tuple(sorted(node for side in sides[1:] for node in side)) if has_majority else ()
         things = _differing(sums, sides)
-        self._note(course, Disagreement(group.id, index, sides, wrong, things, self._clock.now_ms))
+        self._note(course, Divergence(group.id, index, sides, wrong, things, self._clock.now_ms))
 
-    def _note(self, course: _Course, found: Disagreement) -> None:
+    def _note(self, course: _Course, found: Divergence) -> None:
         known = course.found
         if known is not None and (known.sides == found.sides or (known.wrong and not found.wrong)):
             # This was reported already. Which members are wrong stays known, even while a member that proved it is
             # down.
-            things = tuple(sorted({*known.things, *found.things}))
-            course.found = known._replace(index=found.index, things=things)
+            things = tuple(sorted({*known.entities, *found.entities}))
+            course.found = known._replace(index=found.index, entities=things)
             return
         course.found = found
         self._news.append(found)
-        if self._node in found.wrong and not self.consent.reason:
-            self.consent.reason = f"this node's replica of group {found.group} differs from the majority's"
+        if self._node in found.wrong and not self.resync_lock.reason:
+            self.resync_lock.reason = (
+                f"this node's replica of group {found.group} differs from the majority's"
+            )
 
     def _course(self, group: int) -> _Course:
         course = self._courses.get(group)
@@ -188,16 +190,16 @@ def _members(group: Group) -> tuple[int, ...]:
     return configuration.voters + configuration.learners
 
 
-def _sides(sums: Mapping[int, Sum]) -> tuple[tuple[int, ...], ...]:
+def _sides(sums: Mapping[int, ChecksumReport]) -> tuple[tuple[int, ...], ...]:
     """The members, put together by equal checksums. The largest side comes first."""
-    knows_trail = all(one.trail for one in sums.values())
+    knows_trail = all(one.rolling_hash for one in sums.values())
     sides: dict[tuple[bytes, int, int], list[int]] = {}
     for node, one in sorted(sums.items()):
-        sides.setdefault((one.state, one.following, one.trail if knows_trail else 0), []).append(node)
+        sides.setdefault((one.state, one.following, one.rolling_hash if knows_trail else 0), []).append(node)
     return tuple(sorted((tuple(side) for side in sides.values()), key=lambda side: (-len(side), side)))
 
 
-def _differing(sums: Mapping[int, Sum], sides: tuple[tuple[int, ...], ...]) -> tuple[int, ...]:
+def _differing(sums: Mapping[int, ChecksumReport], sides: tuple[tuple[int, ...], ...]) -> tuple[int, ...]:
     """The uids of the things on which the sides do not agree."""
-    things = [sums[side[0]].things() for side in sides]
+    things = [sums[side[0]].entities() for side in sides]
     return tuple(sorted({uid for other in things[1:] for uid, _ in things[0] ^ other}))

@@ -1,9 +1,9 @@
 """Entries whose rows on this disk are damaged come back from other members, while everybody else is served.
 
 A row is checked when somebody needs it: a consumer, a member that is sent a snapshot, or Raft. Whoever needs a damaged
-row gets `Awaited` and tries again later. Meanwhile this node asks the other members for the entry, one by one. Only
-committed entries are asked for, so the entry is the same on all members. The copy is stored beside the log, and read in
-place of the damaged row.
+row gets `RepairPending` and tries again later. Meanwhile this node asks the other members for the entry, one by one.
+Only committed entries are asked for, so the entry is the same on all members. The copy is stored beside the log, and
+read in place of the damaged row.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -11,12 +11,12 @@ from dataclasses import dataclass, field
 from itertools import islice
 
 from cluster.clock import Clock
-from cluster.envelope import Envelope, Found, Taker, Wanted
+from cluster.envelope import Envelope, Handler, RepairReply, RepairRequest
 from cluster.group import Group
 from cluster.peer import Peer
-from cluster.ports import Awaited, DamagedRow, GroupWrite, LogStore, LostEntry
+from cluster.ports import DamagedRow, GroupWrite, LogStore, LostEntry, RepairPending
 from cluster.raft import damage
-from cluster.turn import Outcome
+from cluster.turn import GroupOutput
 from cluster.types import Entry
 
 AGAIN_MS = 500
@@ -30,7 +30,7 @@ ASKED_MAX = 16
 
 
 @dataclass(slots=True)
-class Want:
+class PendingRepair:
     """An entry that somebody waits for.
 
     Args:
@@ -49,7 +49,7 @@ class Want:
 
 
 @dataclass(slots=True, frozen=True)
-class Overdue:
+class OverdueRepair:
     """An entry that nobody has given back so far. `away`: members that have not said whether they have it."""
 
     group: int
@@ -58,7 +58,7 @@ class Overdue:
     away: tuple[int, ...]
 
 
-class Mending:
+class EntryRepair:
     """The damaged entries of all groups of one node.
 
     Attributes:
@@ -75,7 +75,7 @@ class Mending:
         clock: Clock,
         *,
         envelope: Callable[[int], Envelope],
-        dispatch: Callable[[Group, Outcome], None],
+        dispatch: Callable[[Group, GroupOutput], None],
     ) -> None:
         """Begin without a damaged entry.
 
@@ -91,16 +91,16 @@ class Mending:
         self._clock = clock
         self._envelope = envelope
         self._dispatch = dispatch
-        self._open: dict[tuple[int, int], Want] = {}
+        self._open: dict[tuple[int, int], PendingRepair] = {}
         self._given: list[tuple[int, int]] = []  # to be stored with this turn
-        self.mended = 0
+        self.repaired = 0
         self.lost: dict[tuple[int, int], int] = {}
 
     def entry(self, gid: int, index: int) -> Entry:
         """Read an entry with live messages.
 
         Raises:
-            Awaited: its row is damaged or missing, and other members are asked for the entry.
+            RepairPending: its row is damaged or missing, and other members are asked for the entry.
             LostEntry: no member has the entry, or its last message has gone while somebody waited for it.
             KeyError: there is no whole row, and no message in it is live. So the others may have deleted the entry
                 already.
@@ -117,14 +117,14 @@ class Mending:
             if (gid, index) in self.lost:
                 raise LostEntry from failure
             self._want(gid, index)
-            raise Awaited from failure
+            raise RepairPending from failure
 
-    def overdue(self) -> Iterator[Overdue]:
+    def overdue(self) -> Iterator[OverdueRepair]:
         """Entries that were asked for more often than there are peers, and have not come."""
         for (gid, index), want in self._open.items():
             if want.asked > len(self._peers):
                 away = tuple(node for node in self._others(self._groups[gid]) if node not in want.lacking)
-                yield Overdue(gid, index, want.since_ms, away)
+                yield OverdueRepair(gid, index, want.since_ms, away)
 
     def tick(self) -> None:
         """Ask for the entries that are missing.
@@ -151,7 +151,7 @@ class Mending:
     def _want(self, gid: int, index: int) -> None:
         want = self._open.get((gid, index))
         if want is None:
-            self._open[gid, index] = Want(self._clock.now_ms, self._clock.now_ms)
+            self._open[gid, index] = PendingRepair(self._clock.now_ms, self._clock.now_ms)
         else:
             want.wanted_ms = self._clock.now_ms
 
@@ -159,7 +159,7 @@ class Mending:
         configuration = group.raft.configuration
         return [node for node in configuration.voters + configuration.learners if node != self._node]
 
-    def _ask(self, group: Group, index: int, want: Want) -> None:
+    def _ask(self, group: Group, index: int, want: PendingRepair) -> None:
         others = self._others(group)
         hopeful = [node for node in others if node not in want.lacking]
         if not hopeful and index in group.raft.log.damaged:
@@ -171,28 +171,28 @@ class Mending:
         if want.lacking and index <= group.applied and index in group.raft.log.damaged:
             # Only slow members need this entry. The others have applied it, and may have deleted it. A saved state
             # helps the slow ones.
-            group.forget_soon()
+            group.checkpoint_soon()
         # A member that had no whole copy may have one by now.
         reached = [node for node in hopeful or others if self._peers[node].up]
         want.asked_ms = self._clock.now_ms
         want.asked += 1
         if reached:
             node = reached[want.asked % len(reached)]
-            self._envelope(node).rare.append(Wanted(group.id, index))
+            self._envelope(node).rare.append(RepairRequest(group.id, index))
 
-    def takers(self) -> Mapping[type, Taker]:
+    def handlers(self) -> Mapping[type, Handler]:
         """The functions that take what peers say about damaged rows."""
-        return {Wanted: self._receive_wanted, Found: self._receive_found}
+        return {RepairRequest: self._receive_wanted, RepairReply: self._receive_found}
 
-    def _receive_wanted(self, node: int, wanted: Wanted) -> None:
+    def _receive_wanted(self, node: int, wanted: RepairRequest) -> None:
         group = self._groups[wanted.group]
         is_applied = wanted.index <= group.applied
         copy = self._whole_copy(wanted.group, wanted.index)
         # A member that may still get the entry does not say that it lacks it.
-        if copy or (is_applied and not group.raft.in_doubt):
-            self._envelope(node).rare.append(Found(wanted.group, wanted.index, copy, is_applied))
+        if copy or (is_applied and not group.raft.recovering):
+            self._envelope(node).rare.append(RepairReply(wanted.group, wanted.index, copy, is_applied))
 
-    def _receive_found(self, node: int, found: Found) -> None:
+    def _receive_found(self, node: int, found: RepairReply) -> None:
         want = self._open.get((found.group, found.index))
         if want is not None:
             self._take(node, found, want)
@@ -203,7 +203,7 @@ class Mending:
         except (KeyError, DamagedRow):
             return ()
 
-    def _take(self, node: int, found: Found, want: Want) -> None:
+    def _take(self, node: int, found: RepairReply, want: PendingRepair) -> None:
         if not found.entries:
             want.lacking[node] = None
             return
@@ -214,14 +214,14 @@ class Mending:
         else:
             is_committed = log.term(entry.index) == entry.term
         if is_committed:
-            self._dispatch(group, Outcome(write=GroupWrite(group.id, live_rows=[entry])))
+            self._dispatch(group, GroupOutput(write=GroupWrite(group.id, live_rows=[entry])))
             self._given.append((found.group, found.index))
 
     def noted(self) -> None:
         """The writes of the turn can be read now, and with them the entries that came back."""
         for gid, index in self._given:
             if self._open.pop((gid, index), None) is not None:
-                self.mended += 1
-            damage.mended(self._groups[gid].raft, index)
+                self.repaired += 1
+            damage.on_repaired(self._groups[gid].raft, index)
             self._groups[gid].touch()
         self._given.clear()

@@ -14,12 +14,12 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
 from cluster.envelope import SnapshotPart
-from cluster.ports import Awaited, LogStore
+from cluster.ports import LogStore, RepairPending
 from cluster.types import Entry, SnapshotMeta
 
 PART_BYTES_MAX = 128 * 1024
 """The last entry of a part may exceed it. Each part is read, sent and written beside the data that clients wait for."""
-PARTS_UNDER_WAY_MAX = 2
+PARTS_IN_FLIGHT_MAX = 2
 STALLED_MS_MAX = 10_000
 
 
@@ -43,7 +43,7 @@ class SnapshotSender:
         """The member wants the state, and has applied all entries up to `applied`.
 
         Args:
-            entry: reads an entry of a group; see `Mending.entry`.
+            entry: reads an entry of a group; see `EntryRepair.entry`.
         """
         if self._parts is None:
             self._parts = self._make_parts(store, entry, applied)
@@ -52,7 +52,7 @@ class SnapshotSender:
         """The parts that may be sent now."""
         parts: list[SnapshotPart] = []
         while (
-            self._parts is not None and not self.finished and self.sent - self.received < PARTS_UNDER_WAY_MAX
+            self._parts is not None and not self.finished and self.sent - self.received < PARTS_IN_FLIGHT_MAX
         ):
             part = next(self._parts)
             self.lacks_entry = part is None
@@ -101,7 +101,7 @@ def _read(read: Callable[[int, int], Entry], group: int, index: int) -> Entry | 
     """Read an entry. None: it must come from another member first."""
     try:
         return read(group, index)
-    except Awaited:
+    except RepairPending:
         return None
 
 

@@ -9,12 +9,12 @@ from collections.abc import Callable, Mapping
 from cluster.clock import Clock
 from cluster.envelope import (
     Envelope,
-    Senseless,
+    Handler,
+    PeerProtocolError,
     SnapshotAccept,
     SnapshotOffer,
     SnapshotPart,
     SnapshotPartReply,
-    Taker,
 )
 from cluster.group import Group
 from cluster.ports import DamagedRow, GroupWrite, LogStore
@@ -22,7 +22,7 @@ from cluster.raft import damage, throttle
 from cluster.raft.rpc import InstallSnapshot
 from cluster.replicas.snapshot import STALLED_MS_MAX, SnapshotReceiver, SnapshotSender
 from cluster.saved import is_state
-from cluster.turn import Outcome
+from cluster.turn import GroupOutput
 from cluster.types import Entry
 
 SENDERS_MAX = 2
@@ -31,7 +31,7 @@ PUT_OFF_MS_MAX = 3_000
 """No new checkpoint begins for this long while a slow member needs the present one. The member asks again sooner."""
 
 
-class Transfers:
+class SnapshotTransfers:
     """The transfers from and to one node."""
 
     def __init__(
@@ -43,12 +43,12 @@ class Transfers:
         *,
         entry: Callable[[int, int], Entry],
         envelope: Callable[[int], Envelope],
-        dispatch: Callable[[Group, Outcome], None],
+        dispatch: Callable[[Group, GroupOutput], None],
     ) -> None:
         """Begin without a transfer.
 
         Args:
-            entry: `Mending.entry`.
+            entry: `EntryRepair.entry`.
             envelope: returns this turn's envelope to a peer.
             dispatch: puts an outcome into the turn.
         """
@@ -97,9 +97,9 @@ class Transfers:
             if parts:
                 self._envelope(sender.peer).rare.extend(parts)
             if sender.lacks_entry:
-                damage.lacked(self._groups[sender.group].raft)
+                damage.on_snapshot_unavailable(self._groups[sender.group].raft)
 
-    def takers(self) -> Mapping[type, Taker]:
+    def handlers(self) -> Mapping[type, Handler]:
         """The functions that take what peers say about snapshots."""
         return {
             SnapshotOffer: self._receive_offer,
@@ -139,11 +139,11 @@ class Transfers:
             entries = [entry for entry in receiver.entries if not self._is_stored(part.group, entry)]
             receiver.entries.clear()
             if entries:
-                self._dispatch(group, Outcome(write=GroupWrite(part.group, live_rows=entries)))
+                self._dispatch(group, GroupOutput(write=GroupWrite(part.group, live_rows=entries)))
         if receiver.complete:
             del self._receivers[part.group]
             if not is_state(receiver.rows, receiver.meta, group.machine):
-                raise Senseless(f"a state of group {part.group} that nobody can become")
+                raise PeerProtocolError(f"a state of group {part.group} that nobody can become")
             # All rows are here. If Raft takes the position, its next Ready has the snapshot, and the group writes these
             # rows.
             group.staged = receiver.rows

@@ -29,7 +29,7 @@ async def no_answers(_question: bytes) -> AsyncIterator[bytes]:
         yield part
 
 
-async def ask(channel: grpc.aio.Channel, question: bytes) -> list[bytes] | None:
+async def query(channel: grpc.aio.Channel, question: bytes) -> list[bytes] | None:
     """Ask the peer at the other end of a channel. Returns the parts of its answer; None: there is no whole answer."""
     method = channel.stream_stream(
         f"/{SERVICE}/{ASK_METHOD}",

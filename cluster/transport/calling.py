@@ -21,7 +21,7 @@ from cluster.transport.proof import (
     prove_call,
     who_answers,
 )
-from cluster.version import objection
+from cluster.version import incompatibility
 from cluster.wire import peer_pb2 as pb
 
 Call = grpc.aio.StreamStreamCall[bytes, pb.Answer]
@@ -55,7 +55,7 @@ class NotThePeerError(RefusedError):
     """Whoever listens at this address has not proved to be the peer."""
 
 
-async def greet(
+async def handshake(
     identity: PeerIdentity, node: int, channel: grpc.aio.Channel, lane: pb.Lane, on_hint: OnHint
 ) -> tuple[Call, pb.Answer]:
     """Open a stream to a peer, and say hello. Returns the stream and the peer's answer.
@@ -80,7 +80,7 @@ async def greet(
         raise RefusedError("answers with impossible numbers: its disk or its memory may be damaged")
     if answer.refusal:
         raise RefusedError(f"refuses this node: {answer.refusal}", answer.remembered_mark)
-    if reason := objection(answer.version, identity.reached()):
+    if reason := incompatibility(answer.version, identity.reached()):
         raise RefusedError(f"can take no part: {reason}")
     return call, answer
 

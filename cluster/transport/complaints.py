@@ -10,7 +10,7 @@ WARNINGS_MAX = 20
 """Warnings in one period. Further ones are only counted."""
 
 
-class Complaints:
+class RateLimitedLog:
     """Gives each warning once in a period, and only a limited number of them.
 
     Args:

@@ -23,7 +23,7 @@ from typing import TypeVar
 import grpc
 
 from cluster.transport.calling import NotThePeerError
-from cluster.transport.knocking import Probe, knock
+from cluster.transport.knocking import ProbeResult, probe_port
 from cluster.transport.resolver import Resolver
 
 _logger = logging.getLogger(__name__)
@@ -52,13 +52,13 @@ class _Attempt:
 
     fallback_s: float
     end_s: float
-    probes: dict[str, asyncio.Task[Probe]] = field(default_factory=dict)
+    probes: dict[str, asyncio.Task[ProbeResult]] = field(default_factory=dict)
     failures: dict[str, NotThePeerError | None] = field(default_factory=dict)
 
-    def found(self, address: str) -> Probe:
+    def found(self, address: str) -> ProbeResult:
         """What the probe of an address has found so far."""
         probe = self.probes.get(address)
-        return probe.result() if probe is not None and probe.done() else Probe.SILENT
+        return probe.result() if probe is not None and probe.done() else ProbeResult.SILENT
 
 
 class Dialer:
@@ -101,13 +101,13 @@ class Dialer:
     def probe_again(self) -> None:
         """Have a `dial` that is under way repeat the probes that have not found an open port."""
         if (attempt := self._attempt) is not None:
-            for address in [each for each in attempt.probes if attempt.found(each) is not Probe.OPEN]:
+            for address in [each for each in attempt.probes if attempt.found(each) is not ProbeResult.OPEN]:
                 attempt.probes.pop(address).cancel()
             self._progress.set()
 
-    async def probe_reached(self) -> Probe:
+    async def probe_reached(self) -> ProbeResult:
         """Probe the address at which the peer answered last. If that refuses, the process that answered has ended."""
-        return await knock(self._reached, self.port)
+        return await probe_port(self._reached, self.port)
 
     async def dial(self, connect: Callable[[str], Awaitable[T]], timeout_ms: int) -> T:
         """Call `connect` with one open address after the other, and return its first result. One call at a time.
@@ -170,10 +170,10 @@ class Dialer:
     def _first_open(self, attempt: _Attempt, addresses: list[str]) -> str:
         for address in addresses:
             if address not in attempt.probes:
-                probe = attempt.probes[address] = asyncio.create_task(knock(address, self.port))
+                probe = attempt.probes[address] = asyncio.create_task(probe_port(address, self.port))
                 probe.add_done_callback(partial(self._probed, address))
         untried = [each for each in addresses if each not in attempt.failures]
-        return next((each for each in untried if attempt.found(each) is Probe.OPEN), "")
+        return next((each for each in untried if attempt.found(each) is ProbeResult.OPEN), "")
 
     def _is_waiting(self, attempt: _Attempt) -> bool:
         return self._resolver.is_busy or not all(task.done() for task in attempt.probes.values())
@@ -189,7 +189,9 @@ class Dialer:
             if (failure := attempt.failures.get(address)) is not None:
                 return failure
         is_unknown = not self._reached or self._reached in self._wrong
-        if is_unknown and {attempt.found(each) for each in named} - {Probe.UNUSABLE} == {Probe.REFUSED}:
+        if is_unknown and {attempt.found(each) for each in named} - {ProbeResult.UNUSABLE} == {
+            ProbeResult.REFUSED
+        }:
             self._on_refused()
         return UnreachableError()
 
@@ -197,9 +199,9 @@ class Dialer:
         known = dict.fromkeys([self._caller, self._hint, self._reached])
         return [each for each in known if each not in ("", *self._wrong, *self._resolver.addresses)]
 
-    def _probed(self, address: str, probe: asyncio.Task[Probe]) -> None:
+    def _probed(self, address: str, probe: asyncio.Task[ProbeResult]) -> None:
         self._progress.set()
-        if address == self._reached and not probe.cancelled() and probe.result() is Probe.REFUSED:
+        if address == self._reached and not probe.cancelled() and probe.result() is ProbeResult.REFUSED:
             self._on_refused()
 
     def _resolved(self) -> None:

@@ -7,9 +7,9 @@ connections stand here, too.
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from cluster.founding import Founding, Standing
+from cluster.founding import BootstrapRecord, DiscoveryReply
 from cluster.transport.certificate import PeerCertificate
-from cluster.version import FIRST, objection
+from cluster.version import FIRST, incompatibility
 from cluster.wire import peer_pb2 as pb
 
 PROTOCOL = 3
@@ -69,7 +69,7 @@ class TransportError(Exception):
     """The transport cannot start; one line that names the reason."""
 
 
-MEMBER = Standing("", Founding("1", ()))
+MEMBER = DiscoveryReply("", BootstrapRecord("1", ()))
 """What a member answers that remembers nothing of other nodes."""
 
 
@@ -94,7 +94,7 @@ class PeerIdentity:
     node: int
     boot: int
     mark: Callable[[], int] = lambda: 0
-    standing: Callable[[int], Standing] = lambda _: MEMBER
+    standing: Callable[[int], DiscoveryReply] = lambda _: MEMBER
     version: int = FIRST
     reached: Callable[[], int] = lambda: 0
     certificate: PeerCertificate | None = None
@@ -141,7 +141,7 @@ def _refusal(identity: PeerIdentity, peers: frozenset[int], hello: pb.Hello) -> 
         return f"it speaks protocol {hello.protocol}, this node speaks {PROTOCOL}"
     if hello.node not in peers:
         return f"node {hello.node} is no other member of this cluster"
-    return objection(hello.version, identity.reached())
+    return incompatibility(hello.version, identity.reached())
 
 
 def _objection(answer: pb.Answer, hello: pb.Hello) -> str:
@@ -155,7 +155,7 @@ def _objection(answer: pb.Answer, hello: pb.Hello) -> str:
     return ""
 
 
-def standing_in(answer: pb.Answer) -> Standing:
+def discovery_reply_in(answer: pb.Answer) -> DiscoveryReply:
     """The standing in the answer of another node."""
-    founding = Founding(answer.founding, tuple(answer.founders)) if answer.founding else None
-    return Standing(answer.store, founding, answer.remembered_mark, answer.remembered_boot)
+    founding = BootstrapRecord(answer.founding, tuple(answer.founders)) if answer.founding else None
+    return DiscoveryReply(answer.store, founding, answer.remembered_mark, answer.remembered_boot)

@@ -13,7 +13,7 @@ CONNECT_TIMEOUT_MS = 2_000
 _NO_SUCH_NETWORK = frozenset({errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL, errno.ENETUNREACH})
 
 
-class Probe(enum.Enum):
+class ProbeResult(enum.Enum):
     """What a probe found. `UNUSABLE`: this machine has no way to such an address, as to IPv6 if it has only IPv4."""
 
     OPEN = enum.auto()
@@ -22,17 +22,17 @@ class Probe(enum.Enum):
     UNUSABLE = enum.auto()
 
 
-async def knock(address: str, port: int) -> Probe:
+async def probe_port(address: str, port: int) -> ProbeResult:
     """Try to connect to an IP address."""
     try:
         async with asyncio.timeout(CONNECT_TIMEOUT_MS / 1000):
             _, writer = await asyncio.open_connection(address, port)
     except ConnectionRefusedError:
-        return Probe.REFUSED
+        return ProbeResult.REFUSED
     except OSError as error:
-        return Probe.UNUSABLE if error.errno in _NO_SUCH_NETWORK else Probe.SILENT
+        return ProbeResult.UNUSABLE if error.errno in _NO_SUCH_NETWORK else ProbeResult.SILENT
     ends = [writer.get_extra_info(name) for name in ("sockname", "peername")]
     writer.transport.abort()
     # The kernel may give the port, if nobody listens on it, to the very socket that connects. The socket then meets
     # itself.
-    return Probe.REFUSED if ends[0] == ends[1] else Probe.OPEN
+    return ProbeResult.REFUSED if ends[0] == ends[1] else ProbeResult.OPEN

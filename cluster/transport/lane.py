@@ -9,7 +9,7 @@ import asyncio
 from collections import deque
 from typing import NamedTuple
 
-from cluster.envelope import Envelope, Found, SnapshotPart
+from cluster.envelope import Envelope, RepairReply, SnapshotPart
 from cluster.raft.rpc import AppendEntries
 
 LANE_BYTES_MAX = 64 << 20
@@ -39,7 +39,7 @@ def part(envelope: Envelope) -> Parted:
         if isinstance(message, AppendEntries):
             bulky.append((group, message))
             size += ITEM_BYTES + sum([len(entry.data) + ITEM_BYTES for entry in message.entries])
-    large = [said for said in envelope.rare if isinstance(said, SnapshotPart | Found)]
+    large = [said for said in envelope.rare if isinstance(said, SnapshotPart | RepairReply)]
     if not (bulky or envelope.batches or large):
         return Parted(envelope, _control_bytes(envelope), None, 0)
     bulk = Envelope(envelope.sender, envelope.boot, envelope.to_boot)
@@ -67,7 +67,7 @@ def merge(target: Envelope, more: Envelope) -> None:
     target.clock_ms = max(target.clock_ms, more.clock_ms)
 
 
-def _size_bytes(said: SnapshotPart | Found) -> int:
+def _size_bytes(said: SnapshotPart | RepairReply) -> int:
     size = ITEM_BYTES + sum([len(entry.data) + ITEM_BYTES for entry in said.entries])
     if isinstance(said, SnapshotPart):
         size += sum([len(key) + len(value) + ITEM_BYTES for key, value in said.rows])

@@ -14,12 +14,12 @@ from typing import NamedTuple
 import grpc
 
 from cluster.envelope import Envelope
-from cluster.transport.asking import ask
-from cluster.transport.calling import Call, OnHint, RefusedError, greet
+from cluster.transport.asking import query
+from cluster.transport.calling import Call, OnHint, RefusedError, handshake
 from cluster.transport.channels import open_channel, target_of
 from cluster.transport.dialer import BROKEN, Dialer, UnreachableError
 from cluster.transport.hello import BULK, CONTROL, PeerIdentity
-from cluster.transport.knocking import CONNECT_TIMEOUT_MS, Probe
+from cluster.transport.knocking import CONNECT_TIMEOUT_MS, ProbeResult
 from cluster.transport.lane import RIDE_BYTES_MAX, LinkLane, merge, part
 from cluster.transport.translate import to_bytes
 from cluster.wire import peer_pb2 as pb
@@ -128,9 +128,9 @@ class Link:
             sent = self._put(self._control, control, parted.control_bytes) and sent
         return sent
 
-    async def ask(self, question: bytes) -> list[bytes] | None:
+    async def query(self, question: bytes) -> list[bytes] | None:
         """Ask the peer. Returns the parts of its answer, or None if it does not answer in time."""
-        return await ask(self._channel, question) if self._channel is not None else None
+        return await query(self._channel, question) if self._channel is not None else None
 
     def _put(self, lane: LinkLane, envelope: Envelope, size: int) -> bool:
         if lane.put(envelope, size):
@@ -185,8 +185,8 @@ class Link:
         ]
         try:
             async with asyncio.timeout(CONNECT_TIMEOUT_MS / 1000):
-                control, answer = await greet(identity, self.node, channels[0], CONTROL, self._on_hint)
-                bulk, bulk_answer = await greet(identity, self.node, channels[1], BULK, self._on_hint)
+                control, answer = await handshake(identity, self.node, channels[0], CONTROL, self._on_hint)
+                bulk, bulk_answer = await handshake(identity, self.node, channels[1], BULK, self._on_hint)
             if answer.boot != bulk_answer.boot:
                 raise ConnectionResetError("the peer has started again between the two hellos")
         except BaseException:
@@ -197,10 +197,10 @@ class Link:
     async def _has_ended(self) -> bool:
         """Whether the process to which the link was up has ended. It does not wait for a name server."""
         probe = await self.dialer.probe_reached()
-        if probe is Probe.OPEN:
+        if probe is ProbeResult.OPEN:
             await asyncio.sleep(DYING_MS / 1000)
             probe = await self.dialer.probe_reached()
-        return probe is Probe.REFUSED
+        return probe is ProbeResult.REFUSED
 
     def _report_end(self) -> None:
         if not self._closing and not self.is_up:

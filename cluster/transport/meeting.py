@@ -8,18 +8,18 @@ from collections.abc import Mapping
 from functools import partial
 
 from cluster.envelope import Envelope
-from cluster.founding import Standing
-from cluster.transport.calling import RefusedError, greet
+from cluster.founding import DiscoveryReply
+from cluster.transport.calling import RefusedError, handshake
 from cluster.transport.channels import open_channel
 from cluster.transport.dialer import Dialer, UnreachableError
-from cluster.transport.hello import ASK, PeerIdentity, standing_in
+from cluster.transport.hello import ASK, PeerIdentity, discovery_reply_in
 from cluster.transport.server import Endpoint, PeerServer
 
 ASK_MS_MAX = 1_000
 """For finding an open address of a node, and again for its answer there. After that it counts as absent for now."""
 
 
-class Meeting:
+class Discovery:
     """A node that looks for its cluster.
 
     Args:
@@ -40,12 +40,12 @@ class Meeting:
         """Stop answering."""
         await self._server.close()
 
-    async def ask(self) -> dict[int, Standing | str]:
+    async def query(self) -> dict[int, DiscoveryReply | str]:
         """Ask all peers at once. Returns the answer of each, or why it has not answered."""
         found = await asyncio.gather(*[self._ask(node) for node in self._dialers])
         return dict(zip(self._dialers, found, strict=True))
 
-    async def _ask(self, node: int) -> Standing | str:
+    async def _ask(self, node: int) -> DiscoveryReply | str:
         try:
             return await self._dialers[node].dial(partial(self._ask_at, node), ASK_MS_MAX)
         except RefusedError as error:
@@ -53,12 +53,12 @@ class Meeting:
         except UnreachableError:
             return "does not answer"
 
-    async def _ask_at(self, node: int, address: str) -> Standing:
+    async def _ask_at(self, node: int, address: str) -> DiscoveryReply:
         dialer = self._dialers[node]
         channel = open_channel(self._identity, address, dialer.port, ASK, name=dialer.host)
         async with channel, asyncio.timeout(ASK_MS_MAX / 1000):
-            _, answer = await greet(self._identity, node, channel, ASK, self._take_hint)
-        return standing_in(answer)
+            _, answer = await handshake(self._identity, node, channel, ASK, self._take_hint)
+        return discovery_reply_in(answer)
 
     def _take_caller(self, node: int, address: str) -> None:
         if node in self._dialers:

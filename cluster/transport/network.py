@@ -57,9 +57,9 @@ class Network:
         """Send to a peer without waiting. False: the envelope is lost, or a part of it."""
         return self.links[node].send(envelope)
 
-    async def ask(self, node: int, question: bytes) -> list[bytes] | None:
+    async def query(self, node: int, question: bytes) -> list[bytes] | None:
         """Ask a peer. Returns the parts of its answer; None: it is down, too slow, or of an older release."""
-        return await self.links[node].ask(question)
+        return await self.links[node].query(question)
 
     def refusals(self) -> dict[int, str]:
         """The peers that refuse to talk to this node, and why. An operator has to change something."""
@@ -76,7 +76,7 @@ class Network:
 
         A peer that still speaks to this node is not dead. Its address may have changed, as those of containers do.
         """
-        self._events.down(node, refused and not self._server.hears(node))
+        self._events.down(node, refused and not self._server.has_stream_from(node))
 
     def _dial(self, node: int, caller: str) -> None:
         """Try to reach a peer at once, because it has just called from this IP address, or may just have died.
@@ -84,7 +84,9 @@ class Network:
         A call that was refused is news only if its address is: two nodes that refuse each other would never pause.
         """
         link = self.links.get(node)
-        if link is not None and (not caller or link.dialer.called_from(caller) or self._server.hears(node)):
+        if link is not None and (
+            not caller or link.dialer.called_from(caller) or self._server.has_stream_from(node)
+        ):
             link.poke()
 
     def _take_hint(self, node: int, address: str) -> None:

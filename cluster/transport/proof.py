@@ -43,12 +43,12 @@ same octets."""
 
 
 class Claim(NamedTuple):
-    """What a caller says about itself. `chance` is random."""
+    """What a caller says about itself. `nonce` is random."""
 
     node: int
     target: int
     lane: int
-    chance: bytes
+    nonce: bytes
 
     def encode(self) -> bytes:
         """The bytes that travel."""
@@ -86,7 +86,7 @@ def _prove_answer(secret: bytes, challenge: bytes, claim: bytes, answer: bytes) 
     return hmac.digest(secret, _CALLED + challenge + claim + answer, "sha256")
 
 
-class Gate:
+class PeerAuthenticator:
     """The side that is called.
 
     Args:

@@ -67,9 +67,9 @@ class PeerServer:
         self.port = open_port(self._identity, self._server, host, port)
         await self._server.start()
 
-    def hears(self, node: int) -> bool:
+    def has_stream_from(self, node: int) -> bool:
         """Whether this peer has a stream open to this node."""
-        return self._servicer.hears(node)
+        return self._servicer.has_stream_from(node)
 
     async def close(self) -> None:
         """Close all connections."""

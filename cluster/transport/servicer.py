@@ -13,11 +13,11 @@ import grpc
 
 from cluster.envelope import Envelope
 from cluster.transport.asking import Answers
-from cluster.transport.complaints import Complaints
+from cluster.transport.complaints import RateLimitedLog
 from cluster.transport.frames import split
 from cluster.transport.hello import ASK, PeerIdentity, answer_to
 from cluster.transport.hints import HINTS_KEY, encode_hints
-from cluster.transport.proof import ANSWER_KEY, CHALLENGE_KEY, CLAIM_KEY, PROOF_KEY, Claim, Gate
+from cluster.transport.proof import ANSWER_KEY, CHALLENGE_KEY, CLAIM_KEY, PROOF_KEY, Claim, PeerAuthenticator
 from cluster.transport.translate import from_bytes
 from cluster.wire import peer_pb2 as pb
 
@@ -55,8 +55,8 @@ class PeerServicer:
         self._receive = receive
         self._on_news = on_news
         self._answers = answers
-        self._gate = Gate(identity.secret, identity.node, identity.former_secret)
-        self._complaints, self._strangers = Complaints(_logger), Complaints(_logger)
+        self._gate = PeerAuthenticator(identity.secret, identity.node, identity.former_secret)
+        self._complaints, self._strangers = RateLimitedLog(_logger), RateLimitedLog(_logger)
         self._streams: dict[int, int] = {}  # node -> number of open streams
         self._known: dict[str, int] = {}  # connections with a stream of a peer -> the peer
         self._callers: dict[int, str] = {}  # peer -> IP address from which it has called last
@@ -99,7 +99,7 @@ class PeerServicer:
         finally:
             self._known.pop(context.peer(), None)
             self._streams[hello.node] -= 1
-            if not self.hears(hello.node):
+            if not self.has_stream_from(hello.node):
                 self._on_news(hello.node, "")
 
     async def answer(
@@ -114,7 +114,7 @@ class PeerServicer:
             async for part in self._answers(question.content):
                 await context.write(pb.Part(content=part))
 
-    def hears(self, node: int) -> bool:
+    def has_stream_from(self, node: int) -> bool:
         """Whether this peer has a stream open to this node. Then it lives, even if its address refuses connections."""
         return self._streams.get(node, 0) > 0
 

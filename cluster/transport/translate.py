@@ -8,22 +8,22 @@ from collections.abc import Callable, Iterable
 from typing import Any
 
 from cluster.envelope import (
-    Anew,
     Batch,
     Envelope,
     Expect,
-    Found,
     Health,
+    HealthReport,
     Rare,
-    Report,
+    RepairReply,
+    RepairRequest,
+    ResyncVote,
     SnapshotAccept,
     SnapshotOffer,
     SnapshotPart,
     SnapshotPartReply,
-    Wanted,
 )
 from cluster.raft import rpc
-from cluster.sums import Sum
+from cluster.sums import ChecksumReport
 from cluster.transport.frames import join, split
 from cluster.types import Configuration, Entry, SnapshotMeta
 from cluster.wire import peer_pb2 as pb
@@ -50,7 +50,7 @@ def to_bytes(envelope: Envelope) -> bytes:
     for expect in envelope.expects:
         _write_expect(out.expects, expect)
     for said in envelope.rare:
-        if isinstance(said, Report):
+        if isinstance(said, HealthReport):
             _write_report(out.reports, said)
         else:
             _write_rare(out.rare.add(), said, data)
@@ -99,15 +99,15 @@ def _read_expect(m: pb.Expect) -> Expect:
     return Expect(m.group, m.term, m.epoch, m.seq, replies, m.origin)
 
 
-def _write_report(out: Any, report: Report) -> None:
+def _write_report(out: Any, report: HealthReport) -> None:
     made = out.add(echo_ms=report.echo_ms, contacts=report.contacts, health=report.health)
     for node, health in report.shortages:
         made.shortages.add(node=node, health=health)
 
 
-def _read_report(m: pb.Report) -> Report:
+def _read_report(m: pb.Report) -> HealthReport:
     shortages = tuple([(each.node, _health(each.health)) for each in m.shortages])
-    return Report(m.echo_ms, tuple(m.contacts), _health(m.health), shortages)
+    return HealthReport(m.echo_ms, tuple(m.contacts), _health(m.health), shortages)
 
 
 def _health(bits: int) -> Health:
@@ -124,7 +124,7 @@ def _write_rare(out: pb.Rare, said: Rare, data: list[bytes]) -> None:
         _write_meta(out.offer.meta, said.meta)
     elif isinstance(said, SnapshotPart):
         _write_part(out.part, said, data)
-    elif isinstance(said, Found):
+    elif isinstance(said, RepairReply):
         out.found.group, out.found.index, out.found.is_applied = said.group, said.index, said.is_applied
         _write_entries(out.found.entries, said.entries, data)
     else:
@@ -137,9 +137,9 @@ def _write_rare(out: pb.Rare, said: Rare, data: list[bytes]) -> None:
 _PLAIN: dict[type, str] = {
     SnapshotAccept: "accept",
     SnapshotPartReply: "part_reply",
-    Sum: "sum",
-    Wanted: "wanted",
-    Anew: "anew",
+    ChecksumReport: "sum",
+    RepairRequest: "wanted",
+    ResyncVote: "anew",
 }
 _PLAIN_BY_FIELD: dict[str, Any] = {name: made for made, name in _PLAIN.items()}
 
@@ -154,7 +154,7 @@ def _read_rare(made: pb.Rare, take: Take) -> Rare:
     if kind == "part":
         return _read_part(m, take)
     if kind == "found":
-        return Found(m.group, m.index, _read_entries(m.entries, take), m.is_applied)
+        return RepairReply(m.group, m.index, _read_entries(m.entries, take), m.is_applied)
     plain = _PLAIN_BY_FIELD[kind]
     said: Rare = plain._make(getattr(m, name) for name in plain._fields)
     return said
@@ -217,7 +217,7 @@ def _write_append_reply(target: pb.Rpc, message: rpc.AppendReply) -> None:
     out = target.append_reply
     out.index, out.rejected = message.index, message.rejected
     out.hint_index, out.hint_term = message.hint_index, message.hint_term
-    out.lazy, out.in_doubt = message.lazy, message.in_doubt
+    out.lazy, out.recovering = message.lazy, message.recovering
 
 
 def _write_heartbeat(target: pb.Rpc, message: rpc.Heartbeat) -> None:
@@ -287,7 +287,7 @@ def _read_message(made: pb.Rpc, source: int, target: int, take: Take) -> rpc.Raf
 
 _READERS: dict[str, Callable[[Any, int, int, int], rpc.RaftMessage]] = {
     "append_reply": lambda m, s, t, term: rpc.AppendReply(
-        s, t, term, m.index, m.rejected, m.hint_index, m.hint_term, m.lazy, m.in_doubt
+        s, t, term, m.index, m.rejected, m.hint_index, m.hint_term, m.lazy, m.recovering
     ),
     "heartbeat": lambda m, s, t, term: rpc.Heartbeat(s, t, term, m.leader_commit, m.token),
     "heartbeat_reply": lambda m, s, t, term: rpc.HeartbeatReply(s, t, term, m.token),

@@ -223,20 +223,20 @@ class AppendEntries(_message.Message):
     def __init__(self, prev_log_index: _Optional[int] = ..., prev_log_term: _Optional[int] = ..., leader_commit: _Optional[int] = ..., entries: _Optional[_Iterable[_Union[Entry, _Mapping]]] = ..., quiet: _Optional[bool] = ...) -> None: ...
 
 class AppendReply(_message.Message):
-    __slots__ = ("index", "rejected", "hint_index", "hint_term", "lazy", "in_doubt")
+    __slots__ = ("index", "rejected", "hint_index", "hint_term", "lazy", "recovering")
     INDEX_FIELD_NUMBER: _ClassVar[int]
     REJECTED_FIELD_NUMBER: _ClassVar[int]
     HINT_INDEX_FIELD_NUMBER: _ClassVar[int]
     HINT_TERM_FIELD_NUMBER: _ClassVar[int]
     LAZY_FIELD_NUMBER: _ClassVar[int]
-    IN_DOUBT_FIELD_NUMBER: _ClassVar[int]
+    RECOVERING_FIELD_NUMBER: _ClassVar[int]
     index: int
     rejected: bool
     hint_index: int
     hint_term: int
     lazy: bool
-    in_doubt: bool
-    def __init__(self, index: _Optional[int] = ..., rejected: _Optional[bool] = ..., hint_index: _Optional[int] = ..., hint_term: _Optional[int] = ..., lazy: _Optional[bool] = ..., in_doubt: _Optional[bool] = ...) -> None: ...
+    recovering: bool
+    def __init__(self, index: _Optional[int] = ..., rejected: _Optional[bool] = ..., hint_index: _Optional[int] = ..., hint_term: _Optional[int] = ..., lazy: _Optional[bool] = ..., recovering: _Optional[bool] = ...) -> None: ...
 
 class Heartbeat(_message.Message):
     __slots__ = ("leader_commit", "token")
@@ -409,22 +409,22 @@ class SnapshotPart(_message.Message):
     def __init__(self, group: _Optional[int] = ..., term: _Optional[int] = ..., index: _Optional[int] = ..., number: _Optional[int] = ..., entries: _Optional[_Iterable[_Union[Entry, _Mapping]]] = ..., rows: _Optional[_Iterable[_Union[Row, _Mapping]]] = ..., last: _Optional[bool] = ..., transfer: _Optional[int] = ...) -> None: ...
 
 class Sum(_message.Message):
-    __slots__ = ("group", "index", "start", "size", "following", "trail", "state")
+    __slots__ = ("group", "index", "start", "size", "following", "rolling_hash", "state")
     GROUP_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
     START_FIELD_NUMBER: _ClassVar[int]
     SIZE_FIELD_NUMBER: _ClassVar[int]
     FOLLOWING_FIELD_NUMBER: _ClassVar[int]
-    TRAIL_FIELD_NUMBER: _ClassVar[int]
+    ROLLING_HASH_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     group: int
     index: int
     start: int
     size: int
     following: int
-    trail: int
+    rolling_hash: int
     state: bytes
-    def __init__(self, group: _Optional[int] = ..., index: _Optional[int] = ..., start: _Optional[int] = ..., size: _Optional[int] = ..., following: _Optional[int] = ..., trail: _Optional[int] = ..., state: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, group: _Optional[int] = ..., index: _Optional[int] = ..., start: _Optional[int] = ..., size: _Optional[int] = ..., following: _Optional[int] = ..., rolling_hash: _Optional[int] = ..., state: _Optional[bytes] = ...) -> None: ...
 
 class Row(_message.Message):
     __slots__ = ("key", "value")

@@ -22,7 +22,7 @@ from node.wire.methods import (
 )
 from tests.amqp_client import ChannelGone, ClientEvent, ConnectionGone, Replied
 
-PATIENCE_S = 1.5
+TIMEOUT_S = 1.5
 """Nothing new for so long: it will not come any more."""
 ANSWER_S_MAX = 20.0
 FIRST_PROBE = 1000
@@ -144,7 +144,7 @@ class Lockstep:
             now = time.monotonic()
             if all(ended):
                 found = outcomes[0] == outcomes[1] or self._explain(step, *outcomes)
-                if found or now > latest + PATIENCE_S:
+                if found or now > latest + TIMEOUT_S:
                     return outcomes[0], outcomes[1]
             elif now > started + ANSWER_S_MAX:
                 for outcome, is_ended in zip(outcomes, ended, strict=True):
@@ -188,7 +188,7 @@ class Lockstep:
             now = time.monotonic()
             if counts != last:
                 latest, last = now, counts
-            if not self._queues or counts[0] == counts[1] or now > latest + PATIENCE_S:
+            if not self._queues or counts[0] == counts[1] or now > latest + TIMEOUT_S:
                 for name in list(self._queues):
                     if all("NOT_FOUND" in each.get(f"counts of {name}", [""])[0] for each in counts):
                         del self._queues[name]

@@ -10,25 +10,25 @@ from collections.abc import Awaitable, Callable, Set
 from aiohttp import web
 from aiohttp.typedefs import Middleware
 
-from node.admin.api.call import Call, ManagedNode, Tag
+from node.admin.api.call import ApiRequest, ManagedNode, Tag
 from node.admin.login import address_of, is_asked_by_own_name, is_asked_here_by_domain, parse_login
 from node.admin.ports import StatusSource
 from node.admin.proxies import is_forwarded
 from node.admin.scrapes import PATHS, QUEUE_PATHS, VISIBLE_VHOSTS
-from node.callers import RefusedLogins, is_loopback
+from node.callers import FailedLoginLog, is_loopback
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
 @web.middleware
-async def keep_sites_out(request: web.Request, handler: Handler) -> web.StreamResponse:
+async def reject_cross_site(request: web.Request, handler: Handler) -> web.StreamResponse:
     """The middleware of a port that takes no logins."""
     if _is_by_site(request):
         return web.Response(status=403, text="on this machine, ask for localhost or for the address\n")
     return await handler(request)
 
 
-class Guard:
+class AccessGuard:
     """Asks for a login where one is needed.
 
     Args:
@@ -40,7 +40,7 @@ class Guard:
     def __init__(
         self,
         source: StatusSource,
-        refused_logins: RefusedLogins,
+        refused_logins: FailedLoginLog,
         open_paths: Set[str],
         managed: ManagedNode | None,
     ) -> None:
@@ -82,10 +82,10 @@ class Guard:
         if self._managed is None:
             return None
         caller = self._managed.changes.caller(identity)
-        call = Call(self._managed, "GET", caller, login[1], address, {}, request.query, request.headers)
-        if not call.has(Tag.MONITORING):
+        call = ApiRequest(self._managed, "GET", caller, login[1], address, {}, request.query, request.headers)
+        if not call.has_tag(Tag.MONITORING):
             return web.Response(status=401, text="the user needs the tag monitoring or administrator\n")
-        if not call.has(Tag.ADMINISTRATOR):
+        if not call.has_tag(Tag.ADMINISTRATOR):
             VISIBLE_VHOSTS.set(frozenset(call.open_vhosts()))
         return None
 

@@ -20,14 +20,14 @@ from node.admin import malformed
 from node.admin.api.call import ManagedNode
 from node.admin.api.encoding import encode_json
 from node.admin.api.server import UNTIMED, Api
-from node.admin.guard import Guard, Handler, keep_sites_out
+from node.admin.guard import AccessGuard, Handler, reject_cross_site
 from node.admin.page import Page
 from node.admin.ports import StatusSource
 from node.admin.scrapes import VISIBLE_VHOSTS, Scrapes
-from node.callers import Refusals, RefusedLogins
+from node.callers import FailedLoginLog, RejectionLog
 from node.descriptors import Budget, budget
-from node.errors import forget_frames
-from node.pace import each, give_way, those
+from node.errors import drop_traceback
+from node.pace import filter_cooperatively, map_cooperatively, yield_to_loop
 from node.tls.layer import Make, Protect
 
 PROBED: Final = frozenset({"/health/live", "/health/ready", "/health/stoppable"})
@@ -56,7 +56,7 @@ class AdminServer:
         self._servers: list[asyncio.Server] = []
         self._share = app[SHARE]
         self._connections: dict[_Socket, float] = {}  # since when each is open
-        self._refusals = Refusals("HTTP connections")
+        self._refusals = RejectionLog("HTTP connections")
         self._sweeping: asyncio.TimerHandle | None = None
 
     async def start(
@@ -95,7 +95,7 @@ class AdminServer:
         while len(self._connections) >= most:
             oldest = next(iter(self._connections))
             reason = f"it is the oldest of {most}, and a new one needs its file descriptor"
-            self._refusals.tell(f"the HTTP connection of {oldest.peer}", reason)
+            self._refusals.log(f"the HTTP connection of {oldest.peer}", reason)
             oldest.cut()
         return _Socket(make(), self._connections)
 
@@ -153,7 +153,7 @@ class _Connection(asyncio.Protocol):
     """One HTTP connection.
 
     When a client disconnects or sends invalid HTTP, aiohttp makes an error that refers to itself through its traceback.
-    Such an error would keep the request and its answer in memory. This class prevents that; see `forget_frames`.
+    Such an error would keep the request and its answer in memory. This class prevents that; see `drop_traceback`.
     """
 
     def __init__(self, handler: web.RequestHandler) -> None:
@@ -170,7 +170,7 @@ class _Connection(asyncio.Protocol):
         # If a request is not valid HTTP, aiohttp keeps an error in a private list. No public function returns it.
         for request, _ in self._handler._messages:
             if error := getattr(request, "exc", None):
-                forget_frames(error)
+                drop_traceback(error)
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002
         # Do not pass `exc` on: aiohttp would then keep the answer in memory. Its next write fails anyway.
@@ -179,7 +179,7 @@ class _Connection(asyncio.Protocol):
 
 def build_metrics(source: StatusSource, managed: ManagedNode | None = None) -> web.Application:
     """Make the application of the port that serves nothing but metrics."""
-    app = web.Application(middlewares=[keep_sites_out])
+    app = web.Application(middlewares=[reject_cross_site])
     app[SHARE] = lambda shares: shares.metrics
     Scrapes(source, managed).add_to(app)
     return app
@@ -187,10 +187,10 @@ def build_metrics(source: StatusSource, managed: ManagedNode | None = None) -> w
 
 def build(source: StatusSource, managed: ManagedNode | None = None) -> web.Application:
     """Make the application of the port for HTTP. Args: managed: None while the node has no groups yet."""
-    refused_logins = RefusedLogins()
+    refused_logins = FailedLoginLog()
     page = Page()
     resources = _Resources(source)
-    guard = Guard(source, refused_logins, PROBED | page.paths, managed)
+    guard = AccessGuard(source, refused_logins, PROBED | page.paths, managed)
     app = web.Application(middlewares=[resources.one_request, guard.check], client_max_size=BODY_BYTES_MAX)
     app[SHARE] = lambda shares: shares.http
     app.router.add_get("/status", resources.status)
@@ -243,10 +243,10 @@ class _Resources:
             queues = await self._source.queues(start, count)
         else:
             everybodys = await self._source.queues(0, status.queue_count)
-            visible = await those(lambda queue: queue.vhost in vhosts, everybodys)
+            visible = await filter_cooperatively(lambda queue: queue.vhost in vhosts, everybodys)
             status, queues = replace(status, queue_count=len(visible)), visible[start : start + count]
-        rows = await each(asdict, queues)
-        await give_way()  # the status of all shards is a piece of work by itself
+        rows = await map_cooperatively(asdict, queues)
+        await yield_to_loop()  # the status of all shards is a piece of work by itself
         told = {**asdict(status), "queues": rows}
         return web.Response(body=await encode_json(told), content_type="application/json", charset="utf-8")
 

@@ -16,7 +16,7 @@ from node.callers import is_loopback
 
 BY_DOMAIN: Final = "this machine, by a name of the Internet"
 """Stands for the address of whoever asks so."""
-BY_PROXY: Final = "a proxy on this machine"
+VIA_PROXY: Final = "a proxy on this machine"
 """Stands for the address of whoever asks through one."""
 FORM_TYPES: Final = frozenset({"application/x-www-form-urlencoded", "multipart/form-data", "text/plain"})
 """What a page may POST to another site without asking that site first."""
@@ -65,14 +65,14 @@ def is_from_other_site(request: web.BaseRequest) -> bool:
 
 
 def address_of(request: web.BaseRequest) -> str:
-    """The address from which a request comes, or `BY_PROXY` or `BY_DOMAIN`.
+    """The address from which a request comes, or `VIA_PROXY` or `BY_DOMAIN`.
 
     What this machine may do needs more than its address. A proxy here passes on the requests of everybody. And whoever
     owns a name such as evil.example can let it lead here. If a browser here has a page of that site open, it takes the
     node for a part of the site, and lets the page ask for everything.
     """
     if is_loopback(request.remote) and is_forwarded(request):
-        return BY_PROXY
+        return VIA_PROXY
     return BY_DOMAIN if is_asked_here_by_domain(request) else request.remote or ""
 
 

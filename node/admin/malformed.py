@@ -8,13 +8,13 @@ from typing import Final
 
 from aiohttp.http_exceptions import HttpProcessingError
 
-from node.callers import Refusals
+from node.callers import RejectionLog
 
 
 class _Short(logging.Filter):
     def __init__(self) -> None:
         super().__init__()
-        self._refusals = Refusals("requests")
+        self._refusals = RejectionLog("requests")
 
     def filter(self, record: logging.LogRecord) -> bool:
         """Faults of the node pass as they are."""
@@ -23,7 +23,7 @@ class _Short(logging.Filter):
             return True
         address = record.args[0] if isinstance(record.args, tuple) and record.args else "somewhere"
         # What was sent stands behind the colon.
-        self._refusals.tell(f"a request from {address}", f"it is no HTTP: {error.message.partition(':')[0]}")
+        self._refusals.log(f"a request from {address}", f"it is no HTTP: {error.message.partition(':')[0]}")
         return False
 
 

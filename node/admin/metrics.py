@@ -15,7 +15,7 @@ from prometheus_client.utils import floatToGoString
 
 from cluster.histogram import Histogram
 from node.admin.ports import Metric, NodeStatus, StatusSource
-from node.pace import each
+from node.pace import map_cooperatively
 
 
 def node_families(source: StatusSource) -> Iterator[Family]:
@@ -26,7 +26,7 @@ def node_families(source: StatusSource) -> Iterator[Family]:
 
 async def render(families: Iterable[Family]) -> bytes:
     """Format metrics as Prometheus reads them."""
-    return b"".join(await each(_render, families, at_once=1))
+    return b"".join(await map_cooperatively(_render, families, at_once=1))
 
 
 def histogram(name: str, text: str, spread: Histogram, *, scale: float = 1.0) -> Family:

@@ -186,7 +186,7 @@ class AdminPort(Protocol):
             command: makes the command with the ticket that it is given; see `node.broker.topology.changes`.
         """
 
-    async def be_current(self) -> None:
+    async def await_metadata(self) -> None:
         """Wait until this node knows the metadata of now. It goes on with older ones if that takes too long."""
 
     async def catch_up(self) -> None:
@@ -197,7 +197,7 @@ class AdminPort(Protocol):
     ) -> object:
         """Have any group carry out a command, and return its reply. Args: change: in words, for the log."""
 
-    async def ask_queue(self, record: QueueRecord) -> object:
+    async def query_queue(self, record: QueueRecord) -> object:
         """Wait until this node has applied all that was done with a queue so far."""
 
     async def change_all(

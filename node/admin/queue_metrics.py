@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from node.broker.queues.machine import QueueMachine
 from node.core import NodeCore
 from node.facts.totals import count, led_queues
-from node.pace import each, rest, those
+from node.pace import filter_cooperatively, map_cooperatively, yield_if_due
 
 TOGETHER: Final = 100
 """So many lines are sent together."""
@@ -77,8 +77,8 @@ async def lines(
         prefix: of all names.
         vhosts: only queues in these; None: in all.
     """
-    led = await each(lambda queue: (*queue, _labels(core, queue[1], vhosts)), led_queues(core))
-    named = await those(itemgetter(2), led)
+    led = await map_cooperatively(lambda queue: (*queue, _labels(core, queue[1], vhosts)), led_queues(core))
+    named = await filter_cooperatively(itemgetter(2), led)
     for column in columns:
         name, read = prefix + column.name, column.read
         yield f"# HELP {name} {column.help}\n# TYPE {name} gauge\n".encode()
@@ -87,12 +87,12 @@ async def lines(
             yield "".join(
                 [f"{name}{labels} {read(machine, uid)}\n" for machine, uid, labels in part]
             ).encode()
-            await rest()
+            await yield_if_due()
 
 
 def _labels(core: NodeCore, uid: int, vhosts: Collection[str] | None) -> str:
     """Name a queue. "": it is gone, or nobody asks for its vhost."""
-    record = core.topology.queue_by_uid(uid)
+    record = core.metadata.queue_by_uid(uid)
     if record is None or (vhosts is not None and record.vhost not in vhosts):
         return ""
     return f'{{vhost="{record.vhost.translate(_ESCAPED)}",queue="{record.name.translate(_ESCAPED)}"}}'

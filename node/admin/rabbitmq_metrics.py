@@ -90,7 +90,7 @@ def node_families(managed: ManagedNode, queues: dict[str, int], *, is_aggregated
         queues: see `queue_metrics.totals`.
         is_aggregated: False: the numbers of queues follow with a line for each queue.
     """
-    core, row = managed.core, managed.facts.here.describe()
+    core, row = managed.core, managed.stats.local.describe()
     yield from _process(row)
     yield from _messages(core)
     yield from _raft(core)

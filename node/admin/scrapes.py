@@ -15,7 +15,7 @@ from node.admin.metrics import node_families, render
 from node.admin.ports import StatusSource
 from node.admin.rabbitmq_metrics import PREFIX, identity
 from node.admin.rabbitmq_metrics import node_families as rabbitmq_families
-from node.pace import give_way, rest
+from node.pace import yield_if_due, yield_to_loop
 
 METRICS_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 QUEUE_PATHS: Final = frozenset({"/metrics/per-object", "/metrics/detailed", "/metrics/queues"})
@@ -68,7 +68,7 @@ class Scrapes:
             return
         yield await render(identity(managed, "aggregated" if is_aggregated else "per-object"))
         totals = await queue_metrics.totals(managed.core)
-        await rest()  # the next step begins with a look at the process, which takes a while
+        await yield_if_due()  # the next step begins with a look at the process, which takes a while
         yield await render(rabbitmq_families(managed, totals, is_aggregated=is_aggregated))
         if not is_aggregated:
             async for part in self._lines(PREFIX, queue_metrics.RABBITMQ, vhosts):
@@ -100,7 +100,7 @@ async def _stream(request: web.Request, parts: Parts) -> web.StreamResponse:
     response = web.StreamResponse(headers={"Content-Type": METRICS_TYPE})
     response.force_close()
     await response.prepare(request)
-    await give_way()
+    await yield_to_loop()
     async for part in parts:
         await response.write(part)
     await response.write_eof()

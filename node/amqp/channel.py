@@ -11,7 +11,7 @@ from typing import Any, Final
 from node.amqp import states
 from node.amqp.confirms import Confirms
 from node.amqp.content import Assembly, AssemblyBudget, check_publish, parse_publish
-from node.amqp.events import ACKED, ChannelClosing, Event, Publish, Request, Settle, Verdict
+from node.amqp.events import ACKED, ChannelClosing, Disposition, Event, Publish, Request, Settle
 from node.amqp.states import ChannelState
 from node.amqp.unacked import Deliveries, UnackedWindow, unknown_tag
 from node.errors import (
@@ -47,7 +47,7 @@ RUNS_LOOKED_AT_MAX: Final = 1000
 
 
 @dataclass(slots=True)
-class Farewell:
+class CloseReason:
     """What the client is told at the end, once all that came before is answered.
 
     Args:
@@ -134,7 +134,7 @@ class Channel:
         self.unacked = UnackedWindow()
         self.confirms: Confirms | None = None
         self._assembly: Assembly | None = None
-        self._farewell: Farewell | None = None
+        self._farewell: CloseReason | None = None
 
     def __repr__(self) -> str:
         return f"Channel({self.number}, {self.state.value})"
@@ -206,7 +206,7 @@ class Channel:
             error: the client's fault; None: the client has closed the channel.
             events: where the session is told.
         """
-        self._farewell = Farewell(error, is_asked=error is None)
+        self._farewell = CloseReason(error, is_asked=error is None)
         self._shared.leaving[self] = self._shared.now_ms + LEAVING_TIMEOUT_MS
         self._shared.last_leaving[self.number] = self
         self.state = ChannelState.LEAVING
@@ -300,7 +300,7 @@ class Channel:
             self._published([run], 1, events)
 
     def _settle(
-        self, outcome: Verdict, first_tag: int, last_tag: int, multiple: bool, events: list[Event]
+        self, outcome: Disposition, first_tag: int, last_tag: int, multiple: bool, events: list[Event]
     ) -> None:
         """Resolve tags. Raises 406 for an unknown one, after those before it were settled."""
         unknown: int | None = None
@@ -349,10 +349,10 @@ class Channel:
         if isinstance(method, BasicAck):
             self._settle(ACKED, method.delivery_tag, method.delivery_tag, method.multiple, events)
         elif isinstance(method, BasicReject):
-            outcome = Verdict.REQUEUE if method.requeue else Verdict.REJECT
+            outcome = Disposition.REQUEUE if method.requeue else Disposition.REJECT
             self._settle(outcome, method.delivery_tag, method.delivery_tag, False, events)
         elif isinstance(method, BasicNack):
-            outcome = Verdict.REQUEUE if method.requeue else Verdict.REJECT
+            outcome = Disposition.REQUEUE if method.requeue else Disposition.REJECT
             self._settle(outcome, method.delivery_tag, method.delivery_tag, method.multiple, events)
         elif isinstance(method, ConfirmSelect):
             if self.unacked.is_transactional:

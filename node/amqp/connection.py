@@ -6,7 +6,7 @@ does no IO and knows no queue. Whatever a client sends, `receive_data` raises no
 
 from node.amqp import handshake, states
 from node.amqp.buffer import ReceiveBuffer, frame_end
-from node.amqp.channel import Channel, ChannelsShared, Farewell
+from node.amqp.channel import Channel, ChannelsShared, CloseReason
 from node.amqp.events import (
     ChannelClosed,
     ChannelOpened,
@@ -107,7 +107,7 @@ class Connection:
         # So a run of several messages never has one that is too large: only single ones need the check.
         self._run_bytes_max = min(options.run_bytes_max, options.message_size_bytes_max)
         self._buffer = ReceiveBuffer()
-        self._farewell: Farewell | None = None
+        self._farewell: CloseReason | None = None
         self._is_deaf = False  # nothing that comes can mean anything any more
         self._beats = Heartbeats()
         self._until_ms = 0  # when the clock ends the state it is in; 0: no time is known yet
@@ -141,10 +141,10 @@ class Connection:
         return bool(self._shared.chunks or self._shared.confirming) or self.state is _CLOSED
 
     @property
-    def begun_bytes(self) -> int:
+    def partial_bytes(self) -> int:
         """What the client has begun to send: the whole length of unfinished messages, or else part of a small one."""
         # The part of a frame that is in the buffer is nearly always part of those messages.
-        buffered, begun = self._buffer.size_bytes, self._shared.budget.begun_bytes
+        buffered, begun = self._buffer.size_bytes, self._shared.budget.partial_bytes
         return max(buffered, begun) if buffered else begun
 
     def receive_data(self, data: bytes, now_ms: int) -> list[Event]:
@@ -161,7 +161,7 @@ class Connection:
         shared, buffer = self._shared, self._buffer
         shared.now_ms = now_ms
         if data:
-            self._beats.heard_ms = now_ms
+            self._beats.received_ms = now_ms
         if buffer.size_bytes or self.state is not _RUNNING:
             self._advance(now_ms)
             buffer.add(data)
@@ -190,7 +190,7 @@ class Connection:
         """All output since the last call, in order; confirms that were gathered in between come last."""
         chunks = self._shared.drain()
         if chunks:
-            self._beats.told_ms = self._shared.now_ms
+            self._beats.sent_ms = self._shared.now_ms
         return chunks
 
     def lose(self) -> None:
@@ -410,14 +410,14 @@ class Connection:
 
     def _leave(self, error: AmqpError | None, reason: str, events: list[Event]) -> None:
         """End as soon as the session has answered what came before."""
-        self._farewell = Farewell(error, is_asked=error is None)
+        self._farewell = CloseReason(error, is_asked=error is None)
         self._until_ms = self._shared.now_ms + LEAVING_TIMEOUT_MS
         self.state = ConnectionState.LEAVING
         events.append(ConnectionClosing(error, reason))
 
     def _leave_by_fault(self, error: AmqpError, number: int, events: list[Event]) -> None:
         """A fault of the client was found: its channel, or the connection, is to end."""
-        error.forget_frames()
+        error.drop_traceback()
         channel = self.channels.get(number)
         if channel is not None and not isinstance(error, HardError):
             channel.leave(error, events)
@@ -491,6 +491,6 @@ class Connection:
     def _drop_if_silent(self, events: list[Event]) -> None:
         beats, now_ms = self._beats, self._shared.now_ms
         if self.reading_paused:
-            beats.heard_ms = now_ms
+            beats.received_ms = now_ms
         if beats.is_client_dead(now_ms) and self.state is ConnectionState.RUNNING:
             self._cut(f"missed heartbeats from client, timeout: {beats.interval_ms // 1000}s", events)

@@ -73,15 +73,15 @@ class AssemblyBudget:
 
     Attributes:
         used_bytes: how many of these bytes have come.
-        begun_bytes: how many bytes these messages have when they are finished.
+        partial_bytes: how many bytes these messages have when they are finished.
     """
 
-    __slots__ = ("begun_bytes", "message_size_bytes_max", "used_bytes")
+    __slots__ = ("message_size_bytes_max", "partial_bytes", "used_bytes")
 
     def __init__(self, message_size_bytes_max: int) -> None:
         self.message_size_bytes_max = message_size_bytes_max
         self.used_bytes = 0
-        self.begun_bytes = 0
+        self.partial_bytes = 0
 
     def check_size(self, body_bytes: int) -> None:
         """Raise 406 if a body is too large, and 501 if its size is impossible."""
@@ -137,7 +137,7 @@ class Assembly:
         self._take(len(payload))
         self._header = payload
         self._body_bytes = body_bytes
-        self._budget.begun_bytes += body_bytes
+        self._budget.partial_bytes += body_bytes
         return body_bytes == 0
 
     def add_body(self, payload: bytes) -> bool:
@@ -176,7 +176,7 @@ class Assembly:
     def release(self) -> None:
         """Give the bytes back to the budget, because the message is complete, or its channel has gone."""
         self._budget.used_bytes -= self._taken_bytes
-        self._budget.begun_bytes -= self._body_bytes
+        self._budget.partial_bytes -= self._body_bytes
         self._taken_bytes = self._body_bytes = 0
 
     def _take(self, count: int) -> None:

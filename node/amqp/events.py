@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from node.wire.methods import Method
 
 
-class Verdict(Enum):
+class Disposition(Enum):
     """What a client has done with deliveries."""
 
     ACK = "ack"
@@ -30,7 +30,7 @@ class Verdict(Enum):
     REJECT = "reject"  # basic.nack and basic.reject without requeue: the messages are dropped, or become dead letters
 
 
-ACKED = Verdict.ACK
+ACKED = Disposition.ACK
 """For the way of messages: to look up a member of an enum takes as long as to call a function."""
 
 
@@ -155,7 +155,7 @@ class Settle:
     """
 
     channel: "Channel"
-    outcome: Verdict
+    outcome: Disposition
     deliveries: list[tuple[int, int, int]]
 
 

@@ -158,7 +158,7 @@ def credentials(
     return read(response)
 
 
-def describe_refusal(mechanism: str, user: str) -> str:
+def describe_login_failure(mechanism: str, user: str) -> str:
     """Why a login without a password was refused, for the log; "" if the mechanism has passwords."""
     if mechanism not in UNCHECKED:
         return ""

@@ -19,16 +19,16 @@ class Heartbeats:
         told_ms: when the node last sent something to the client.
     """
 
-    __slots__ = ("_looked_ms", "heard_ms", "interval_ms", "told_ms")
+    __slots__ = ("_looked_ms", "interval_ms", "received_ms", "sent_ms")
 
     def __init__(self) -> None:
         self.interval_ms = 0
-        self.heard_ms = self.told_ms = self._looked_ms = 0
+        self.received_ms = self.sent_ms = self._looked_ms = 0
 
     def begin(self, interval_ms: int, now_ms: int) -> None:
         """Begin to count the time for both sides, with the interval that they have negotiated."""
         self.interval_ms = interval_ms
-        self.heard_ms = self.told_ms = self._looked_ms = now_ms
+        self.received_ms = self.sent_ms = self._looked_ms = now_ms
 
     @property
     def due_ms(self) -> int:
@@ -36,12 +36,12 @@ class Heartbeats:
         if not self.interval_ms:
             return NEVER_MS
         return min(
-            self.told_ms + self.interval_ms // 2, self.heard_ms + HEARTBEATS_MISSED_MAX * self.interval_ms
+            self.sent_ms + self.interval_ms // 2, self.received_ms + HEARTBEATS_MISSED_MAX * self.interval_ms
         )
 
     def is_due(self, now_ms: int) -> bool:
         """Whether the node must send a heartbeat now."""
-        return 0 < self.interval_ms <= 2 * (now_ms - self.told_ms)
+        return 0 < self.interval_ms <= 2 * (now_ms - self.sent_ms)
 
     def is_client_dead(self, now_ms: int) -> bool:
         """Whether the client has been silent for too long. Call this at least once in each interval.
@@ -50,5 +50,5 @@ class Heartbeats:
         """
         looked_ms, self._looked_ms = self._looked_ms, now_ms
         if now_ms - looked_ms > self.interval_ms:
-            self.heard_ms = now_ms
-        return 0 < HEARTBEATS_MISSED_MAX * self.interval_ms <= now_ms - self.heard_ms
+            self.received_ms = now_ms
+        return 0 < HEARTBEATS_MISSED_MAX * self.interval_ms <= now_ms - self.received_ms

@@ -8,7 +8,7 @@ from enum import Enum
 from typing import Any, NamedTuple
 
 
-class Refusal(Enum):
+class Rejection(Enum):
     """Why a queue command changed nothing. Sessions raise the exception for it that the specification names."""
 
     NO_QUEUE = "no queue"  # the queue was deleted, or has ended by itself
@@ -18,7 +18,7 @@ class Refusal(Enum):
     DUPLICATE = "duplicate"  # attach or get: another consumer has this id
 
 
-class Refused(NamedTuple):
+class Overflowed(NamedTuple):
     """Full queues have refused messages of an enqueue command (x-overflow). The publisher must get a nack for them.
 
     Args:
@@ -58,16 +58,17 @@ class Slice(NamedTuple):
 
 
 class Reply(NamedTuple):
-    """The answer to the command that carried `ticket` (never 0).
+    """The answer to the command that carried `request_id` (never 0).
 
     Args:
-        ticket: the ticket of the command.
-        value: None: the command is done, or the queue is empty (get). A `Refusal`: it changed nothing. delete_queue and
+        request_id: the ticket of the command.
+        value: None: the command is done, or the queue is empty (get). A `Rejection`: it changed nothing. delete_queue
+            and
             purge: the number of messages. get: a `GetResult`. enqueue: the number of queues that do not exist, or
-            `Refused`. For a question about a queue: its `QueueState`.
+            `Overflowed`. For a question about a queue: its `QueueState`.
     """
 
-    ticket: int
+    request_id: int
     value: Any
 
 
@@ -142,7 +143,7 @@ class Cancelled(NamedTuple):
     consumer: int
 
 
-class AskedBack(NamedTuple):
+class Recall(NamedTuple):
     """The node of a consumer must give back messages that were not sent: others could have them at once, or nobody may.
 
     Args:
@@ -166,4 +167,4 @@ class Rewound(NamedTuple):
     consumer: int
 
 
-QueueEffect = Reply | Deliver | Cancelled | Probed | AskedBack | Rewound
+QueueEffect = Reply | Deliver | Cancelled | Probed | Recall | Rewound

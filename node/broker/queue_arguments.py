@@ -238,7 +238,7 @@ class Settings:
         return self.refuses and self.is_limited
 
     @cached_property
-    def buries_refused(self) -> bool:
+    def dead_letters_rejected(self) -> bool:
         """Whether refused messages become dead letters."""
         return self.overflow == "reject-publish-dlx"
 
@@ -248,7 +248,7 @@ class Settings:
         return self.dead_letter_exchange is not None
 
     @cached_property
-    def keeps_letters(self) -> bool:
+    def keeps_dead_letters(self) -> bool:
         """Whether a dead letter that no queue takes waits until one does."""
         return self.dead_letter_strategy == "at-least-once"
 

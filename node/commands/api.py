@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any, NoReturn
 from urllib.parse import quote, urlencode
 
-from node.commands.request import Answer, RequestError, Target, ask
+from node.commands.request import RequestError, Response, Target, send_request
 from node.config import ConfigError
 from node.textfile import SecretFile, TextError, read_secret_file
 
@@ -93,9 +93,9 @@ class ApiClient:
         body: object = None,
         query: Mapping[str, str] | None = None,
         headers: Mapping[str, str] | None = None,
-    ) -> Answer:
+    ) -> Response:
         where = "/api/" + "/".join(quote(segment, safe="", errors="surrogateescape") for segment in path)
-        answer = ask(
+        answer = send_request(
             self.target,
             method,
             f"{where}?{urlencode(query)}" if query else where,
@@ -111,14 +111,14 @@ class ApiClient:
             self._refuse(answer, method, path)
         return answer
 
-    def _read(self, answer: Answer, method: str, path: tuple[str, ...]) -> Any:
+    def _read(self, answer: Response, method: str, path: tuple[str, ...]) -> Any:
         try:
             return json.loads(answer.body)
         except ValueError:
             where = f"{self.target.where} gave no JSON for {method} /api/{path[0]}"
             raise RequestError(f"{where}: does Warren answer there?") from None
 
-    def _refuse(self, answer: Answer, method: str, path: tuple[str, ...]) -> NoReturn:
+    def _refuse(self, answer: Response, method: str, path: tuple[str, ...]) -> NoReturn:
         """Say what is wrong and, where it is known, what to do."""
         target, reason = self.target, _reason(answer.body)
         if _is_failed_login(answer):
@@ -144,7 +144,7 @@ class ApiClient:
         )
 
 
-def _is_failed_login(answer: Answer) -> bool:
+def _is_failed_login(answer: Response) -> bool:
     return answer.status == 401 and _reason(answer.body) in (None, "Login failed")
 
 

@@ -9,8 +9,8 @@ from urllib.parse import urlsplit
 
 from node.commands.api import ApiClient
 from node.commands.grammar import Commands, add_command, add_json, count
-from node.commands.load import SILENCE_S_MAX, STAMP_BYTES, LoadTarget, Pair, Waits
-from node.commands.output import note, say, show_json, show_list
+from node.commands.load import SILENCE_S_MAX, STAMP_BYTES, LatencySamples, LoadTarget, Pair
+from node.commands.output import print_line, print_note, show_json, show_list
 from node.commands.request import RequestError
 
 SECONDS_MAX: Final = 300
@@ -24,7 +24,7 @@ EXPIRES_MS: Final = 60_000
 """A queue that the test cannot delete deletes itself after this time."""
 BUSY: Final = 0.85
 """From this share of a processor on, the clients are what limits the figures."""
-LOOK_S: Final = 0.01
+POLL_S: Final = 0.01
 _COLUMNS = {
     "LOAD": "load",
     "MESSAGES/S": "rate",
@@ -82,7 +82,7 @@ def _bench(api: ApiClient, options: argparse.Namespace) -> None:
         return
     show_list(found, _COLUMNS, of="results")
     if is_busy:
-        say("These clients were busy all the time. The cluster may be faster than they are.")
+        print_line("These clients were busy all the time. The cluster may be faster than they are.")
 
 
 def _places(api: ApiClient, amqp: str | None, vhost: str) -> list[LoadTarget]:
@@ -132,14 +132,14 @@ async def _run(load: str, pairs: list[Pair], window: int, seconds: int) -> tuple
     """Keep `window` messages of each pair on their way for some time. Returns figures, and the share of a processor."""
     before = taken = sum([pair.taken for pair in pairs])
     begun_s, used_s = time.monotonic(), time.process_time()
-    confirms, deliveries = Waits(), Waits()
+    confirms, deliveries = LatencySamples(), LatencySamples()
     for pair in pairs:
         pair.begin(window, confirms, deliveries)
     for second in range(1, seconds + 1):
         await asyncio.sleep(max(begun_s + second - time.monotonic(), 0))
         _check(pairs)
         now = sum([pair.taken for pair in pairs])
-        note(f"{load}: {second} s of {seconds}, {now - taken} messages in the last one")
+        print_note(f"{load}: {second} s of {seconds}, {now - taken} messages in the last one")
         taken = now
     passed_s = time.monotonic() - begun_s
     busy = (time.process_time() - used_s) / passed_s
@@ -153,7 +153,7 @@ async def _run(load: str, pairs: list[Pair], window: int, seconds: int) -> tuple
     return figures, busy
 
 
-def _shares(waits: Waits) -> dict[str, float]:
+def _shares(waits: LatencySamples) -> dict[str, float]:
     return {"p50": round(waits.share_ms(0.5), 1), "p99": round(waits.share_ms(0.99), 1)}
 
 
@@ -168,7 +168,7 @@ async def _settle(pairs: list[Pair]) -> None:
             raise RequestError(
                 f"the cluster has not confirmed and delivered everything after {SILENCE_S_MAX:.0f} s"
             )
-        await asyncio.sleep(LOOK_S)
+        await asyncio.sleep(POLL_S)
 
 
 def _check(pairs: list[Pair]) -> None:

@@ -6,7 +6,7 @@ from typing import Any
 
 from node.commands.api import ApiClient
 from node.commands.grammar import Commands, add_command, add_json, complete, count
-from node.commands.output import note, show_json, show_list
+from node.commands.output import print_note, show_json, show_list
 
 BEGINNING_BYTES = 60
 """So much of a message is in the table."""
@@ -100,9 +100,9 @@ def _browse(api: ApiClient, options: argparse.Namespace) -> None:
         ]
         show_list(rows, _COLUMNS, of="messages")
     if unreadable:
-        note(f"{unreadable} messages cannot be read now")
+        print_note(f"{unreadable} messages cannot be read now")
     if place is not None:
-        note("there are more: see --count")
+        print_note("there are more: see --count")
 
 
 def _state(message: dict[str, Any]) -> str:

@@ -4,8 +4,8 @@ import argparse
 
 from node.commands.api import ApiClient
 from node.commands.grammar import Commands, add_command, add_group, add_list, complete
-from node.commands.listing import list_things
-from node.commands.output import say
+from node.commands.listing import list_entities
+from node.commands.output import print_line
 from node.commands.request import RequestError
 
 _CONNECTIONS = {
@@ -59,15 +59,15 @@ def add_connections(commands: Commands) -> None:
 
 
 def _list(api: ApiClient, options: argparse.Namespace) -> None:
-    list_things(api, options, "connections", _CONNECTIONS)
+    list_entities(api, options, "connections", _CONNECTIONS)
 
 
 def _list_channels(api: ApiClient, options: argparse.Namespace) -> None:
-    list_things(api, options, "channels", _CHANNELS)
+    list_entities(api, options, "channels", _CHANNELS)
 
 
 def _list_consumers(api: ApiClient, options: argparse.Namespace) -> None:
-    list_things(api, options, "consumers", _CONSUMERS)
+    list_entities(api, options, "consumers", _CONSUMERS)
 
 
 def _close(api: ApiClient, options: argparse.Namespace) -> None:
@@ -80,6 +80,6 @@ def _close(api: ApiClient, options: argparse.Namespace) -> None:
         names = [each["name"] for each in connections if each["user"] == options.user]
     for name in names:
         api.delete("connections", name, reason=options.reason)
-        say(f"connection {name} closed")
+        print_line(f"connection {name} closed")
     if not names:
-        say(f"{options.user} has no connection")
+        print_line(f"{options.user} has no connection")

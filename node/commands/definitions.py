@@ -10,8 +10,8 @@ from typing import Any
 
 from node.commands.api import ApiClient
 from node.commands.grammar import Commands, add_command, add_json
-from node.commands.output import cell, note, say, show_json, table
-from node.commands.parts import ORDER, in_parts
+from node.commands.output import cell, print_line, print_note, show_json, table
+from node.commands.parts import ORDER, split_definitions
 from node.commands.request import RequestError
 from node.definitions.files import parse_definitions
 from node.textfile import TextError
@@ -55,12 +55,12 @@ def _export(api: ApiClient, options: argparse.Namespace) -> None:
     api.timeout_s = TIMEOUT_S
     definitions = api.get(*_path(options))
     for text in definitions.get("notes", ()):
-        note(text)
+        print_note(text)
     if options.file == STANDARD:
         show_json(definitions)
         return
     options.file.write_text(json.dumps(definitions, indent=2) + "\n", encoding="utf-8")
-    note(f"written to {options.file}: {_count(definitions)}")
+    print_note(f"written to {options.file}: {_count(definitions)}")
 
 
 def _import(api: ApiClient, options: argparse.Namespace) -> None:
@@ -70,7 +70,7 @@ def _import(api: ApiClient, options: argparse.Namespace) -> None:
         _show_plan(api, options, definitions)
         return
     left_out: list[dict[str, Any]] = []
-    for part in in_parts(definitions):
+    for part in split_definitions(definitions):
         # Nodes of earlier releases name what they leave out only in a dry run. It goes first, because the import may
         # change the password of whoever asks.
         plan = _plan(api, options, part)
@@ -80,8 +80,8 @@ def _import(api: ApiClient, options: argparse.Namespace) -> None:
             for each in remarks.get(key, ()):
                 kind, vhost, name = _name(each)
                 place = f" in the virtual host {vhost}" if "vhost" in each else ""
-                note(f"{label}: {kind} {name}{place}: {cell(each['reason'])}")
-    say(f"imported: {_count(definitions, left_out)}")
+                print_note(f"{label}: {kind} {name}{place}: {cell(each['reason'])}")
+    print_line(f"imported: {_count(definitions, left_out)}")
 
 
 def _read(file: Path) -> dict[str, Any]:
@@ -114,7 +114,7 @@ def _show_plan(api: ApiClient, options: argparse.Namespace, definitions: dict[st
     if rows:
         print(table(("ACTION", "KIND", "VHOST", "NAME", "WHAT"), rows), flush=True)
     else:
-        say("nothing would change")
+        print_line("nothing would change")
 
 
 def _name(step: Mapping[str, Any]) -> tuple[str, str, str]:

@@ -4,8 +4,8 @@ import argparse
 
 from node.commands.api import ApiClient
 from node.commands.grammar import Commands, add_command, add_group, add_pairs, complete
-from node.commands.listing import list_things
-from node.commands.output import say
+from node.commands.listing import list_entities
+from node.commands.output import print_line
 from node.commands.request import RequestError
 
 _EXCHANGES = {
@@ -52,7 +52,7 @@ def add_exchanges(commands: Commands) -> None:
 
 
 def _list(api: ApiClient, options: argparse.Namespace) -> None:
-    list_things(api, options, "exchanges", _EXCHANGES)
+    list_entities(api, options, "exchanges", _EXCHANGES)
 
 
 def _declare(api: ApiClient, options: argparse.Namespace) -> None:
@@ -64,13 +64,13 @@ def _declare(api: ApiClient, options: argparse.Namespace) -> None:
         "arguments": dict(options.argument),
     }
     is_new = api.put("exchanges", options.vhost or "/", options.exchange, body=body)
-    say(f"exchange {options.exchange} {'declared' if is_new else 'was there already'}")
+    print_line(f"exchange {options.exchange} {'declared' if is_new else 'was there already'}")
 
 
 def _delete(api: ApiClient, options: argparse.Namespace) -> None:
     query = {"if-unused": "true"} if options.if_unused else {}
     api.delete("exchanges", options.vhost or "/", options.exchange, **query)
-    say(f"exchange {options.exchange} deleted")
+    print_line(f"exchange {options.exchange} deleted")
 
 
 def add_bindings(commands: Commands) -> None:
@@ -98,7 +98,7 @@ def add_bindings(commands: Commands) -> None:
 
 
 def _list_bindings(api: ApiClient, options: argparse.Namespace) -> None:
-    list_things(api, options, "bindings", _BINDINGS)
+    list_entities(api, options, "bindings", _BINDINGS)
 
 
 def _path(options: argparse.Namespace) -> tuple[str, ...]:
@@ -108,7 +108,7 @@ def _path(options: argparse.Namespace) -> tuple[str, ...]:
 
 def _bind(api: ApiClient, options: argparse.Namespace) -> None:
     api.post(*_path(options), body={"routing_key": options.key, "arguments": dict(options.argument)})
-    say(f"{options.destination} is bound to {options.exchange}")
+    print_line(f"{options.destination} is bound to {options.exchange}")
 
 
 def _unbind(api: ApiClient, options: argparse.Namespace) -> None:
@@ -116,7 +116,7 @@ def _unbind(api: ApiClient, options: argparse.Namespace) -> None:
     for binding in api.get(*_path(options)):
         if (binding["routing_key"], binding["arguments"]) == wanted:
             api.delete(*_path(options), binding["properties_key"])
-            say(f"{options.destination} is no longer bound to {options.exchange}")
+            print_line(f"{options.destination} is no longer bound to {options.exchange}")
             return
     raise RequestError(
         f"{options.destination} is not bound to {options.exchange} with this key and these arguments: "

@@ -4,7 +4,7 @@ import argparse
 
 from node.commands.api import ApiClient
 from node.commands.grammar import Commands, add_command, add_group, complete, pair
-from node.commands.output import say, show_json, show_list
+from node.commands.output import print_line, show_json, show_list
 from node.commands.request import RequestError
 
 _COLUMNS = {"OF": "of", "NAME": "name", "LIMITS": "value"}
@@ -56,10 +56,10 @@ def _set(api: ApiClient, options: argparse.Namespace) -> None:
     name, value = options.limit
     path = _owner(options)
     api.put(*path, name, body={"value": value})
-    say(f"{name} of {path[1]} is {value}")
+    print_line(f"{name} of {path[1]} is {value}")
 
 
 def _clear(api: ApiClient, options: argparse.Namespace) -> None:
     path = _owner(options)
     api.delete(*path, options.limit)
-    say(f"{path[1]} has no {options.limit} any more")
+    print_line(f"{path[1]} has no {options.limit} any more")

@@ -7,7 +7,9 @@ from node.commands.api import ApiClient
 from node.commands.output import show_json, show_list
 
 
-def list_things(api: ApiClient, options: argparse.Namespace, things: str, columns: Mapping[str, str]) -> None:
+def list_entities(
+    api: ApiClient, options: argparse.Namespace, things: str, columns: Mapping[str, str]
+) -> None:
     """Print what the cluster has of a kind, in one virtual host or in all.
 
     Args:

@@ -58,7 +58,7 @@ class LoadTarget(NamedTuple):
     vhost: str
 
 
-class Waits:
+class LatencySamples:
     """How long messages took. Those that were sent together and arrived together are one entry."""
 
     def __init__(self) -> None:
@@ -90,28 +90,28 @@ class LoadClient(asyncio.Protocol):
     async def open(self, place: LoadTarget) -> None:
         """Log in and open the channel."""
         self.transport.write(PROTOCOL)
-        await self.hear(ConnectionStart)
+        await self.receive(ConnectionStart)
         response = f"\0{place.user}\0{place.password}".encode()
         properties: dict[str, Any] = {
             "product": "warren bench",
             "capabilities": {"authentication_failure_close": True},
         }
-        self.say(0, ConnectionStartOk(properties, "PLAIN", response))
-        tune = await self.hear(ConnectionTune)
-        self.say(0, ConnectionTuneOk(tune.channel_max, tune.frame_max, 0))
-        await self.ask(0, ConnectionOpen(place.vhost), ConnectionOpenOk)
-        await self.ask(CHANNEL, ChannelOpen(), ChannelOpenOk)
+        self.send(0, ConnectionStartOk(properties, "PLAIN", response))
+        tune = await self.receive(ConnectionTune)
+        self.send(0, ConnectionTuneOk(tune.channel_max, tune.frame_max, 0))
+        await self.request(0, ConnectionOpen(place.vhost), ConnectionOpenOk)
+        await self.request(CHANNEL, ChannelOpen(), ChannelOpenOk)
 
-    def say(self, channel: int, method: Method) -> None:
+    def send(self, channel: int, method: Method) -> None:
         """Send a method."""
         self.transport.write(method_frame(channel, method))
 
-    async def ask(self, channel: int, method: Method, answer: type[Method]) -> None:
+    async def request(self, channel: int, method: Method, answer: type[Method]) -> None:
         """Send a method, and wait for its answer."""
-        self.say(channel, method)
-        await self.hear(answer)
+        self.send(channel, method)
+        await self.receive(answer)
 
-    async def hear(self, kind: type[Method]) -> Any:
+    async def receive(self, kind: type[Method]) -> Any:
         """The next method of this kind. Raises RequestError if the node ends the connection or says nothing."""
         while True:
             try:
@@ -178,7 +178,7 @@ class Pair:
         self._is_over = False
         self.window = self.taken = 0
         self.failure = ""
-        self._confirms, self._deliveries = Waits(), Waits()
+        self._confirms, self._deliveries = LatencySamples(), LatencySamples()
 
     async def open(self, place: LoadTarget) -> None:
         """Connect both clients."""
@@ -189,11 +189,11 @@ class Pair:
             except OSError:
                 raise RequestError(f"cannot connect to {place.host}:{place.port} for AMQP") from None
             await client.open(place)
-        await self._publisher.ask(CHANNEL, ConfirmSelect(), ConfirmSelectOk)
-        await self._consumer.ask(CHANNEL, BasicQos(prefetch_count=PREFETCH), BasicQosOk)
-        await self._consumer.ask(CHANNEL, BasicConsume(queue=self._queue), BasicConsumeOk)
+        await self._publisher.request(CHANNEL, ConfirmSelect(), ConfirmSelectOk)
+        await self._consumer.request(CHANNEL, BasicQos(prefetch_count=PREFETCH), BasicQosOk)
+        await self._consumer.request(CHANNEL, BasicConsume(queue=self._queue), BasicConsumeOk)
 
-    def begin(self, window: int, confirms: Waits, deliveries: Waits) -> None:
+    def begin(self, window: int, confirms: LatencySamples, deliveries: LatencySamples) -> None:
         """Send messages from now on, and measure how long they take."""
         self.window, self._confirms, self._deliveries = window, confirms, deliveries
         self._send()
@@ -216,7 +216,7 @@ class Pair:
         self.taken += len(stamps)
         for stamp, count in Counter(stamps).items():
             self._deliveries.add(int.from_bytes(stamp, "big"), count)
-        consumer.say(CHANNEL, BasicAck(self.taken, multiple=True))
+        consumer.send(CHANNEL, BasicAck(self.taken, multiple=True))
         self._send()
 
     def end(self, failure: str) -> None:
@@ -230,7 +230,7 @@ class Pair:
         self._is_over, self.window = True, 0
         for client in (self._publisher, self._consumer):
             if client.transport is not None:
-                client.say(0, ConnectionClose(200, "done"))
+                client.send(0, ConnectionClose(200, "done"))
                 client.transport.close()
 
     def _send(self) -> None:

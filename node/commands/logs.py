@@ -5,7 +5,7 @@ from typing import Any
 
 from node.commands.api import ApiClient
 from node.commands.grammar import Commands, add_command, add_group
-from node.commands.output import say, show_json, show_list
+from node.commands.output import print_line, show_json, show_list
 from node.logs import AREAS, LEVELS, PARAMETER
 
 _COLUMNS = {"AREA": "area", "LEVEL": "level", "TELLS": "tells"}
@@ -36,7 +36,9 @@ def _levels(api: ApiClient) -> dict[str, Any]:
 
 def _list(api: ApiClient, options: argparse.Namespace) -> None:
     levels = _levels(api)
-    areas = [{"area": name, "level": levels.get(name), "tells": area.tells} for name, area in AREAS.items()]
+    areas = [
+        {"area": name, "level": levels.get(name), "tells": area.description} for name, area in AREAS.items()
+    ]
     if options.json:
         show_json(areas)
     else:
@@ -45,11 +47,11 @@ def _list(api: ApiClient, options: argparse.Namespace) -> None:
 
 def _set(api: ApiClient, options: argparse.Namespace) -> None:
     api.put("global-parameters", PARAMETER, body={"value": {**_levels(api), options.area: options.level}})
-    say(f"all nodes write {options.area} from level {options.level} on")
+    print_line(f"all nodes write {options.area} from level {options.level} on")
 
 
 def _clear(api: ApiClient, options: argparse.Namespace) -> None:
     levels = _levels(api)
     levels.pop(options.area, None)
     api.put("global-parameters", PARAMETER, body={"value": levels})
-    say(f"{options.area} has the level of the configuration again")
+    print_line(f"{options.area} has the level of the configuration again")

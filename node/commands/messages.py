@@ -13,7 +13,7 @@ from typing import Any
 
 from node.commands.api import ApiClient
 from node.commands.grammar import Commands, add_command, add_json, add_pairs, complete, count
-from node.commands.output import note, printable, say, show_json
+from node.commands.output import print_line, print_note, printable, show_json
 from node.commands.request import RequestError
 from node.wire.properties import BasicProperties
 
@@ -70,7 +70,7 @@ def _publish(api: ApiClient, options: argparse.Namespace) -> None:
     }
     answer = api.post("exchanges", options.vhost or "/", options.exchange, "publish", body=message)
     if answer["routed"]:
-        say("message sent")
+        print_line("message sent")
     elif options.exchange == DEFAULT_EXCHANGE:
         raise RequestError(
             f"there is no queue {options.queue!r} for the message: make it with warren queues declare"
@@ -89,7 +89,7 @@ def _get(api: ApiClient, options: argparse.Namespace) -> None:
     for message in messages:
         _print(message)
     if not messages:
-        note(f"no message is ready in {options.queue}")
+        print_note(f"no message is ready in {options.queue}")
 
 
 def _consume(api: ApiClient, options: argparse.Namespace) -> None:

@@ -13,12 +13,12 @@ Item = Mapping[str, Any]
 """A thing as the API describes it."""
 
 
-def say(text: str) -> None:
+def print_line(text: str) -> None:
     """Print a line for a person."""
     print(printable(text), flush=True)
 
 
-def note(text: str) -> None:
+def print_note(text: str) -> None:
     """Print a line that is not part of the answer, so that a pipe does not get it."""
     print(f"warren: {printable(text)}", file=sys.stderr, flush=True)
 

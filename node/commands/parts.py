@@ -19,7 +19,7 @@ LOGINS: Final = ORDER[1:4]
 """The sections that can change the password or the tags of whoever imports. No other section needs them."""
 
 
-def in_parts(definitions: dict[str, Any]) -> Iterator[dict[str, Any]]:
+def split_definitions(definitions: dict[str, Any]) -> Iterator[dict[str, Any]]:
     """The definitions as they are if one request can carry them, and otherwise their things in several parts.
 
     Users and their permissions go together in the last part, because no request may be possible after it.

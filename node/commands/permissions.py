@@ -4,8 +4,8 @@ import argparse
 
 from node.commands.api import ApiClient
 from node.commands.grammar import Commands, add_command, add_group, complete
-from node.commands.listing import list_things
-from node.commands.output import say
+from node.commands.listing import list_entities
+from node.commands.output import print_line
 from node.commands.request import RequestError
 
 _COLUMNS = {"USER": "user", "VHOST": "vhost", "CONFIGURE": "configure", "WRITE": "write", "READ": "read"}
@@ -61,7 +61,7 @@ def _add_topics(commands: Commands) -> None:
 
 
 def _list(api: ApiClient, options: argparse.Namespace) -> None:
-    list_things(api, options, "permissions", _COLUMNS)
+    list_entities(api, options, "permissions", _COLUMNS)
 
 
 def _patterns(options: argparse.Namespace, *names: str) -> dict[str, str]:
@@ -75,24 +75,24 @@ def _patterns(options: argparse.Namespace, *names: str) -> dict[str, str]:
 def _set(api: ApiClient, options: argparse.Namespace) -> None:
     patterns = _patterns(options, "configure", "write", "read")
     api.put("permissions", options.vhost or "/", options.user, body=patterns)
-    say(f"permissions of {options.user} set in {options.vhost or '/'}")
+    print_line(f"permissions of {options.user} set in {options.vhost or '/'}")
 
 
 def _clear(api: ApiClient, options: argparse.Namespace) -> None:
     api.delete("permissions", options.vhost or "/", options.user)
-    say(f"{options.user} may no longer use {options.vhost or '/'}")
+    print_line(f"{options.user} may no longer use {options.vhost or '/'}")
 
 
 def _list_topics(api: ApiClient, options: argparse.Namespace) -> None:
-    list_things(api, options, "topic-permissions", _TOPIC_COLUMNS)
+    list_entities(api, options, "topic-permissions", _TOPIC_COLUMNS)
 
 
 def _set_topic(api: ApiClient, options: argparse.Namespace) -> None:
     body = {"exchange": options.exchange, **_patterns(options, "write", "read")}
     api.put("topic-permissions", options.vhost or "/", options.user, body=body)
-    say(f"topic permissions of {options.user} set for {options.exchange}")
+    print_line(f"topic permissions of {options.user} set for {options.exchange}")
 
 
 def _clear_topics(api: ApiClient, options: argparse.Namespace) -> None:
     api.delete("topic-permissions", options.vhost or "/", options.user)
-    say(f"topic permissions of {options.user} cleared in {options.vhost or '/'}")
+    print_line(f"topic permissions of {options.user} cleared in {options.vhost or '/'}")

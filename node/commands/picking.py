@@ -7,7 +7,7 @@ from typing import Any
 from node.commands.api import ApiClient
 from node.commands.browse import add_filters, filters_of
 from node.commands.grammar import Commands, Run, add_command, complete, count
-from node.commands.output import note, say
+from node.commands.output import print_line, print_note
 from node.commands.request import RequestError
 
 SECONDS = {"s": 1, "min": 60, "h": 3600, "d": 86_400}
@@ -60,25 +60,25 @@ def _add(commands: Commands, word: str, run: Run, text: str, example: str) -> ar
 
 def _remove(api: ApiClient, options: argparse.Namespace) -> None:
     done = _carry_out(api, options, "delete", {})
-    say(f"{_messages(done['deleted'])} removed from {options.queue}")
+    print_line(f"{_messages(done['deleted'])} removed from {options.queue}")
 
 
 def _move(api: ApiClient, options: argparse.Namespace) -> None:
     done = _carry_out(api, options, "move", {"to": options.to})
-    say(f"{_messages(done['moved'])} moved from {options.queue} to {options.to}")
+    print_line(f"{_messages(done['moved'])} moved from {options.queue} to {options.to}")
 
 
 def _redrive(api: ApiClient, options: argparse.Namespace) -> None:
     done = _carry_out(api, options, "redrive", {})
-    say(f"{_messages(done['redriven'])} sent back from {options.queue}")
+    print_line(f"{_messages(done['redriven'])} sent back from {options.queue}")
     if done["left"]:
-        note(f"{_messages(done['left'])} stay: they came from no other queue, or it is gone")
+        print_note(f"{_messages(done['left'])} stay: they came from no other queue, or it is gone")
 
 
 def _reschedule(api: ApiClient, options: argparse.Namespace) -> None:
     # One request: the next one would find the same messages again, at their new time.
     done = _carry_out(api, options, "reschedule", {"delay_ms": options.delay_ms}, is_repeated=False)
-    say(f"{_messages(done['rescheduled'])} of {options.queue} rescheduled")
+    print_line(f"{_messages(done['rescheduled'])} of {options.queue} rescheduled")
 
 
 def _carry_out(
@@ -107,9 +107,9 @@ def _carry_out(
             break
         body["from"] = place
     if place is not None and left is None:
-        note("there are more: repeat the command")
+        print_note("there are more: repeat the command")
     if sums["unreadable"]:
-        note(f"{_messages(sums['unreadable'])} cannot be read now, and stay")
+        print_note(f"{_messages(sums['unreadable'])} cannot be read now, and stay")
     return sums
 
 

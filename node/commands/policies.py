@@ -4,8 +4,8 @@ import argparse
 
 from node.commands.api import ApiClient
 from node.commands.grammar import Commands, add_command, add_group, add_pairs
-from node.commands.listing import list_things
-from node.commands.output import say
+from node.commands.listing import list_entities
+from node.commands.output import print_line
 
 _COLUMNS = {
     "POLICY": "name",
@@ -47,7 +47,7 @@ def _kind(options: argparse.Namespace) -> str:
 
 
 def _list(api: ApiClient, options: argparse.Namespace) -> None:
-    list_things(api, options, _kind(options), _COLUMNS)
+    list_entities(api, options, _kind(options), _COLUMNS)
 
 
 def _set(api: ApiClient, options: argparse.Namespace) -> None:
@@ -58,9 +58,9 @@ def _set(api: ApiClient, options: argparse.Namespace) -> None:
         "priority": options.priority,
     }
     api.put(_kind(options), options.vhost or "/", options.policy, body=body)
-    say(f"policy {options.policy} set")
+    print_line(f"policy {options.policy} set")
 
 
 def _delete(api: ApiClient, options: argparse.Namespace) -> None:
     api.delete(_kind(options), options.vhost or "/", options.policy)
-    say(f"policy {options.policy} deleted")
+    print_line(f"policy {options.policy} deleted")

@@ -4,8 +4,8 @@ import argparse
 
 from node.commands.api import ApiClient
 from node.commands.grammar import Commands, add_command, add_group, add_json, add_pairs, complete
-from node.commands.listing import list_things
-from node.commands.output import say, show_item, show_json
+from node.commands.listing import list_entities
+from node.commands.output import print_line, show_item, show_json
 
 _COLUMNS = {
     "QUEUE": "name",
@@ -61,7 +61,7 @@ def _add_queue(parser: argparse.ArgumentParser) -> None:
 
 
 def _list(api: ApiClient, options: argparse.Namespace) -> None:
-    list_things(api, options, "queues", _COLUMNS)
+    list_entities(api, options, "queues", _COLUMNS)
 
 
 def _declare(api: ApiClient, options: argparse.Namespace) -> None:
@@ -71,7 +71,7 @@ def _declare(api: ApiClient, options: argparse.Namespace) -> None:
         "arguments": dict(options.argument),
     }
     is_new = api.put("queues", options.vhost or "/", options.queue, body=body)
-    say(f"queue {options.queue} {'declared' if is_new else 'was there already'}")
+    print_line(f"queue {options.queue} {'declared' if is_new else 'was there already'}")
 
 
 def _show(api: ApiClient, options: argparse.Namespace) -> None:
@@ -86,19 +86,19 @@ def _delete(api: ApiClient, options: argparse.Namespace) -> None:
     if options.if_unused:
         query["if-unused"] = "true"
     api.delete("queues", options.vhost or "/", options.queue, **query)
-    say(f"queue {options.queue} deleted")
+    print_line(f"queue {options.queue} deleted")
 
 
 def _pause(api: ApiClient, options: argparse.Namespace) -> None:
     api.put("queues", options.vhost or "/", options.queue, "pause", body=None)
-    say(f"the consumers of queue {options.queue} pause")
+    print_line(f"the consumers of queue {options.queue} pause")
 
 
 def _continue(api: ApiClient, options: argparse.Namespace) -> None:
     api.delete("queues", options.vhost or "/", options.queue, "pause")
-    say(f"the consumers of queue {options.queue} go on")
+    print_line(f"the consumers of queue {options.queue} go on")
 
 
 def _purge(api: ApiClient, options: argparse.Namespace) -> None:
     api.delete("queues", options.vhost or "/", options.queue, "contents")
-    say(f"queue {options.queue} purged")
+    print_line(f"queue {options.queue} purged")

@@ -45,14 +45,14 @@ class Target(NamedTuple):
         return cls(where, user, urllib.parse.unquote(parts.password or ""))
 
 
-class Answer(NamedTuple):
+class Response(NamedTuple):
     """What the node said, be it good or bad."""
 
     status: int
     body: bytes
 
 
-def ask(
+def send_request(
     target: Target,
     method: str,
     path: str,
@@ -60,7 +60,7 @@ def ask(
     timeout_s: float,
     body: bytes | None = None,
     headers: Mapping[str, str] | None = None,
-) -> Answer:
+) -> Response:
     """Send a request and wait for the whole answer.
 
     Raises:
@@ -76,10 +76,10 @@ def ask(
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     try:
         with opener.open(request, timeout=timeout_s) as answer:
-            return Answer(answer.status, answer.read())
+            return Response(answer.status, answer.read())
     except urllib.error.HTTPError as error:
         with error:
-            return Answer(error.code, error.read())
+            return Response(error.code, error.read())
     except (OSError, ValueError, http.client.HTTPException) as error:
         # Whatever answers on the port: what it says may end with a line feed.
         reason = str(getattr(error, "reason", error)).strip()

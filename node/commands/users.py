@@ -7,8 +7,8 @@ from getpass import getpass
 
 from node.commands.api import ApiClient
 from node.commands.grammar import Commands, add_command, add_group, complete
-from node.commands.listing import list_things
-from node.commands.output import note, say
+from node.commands.listing import list_entities
+from node.commands.output import print_line, print_note
 from node.commands.request import RequestError
 from node.textfile import TextError, decode
 
@@ -44,7 +44,7 @@ def add_users(commands: Commands) -> None:
 
 
 def _list(api: ApiClient, options: argparse.Namespace) -> None:
-    list_things(api, options, "users", _COLUMNS)
+    list_entities(api, options, "users", _COLUMNS)
 
 
 def _add(api: ApiClient, options: argparse.Namespace) -> None:
@@ -52,8 +52,8 @@ def _add(api: ApiClient, options: argparse.Namespace) -> None:
         raise RequestError(f"there is a user {options.user!r} already: see warren users change --help")
     password = options.password or _read_password(options.user)
     api.put("users", options.user, body={"password": password, "tags": ",".join(options.tag)})
-    say(f"user {options.user} added")
-    note(f"{options.user} may use nothing yet: see warren permissions set --help")
+    print_line(f"user {options.user} added")
+    print_note(f"{options.user} may use nothing yet: see warren permissions set --help")
 
 
 def _change(api: ApiClient, options: argparse.Namespace) -> None:
@@ -67,7 +67,7 @@ def _change(api: ApiClient, options: argparse.Namespace) -> None:
     else:
         password = {key: user[key] for key in ("password_hash", "hashing_algorithm")}
     api.put("users", options.user, body={**password, "tags": tags})
-    say(f"user {options.user} changed")
+    print_line(f"user {options.user} changed")
 
 
 def _keep_an_administrator(api: ApiClient, user: str) -> None:
@@ -85,7 +85,7 @@ def _read_password(user: str) -> str:
     if not password:
         raise RequestError("the password is empty")
     if password != password.strip():
-        note("the password begins or ends with white space, which is part of it")
+        print_note("the password begins or ends with white space, which is part of it")
     return password
 
 
@@ -103,4 +103,4 @@ def _read_piped_password() -> str:
 def _delete(api: ApiClient, options: argparse.Namespace) -> None:
     _keep_an_administrator(api, options.user)
     api.delete("users", options.user)
-    say(f"user {options.user} deleted")
+    print_line(f"user {options.user} deleted")

@@ -4,8 +4,8 @@ import argparse
 
 from node.commands.api import ApiClient
 from node.commands.grammar import Commands, add_command, add_group, complete
-from node.commands.listing import list_things
-from node.commands.output import say
+from node.commands.listing import list_entities
+from node.commands.output import print_line
 
 _COLUMNS = {
     "VHOST": "name",
@@ -38,24 +38,24 @@ def add_vhosts(commands: Commands) -> None:
 
 
 def _list(api: ApiClient, options: argparse.Namespace) -> None:
-    list_things(api, options, "vhosts", _COLUMNS)
+    list_entities(api, options, "vhosts", _COLUMNS)
 
 
 def _add(api: ApiClient, options: argparse.Namespace) -> None:
     is_new = api.put("vhosts", options.vhost, body={"description": options.description})
-    say(f"virtual host {options.vhost} {'added' if is_new else 'was there already'}")
+    print_line(f"virtual host {options.vhost} {'added' if is_new else 'was there already'}")
 
 
 def _delete(api: ApiClient, options: argparse.Namespace) -> None:
     api.delete("vhosts", options.vhost)
-    say(f"virtual host {options.vhost} deleted")
+    print_line(f"virtual host {options.vhost} deleted")
 
 
 def _protect(api: ApiClient, options: argparse.Namespace) -> None:
     api.post("vhosts", options.vhost, *_PROTECTION, body={})
-    say(f"virtual host {options.vhost} cannot be deleted now")
+    print_line(f"virtual host {options.vhost} cannot be deleted now")
 
 
 def _unprotect(api: ApiClient, options: argparse.Namespace) -> None:
     api.delete("vhosts", options.vhost, *_PROTECTION)
-    say(f"virtual host {options.vhost} can be deleted now")
+    print_line(f"virtual host {options.vhost} can be deleted now")

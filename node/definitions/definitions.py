@@ -12,9 +12,9 @@ from node.definitions.nested import unnest, with_owner
 from node.definitions.passwords import OWN, with_hashes
 from node.definitions.plan import ImportPlan, make_plan
 from node.definitions.routes import BindingSection, ExchangeSection, QueueSection
-from node.definitions.section import Section, Thing
+from node.definitions.section import Entity, Section
 from node.definitions.settings import GlobalParameterSection, ParameterSection, PolicySection
-from node.pace import each
+from node.pace import map_cooperatively
 
 PRODUCT = "Warren"
 FOR_RABBITMQ = "RabbitMQ cannot check passwords that were set in Warren. After an import there, set those of"
@@ -55,16 +55,18 @@ class Definitions:
         for section in self._sections:
             if vhost is None or section.is_in_vhost:
                 found[section.name] = self._things(section, vhost)
-        notes = await each(str, refused_by_rabbitmq(self._core.topology, vhost))
+        notes = await map_cooperatively(str, refused_by_rabbitmq(self._core.metadata, vhost))
         if vhost is None:
-            users = found[UserSection.name] = await each(lambda user: user, found[UserSection.name])
+            users = found[UserSection.name] = await map_cooperatively(
+                lambda user: user, found[UserSection.name]
+            )
             without = [user["name"] for user in users if OWN in user and not user["password_hash"]]
             if without:
                 notes.append(f"{FOR_RABBITMQ} {', '.join(without)}")
         return found | {"notes": notes} if notes else found
 
-    def _things(self, section: Section, vhost: str | None) -> Iterator[Thing | None]:
-        for thing in section.present(self._core.topology):
+    def _things(self, section: Section, vhost: str | None) -> Iterator[Entity | None]:
+        for thing in section.present(self._core.metadata):
             yield section.written(thing) if vhost is None or thing.pop("vhost") == vhost else None
 
     async def plan(
@@ -77,7 +79,7 @@ class Definitions:
             owner: the user who gets all permissions in new vhosts, as in RabbitMQ. An export of Warren comes back
                 exactly as it was, so it gives none.
         """
-        topology, wanted = self._core.topology, unnest(wanted, vhost)
+        topology, wanted = self._core.metadata, unnest(wanted, vhost)
         if vhost is None:
             if owner is not None and wanted.get("product_name") != PRODUCT:
                 wanted = with_owner(wanted, owner, set(topology.vhosts()))

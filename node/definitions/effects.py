@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from node.broker.queue_arguments import QUEUE_ARGUMENTS
 from node.broker.topology.exchanges.exchange_type import ExchangeType
 from node.broker.topology.policies.definition import ALTERNATE
-from node.definitions.section import Thing
+from node.definitions.section import Entity
 from node.limits import NAME_BYTES_MAX
 
 _FEATURES = {
@@ -28,7 +28,7 @@ def is_followed(argument: str) -> bool:
     return row is not None and bool(row.setting)
 
 
-def idle_queue_arguments(arguments: Thing) -> Iterator[str]:
+def idle_queue_arguments(arguments: Entity) -> Iterator[str]:
     """A line about each argument that seems meant for the broker, and does nothing. Others are people's own labels."""
     for key in arguments:
         if is_followed(f"x-{key}"):
@@ -37,14 +37,14 @@ def idle_queue_arguments(arguments: Thing) -> Iterator[str]:
             yield _idle("argument", key)
 
 
-def idle_exchange_arguments(kind: str, arguments: Thing) -> Iterator[str]:
+def idle_exchange_arguments(kind: str, arguments: Entity) -> Iterator[str]:
     """The same for an exchange of a type."""
     found = ExchangeType.by_name.get(kind)
     followed = found.fixed_arguments if found is not None else ()
     return (_idle("argument", key) for key in arguments if key.startswith("x-") and key not in followed)
 
 
-def idle_policy_keys(apply_to: str, definition: Thing) -> Iterator[str]:
+def idle_policy_keys(apply_to: str, definition: Entity) -> Iterator[str]:
     """A line about each key of a policy that does nothing, or one about all of it."""
     if apply_to == "streams":
         yield "it applies to streams, and Warren has none"

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from node.broker.topology.accounts.limits import PUBLISH_RATE, STORED_BYTES
-from node.broker.topology.machine import TopologyMachine
+from node.broker.topology.machine import MetadataMachine
 from node.broker.topology.records import Scope
 
 _OWN_KEYS = ("ha-", "delayed-retry-", "consumer-disconnected-timeout", "quorum-target-group-size")
@@ -12,7 +12,7 @@ _OWN_LIMITS = (PUBLISH_RATE, STORED_BYTES)
 REFUSED = "RabbitMQ 4.2 refuses this file unless you remove"
 
 
-def refused_by_rabbitmq(topology: TopologyMachine, vhost: str | None) -> Iterator[str]:
+def refused_by_rabbitmq(topology: MetadataMachine, vhost: str | None) -> Iterator[str]:
     """A line about each policy key and limit. Args: vhost: only what is in it."""
     for name in topology.vhosts() if vhost is None else (vhost,):
         for policy in topology.policies(name, is_operator=False):
@@ -23,6 +23,6 @@ def refused_by_rabbitmq(topology: TopologyMachine, vhost: str | None) -> Iterato
         yield from _limits(topology, Scope.USER, user.name)
 
 
-def _limits(topology: TopologyMachine, scope: Scope, name: str) -> Iterator[str]:
+def _limits(topology: MetadataMachine, scope: Scope, name: str) -> Iterator[str]:
     if keys := [key for key in topology.limits(scope, name) if key in _OWN_LIMITS]:
         yield f"{REFUSED} {', '.join(keys)} from the limits of the {scope.value} {name!r}"

@@ -7,7 +7,7 @@ from typing import Any
 from node.definitions.plan import ImportPlan, Remark
 from node.definitions.section import Command
 from node.errors import AmqpError
-from node.pace import rest
+from node.pace import yield_if_due
 
 ChangeAll = Callable[[Sequence[Command]], Awaitable[list[Any]]]
 """Has the metadata group carry out commands in their order; see `node.administration`."""
@@ -15,7 +15,7 @@ ChangeAll = Callable[[Sequence[Command]], Awaitable[list[Any]]]
 logger = logging.getLogger(__name__)
 
 
-async def carry_out(plan: ImportPlan, change_all: ChangeAll, logged_max: int | None = None) -> list[Remark]:
+async def run_import(plan: ImportPlan, change_all: ChangeAll, logged_max: int | None = None) -> list[Remark]:
     """Import what is planned, and log the remarks. Returns what the cluster has refused in spite of the plan.
 
     Args:
@@ -26,7 +26,7 @@ async def carry_out(plan: ImportPlan, change_all: ChangeAll, logged_max: int | N
     steps = [(step, command) for step in plan.steps for command in step.commands]
     replies = await change_all([command for _, command in steps])
     refused = [
-        Remark.on(step.section, step.thing, reply.text)
+        Remark.on(step.section, step.entity, reply.text)
         for (step, _), reply in zip(steps, replies, strict=True)
         if isinstance(reply, AmqpError)
     ]
@@ -38,6 +38,6 @@ async def _log(remarks: list[Remark], label: str, logged_max: int | None) -> Non
     logged = remarks[:logged_max]
     for each in logged:
         logger.warning("definitions: %s: %s: %s", label, each.subject, each.reason)
-        await rest()
+        await yield_if_due()
     if len(remarks) > len(logged):
         logger.warning("definitions: %s: %d more, which the answer names", label, len(remarks) - len(logged))

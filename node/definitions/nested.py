@@ -3,7 +3,7 @@
 from collections.abc import Collection, Mapping
 from typing import Any
 
-from node.definitions.section import Thing
+from node.definitions.section import Entity
 from node.definitions.settings import LIMITS
 
 PROTECTION = "protected_from_deletion"
@@ -47,7 +47,7 @@ def with_owner(definitions: Mapping[str, Any], user: str, vhosts: Collection[str
     return found
 
 
-def _things(definitions: dict[str, Any], section: str) -> list[Thing]:
+def _things(definitions: dict[str, Any], section: str) -> list[Entity]:
     """Copies of the objects of a section, which take their place."""
     things = definitions.get(section)
     if not isinstance(things, list):
@@ -56,7 +56,7 @@ def _things(definitions: dict[str, Any], section: str) -> list[Thing]:
     return [each for each in things if isinstance(each, dict)]
 
 
-def _prepend(definitions: dict[str, Any], section: str, first: list[Thing]) -> None:
+def _prepend(definitions: dict[str, Any], section: str, first: list[Entity]) -> None:
     things = definitions.get(section) or []
     if isinstance(things, list):
         definitions[section] = first + things

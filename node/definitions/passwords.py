@@ -10,7 +10,7 @@ import secrets
 from base64 import b64encode
 from typing import Any
 
-from node.broker.topology.machine import TopologyMachine
+from node.broker.topology.machine import MetadataMachine
 from node.broker.topology.passwords import (
     ARGON2ID,
     GUEST_HASH,
@@ -23,7 +23,7 @@ from node.broker.topology.passwords import (
     verify_password,
 )
 from node.broker.topology.records import UserRecord
-from node.definitions.section import Thing, WrongDefinitions
+from node.definitions.section import Entity, InvalidDefinitions
 
 OWN = "warren_password_hash"
 """The key of Warren's own hash: its algorithm, a colon, and the hash in base64."""
@@ -34,13 +34,13 @@ _GUEST = b64encode(GUEST_SALT[:4] + hashlib.sha256(GUEST_SALT[:4] + b"guest").di
 """The password guest, which is no secret, as RabbitMQ keeps it: else nobody could log in after an import there."""
 
 
-def hash_of(user: UserRecord) -> Thing:
+def hash_of(user: UserRecord) -> Entity:
     """The hash of a user's password, and its algorithm."""
     exported, algorithm = export_hash(user)
     return {"password_hash": exported, "hashing_algorithm": algorithm}
 
 
-def portable(user: Thing) -> Thing:
+def portable(user: Entity) -> Entity:
     """The user as both brokers can read it."""
     algorithm, exported = user["hashing_algorithm"], user["password_hash"]
     if algorithm.startswith(_RABBITMQ):
@@ -50,7 +50,7 @@ def portable(user: Thing) -> Thing:
     return user | {"password_hash": known, "hashing_algorithm": RABBITMQ_DEFAULT} | own
 
 
-async def with_hashes(topology: TopologyMachine, users: Any) -> Any:
+async def with_hashes(topology: MetadataMachine, users: Any) -> Any:
     """The users of a file, each with one hash instead of a password or several hashes.
 
     What is no user, or has a password that is no text, is left for the section to refuse.
@@ -60,7 +60,7 @@ async def with_hashes(topology: TopologyMachine, users: Any) -> Any:
     return [await _with_hash(topology, user) if isinstance(user, dict) else user for user in users]
 
 
-async def _with_hash(topology: TopologyMachine, written: Thing) -> Thing:
+async def _with_hash(topology: MetadataMachine, written: Entity) -> Entity:
     user = dict(written)
     own = user.pop(OWN, None)
     if isinstance(own, str):
@@ -78,14 +78,14 @@ async def _with_hash(topology: TopologyMachine, written: Thing) -> Thing:
     return user
 
 
-def _hash(record: UserRecord | None, password: str) -> Thing:
+def _hash(record: UserRecord | None, password: str) -> Entity:
     """A new hash, or that of the user if it is of this password: then nothing changes."""
     if not password:
         return {"password_hash": ""}
     try:
         password.encode("utf-8", "surrogateescape")
     except UnicodeEncodeError:
-        raise WrongDefinitions("a password is not valid Unicode") from None
+        raise InvalidDefinitions("a password is not valid Unicode") from None
     if record is not None and verify_password(record, password):
         return hash_of(record)
     salt = secrets.token_bytes(SALT_SIZE_BYTES)

@@ -10,15 +10,15 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from node.broker.topology.machine import TopologyMachine
+from node.broker.topology.machine import MetadataMachine
 from node.broker.version import Behaviour
 from node.definitions.files import REPEATED
 from node.definitions.section import (
     Command,
-    Named,
+    Entity,
+    EntityKey,
+    InvalidDefinitions,
     Section,
-    Thing,
-    WrongDefinitions,
     is_comment,
     is_empty,
     shown,
@@ -26,7 +26,7 @@ from node.definitions.section import (
 )
 from node.errors import AmqpError
 from node.limits import NAME_BYTES_MAX
-from node.pace import drop, each, rest
+from node.pace import clear_cooperatively, map_cooperatively, yield_if_due
 
 HEADER = frozenset(
     {
@@ -41,19 +41,19 @@ class ImportStep(NamedTuple):
     """A thing that is to be made or changed. Args: before: what is there now; None: nothing."""
 
     section: Section
-    thing: Thing
-    before: Thing | None
+    entity: Entity
+    before: Entity | None
     commands: list[Command]
 
 
 class Remark(NamedTuple):
     """Why a part of the file does not do what it says. Args: names: its kind, and the members that identify it."""
 
-    names: Thing
+    names: Entity
     reason: str
 
     @classmethod
-    def on(cls, section: Section, thing: Thing, reason: str) -> "Remark":
+    def on(cls, section: Section, thing: Entity, reason: str) -> "Remark":
         """A remark on a thing."""
         return cls(_show(section, thing), reason)
 
@@ -63,7 +63,7 @@ class Remark(NamedTuple):
         kind, *names = self.names.values()
         return f"{kind} {names}"
 
-    def show(self) -> Thing:
+    def show(self) -> Entity:
         """The remark in JSON."""
         return {**self.names, "reason": self.reason}
 
@@ -85,18 +85,18 @@ class ImportPlan:
 
     async def version(self) -> Behaviour:
         """The version that all nodes must have reached before the plan is carried out."""
-        versions = await each(lambda step: step.section.version(step.thing), self.steps)
+        versions = await map_cooperatively(lambda step: step.section.version(step.entity), self.steps)
         return max(versions, default=Behaviour.WEIGHED)
 
-    def show(self) -> Thing:
+    def show(self) -> Entity:
         """The plan in JSON. A long list is an iterator."""
         return {
             "changes": (
                 {
                     "action": "add" if step.before is None else "change",
-                    **_show(step.section, step.thing),
+                    **_show(step.section, step.entity),
                     "before": step.before,
-                    "after": step.thing,
+                    "after": step.entity,
                 }
                 for step in self.steps
             ),
@@ -104,17 +104,17 @@ class ImportPlan:
             "same": dict(self.same),
         }
 
-    def show_remarks(self) -> Thing:
+    def show_remarks(self) -> Entity:
         """What is left out and what has no effect, in JSON. The lists are iterators."""
         return {"left_out": map(Remark.show, self.left_out), "no_effect": map(Remark.show, self.no_effect)}
 
 
-def _show(section: Section, thing: Thing) -> Thing:
+def _show(section: Section, thing: Entity) -> Entity:
     return {"kind": section.title, **{key: thing[key] for key in section.identity}}
 
 
 async def make_plan(
-    topology: TopologyMachine,
+    topology: MetadataMachine,
     sections: Sequence[Section],
     definitions: Mapping[str, Any],
     vhost: str | None = None,
@@ -128,7 +128,7 @@ async def make_plan(
         vhost: only what belongs into a vhost is read, and all of it is for this one.
 
     Raises:
-        WrongDefinitions: they make no sense.
+        InvalidDefinitions: they make no sense.
     """
     planner = _Planner(topology, sections)
     planner.plan.left_out.extend(_unread(sections, definitions, vhost))
@@ -165,46 +165,46 @@ def _unread(
                     )
 
 
-def _written(section: Section, definitions: Mapping[str, Any], vhost: str | None) -> list[Thing]:
+def _written(section: Section, definitions: Mapping[str, Any], vhost: str | None) -> list[Entity]:
     things = definitions.get(section.name) or []
     if not isinstance(things, list):
-        raise WrongDefinitions(f"{section.name} must be a list of objects")
+        raise InvalidDefinitions(f"{section.name} must be a list of objects")
     return [
         thing if vhost is None else {**thing, "vhost": vhost} for thing in things if isinstance(thing, dict)
     ]
 
 
 class _Planner:
-    def __init__(self, topology: TopologyMachine, sections: Sequence[Section]) -> None:
+    def __init__(self, topology: MetadataMachine, sections: Sequence[Section]) -> None:
         self.plan = ImportPlan()
         self._sections = {section.name: section for section in sections}
         self._topology = topology
-        self._there: dict[Named, Thing] = {}  # now, or after the steps so far
-        self._missing: set[Named] = set()  # what the file has, and the cluster cannot have
+        self._there: dict[EntityKey, Entity] = {}  # now, or after the steps so far
+        self._missing: set[EntityKey] = set()  # what the file has, and the cluster cannot have
 
-    async def read(self, section: Section, written: list[Thing]) -> None:
+    async def read(self, section: Section, written: list[Entity]) -> None:
         for thing in section.present(self._topology):
             self._there[section.named(thing)] = thing
             # A file without exact types means this binding too. A second one would outlive the client's unbind.
             plain = without_exact(thing)
             if len(plain) < len(thing):
                 self._there.setdefault(section.named(plain), plain)
-            await rest()
+            await yield_if_due()
         for one in written:
             thing = section.read(one)
             if self._add(section, thing):
                 self.plan.no_effect.extend(
                     Remark.on(section, thing, line) for line in section.without_effect(one)
                 )
-            await rest()
+            await yield_if_due()
 
     async def forget(self) -> None:
         """Let go of what there is."""
         there = list(self._there.items())
         self._there.clear()
-        await drop(there)
+        await clear_cooperatively(there)
 
-    def _add(self, section: Section, thing: Thing) -> bool:
+    def _add(self, section: Section, thing: Entity) -> bool:
         """Plan a thing. False: it is left out."""
         name = section.named(thing)
         before = self._find(name)
@@ -225,7 +225,7 @@ class _Planner:
         except AmqpError as error:
             reason = error.text.strip().splitlines()[-1]
         except UnicodeEncodeError:
-            raise WrongDefinitions(f"no valid Unicode in {shown(thing)}") from None
+            raise InvalidDefinitions(f"no valid Unicode in {shown(thing)}") from None
         if reason:
             self.plan.left_out.append(Remark.on(section, thing, reason))
             if before is None:
@@ -235,16 +235,16 @@ class _Planner:
         self.plan.steps.append(ImportStep(section, thing, before, commands))
         return True
 
-    def _find(self, name: Named) -> Thing | None:
+    def _find(self, name: EntityKey) -> Entity | None:
         return self._there.get(name) or self._sections[name.section].built_in(self._topology, name)
 
-    def _lacks(self, section: Section, thing: Thing) -> str:
-        """What the thing needs and does not find. Raises WrongDefinitions if that is a vhost or a user."""
+    def _lacks(self, section: Section, thing: Entity) -> str:
+        """What the thing needs and does not find. Raises InvalidDefinitions if that is a vhost or a user."""
         for needed in section.needs(thing):
             if self._find(needed) is not None:
                 continue
             title = f"{needed.section[:-1]} {needed.key[-1]!r}"
             if needed.section in ("vhosts", "users") and needed not in self._missing:
-                raise WrongDefinitions(f"there is no {title}, which is in {shown(thing)}")
+                raise InvalidDefinitions(f"there is no {title}, which is in {shown(thing)}")
             return f"there is no {title}"
         return ""

@@ -7,17 +7,17 @@ from node.broker.queue_arguments import QUEUE_ARGUMENTS
 from node.broker.topology import changes
 from node.broker.topology.arguments import NO_TYPE, check_alternate, check_queue_arguments
 from node.broker.topology.exchanges.exchange_type import ExchangeType
-from node.broker.topology.machine import RESERVED_PREFIX, TopologyMachine
+from node.broker.topology.machine import RESERVED_PREFIX, MetadataMachine
 from node.broker.values import decode_table
 from node.broker.version import NEWEST, Behaviour
 from node.definitions.effects import idle_exchange_arguments, idle_queue_arguments, is_followed
 from node.definitions.section import (
     EXACT,
     Command,
-    Named,
+    Entity,
+    EntityKey,
+    InvalidDefinitions,
     Section,
-    Thing,
-    WrongDefinitions,
     flag,
     shown,
     table,
@@ -51,7 +51,7 @@ class QueueSection(Section):
     def __init__(self, place: Callable[[str, str], int]) -> None:
         self._place = place
 
-    def present(self, topology: TopologyMachine) -> Iterable[Thing]:
+    def present(self, topology: MetadataMachine) -> Iterable[Entity]:
         """All but the exclusive ones."""
         for record in topology.queues():
             if not record.exclusive:
@@ -65,7 +65,7 @@ class QueueSection(Section):
                     **({CHANGED: dict(changed)} if changed else {}),
                 }
 
-    def read(self, written: Thing) -> Thing:
+    def read(self, written: Entity) -> Entity:
         """A queue is durable unless the file says otherwise."""
         tables = read_table(written, "arguments")
         if EXACT["arguments"] not in tables:
@@ -79,7 +79,7 @@ class QueueSection(Section):
             **({CHANGED: table(written, CHANGED)} if written.get(CHANGED) else {}),
         }
 
-    def without_effect(self, written: Thing) -> Iterator[str]:
+    def without_effect(self, written: Entity) -> Iterator[str]:
         """Arguments that Warren does not follow, and what RabbitMQ does not read either."""
         yield from super().without_effect(written)
         arguments = table(written, "arguments")
@@ -91,11 +91,11 @@ class QueueSection(Section):
         if written.get("exclusive"):
             yield "'exclusive' is not read: only a connection can declare such a queue"
 
-    def is_same(self, before: Thing, thing: Thing) -> bool:
+    def is_same(self, before: Entity, thing: Entity) -> bool:
         """RabbitMQ exports a type for every queue, also if it was declared without one."""
         return super().is_same(_without_default_type(before), _without_default_type(thing))
 
-    def commands(self, thing: Thing) -> list[Command]:
+    def commands(self, thing: Entity) -> list[Command]:
         """Declare it."""
         vhost, name, arguments = thing["vhost"], thing["name"], exact_table(thing, "arguments")
         if not changes.strip_name(name):
@@ -103,8 +103,8 @@ class QueueSection(Section):
         _check_name(thing, "name")
         check_queue_arguments(vhost, name, arguments, durable=thing["durable"], exclusive=False)
         commands: list[Command] = [
-            lambda ticket: changes.declare_queue(
-                ticket,
+            lambda request_id: changes.declare_queue(
+                request_id,
                 vhost,
                 name,
                 durable=thing["durable"],
@@ -117,10 +117,10 @@ class QueueSection(Section):
             )
         ]
         if CHANGED in thing:
-            commands.append(lambda ticket: changes.change_queue(ticket, vhost, name, thing[CHANGED]))
+            commands.append(lambda request_id: changes.change_queue(request_id, vhost, name, thing[CHANGED]))
         return commands
 
-    def version(self, thing: Thing) -> Behaviour:
+    def version(self, thing: Entity) -> Behaviour:
         """Older nodes refuse two values that RabbitMQ exports."""
         arguments = thing["arguments"]
         is_new = arguments.get(TYPE) == NO_TYPE or arguments.get("x-queue-version") == 1
@@ -135,7 +135,7 @@ class ExchangeSection(Section):
     members = _DECLARED | {"internal"}
     replaces = False
 
-    def present(self, topology: TopologyMachine) -> Iterable[Thing]:
+    def present(self, topology: MetadataMachine) -> Iterable[Entity]:
         """All but those that every vhost has."""
         for vhost in topology.vhosts():
             for record in topology.exchanges(vhost):
@@ -150,7 +150,7 @@ class ExchangeSection(Section):
                         **write_table("arguments", record.arguments),
                     }
 
-    def read(self, written: Thing) -> Thing:
+    def read(self, written: Entity) -> Entity:
         """An exchange is durable unless the file says otherwise."""
         return {
             "name": text(written, "name"),
@@ -162,13 +162,13 @@ class ExchangeSection(Section):
             **read_table(written, "arguments"),
         }
 
-    def without_effect(self, written: Thing) -> Iterator[str]:
+    def without_effect(self, written: Entity) -> Iterator[str]:
         """Arguments that no exchange of this type follows."""
         yield from super().without_effect(written)
         yield from idle_exchange_arguments(text(written, "type", "direct"), table(written, "arguments"))
         yield from _changes_of_name(written)
 
-    def built_in(self, topology: TopologyMachine, named: Named) -> Thing | None:
+    def built_in(self, topology: MetadataMachine, named: EntityKey) -> Entity | None:
         """The default exchange, and those with the reserved prefix."""
         vhost, name = named.key
         record = topology.exchange(vhost, name) if name.startswith(RESERVED_PREFIX) else None
@@ -178,7 +178,7 @@ class ExchangeSection(Section):
         flags = {"durable": True, "auto_delete": False, "internal": record is not None and record.internal}
         return {"name": name, "vhost": vhost, "type": kind, **flags, "arguments": {}}
 
-    def commands(self, thing: Thing) -> list[Command]:
+    def commands(self, thing: Entity) -> list[Command]:
         """Declare it."""
         vhost, name, arguments = thing["vhost"], thing["name"], exact_table(thing, "arguments")
         if name.startswith(RESERVED_PREFIX):
@@ -187,8 +187,8 @@ class ExchangeSection(Section):
         check_alternate(vhost, name, arguments)
         ExchangeType.find(thing["type"]).check_arguments(arguments, NEWEST)
         return [
-            lambda ticket: changes.declare_exchange(
-                ticket,
+            lambda request_id: changes.declare_exchange(
+                request_id,
                 vhost,
                 name,
                 thing["type"],
@@ -210,13 +210,13 @@ class BindingSection(Section):
     )
     identity = ("vhost", "source", "destination_type", "destination", "routing_key", "arguments")
 
-    def present(self, topology: TopologyMachine) -> Iterable[Thing]:
+    def present(self, topology: MetadataMachine) -> Iterable[Entity]:
         """All but those that every queue has, and those of exclusive queues.
 
         A queue may be deleted meanwhile. RabbitMQ takes no definitions with a binding to a queue that is not there.
         """
         for vhost in topology.vhosts():
-            for one in topology.made_bindings(vhost):
+            for one in topology.explicit_bindings(vhost):
                 target = None if one.to_exchange else topology.queue(vhost, one.destination)
                 if one.to_exchange or (target is not None and not target.exclusive):
                     yield {
@@ -228,11 +228,11 @@ class BindingSection(Section):
                         **write_table("arguments", one.arguments),
                     }
 
-    def read(self, written: Thing) -> Thing:
+    def read(self, written: Entity) -> Entity:
         """A binding."""
         kind = text(written, "destination_type", "queue")
         if kind not in {"queue", "exchange"}:
-            raise WrongDefinitions(f"destination_type must be queue or exchange in {shown(written)}")
+            raise InvalidDefinitions(f"destination_type must be queue or exchange in {shown(written)}")
         return {
             "source": text(written, "source"),
             "vhost": text(written, "vhost"),
@@ -242,13 +242,13 @@ class BindingSection(Section):
             **read_table(written, "arguments"),
         }
 
-    def built_in(self, topology: TopologyMachine, named: Named) -> Thing | None:  # noqa: ARG002  # for all queues
+    def built_in(self, topology: MetadataMachine, named: EntityKey) -> Entity | None:  # noqa: ARG002  # for all queues
         """The default exchange has a binding to each queue, with the name of the queue as its key."""
         thing = dict(zip(self.identity, named.key, strict=True)) | {"arguments": {}}
         is_default = not thing["source"] and thing["destination_type"] == "queue"
         return thing if is_default and thing["routing_key"] == thing["destination"] else None
 
-    def commands(self, thing: Thing) -> list[Command]:
+    def commands(self, thing: Entity) -> list[Command]:
         """Bind."""
         if not thing["source"] or not thing["destination"]:
             raise PreconditionFailed("the default exchange cannot have further bindings")
@@ -258,34 +258,37 @@ class BindingSection(Section):
         if thing["destination_type"] == "exchange":
             if is_event_exchange(thing["vhost"], thing["destination"]):
                 raise PreconditionFailed(NO_DESTINATION)
-            return [lambda ticket: changes.bind_exchange(ticket, *ends, key, arguments)]
-        return [lambda ticket: changes.bind_queue(ticket, *ends, key, arguments, 0)]
+            return [lambda request_id: changes.bind_exchange(request_id, *ends, key, arguments)]
+        return [lambda request_id: changes.bind_queue(request_id, *ends, key, arguments, 0)]
 
-    def version(self, thing: Thing) -> Behaviour:
+    def version(self, thing: Entity) -> Behaviour:
         """Older nodes have only the standard exchanges."""
         source = thing["source"]
         is_new = source.startswith(RESERVED_PREFIX) and source not in _IN_EVERY_VHOST
         return Behaviour.RABBITMQ_4 if is_new else Behaviour.WEIGHED
 
-    def needs(self, thing: Thing) -> list[Named]:
+    def needs(self, thing: Entity) -> list[EntityKey]:
         """Both ends."""
         vhost, target = thing["vhost"], f"{thing['destination_type']}s"
-        needed = [Named("exchanges", (vhost, thing["source"])), Named(target, (vhost, thing["destination"]))]
+        needed = [
+            EntityKey("exchanges", (vhost, thing["source"])),
+            EntityKey(target, (vhost, thing["destination"])),
+        ]
         return [*super().needs(thing), *needed]
 
 
-def _check_name(thing: Thing, key: str) -> None:
+def _check_name(thing: Entity, key: str) -> None:
     """Raise 406 for a name that no client could send."""
     if len(thing[key].encode("utf-8", "surrogateescape")) > NAME_BYTES_MAX:
         raise PreconditionFailed(f"its {key} has more than {NAME_BYTES_MAX} bytes")
 
 
-def _changes_of_name(written: Thing) -> Iterator[str]:
+def _changes_of_name(written: Entity) -> Iterator[str]:
     if changes.strip_name(written["name"]) != written["name"]:
         yield "line breaks are removed from its name, as in a declaration over AMQP"
 
 
-def _without_wrong_hints(arguments: Thing) -> Thing:
+def _without_wrong_hints(arguments: Entity) -> Entity:
     """A queue is not left out for the value of an argument that has no effect: RabbitMQ accepts more of those."""
     wrong = [
         key
@@ -295,7 +298,7 @@ def _without_wrong_hints(arguments: Thing) -> Thing:
     return {key: value for key, value in arguments.items() if key not in wrong}
 
 
-def _without_default_type(queue: Thing) -> Thing:
+def _without_default_type(queue: Entity) -> Entity:
     arguments = queue["arguments"]
     if arguments.get(TYPE) not in ("classic", NO_TYPE):
         return queue

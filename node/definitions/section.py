@@ -8,22 +8,22 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Any, ClassVar, NamedTuple
 
 from node.broker.topology.changes import Parts
-from node.broker.topology.machine import TopologyMachine
+from node.broker.topology.machine import MetadataMachine
 from node.broker.version import Behaviour
 from node.limits import NAME_BYTES_MAX
 
-Thing = dict[str, Any]
+Entity = dict[str, Any]
 Command = Callable[[int], Parts]
 """Makes a command for the metadata group, with the ticket that it is given."""
 EXACT = {"arguments": "warren_arguments", "definition": "warren_definition"}
 """The members that hold a table in JSON, and those that hold its exact types; see tables.py."""
 
 
-class WrongDefinitions(Exception):
+class InvalidDefinitions(Exception):
     """The JSON makes no sense, and nothing was changed. The text says where."""
 
 
-class Named(NamedTuple):
+class EntityKey(NamedTuple):
     """What tells a thing from all others. Args: section: its name in the JSON."""
 
     section: str
@@ -49,50 +49,50 @@ class Section:
     members: ClassVar[frozenset[str]]
     replaces: ClassVar[bool] = True
 
-    def present(self, topology: TopologyMachine) -> Iterable[Thing]:
+    def present(self, topology: MetadataMachine) -> Iterable[Entity]:
         """All such things that there are."""
         raise NotImplementedError
 
-    def written(self, thing: Thing) -> Thing:
+    def written(self, thing: Entity) -> Entity:
         """A thing out of `present` as it stands in the JSON."""
         return thing
 
-    def read(self, written: Thing) -> Thing:
-        """A thing of the JSON as `present` shows it. Raises WrongDefinitions.
+    def read(self, written: Entity) -> Entity:
+        """A thing of the JSON as `present` shows it. Raises InvalidDefinitions.
 
         What the JSON leaves out is as usual. If the key is not in the answer, it stays as it is.
         """
         raise NotImplementedError
 
-    def without_effect(self, written: Thing) -> Iterator[str]:
+    def without_effect(self, written: Entity) -> Iterator[str]:
         """A line about each part of a thing of the JSON that does nothing here. `read` has accepted the thing."""
         for key, value in written.items():
             if key not in self.members and not is_empty(value) and not is_comment(key):
                 yield f"{key[:NAME_BYTES_MAX]!r} is not read"
 
-    def is_same(self, before: Thing, thing: Thing) -> bool:
+    def is_same(self, before: Entity, thing: Entity) -> bool:
         """Whether what is there is already as the file has it."""
         return canonical(before) == canonical(before | thing)
 
-    def built_in(self, topology: TopologyMachine, named: Named) -> Thing | None:  # noqa: ARG002  # most have none
+    def built_in(self, topology: MetadataMachine, named: EntityKey) -> Entity | None:  # noqa: ARG002  # most have none
         """The thing of this name if it is there without a declaration, also in a vhost that is yet to be made."""
         return None
 
-    def commands(self, thing: Thing) -> list[Command]:
+    def commands(self, thing: Entity) -> list[Command]:
         """How to make the thing, or to change it. Raises AmqpError for one that cannot be here."""
         raise NotImplementedError
 
-    def version(self, thing: Thing) -> Behaviour:  # noqa: ARG002  # the same for most
+    def version(self, thing: Entity) -> Behaviour:  # noqa: ARG002  # the same for most
         """The version that all nodes must have reached before they get the commands of a thing."""
         return Behaviour.WEIGHED
 
-    def needs(self, thing: Thing) -> list[Named]:
+    def needs(self, thing: Entity) -> list[EntityKey]:
         """What must be there before."""
-        return [Named("vhosts", (thing["vhost"],))]
+        return [EntityKey("vhosts", (thing["vhost"],))]
 
-    def named(self, thing: Thing) -> Named:
+    def named(self, thing: Entity) -> EntityKey:
         """The name of a thing."""
-        return Named(self.name, tuple([_hashable(thing, key) for key in self.identity]))
+        return EntityKey(self.name, tuple([_hashable(thing, key) for key in self.identity]))
 
 
 def canonical(value: Any) -> str:
@@ -100,12 +100,12 @@ def canonical(value: Any) -> str:
     return json.dumps(value, sort_keys=True)
 
 
-def without_exact(thing: Thing) -> Thing:
+def without_exact(thing: Entity) -> Entity:
     """A thing as a file has it that knows only the types of JSON."""
     return {key: value for key, value in thing.items() if key not in EXACT.values()}
 
 
-def _hashable(thing: Thing, key: str) -> Any:
+def _hashable(thing: Entity, key: str) -> Any:
     if key not in EXACT:
         return thing[key]
     return (canonical(thing[key]), thing.get(EXACT[key])) if thing[key] else ()
@@ -114,29 +114,29 @@ def _hashable(thing: Thing, key: str) -> Any:
 # Values of a thing
 
 
-def text(written: Thing, key: str, default: str | None = None) -> str:
+def text(written: Entity, key: str, default: str | None = None) -> str:
     """A text that must be there, unless there is a default."""
     value = default if written.get(key) is None else written[key]
     if not isinstance(value, str):
-        raise WrongDefinitions(f"{key} must be a text in {shown(written)}")
+        raise InvalidDefinitions(f"{key} must be a text in {shown(written)}")
     return value
 
 
-def flag(written: Thing, key: str, *, default: bool = False) -> bool:
+def flag(written: Entity, key: str, *, default: bool = False) -> bool:
     """A boolean. Templates often write it in quotes, which RabbitMQ accepts for exchanges."""
     value = default if written.get(key) is None else written[key]
     if value in ("true", "false"):
         return bool(value == "true")
     if not isinstance(value, bool):
-        raise WrongDefinitions(f"{key} must be true or false in {shown(written)}")
+        raise InvalidDefinitions(f"{key} must be true or false in {shown(written)}")
     return value
 
 
-def table(written: Thing, key: str) -> Thing:
+def table(written: Entity, key: str) -> Entity:
     """An object. An empty list counts as one: some versions of RabbitMQ write it so."""
     value = written.get(key) or {}
     if not isinstance(value, dict):
-        raise WrongDefinitions(f"{key} must be an object in {shown(written)}")
+        raise InvalidDefinitions(f"{key} must be an object in {shown(written)}")
     return value
 
 
@@ -150,7 +150,7 @@ def is_comment(key: str) -> bool:
     return key.startswith(("_", "#", "//", "$")) or key in ("comment", "description")
 
 
-def shown(written: Thing) -> str:
+def shown(written: Entity) -> str:
     """Enough of a thing to find it in the file, without passwords."""
     names = ("vhost", "name", "user", "source", "destination")
     return str({key: written[key] for key in names if key in written})[:500]

@@ -5,7 +5,7 @@ from typing import Any
 
 from node.broker.topology import changes
 from node.broker.topology.accounts.limits import KNOWN
-from node.broker.topology.machine import TopologyMachine
+from node.broker.topology.machine import MetadataMachine
 from node.broker.topology.policies.parameter import JsonText
 from node.broker.topology.policies.policy import Policy
 from node.broker.topology.records import Scope
@@ -13,10 +13,10 @@ from node.definitions.effects import feature_of, idle_policy_keys
 from node.definitions.section import (
     EXACT,
     Command,
-    Named,
+    Entity,
+    EntityKey,
+    InvalidDefinitions,
     Section,
-    Thing,
-    WrongDefinitions,
     shown,
     table,
     text,
@@ -41,22 +41,22 @@ class PolicySection(Section):
         {"vhost", "name", "pattern", "apply-to", "priority", "definition", EXACT["definition"]}
     )
 
-    def present(self, topology: TopologyMachine) -> Iterable[Thing]:
+    def present(self, topology: MetadataMachine) -> Iterable[Entity]:
         """All policies."""
         for vhost in topology.vhosts():
             for policy in topology.policies(vhost, is_operator=False):
                 yield {"vhost": vhost, "name": policy.name, **_show(policy)}
 
-    def read(self, written: Thing) -> Thing:
+    def read(self, written: Entity) -> Entity:
         """A policy is for all things, with priority 0, unless the file says otherwise."""
         return {"vhost": text(written, "vhost"), "name": text(written, "name"), **_read(written)}
 
-    def without_effect(self, written: Thing) -> Iterator[str]:
+    def without_effect(self, written: Entity) -> Iterator[str]:
         """Keys that are kept for RabbitMQ's sake."""
         yield from super().without_effect(written)
         yield from idle_policy_keys(text(written, "apply-to", "all"), table(written, "definition"))
 
-    def commands(self, thing: Thing) -> list[Command]:
+    def commands(self, thing: Entity) -> list[Command]:
         """Set it."""
         return [_setting(thing["vhost"], thing["name"], thing, is_operator=False)]
 
@@ -69,7 +69,7 @@ class ParameterSection(Section):
     members = frozenset({"vhost", "component", "name", "value", IS_TEXT})
     identity = ("vhost", "component", "name")
 
-    def present(self, topology: TopologyMachine) -> Iterable[Thing]:
+    def present(self, topology: MetadataMachine) -> Iterable[Entity]:
         """The parameters, and what RabbitMQ counts among them."""
         for vhost in topology.vhosts():
             for parameter in topology.parameters(vhost):
@@ -80,7 +80,7 @@ class ParameterSection(Section):
             if limits:
                 yield _parameter(vhost, LIMITS, "limits", dict(limits))
 
-    def read(self, written: Thing) -> Thing:
+    def read(self, written: Entity) -> Entity:
         """A parameter."""
         vhost, component, name = [text(written, key) for key in self.identity]
         value = _read_value(written)
@@ -90,7 +90,7 @@ class ParameterSection(Section):
             value = table(written, "value")
         return _parameter(vhost, component, name, value)
 
-    def without_effect(self, written: Thing) -> Iterator[str]:
+    def without_effect(self, written: Entity) -> Iterator[str]:
         """Every other component belongs to a plugin of RabbitMQ."""
         yield from super().without_effect(written)
         component = written["component"]
@@ -99,15 +99,15 @@ class ParameterSection(Section):
         elif component != LIMITS:
             yield f"it is only stored: {feature_of(component) or 'Warren has no such component'}"
 
-    def commands(self, thing: Thing) -> list[Command]:
+    def commands(self, thing: Entity) -> list[Command]:
         """Set it."""
         vhost, component, name, value = [thing[key] for key in (*self.identity, "value")]
         if component == OPERATOR_POLICY:
             return [_setting(vhost, name, value, is_operator=True)]
         if component == LIMITS:
             limits = dict.fromkeys(KNOWN[Scope.VHOST]) | value
-            return [lambda ticket: changes.set_limits(ticket, Scope.VHOST, vhost, limits)]
-        return [lambda ticket: changes.set_parameter(ticket, vhost, component, name, value)]
+            return [lambda request_id: changes.set_limits(request_id, Scope.VHOST, vhost, limits)]
+        return [lambda request_id: changes.set_parameter(request_id, vhost, component, name, value)]
 
 
 class GlobalParameterSection(Section):
@@ -119,44 +119,44 @@ class GlobalParameterSection(Section):
     identity = ("name",)
     is_in_vhost = False
 
-    def present(self, topology: TopologyMachine) -> Iterable[Thing]:
+    def present(self, topology: MetadataMachine) -> Iterable[Entity]:
         """All of them."""
         for parameter in topology.parameters(""):
             if parameter.name != LOADED:
                 yield {"name": parameter.name, **_value(parameter.value)}
 
-    def read(self, written: Thing) -> Thing:
+    def read(self, written: Entity) -> Entity:
         """A global parameter."""
         return {"name": text(written, "name"), **_value(_read_value(written))}
 
-    def without_effect(self, written: Thing) -> Iterator[str]:
+    def without_effect(self, written: Entity) -> Iterator[str]:
         """Most global parameters are only stored by RabbitMQ, too. Those of its plugins are named."""
         yield from super().without_effect(written)
         if written["name"].startswith("mqtt_"):
             yield f"it is only stored: {feature_of(written['name'])}"
 
-    def commands(self, thing: Thing) -> list[Command]:
+    def commands(self, thing: Entity) -> list[Command]:
         """Set it."""
-        return [lambda ticket: changes.set_parameter(ticket, "", "", thing["name"], thing["value"])]
+        return [lambda request_id: changes.set_parameter(request_id, "", "", thing["name"], thing["value"])]
 
-    def needs(self, thing: Thing) -> list[Named]:  # noqa: ARG002  # the same for all
+    def needs(self, thing: Entity) -> list[EntityKey]:  # noqa: ARG002  # the same for all
         """Nothing."""
         return []
 
 
-def _parameter(vhost: str, component: str, name: str, value: Any) -> Thing:
+def _parameter(vhost: str, component: str, name: str, value: Any) -> Entity:
     return {"vhost": vhost, "component": component, "name": name, **_value(value)}
 
 
-def _value(value: Any) -> Thing:
+def _value(value: Any) -> Entity:
     return {"value": value, IS_TEXT: True} if isinstance(value, JsonText) else {"value": value}
 
 
-def _read_value(written: Thing) -> Any:
+def _read_value(written: Entity) -> Any:
     return JsonText(text(written, "value")) if written.get(IS_TEXT) else written.get("value")
 
 
-def _show(policy: Policy) -> Thing:
+def _show(policy: Policy) -> Entity:
     return {
         "pattern": policy.pattern,
         "apply-to": policy.apply_to,
@@ -165,12 +165,12 @@ def _show(policy: Policy) -> Thing:
     }
 
 
-def _read(written: Thing) -> Thing:
+def _read(written: Entity) -> Entity:
     priority = written.get("priority") or 0
     if isinstance(priority, float) and priority.is_integer():
         priority = int(priority)
     if not isinstance(priority, int | float) or isinstance(priority, bool):
-        raise WrongDefinitions(f"priority must be a whole number in {shown(written)}")
+        raise InvalidDefinitions(f"priority must be a whole number in {shown(written)}")
     return {
         "pattern": text(written, "pattern"),
         "apply-to": text(written, "apply-to", "all"),
@@ -179,11 +179,11 @@ def _read(written: Thing) -> Thing:
     }
 
 
-def _setting(vhost: str, name: str, thing: Thing, *, is_operator: bool) -> Command:
+def _setting(vhost: str, name: str, thing: Entity, *, is_operator: bool) -> Command:
     if isinstance(thing["priority"], float):
         raise PreconditionFailed("its priority must be a whole number")
-    return lambda ticket: changes.set_policy(
-        ticket,
+    return lambda request_id: changes.set_policy(
+        request_id,
         vhost,
         name,
         pattern=thing["pattern"],

@@ -10,11 +10,11 @@ from base64 import b64decode, b64encode
 from typing import Any
 
 from node.broker.values import Arguments, decode_table, encode_table
-from node.definitions.section import EXACT, Thing, WrongDefinitions, canonical, shown, table, text
+from node.definitions.section import EXACT, Entity, InvalidDefinitions, canonical, shown, table, text
 from node.errors import AmqpError
 
 
-def write_table(key: str, stored: Arguments) -> Thing:
+def write_table(key: str, stored: Arguments) -> Entity:
     """The members that stand for a stored table in a thing."""
     if not stored:
         return {key: {}}
@@ -24,26 +24,26 @@ def write_table(key: str, stored: Arguments) -> Thing:
     return {key: plain, EXACT[key]: b64encode(encoded).decode()}
 
 
-def read_table(written: Thing, key: str) -> Thing:
-    """The members that stand for a table of a file, as `write_table` makes them. Raises WrongDefinitions."""
+def read_table(written: Entity, key: str) -> Entity:
+    """The members that stand for a table of a file, as `write_table` makes them. Raises InvalidDefinitions."""
     plain, name = table(written, key), EXACT[key]
     if name not in written:
         return {key: plain}
     try:
         members = write_table(key, decode_table(b64decode(text(written, name), validate=True)))
     except (ValueError, AmqpError):
-        raise WrongDefinitions(f"{name} is no field table in base64 in {shown(written)}") from None
+        raise InvalidDefinitions(f"{name} is no field table in base64 in {shown(written)}") from None
     if canonical(members[key]) != canonical(plain):
-        raise WrongDefinitions(f"{key} differs from {name}, so remove {name} in {shown(written)}")
+        raise InvalidDefinitions(f"{key} differs from {name}, so remove {name} in {shown(written)}")
     return members
 
 
-def exact_table(thing: Thing, key: str) -> Arguments:
+def exact_table(thing: Entity, key: str) -> Arguments:
     """The table to store for a thing that `read_table` has read."""
     return decode_table(b64decode(thing[EXACT[key]])) if EXACT[key] in thing else thing[key]
 
 
-def _encode_or_none(plain: Thing) -> bytes | None:
+def _encode_or_none(plain: Entity) -> bytes | None:
     """None: no plain integer of AMQP holds one of the numbers, such as a timestamp from 2^63 on."""
     try:
         return encode_table(plain)

@@ -7,10 +7,10 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mappin
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from node.facts.here import CLOSED, ROWS_MAX, Here
+from node.facts.here import CLOSED, ROWS_MAX, LocalStats
 from node.facts.samples import Key, key_of
 from node.facts.stats import add
-from node.pace import rest
+from node.pace import yield_if_due
 from node.session.client import Kind, Row
 from node.session.traffic import Counted
 
@@ -23,13 +23,13 @@ TRAFFIC_S: Final = 2.0
 KEYS_MAX: Final = 500
 """Series in one question."""
 
-PATIENCE_S: Final = 2.0
+TIMEOUT_S: Final = 2.0
 """A node has so long for its answer. One that is frozen, and not dead, is noticed by this alone."""
 SILENT_S_MAX: Final = 0.2
 """A node that has not answered the last question has so long."""
 
 Ask = Callable[[int, bytes], Awaitable[list[bytes] | None]]
-"""Asks a peer; see `cluster.transport.network.Network.ask`."""
+"""Asks a peer; see `cluster.transport.network.Network.query`."""
 Changes = dict[Key, dict[str, list[tuple[int, int]]]]
 """For each series and each of its columns: at the time with which index it has changed, and by how much."""
 
@@ -88,7 +88,7 @@ class ClusterTraffic:
         return add([each for name in names for each in self._counted.get(("vhost", name), [])])
 
 
-class Everywhere:
+class ClusterStats:
     """See the module.
 
     Args:
@@ -97,8 +97,8 @@ class Everywhere:
         ask: asks one of them.
     """
 
-    def __init__(self, here: Here, peers: Mapping[int, str], ask: Ask) -> None:
-        self.here = here
+    def __init__(self, here: LocalStats, peers: Mapping[int, str], ask: Ask) -> None:
+        self.local = here
         self._peers = {name: _Peer(partial(ask, node)) for node, name in peers.items()}
         self._traffic: dict[
             bool, tuple[float, asyncio.Task[ClusterTraffic]]
@@ -111,15 +111,15 @@ class Everywhere:
             connection: the name of the only one that is wanted. Nodes of an older release tell of all.
         """
         question = {"about": kind}
-        return await self.ask(question if connection is None else {**question, "connection": connection})
+        return await self.query(question if connection is None else {**question, "connection": connection})
 
     async def consumers(self, vhost: str, queue: str) -> Reported:
         """The consumers of one queue. Nodes of older releases tell all consumers."""
-        return await self.ask({"about": "consumers", "queue": [vhost, queue]})
+        return await self.query({"about": "consumers", "queue": [vhost, queue]})
 
     async def nodes(self) -> Reported:
         """What each node says of itself."""
-        return await self.ask({"about": "node"})
+        return await self.query({"about": "node"})
 
     async def close(self, connection: str, reason: str, user: str) -> bool:
         """Close a connection by its name. False: no node that answers has it.
@@ -130,7 +130,7 @@ class Everywhere:
             user: who wants it, for the log.
         """
         logger.info("user %r closes connection %r: %s", user, connection, (reason or CLOSED)[:LOGGED_MAX])
-        return bool((await self.ask({"close": connection, "reason": reason})).rows)
+        return bool((await self.query({"close": connection, "reason": reason})).rows)
 
     async def traffic(self, queues: Sequence[int] | None = None) -> ClusterTraffic:
         """The counters of the cluster, at most `TRAFFIC_S` old.
@@ -160,29 +160,29 @@ class Everywhere:
             for start in range(0, len(wanted), KEYS_MAX):
                 some = wanted[start : start + KEYS_MAX]
                 question = {"about": "samples", "keys": some, "times": list(times_s)}
-                rows = await self._ask_here(question) if is_replicated else (await self.ask(question)).rows
+                rows = await self._ask_here(question) if is_replicated else (await self.query(question)).rows
                 for number, index, changed in rows:
                     for name, change in changed.items():
                         changes.setdefault(some[number], {}).setdefault(name, []).append((index, change))
-                    await rest()
+                    await yield_if_due()
         return changes
 
     def growth(self, key: Key, traffic: ClusterTraffic) -> dict[str, float]:
         """How fast the numbers of messages in a series change."""
-        return self.here.samples.rates(key) if key[0].startswith("replicated") else traffic.growth(key)
+        return self.local.samples.rates(key) if key[0].startswith("replicated") else traffic.growth(key)
 
     async def _ask_here(self, question: Row) -> list[Any]:
-        return [row async for part in self.here.answer(question) for row in part]
+        return [row async for part in self.local.answer(question) for row in part]
 
     async def _ask_traffic(self, question: Row) -> ClusterTraffic:
-        answer = await self.ask(question)
+        answer = await self.query(question)
         traffic = ClusterTraffic(answer.silent)
         for start in range(0, len(answer.rows), ROWS_MAX):
             traffic.take(answer.rows[start : start + ROWS_MAX])
-            await rest()
+            await yield_if_due()
         return traffic
 
-    async def ask(self, question: Row) -> Reported:
+    async def query(self, question: Row) -> Reported:
         """Ask all nodes at once, this one too."""
         asked = json.dumps(question).encode()
         answers = asyncio.gather(*[peer.ask(asked) for peer in self._peers.values()])
@@ -194,7 +194,7 @@ class Everywhere:
                 continue
             for encoded in parts:
                 rows += json.loads(encoded)
-                await rest()
+                await yield_if_due()
         return Reported(rows, silent)
 
 
@@ -208,7 +208,7 @@ class _Peer:
     async def ask(self, question: bytes) -> list[bytes] | None:
         asking = asyncio.ensure_future(self._ask(question))
         asking.add_done_callback(self._note)
-        done, _ = await asyncio.wait([asking], timeout=SILENT_S_MAX if self._is_silent else PATIENCE_S)
+        done, _ = await asyncio.wait([asking], timeout=SILENT_S_MAX if self._is_silent else TIMEOUT_S)
         if done:
             return asking.result()
         self._is_silent = True
@@ -218,7 +218,7 @@ class _Peer:
         self._is_silent = asking.cancelled() or asking.result() is None
 
 
-async def answer_peer(here: Here, question: bytes) -> AsyncIterator[bytes]:
-    """Reported a question that another node has asked with `Everywhere.ask`."""
+async def answer_peer(here: LocalStats, question: bytes) -> AsyncIterator[bytes]:
+    """Reported a question that another node has asked with `ClusterStats.query`."""
     async for part in here.answer(json.loads(question)):
         yield json.dumps(part).encode()

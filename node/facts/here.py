@@ -3,14 +3,14 @@
 from collections.abc import AsyncIterator, Callable, Iterator
 from typing import Any, Final
 
-from cluster.types import memory_of
+from cluster.types import transient_group_of
 from node.core import NodeCore
 from node.facts.history import History
 from node.facts.samples import PROCESS, Key, Samples, key_of
 from node.facts.stats import churn_rates
 from node.facts.totals import own_totals
-from node.pace import rest
-from node.recent_lines import LineSearch, RecentLines
+from node.pace import yield_if_due
+from node.recent_lines import LogBuffer, LogQuery
 from node.session.client import Kind, Row
 
 ROWS_MAX: Final = 100
@@ -19,7 +19,7 @@ CLOSED: Final = "Closed via management plugin"
 """What RabbitMQ tells a client whose connection somebody closes without a reason."""
 
 
-class Here:
+class LocalStats:
     """Answers questions about this node.
 
     Args:
@@ -45,7 +45,7 @@ class Here:
         name_of: Callable[[int], str],
         wake: Callable[[], None],
         describe: Callable[[], Row],
-        lines: RecentLines,
+        lines: LogBuffer,
     ) -> None:
         self._name = name
         self._core = core
@@ -69,7 +69,7 @@ class Here:
             if len(part) == ROWS_MAX:
                 yield part
                 part = []
-            await rest()
+            await yield_if_due()
         yield part
 
     def _rows(self, question: dict[str, Any]) -> Iterator[Any]:
@@ -88,7 +88,7 @@ class Here:
             case {"about": "history"}:
                 return iter([(self._name, *row) for row in self.history.rows()])
             case {"about": "log", "node": node, "wanted": wanted}:
-                found = self._lines.find(LineSearch(*wanted)) if node in ("", self._name) else []
+                found = self._lines.find(LogQuery(*wanted)) if node in ("", self._name) else []
                 return iter([{"node": self._name, **line} for line in found])
             case {"close": str(name), "reason": str(reason)}:
                 return self._close(name, reason)
@@ -155,11 +155,11 @@ class Here:
                 counted = traffic.counted(now_ms)
                 yield [kind, key, counted] if counted else None
         # The other nodes know of the exclusive queues of this one, but not what is in them.
-        machine = self._core.queues[memory_of(self._core.node_id)]
+        machine = self._core.queues[transient_group_of(self._core.node_id)]
         for uid in list(machine.queue_uids()):
             yield ["held", uid, machine.counts(uid)]
             yield from self._growth(("exclusive queue", uid))
-        for vhost in list(self._core.topology.vhosts()):
+        for vhost in list(self._core.metadata.vhosts()):
             yield from self._growth(("exclusive vhost", vhost))
 
     def _growth(self, key: Key) -> Iterator[Any]:

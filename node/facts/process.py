@@ -28,7 +28,7 @@ PLUGINS: Final = (
 """Plugins of RabbitMQ whose features are built in here. Tools look here for what they need."""
 
 
-class Process:
+class ProcessStats:
     """See the module.
 
     Args:

@@ -4,16 +4,16 @@ import asyncio
 import time
 from contextlib import suppress
 
-from cluster.types import memory_of
+from cluster.types import transient_group_of
 from node.core import NodeCore
-from node.facts.here import Here
+from node.facts.here import LocalStats
 from node.facts.samples import PROCESS, SAMPLE_S, Key, Samples
 from node.facts.totals import Queues, queues_in
-from node.pace import each
+from node.pace import map_cooperatively
 from node.session.traffic import Traffic
 
 
-async def sample_forever(core: NodeCore, here: Here) -> None:
+async def sample_forever(core: NodeCore, here: LocalStats) -> None:
     """Sample at each multiple of `SAMPLE_S`, so that the samples of all nodes can be added."""
     last_s = 0
     while True:
@@ -24,7 +24,7 @@ async def sample_forever(core: NodeCore, here: Here) -> None:
         last_s = now_s
 
 
-async def sample(core: NodeCore, here: Here, now_s: int) -> None:
+async def sample(core: NodeCore, here: LocalStats, now_s: int) -> None:
     """One round, in pieces."""
     samples, ledger = here.samples, core.frontend.ledger
     samples.begin(now_s)
@@ -37,22 +37,24 @@ async def sample(core: NodeCore, here: Here, now_s: int) -> None:
         samples.note(counters[0], Traffic.read(counters[1]))
 
     for kind, counted in (("vhost", ledger.vhosts), ("exchange", ledger.exchanges), ("queue", ledger.queues)):
-        await each(note, (((kind, name), traffic) for name, traffic in counted.copy().items()))
+        await map_cooperatively(note, (((kind, name), traffic) for name, traffic in counted.copy().items()))
     await _sample_lengths(core, samples, "replicated", queues_in(core, core.shards))
-    await _sample_lengths(core, samples, "exclusive", queues_in(core, [memory_of(core.node_id)]))
+    await _sample_lengths(core, samples, "exclusive", queues_in(core, [transient_group_of(core.node_id)]))
     samples.end()
 
 
 async def _sample_lengths(core: NodeCore, samples: Samples, place: str, queues: Queues) -> None:
-    totals = dict.fromkeys(core.topology.vhosts(), (0, 0))
+    totals = dict.fromkeys(core.metadata.vhosts(), (0, 0))
     kind = f"{place} queue"
 
     def note(uid: int, ready: int, unacked: int, _consumers: int) -> None:
         samples.note((kind, uid), (ready, unacked))
-        record = core.topology.queue_by_uid(uid) if ready or unacked else None
+        record = core.metadata.queue_by_uid(uid) if ready or unacked else None
         if record is not None:
             before = totals.get(record.vhost, (0, 0))
             totals[record.vhost] = (before[0] + ready, before[1] + unacked)
 
-    await each(lambda queue: note(queue[1], *queue[0].counts(queue[1])), queues)
-    await each(lambda total: samples.note((f"{place} vhost", total[0]), total[1]), totals.items())
+    await map_cooperatively(lambda queue: note(queue[1], *queue[0].counts(queue[1])), queues)
+    await map_cooperatively(
+        lambda total: samples.note((f"{place} vhost", total[0]), total[1]), totals.items()
+    )

@@ -4,11 +4,11 @@ from collections.abc import Iterable, Iterator, Sequence
 from operator import itemgetter
 from typing import Final, NamedTuple
 
-from cluster.types import memory_of
+from cluster.types import transient_group_of
 from node.broker.queues.machine import QueueMachine
 from node.core import NodeCore
 from node.facts.stats import add, message_stats
-from node.pace import each, rest
+from node.pace import map_cooperatively, yield_if_due
 
 RATES: Final = ("publish", "deliver_get", "ack")
 COLUMNS: Final = (*RATES, "messages_ready", "messages_unacknowledged")
@@ -35,14 +35,14 @@ def queues_in(core: NodeCore, groups: Iterable[int]) -> Queues:
     """The queues of some groups, of which this node has replicas."""
     for gid in groups:
         machine = core.queues[gid]
-        for uid in list(core.topology.uids_in(gid)):
+        for uid in list(core.metadata.uids_in(gid)):
             yield machine, uid
 
 
 async def count(queues: Queues) -> Totals:
     """Count what is in some queues."""
-    counted = await each(lambda queue: queue[0].counts(queue[1]), queues)
-    await rest()
+    counted = await map_cooperatively(lambda queue: queue[0].counts(queue[1]), queues)
+    await yield_if_due()
     return total(counted)
 
 
@@ -56,5 +56,5 @@ async def own_totals(core: NodeCore) -> list[float]:
     """`COLUMNS` of what only this node knows: of its clients, and of the queues in its memory."""
     now_ms = core.now_ms()
     stats = message_stats(add([traffic.counted(now_ms) for traffic in core.frontend.ledger.vhosts.values()]))
-    held = await count(queues_in(core, [memory_of(core.node_id)]))
+    held = await count(queues_in(core, [transient_group_of(core.node_id)]))
     return [*[stats[f"{name}_details"]["rate"] for name in RATES], held.ready, held.unacked]

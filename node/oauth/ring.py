@@ -59,7 +59,7 @@ class KeyRing:
             if not self.complaint:
                 await self._wait()
 
-    async def look_again(self) -> None:
+    async def refresh_for_unknown_key(self) -> None:
         """Read the keys again for a token whose key is unknown, unless the rate limit or the backoff forbids it."""
         if self._clock() - self._reads_s[0] >= self._source.pause_s:
             self._begin_read()

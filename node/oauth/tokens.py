@@ -31,7 +31,7 @@ WARNING_PERIOD_S: Final = 600.0
 _OPTIONS: Final[Any] = {f"verify_{claim}": False for claim in ("exp", "aud", "iat", "sub", "jti")}
 
 
-def make_tokens(config: Config) -> "Tokens | None":
+def make_tokens(config: Config) -> "TokenVerifier | None":
     """What checks tokens, as the settings say; None: nobody logs in with a token. Raises KeysError."""
     audience, prefix = config.oauth_resource_server_id, config.oauth_scope_prefix
     if not audience:
@@ -50,7 +50,7 @@ def make_tokens(config: Config) -> "Tokens | None":
         scope_aliases=config.oauth_scope_aliases,
     )
     algorithms = config.oauth_algorithms or ALGORITHMS
-    return Tokens(_make_rings(config), server, algorithms=algorithms, leeway_s=config.oauth_leeway_s)
+    return TokenVerifier(_make_rings(config), server, algorithms=algorithms, leeway_s=config.oauth_leeway_s)
 
 
 def _make_rings(config: Config) -> list[KeyRing]:
@@ -67,7 +67,7 @@ def _make_rings(config: Config) -> list[KeyRing]:
     return rings
 
 
-class Tokens:
+class TokenVerifier:
     """Says who sends a token.
 
     Args:
@@ -122,7 +122,7 @@ class Tokens:
         keys = ring.keys
         answer = await self._verify(token, user, keys)
         if answer == UNKNOWN_KEY and keys is before:
-            await ring.look_again()
+            await ring.refresh_for_unknown_key()
             if ring.keys is not keys:
                 answer = await self._verify(token, user, ring.keys)
         return answer

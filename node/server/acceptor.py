@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import Final
 
 from node.addresses import Address
-from node.callers import Refusals
+from node.callers import RejectionLog
 from node.descriptors import REMEDY, budget
 from node.tls.layer import Make
 
@@ -26,7 +26,7 @@ ALARM_S: Final = 60.0
 class Acceptor:
     """The listening sockets for AMQP. Args: refusals: is told of each refused client."""
 
-    def __init__(self, refusals: Refusals, now_s: Callable[[], float] = time.monotonic) -> None:
+    def __init__(self, refusals: RejectionLog, now_s: Callable[[], float] = time.monotonic) -> None:
         self._refusals = refusals
         self._now_s = now_s
         self._listening: list[socket.socket] = []
@@ -81,7 +81,7 @@ class Acceptor:
 
     def _refuse(self, who: str, reason: str) -> None:
         self._shortage, self._shortage_ends_s = reason, self._now_s() + ALARM_S
-        self._refusals.tell(who, reason)
+        self._refusals.log(who, reason)
 
 
 async def _open(client: socket.socket, make: Make) -> None:

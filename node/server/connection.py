@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, cast
 
 from node.addresses import Address
 from node.callers import PROXY_SIGNATURES, UNTRUSTED_PROXY, is_loopback
-from node.server.octets import Octets
+from node.server.octets import ByteCounter
 from node.session.ports import NO_SOCKET, LocalEnd
 
 if TYPE_CHECKING:
@@ -44,7 +44,7 @@ class ClientSocket(asyncio.Protocol):
         self._read_bytes = 0
         self._read_s = 0.0
         now_s = asyncio.get_running_loop().time()
-        self._received, self._sent = Octets(now_s), Octets(now_s)
+        self._received, self._sent = ByteCounter(now_s), ByteCounter(now_s)
         self._waiting: asyncio.TimerHandle | None = None  # runs until the client closes its side, too
         self.conn = conn
         self.peer = ""  # address and port of the client
@@ -89,7 +89,7 @@ class ClientSocket(asyncio.Protocol):
         if self._read_bytes >= READ_BYTES_MAX or self._read_s >= READ_S_MAX:
             self._rest(spent_s if spent_s >= READ_S_MAX else 0.0)
 
-    def facts(self) -> "Row | None":
+    def socket_stats(self) -> "Row | None":
         """What people are shown of the socket, by RabbitMQ's names; None: it is gone, or the client is this node."""
         if self._transport is None:
             return None

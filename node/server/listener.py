@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from typing import assert_never
 
 from node.addresses import Network
-from node.callers import Refusals, RefusedLogins
+from node.callers import FailedLoginLog, RejectionLog
 from node.server.acceptor import Acceptor
 from node.server.connection import ClientSocket
 from node.server.proxies import Proxies
@@ -14,9 +14,9 @@ from node.session.amqp.session import AmqpSession
 from node.session.client import Row
 from node.session.frontend import Frontend
 from node.session.ports import (
+    Abort,
     CheckLogin,
     Close,
-    Cut,
     EventsDropped,
     Fault,
     LoginRefused,
@@ -54,10 +54,10 @@ class Listener:
         self._check_login = check_login
         self._connections_max = connections_max
         self._sockets: dict[int, ClientSocket] = {}
-        self._refused_logins = RefusedLogins()
+        self._refused_logins = FailedLoginLog()
         self._behind: dict[int, ClientSocket] = {}  # clients that are behind with reading
         self._count = 0
-        self._refusals = Refusals("clients")
+        self._refusals = RejectionLog("clients")
         self._acceptor = Acceptor(self._refusals)
         self._proxies = Proxies(proxies, self._refusals)
 
@@ -104,7 +104,7 @@ class Listener:
 
     def refuse(self, client: ClientSocket, reason: str) -> None:
         """Cut a client off before its handshake, and log why."""
-        self._refusals.tell(f"a client from {client.peer}", reason)
+        self._refusals.log(f"a client from {client.peer}", reason)
         client.abort()
 
     def received(self, conn: int, data: bytes) -> None:
@@ -125,16 +125,16 @@ class Listener:
         self._notice()
 
     def name_of(self, conn: int) -> str:
-        """The name of a connection, as `facts` tells it; "": it is gone."""
+        """The name of a connection, as `socket_stats` tells it; "": it is gone."""
         client = self._sockets.get(conn)
         return client.name if client is not None else ""
 
-    def facts(self, conn: int) -> Row | None:
+    def socket_stats(self, conn: int) -> Row | None:
         """What people are shown of a client's socket; None: it is gone."""
         client = self._sockets.get(conn)
-        return client.facts() if client is not None else None
+        return client.socket_stats() if client is not None else None
 
-    def look(self) -> None:
+    def poll(self) -> None:
         """Tell the frontend how far the clients are that are behind with reading. Call this from time to time."""
         for client in list(self._behind.values()):
             self.unread(client, client.unread_bytes)
@@ -172,7 +172,7 @@ class Listener:
             match output:
                 case Close():
                     client.close(client_first=output.client_first)
-                case Cut(_, reason):
+                case Abort(_, reason):
                     logger.warning("the client %s is cut off: %s", client.peer, reason)
                     client.abort()
                 case PauseReading():

@@ -2,12 +2,12 @@
 
 from typing import Final
 
-LOOK_S: Final = 5.0
+POLL_S: Final = 5.0
 """Somebody who looks again and again sees the rate over the last one to two times as long."""
 AGE_S_MIN: Final = 1.0
 
 
-class Octets:
+class ByteCounter:
     """Bytes in one direction.
 
     Attributes:
@@ -28,7 +28,7 @@ class Octets:
 
     def rate(self, now_s: float) -> float:
         """Bytes a second, since somebody looked some seconds ago; at the first look since the beginning."""
-        if now_s - self._newer[0] >= LOOK_S:
+        if now_s - self._newer[0] >= POLL_S:
             self._older, self._newer = self._newer, (now_s, self.total)
         since_s, before = self._older
         return (self.total - before) / max(now_s - since_s, AGE_S_MIN)

@@ -10,7 +10,7 @@ from ipaddress import ip_address
 from typing import Any, Final, cast
 
 from node.addresses import Address, Network
-from node.callers import Refusals
+from node.callers import RejectionLog
 from node.server.proxy_header import BadHeaderError, parse_header
 from node.tls.layer import Make
 
@@ -28,7 +28,7 @@ class Proxies:
         refusals: logs each connection that is refused.
     """
 
-    def __init__(self, networks: Sequence[Network], refusals: Refusals) -> None:
+    def __init__(self, networks: Sequence[Network], refusals: RejectionLog) -> None:
         self._networks = networks
         self._refusals = refusals
         self._waiting: dict[_HeaderReader, asyncio.TimerHandle] = {}  # the oldest first
@@ -59,7 +59,7 @@ class Proxies:
     def refuse(self, reader: "_HeaderReader", reason: str) -> None:
         """Cut a connection, and log why."""
         self.forget(reader)
-        self._refusals.tell(f"a client from {reader.peer}", reason)
+        self._refusals.log(f"a client from {reader.peer}", reason)
         reader.transport.abort()
 
     def close(self) -> None:

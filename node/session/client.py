@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from node.session.delivery.consumer import ClientConsumer
     from node.session.grant import Grant, Identity
     from node.session.publishing.lags import Streak
-    from node.session.shared import SessionOptions, Shared
+    from node.session.shared import SessionContext, SessionOptions
 
 
 Row = dict[str, Any]
@@ -37,7 +37,7 @@ class ProtocolCore(Protocol):
     reading_paused: bool
 
     @property
-    def begun_bytes(self) -> int:
+    def partial_bytes(self) -> int:
         """Bytes of the message that the client has begun to send: its whole length, until the message is complete."""
 
     @property
@@ -67,19 +67,19 @@ class ClientSession(ABC):
         local: the node's end of its socket.
         grant: what the token of the client allows; None: it has none, and the metadata say what its user may do.
         ended: True: all further events of the client are ignored.
-        handed_bytes: all bytes that the client has ever handed in.
+        submitted_bytes: all bytes that the client has ever handed in.
         pending_bytes: bytes that the client has handed in, and that the groups have not applied yet.
-        kept_bytes: bytes that its transactions keep.
-        begun_bytes: bytes that the client may take in `Room` for a message that it has begun to send.
-        came_bytes: bytes that the client has sent since `Room` last looked.
+        transaction_bytes: bytes that its transactions keep.
+        partial_bytes: bytes that the client may take in `InputBudget` for a message that it has begun to send.
+        received_bytes: bytes that the client has sent since `InputBudget` last looked.
         unread_bytes: bytes that were sent to the client, and that it has not read yet.
         read_ms: when the client last read some of them.
-        room_bytes: how many more bytes of deliveries may be made for the client in this turn.
+        budget_bytes: how many more bytes of deliveries may be made for the client in this turn.
         writable: True: the client reads fast enough to be sent more.
         stalled: consumers with deliveries that are not written yet.
         traffic: the counters of the messages of its vhost.
         throttle: how fast it may publish; None: as fast as it can.
-        rests: number of rests that its socket is not read for; see `Pressure.rest`.
+        rests: number of rests that its socket is not read for; see `BackPressure.pause_for_a_while`.
         slowed_until_ms: until when operators are shown that the client goes at the pace of consumers.
         streak: its last messages without confirms; None: the client has done something else since.
         connected_ms: when its socket was accepted.
@@ -88,34 +88,34 @@ class ClientSession(ABC):
 
     __slots__ = (
         "_asked_bytes",
-        "begun_bytes",
-        "came_bytes",
+        "budget_bytes",
         "conn",
         "connected_ms",
         "core",
         "ended",
         "grant",
-        "handed_bytes",
         "id",
         "is_loopback",
-        "kept_bytes",
         "local",
-        "look_ms",
         "may_own",
         "node",
+        "partial_bytes",
         "peer",
         "pending_bytes",
         "plans",
         "read_ms",
+        "received_bytes",
+        "requests",
         "rests",
-        "room_bytes",
         "shared",
         "slowed_until_ms",
         "stalled",
         "streak",
+        "submitted_bytes",
         "throttle",
-        "tickets",
+        "timer_due_ms",
         "traffic",
+        "transaction_bytes",
         "unread_bytes",
         "user",
         "vhost",
@@ -123,11 +123,17 @@ class ClientSession(ABC):
     )  # fmt: skip
 
     def __init__(
-        self, shared: "Shared", conn: int, *, peer: str, is_loopback: bool, certified_user: str | None = None
+        self,
+        shared: "SessionContext",
+        conn: int,
+        *,
+        peer: str,
+        is_loopback: bool,
+        certified_user: str | None = None,
     ) -> None:
         self.shared = shared
         self.node = shared.node
-        self.tickets = shared.tickets
+        self.requests = shared.requests
         self.conn = conn
         self.core = self._make_core(shared.options, certified_user)
         self.peer = peer
@@ -141,21 +147,21 @@ class ClientSession(ABC):
         self.traffic = shared.ledger.vhost("")
         self.connected_ms = shared.node.now_ms()
         self.ended = False
-        self.look_ms = NEVER_MS
+        self.timer_due_ms = NEVER_MS
         self.may_own = False
         self.throttle: Throttle | None = None
         self.rests = self.slowed_until_ms = 0
         self.streak: Streak | None = None
-        self.handed_bytes = self.pending_bytes = self.kept_bytes = 0
-        self.begun_bytes = self.came_bytes = 0
+        self.submitted_bytes = self.pending_bytes = self.transaction_bytes = 0
+        self.partial_bytes = self.received_bytes = 0
         self.unread_bytes = self.read_ms = 0
         self._asked_bytes = 0  # bytes of answers that were sent while the client was not `writable`
-        self.room_bytes = shared.options.output_bytes_max
+        self.budget_bytes = shared.options.output_bytes_max
         self.writable = True
         self.stalled: dict[int, ClientConsumer] = {}
 
     @property
-    def is_inner(self) -> bool:
+    def is_internal(self) -> bool:
         """The client is this node itself, on behalf of somebody who uses the HTTP API. No socket has the port 0."""
         return self.peer.endswith(":0")
 
@@ -170,7 +176,7 @@ class ClientSession(ABC):
         """Handle bytes from the client. With b"", go on with bytes that came while the core waited for an answer."""
 
     @abstractmethod
-    def look(self, now_ms: int) -> None:
+    def on_timer(self, now_ms: int) -> None:
         """Look at the clock: a heartbeat may be due, or something may have taken too long."""
 
     @abstractmethod
@@ -186,7 +192,7 @@ class ClientSession(ABC):
         """The client counts for the limits of the vhost, or it is one too many: `refusal` is an AmqpError then."""
 
     @abstractmethod
-    def tell_shortage(self, reason: str | None) -> bool:
+    def notify_blocked(self, reason: str | None) -> bool:
         """Tell the client why its socket is not read, or (None) that this is over. False: the client cannot be told."""
 
     @abstractmethod
@@ -220,13 +226,13 @@ class ClientSession(ABC):
         """Count `size_bytes` no longer: the groups have applied them, or they were given up."""
         self.shared.pressure.release(self, size_bytes)
 
-    def keep(self, size_bytes: int) -> bool:
+    def charge_transaction(self, size_bytes: int) -> bool:
         """Count `size_bytes` that a transaction keeps until its commit. False: the transactions keep too much."""
-        return self.shared.pressure.keep(self, size_bytes)
+        return self.shared.pressure.charge_transaction(self, size_bytes)
 
-    def let_go(self, size_bytes: int) -> None:
+    def release_transaction(self, size_bytes: int) -> None:
         """Count `size_bytes` no longer: the transaction has ended."""
-        self.shared.pressure.let_go(self, size_bytes)
+        self.shared.pressure.release_transaction(self, size_bytes)
 
     def touch(self) -> None:
         """Note that there may be output for the client."""
@@ -245,7 +251,7 @@ class ClientSession(ABC):
 
     def set_unread(self, size_bytes: int) -> None:
         """Note that `size_bytes` of the output are sent and not yet read by the client."""
-        self.shared.unread.set(self, size_bytes, self.node.now_ms())
+        self.shared.output_budget.set(self, size_bytes, self.node.now_ms())
         self.writable = size_bytes <= AHEAD_BYTES_MAX
         if self.writable and self._asked_bytes:
             asked_bytes, self._asked_bytes = self._asked_bytes, 0
@@ -256,11 +262,11 @@ class ClientSession(ABC):
         if not self.ended and self.vhost:
             self.shared.ledger.churn.connection_closed += 1
         self.ended = True
-        self.shared.forget_plans(self)
+        self.shared.evict_plans(self)
         self.stalled.clear()
         self.set_unread(0)
-        self.shared.pressure.forget(self)
-        self.shared.throttles.forget(self)
-        self.shared.room.leave(self)
-        self.shared.unread.leave(self)
-        self.shared.catch_up.forget(self)
+        self.shared.pressure.remove(self)
+        self.shared.throttles.remove(self)
+        self.shared.input_budget.remove(self)
+        self.shared.output_budget.remove(self)
+        self.shared.metadata_sync.forget(self)

@@ -11,7 +11,7 @@ whichever node it is. Once the requester has gone, the message goes nowhere.
 from base64 import urlsafe_b64decode, urlsafe_b64encode
 from typing import TYPE_CHECKING, Final
 
-from cluster.types import memory_of
+from cluster.types import transient_group_of
 from node.broker.topology.records import OUTSIDE_METADATA
 
 if TYPE_CHECKING:
@@ -41,7 +41,7 @@ def target(node: "NodePort", routing_key: str) -> tuple[int, int] | None:
         data = urlsafe_b64decode(text + _PADDING)
     except ValueError:
         return None
-    group = memory_of(int.from_bytes(data[:_NODE_BYTES], "big"))
+    group = transient_group_of(int.from_bytes(data[:_NODE_BYTES], "big"))
     uid = int.from_bytes(data[_NODE_BYTES:], "big")
     # A client may make up an address. It must not lead to any other kind of queue, nor to a node that does not exist.
     if len(data) != _NODE_BYTES + UID_BYTES or not uid & OUTSIDE_METADATA or not node.has_group(group):

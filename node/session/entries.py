@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from node.session.client import ClientSession
 
 
-class Entering:
+class PendingAdmission:
     """Waits until the metadata have counted a connection, or refused it."""
 
     __slots__ = ("_vhost", "session")
@@ -40,19 +40,21 @@ class Entering:
 
 def count(session: "ClientSession", vhost: str) -> None:
     """Have a connection counted that wants to enter a vhost; `session.counted` hears the answer."""
-    ticket = session.tickets.issue(Entering(session, vhost), METADATA_GROUP, has_deadline=False)
-    _submit(session, ticket, vhost, is_in=False)
+    request_id = session.requests.issue(PendingAdmission(session, vhost), METADATA_GROUP, has_deadline=False)
+    _submit(session, request_id, vhost, is_in=False)
 
 
 def count_open(sessions: "Iterable[ClientSession]") -> None:
     """A limit has changed: count also those connections that were open before there was one."""
     for session in sessions:
-        topology, owner = session.node.topology, Owner(session.node.node_id, session.id)
-        is_settled = session.ended or session.is_inner or topology.has_entered(owner)
-        if not is_settled and topology.counts_entries(session.user, session.vhost):
+        topology, owner = session.node.metadata, Owner(session.node.node_id, session.id)
+        is_settled = session.ended or session.is_internal or topology.is_connection_counted(owner)
+        if not is_settled and topology.counts_connections(session.user, session.vhost):
             _submit(session, 0, session.vhost, is_in=True)
 
 
-def _submit(session: "ClientSession", ticket: int, vhost: str, *, is_in: bool) -> None:
+def _submit(session: "ClientSession", request_id: int, vhost: str, *, is_in: bool) -> None:
     session.may_own = True  # its end must be told to the metadata
-    session.node.submit(METADATA_GROUP, changes.enter(ticket, session.id, session.user, vhost, is_in=is_in))
+    session.node.submit(
+        METADATA_GROUP, changes.enter(request_id, session.id, session.user, vhost, is_in=is_in)
+    )

@@ -12,9 +12,9 @@ from cluster.types import METADATA_GROUP
 from node.broker.events import ACTOR, EVENT_EXCHANGE, EVENT_VHOST, INTERNAL_USER, Event, event_properties
 from node.broker.queues import commands
 from node.broker.topology.events import events_of
-from node.broker.topology.message import Opened
+from node.broker.topology.message import DecodedMessage
 from node.session.ports import EventsDropped
-from node.session.publishing.plans import Plans
+from node.session.publishing.plans import PlanCache
 from node.session.rules import ensure
 from node.wire.records import pack_record
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from node.broker.topology.news import RowsChanged
-    from node.session.shared import Shared
+    from node.session.shared import SessionContext
     from node.session.tickets import Waiter
 
 IN_FLIGHT_BYTES_MAX = 8 << 20
@@ -99,10 +99,10 @@ class EventPublisher:
         dropped: events that were dropped since the last line of the log.
     """
 
-    def __init__(self, shared: "Shared") -> None:
+    def __init__(self, shared: "SessionContext") -> None:
         self._shared = shared
         self._node = shared.node
-        self._plans = Plans()
+        self._plans = PlanCache()
         self._backlog: deque[_Change] = deque()
         self._backlog_rows = 0
         self._steps_left = STEPS_MAX
@@ -116,8 +116,8 @@ class EventPublisher:
         """Route an event and submit it to its queues. Args: time_ms: when it happened; None: now."""
         node = self._node
         properties = event_properties(event, node.now_ms() if time_ms is None else time_ms)
-        queues = node.topology.route(
-            EVENT_VHOST, EVENT_EXCHANGE, event.routing_key, Opened(properties, node.draw)
+        queues = node.metadata.route(
+            EVENT_VHOST, EVENT_EXCHANGE, event.routing_key, DecodedMessage(properties, node.random_bytes)
         )
         if not queues:
             return
@@ -127,11 +127,11 @@ class EventPublisher:
             return
         for record in queues:
             ensure(self._shared, record)
-        self._plans.known(node.topology.routes_version)
+        self._plans.known(node.metadata.routes_version)
         plan = self._plans.to(queues)
         for group, targets in zip(plan.groups, plan.targets, strict=True):
-            ticket = self._shared.tickets.issue(_InFlight(self, len(packed)), group, has_deadline=False)
-            node.submit(group, commands.enqueue(ticket, targets, 1, (packed,)))
+            request_id = self._shared.requests.issue(_InFlight(self, len(packed)), group, has_deadline=False)
+            node.submit(group, commands.enqueue(request_id, targets, 1, (packed,)))
 
     def on_rows_changed(self, changed: "RowsChanged") -> None:
         """Publish the events of a command, as far as the bounds allow now. Its ticket must still be open."""
@@ -141,8 +141,8 @@ class EventPublisher:
         if self._backlog_rows >= BACKLOG_ROWS_MAX:
             self.dropped += len(changed.rows)
             return
-        events = events_of(changed.rows, node.topology, node.node_name)
-        actor = _actor(self._shared.tickets.waiter(changed.ticket))
+        events = events_of(changed.rows, node.metadata, node.node_name)
+        actor = _actor(self._shared.requests.waiter(changed.request_id))
         self._backlog.append(_Change(events, actor, changed.time_ms, len(changed.rows)))
         self._backlog_rows += len(changed.rows)
         self._drain()
@@ -157,9 +157,9 @@ class EventPublisher:
 
     def _publish_when_current(self, event: Event) -> None:
         """A node without clients may not know of the newest bindings, or of deleted queues."""
-        if self._node.topology.has_event_bindings:
+        if self._node.metadata.has_event_bindings:
             time_ms = self._node.now_ms()
-            self._shared.catch_up.wait(object(), lambda: self.publish(event, time_ms))
+            self._shared.metadata_sync.wait(object(), lambda: self.publish(event, time_ms))
 
     def tick(self) -> None:
         """Go on with the backlog, and report dropped events."""
@@ -174,7 +174,7 @@ class EventPublisher:
     def _drain(self) -> None:
         while self._backlog and not self._is_busy():
             change = self._backlog[0]
-            for event in change.events if self._node.topology.has_event_bindings else ():
+            for event in change.events if self._node.metadata.has_event_bindings else ():
                 self._steps_left -= 1
                 if event is not None:
                     self.publish(

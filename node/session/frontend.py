@@ -9,32 +9,32 @@ turn depends on its runs and effects, and not on the number of connections.
 
 from typing import TYPE_CHECKING
 
-from cluster.types import METADATA_GROUP, memory_of
-from node.broker.effects import AskedBack, Cancelled, Deliver, Probed, Refused, Reply, Rewound
+from cluster.types import METADATA_GROUP, transient_group_of
+from node.broker.effects import Cancelled, Deliver, Overflowed, Probed, Recall, Reply, Rewound
 from node.broker.events import INTERNAL_USER
 from node.broker.queues import commands
 from node.broker.topology.news import LimitsChanged, QueueDeleted, RowsChanged, UserChanged, VhostDeleted
 from node.broker.topology.records import Scope
 from node.errors import ConnectionForced, InternalError
-from node.session.bounds.holdings import Holdings
+from node.session.bounds.holdings import UnlimitedWindows
 from node.session.entries import count_open
 from node.session.events import OnBehalf
 from node.session.grant import Identity
-from node.session.letters import Outlets
+from node.session.letters import DeadLetterForwarders
 from node.session.ports import NO_SOCKET, Close, LocalEnd, NodePort, Output, Write
-from node.session.shared import SessionOptions, Shared
+from node.session.shared import SessionContext, SessionOptions
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Container, Iterable, Mapping
 
     from node.session.client import ClientSession
-    from node.session.opening import CatchUp
+    from node.session.opening import MetadataSync
     from node.session.tickets import Waiter
-    from node.session.traffic import Ledger
+    from node.session.traffic import NodeCounters
 
 CUT_OFF = "the node is cut off from its cluster; connect to another node"
 LOST_PLACE = "the node lost its place in the cluster; connect again"
-_ALL_REFUSED = Refused(((0, 1 << 32),))
+_ALL_REFUSED = Overflowed(((0, 1 << 32),))
 
 
 class Frontend:
@@ -45,15 +45,15 @@ class Frontend:
         node: answers what the sessions ask of the node.
     """
 
-    __slots__ = ("_holdings", "_is_cut_off", "_node", "_sessions", "_shared", "lags", "letters")
+    __slots__ = ("_holdings", "_is_cut_off", "_node", "_sessions", "_shared", "dead_lettering", "lags")
 
     def __init__(self, options: SessionOptions, node: NodePort) -> None:
         self._node = node
-        self._shared = Shared(options, node)
+        self._shared = SessionContext(options, node)
         self.lags = self._shared.lags
-        self.letters = Outlets(self._shared)
+        self.dead_lettering = DeadLetterForwarders(self._shared)
         self._sessions = self._shared.sessions
-        self._holdings = Holdings(self._shared.consumers, self._shared.pressure)
+        self._holdings = UnlimitedWindows(self._shared.consumers, self._shared.pressure)
         self._is_cut_off = False
 
     # The shell's side: sockets and time
@@ -82,12 +82,12 @@ class Frontend:
             self._shared, conn, peer=peer, is_loopback=loopback, certified_user=certified_user
         )
         session.local = local
-        if self._is_cut_off and not session.is_inner:
+        if self._is_cut_off and not session.is_internal:
             # Before the handshake: some clients take an end during the login for a wrong password, and give up.
             self.disconnect(conn)
             self._shared.outputs.append(Close(conn))
         else:
-            session.look(self._node.now_ms())
+            session.on_timer(self._node.now_ms())
 
     def disconnect(self, conn: int) -> None:
         """End the session of a socket that is gone, for whatever reason. The shell also calls this after a Close."""
@@ -129,11 +129,11 @@ class Frontend:
                 self._shared.stalled[conn] = session
 
     @property
-    def catch_up(self) -> "CatchUp":
+    def catch_up(self) -> "MetadataSync":
         """Where clients wait until the metadata is current; others can do so, too."""
-        return self._shared.catch_up
+        return self._shared.metadata_sync
 
-    def ask(
+    def submit_request(
         self,
         waiter: "Waiter",
         group: int,
@@ -146,25 +146,25 @@ class Frontend:
             command: makes it, from the ticket of its reply.
             user: who wants it. Events name this user.
         """
-        ticket = self._shared.tickets.issue(OnBehalf(waiter, user), group, has_deadline=True)
-        self._node.submit(group, command(ticket))
+        request_id = self._shared.requests.issue(OnBehalf(waiter, user), group, has_deadline=True)
+        self._node.submit(group, command(request_id))
 
-    def ask_queue(self, waiter: "Waiter", group: int, uid: int) -> None:
-        """Ask a group for one of its queues; see `NodePort.ask_queue`. No client has asked for it."""
-        self._node.ask_queue(group, uid, self._shared.tickets.issue(waiter, group, has_deadline=True))
+    def query_queue(self, waiter: "Waiter", group: int, uid: int) -> None:
+        """Ask a group for one of its queues; see `NodePort.query_queue`. No client has asked for it."""
+        self._node.query_queue(group, uid, self._shared.requests.issue(waiter, group, has_deadline=True))
 
     def tick(self) -> None:
         """Do what is due. Call this a few times a second."""
-        self._shared.tickets.expire()
+        self._shared.requests.expire()
         self._holdings.tick()
         self._shared.consumers.tick()
         self._shared.locator.tick()
         getting, self._shared.getting = self._shared.getting, []
-        for ticket in getting:
-            self._shared.tickets.answer(ticket, None)
+        for request_id in getting:
+            self._shared.requests.answer(request_id, None)
         self._shared.timers.tick()
         self._shared.events.tick()
-        self._shared.ledger.tick(self._node.now_ms(), self._node.topology)
+        self._shared.ledger.tick(self._node.now_ms(), self._node.metadata)
 
     def login_result(self, conn: int, answer: Identity | str) -> None:
         """Answer a CheckLogin. Args: answer: who the client is, or why it is refused, in the words of the log."""
@@ -209,7 +209,7 @@ class Frontend:
         return list(self._sessions.values())
 
     @property
-    def ledger(self) -> "Ledger":
+    def ledger(self) -> "NodeCounters":
         """The counters of this node, with all that was published so far."""
         self._shared.ledger.collect()
         return self._shared.ledger
@@ -233,7 +233,7 @@ class Frontend:
         """Whether deliveries are left over for the next turn. Then call `take_output` again soon."""
         return bool(self._shared.stalled)
 
-    def has_news(self) -> bool:
+    def has_pending_work(self) -> bool:
         """Whether `take_output` would do anything."""
         shared = self._shared
         return bool(shared.dirty or shared.outputs or shared.stalled)
@@ -259,19 +259,19 @@ class Frontend:
         return self._shared.pressure.pending_bytes
 
     @property
-    def begun_bytes(self) -> int:
+    def partial_bytes(self) -> int:
         """Bytes of messages that clients have begun to send and not finished."""
-        return self._shared.room.taken_bytes
+        return self._shared.input_budget.taken_bytes
 
     @property
     def waiting_count(self) -> int:
         """Number of connections that are not read until others have finished their messages."""
-        return len(self._shared.room.waiting)
+        return len(self._shared.input_budget.waiting)
 
     @property
-    def room_bytes_max(self) -> int:
+    def budget_bytes_max(self) -> int:
         """The share of the node's memory that is for what clients have begun to send."""
-        return self._shared.options.room_bytes_max
+        return self._shared.options.budget_bytes_max
 
     @property
     def is_low_on_memory(self) -> bool:
@@ -281,35 +281,35 @@ class Frontend:
     @property
     def unread_bytes(self) -> int:
         """Bytes that were sent to clients and that they have not read yet."""
-        return self._shared.unread.size_bytes
+        return self._shared.output_budget.size_bytes
 
     @property
-    def open_tickets(self) -> int:
+    def open_requests(self) -> int:
         """Number of questions to groups that are not answered yet."""
-        return len(self._shared.tickets)
+        return len(self._shared.requests)
 
     # The node's side: what the groups have applied
 
     def on_effects(self, group: int, effects: "Iterable[object]") -> None:
         """Tell clients the effects of `group`, in order."""
-        answer = self._shared.tickets.answer
+        answer = self._shared.requests.answer
         consumers = self._shared.consumers.by_id
         for effect in effects:
             kind = type(effect)
             if kind is Reply:
-                answer(effect.ticket, effect.value)  # type: ignore[attr-defined]  # narrowed by `kind`
+                answer(effect.request_id, effect.value)  # type: ignore[attr-defined]  # narrowed by `kind`
             elif kind is Deliver:
                 consumer = consumers.get(effect.consumer)  # type: ignore[attr-defined]
                 if consumer is not None:
                     consumer.deliver(effect.slices, is_late=effect.is_late)  # type: ignore[attr-defined]
-            elif kind is AskedBack:
-                self._shared.consumers.wanted(group, effect)  # type: ignore[arg-type]
+            elif kind is Recall:
+                self._shared.consumers.recall(group, effect)  # type: ignore[arg-type]
             elif kind is Rewound:
                 consumer = consumers.get(effect.consumer)  # type: ignore[attr-defined]
                 if consumer is not None:
                     consumer.rewound()
             elif kind is Probed:
-                answer_to = memory_of(effect.origin)  # type: ignore[attr-defined]
+                answer_to = transient_group_of(effect.origin)  # type: ignore[attr-defined]
                 self._node.submit(answer_to, commands.answer(effect.question, effect.is_here))  # type: ignore[attr-defined]
             elif kind is Cancelled:
                 consumer = consumers.get(effect.consumer)  # type: ignore[attr-defined]
@@ -318,18 +318,18 @@ class Frontend:
             elif group == METADATA_GROUP:
                 self._on_topology(effect)
 
-    def on_barrier(self, ticket: int) -> None:
+    def on_barrier(self, request_id: int) -> None:
         """Go on with what waited for `NodePort.barrier`: the metadata is current."""
-        if not self._shared.catch_up.passed(ticket):
-            self._shared.tickets.answer(ticket, None)
+        if not self._shared.metadata_sync.passed(request_id):
+            self._shared.requests.answer(request_id, None)
 
     def on_group_reset(self, group: int) -> None:
         """Close the connections that have something in `group`: this node's epoch there has ended, and its sessions."""
         if group == METADATA_GROUP:
-            self._shared.catch_up.begin_anew()
-        self._shared.forget_creations()
+            self._shared.metadata_sync.restart()
+        self._shared.evict_creations()
         found: dict[int, ClientSession] = {}
-        for waiter in self._shared.tickets.take_group(group):
+        for waiter in self._shared.requests.take_group(group):
             waiter.abandoned()
             if waiter.session is not None:
                 found[waiter.session.id] = waiter.session
@@ -340,12 +340,12 @@ class Frontend:
 
     def on_group_lost(self, group: int) -> None:
         """Drop all questions to a memory group: its node has ended, and its queues are gone."""
-        for waiter in self._shared.tickets.take_group(group):
+        for waiter in self._shared.requests.take_group(group):
             waiter.answered(0)
 
     def on_group_unreachable(self, group: int) -> None:
         """Give up all commands for a memory group that may still have its queues: no message counts as stored."""
-        for waiter in self._shared.tickets.take_group(group):
+        for waiter in self._shared.requests.take_group(group):
             waiter.answered(_ALL_REFUSED)
 
     # Output
@@ -362,13 +362,13 @@ class Frontend:
         dirty = shared.dirty
         if not dirty:
             return outputs
-        room_bytes = shared.options.output_bytes_max
-        shared.unread.sent()
+        budget_bytes = shared.options.output_bytes_max
+        shared.output_budget.sent()
         shared.dirty = {}
         for conn, session in dirty.items():
             core = session.core
             chunks = core.data_to_send()
-            session.room_bytes = room_bytes
+            session.budget_bytes = budget_bytes
             if conn not in self._sessions:
                 continue
             if chunks:

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple
 from urllib.parse import quote, unquote_plus
 
-from node.broker.topology.permissions import refusal, topic_refusal, vhost_refusal
+from node.broker.topology.permissions import resource_access_error, topic_access_error, vhost_access_error
 from node.errors import AccessRefused, NotAllowed
 
 ACTIONS: Final = ("configure", "write", "read")
@@ -31,7 +31,7 @@ def is_token(password: str) -> bool:
     return _TOKEN.fullmatch(password) is not None
 
 
-class Allowed(NamedTuple):
+class TokenScope(NamedTuple):
     """One scope. Args: routing_key: None: no routing key of a topic exchange."""
 
     action: str
@@ -52,7 +52,7 @@ class Grant:
         subject: the claim `sub`. It tells people apart even where they have the same user name.
     """
 
-    allowed: tuple[Allowed, ...]
+    allowed: tuple[TokenScope, ...]
     tags: tuple[str, ...]
     ends_s: int
     templates: tuple[str, ...] = ()
@@ -72,7 +72,7 @@ class Grant:
         expiry = self._expiry(now_ms)
         if self.may_enter(vhost) and not expiry:
             return None
-        return NotAllowed(vhost_refusal(vhost, user).text + expiry)
+        return NotAllowed(vhost_access_error(vhost, user).text + expiry)
 
     def check_access(
         self, user: str, vhost: str, action: str, kind: str, name: str, *, now_ms: int
@@ -81,7 +81,7 @@ class Grant:
         expiry = self._expiry(now_ms)
         if self._find(action, vhost, name or "amq.default") and not expiry:
             return None
-        return AccessRefused(refusal(kind, name, vhost, user).text + expiry)
+        return AccessRefused(resource_access_error(kind, name, vhost, user).text + expiry)
 
     def check_topic(
         self, user: str, vhost: str, action: str, exchange: str, routing_keys: Iterable[str], *, now_ms: int
@@ -93,17 +93,17 @@ class Grant:
         ]
         for key in routing_keys:
             if expiry or not any(matches(pattern, key) for pattern in patterns):
-                return AccessRefused(topic_refusal(key, exchange, vhost, user).text + expiry)
+                return AccessRefused(topic_access_error(key, exchange, vhost, user).text + expiry)
         return None
 
-    def _find(self, action: str, vhost: str, name: str) -> list[Allowed]:
+    def _find(self, action: str, vhost: str, name: str) -> list[TokenScope]:
         return [
             each
             for each in self._allowed_in(vhost)
             if each.action == action and matches(each.vhost, vhost) and matches(each.name, name)
         ]
 
-    def _allowed_in(self, vhost: str) -> tuple[Allowed, ...]:
+    def _allowed_in(self, vhost: str) -> tuple[TokenScope, ...]:
         if not self.templates:
             return self.allowed
         text = quote(vhost, safe="", errors="surrogatepass")
@@ -161,10 +161,10 @@ def _expand(variable: re.Match[str], claims: Mapping[str, object]) -> str:
     return variable[0].replace("{", "%7B").replace("}", "%7D")
 
 
-def _read_permission(scope: str) -> Allowed:
+def _read_permission(scope: str) -> TokenScope:
     action, _, rest = scope.partition(":")
     vhost, name, *routing_key = [read_wildcard(part) for part in rest.split("/")]
-    return Allowed(action, vhost, name, routing_key[0] if routing_key else None)
+    return TokenScope(action, vhost, name, routing_key[0] if routing_key else None)
 
 
 def read_wildcard(pattern: str) -> Wildcard:

@@ -4,24 +4,24 @@ Messages that somebody moves to another queue go the same way. They are never dr
 
 The node that leads the group of the old queue does this. It reads the letters from the queue machine, routes them by
 its own topology, and submits them with their numbers to the groups of their new queues. When all of these have the
-letters, it tells the old queue (`letters_done`). After a change of leader, or when a stream begins anew, it sends all
-letters again that the old queue still has. The new queues know the numbers, so each letter counts once.
+letters, it tells the old queue (`dead_letters_done`). After a change of leader, or when a stream begins anew, it
+sends all letters again that the old queue still has. The new queues know the numbers, so each letter counts once.
 """
 
 from collections import deque
 from typing import TYPE_CHECKING, NamedTuple
 
-from cluster.ports import Awaited, LostEntry
+from cluster.ports import LostEntry, RepairPending
 from cluster.types import METADATA_GROUP
-from node.broker.effects import Refused
+from node.broker.effects import Overflowed
 from node.broker.events import is_event_exchange
 from node.broker.queues import commands, commands_read
 from node.broker.queues.commands import MessageOptions
-from node.broker.queues.death import buried, is_cycle, moved, routing_keys_of
-from node.broker.queues.queue import Reason
-from node.broker.topology.message import Opened
+from node.broker.queues.death import is_cycle, moved, routing_keys_of, with_death_headers
+from node.broker.queues.queue import DeathReason
+from node.broker.topology.message import DecodedMessage
 from node.limits import NAME_BYTES_MAX
-from node.session.publishing.plans import Plan, Plans
+from node.session.publishing.plans import PlanCache, RoutePlan
 from node.session.rules import ensure, options_for
 from node.wire import codec
 from node.wire.records import Record, joined_record, pack_record, parts_of, read_record
@@ -29,11 +29,11 @@ from node.wire.records import Record, joined_record, pack_record, parts_of, read
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from node.broker.queues.queue import Letter
+    from node.broker.queues.queue import DeadLetter
     from node.broker.topology.records import QueueRecord
-    from node.session.shared import Shared
+    from node.session.shared import SessionContext
 
-    Letters = Iterable[tuple[int, Letter]]
+    Letters = Iterable[tuple[int, DeadLetter]]
     """The letters of one queue, each with the number of its first message."""
 
 OPEN_MAX = 512
@@ -62,11 +62,11 @@ class Arrival(NamedTuple):
     """How messages came into the queue that gives them up.
 
     Args:
-        is_letter: as dead letters of another queue.
+        is_dead_letter: as dead letters of another queue.
         bcc: with these BCC keys; see `MessageOptions`.
     """
 
-    is_letter: bool
+    is_dead_letter: bool
     bcc: bytes
 
 
@@ -83,7 +83,7 @@ class Prepared(NamedTuple):
         is_lasting: False: chance decides the way, so the next letter may go to other queues.
     """
 
-    plan: Plan
+    plan: RoutePlan
     priority: int
     ttl_ms: int
     bcc: bytes
@@ -92,16 +92,16 @@ class Prepared(NamedTuple):
     is_lasting: bool
 
 
-class Parcel:
+class DeadLetterBatch:
     """Consecutive letters that go the same way. The parcel waits for the answers of the groups that take them."""
 
     session = None
 
     def __init__(
         self,
-        outlet: "Outlet",
+        outlet: "DeadLetterForwarder",
         first: int,
-        plan: Plan,
+        plan: RoutePlan,
         asks: tuple[int, int, bytes] = (0, -1, b""),
         *,
         is_moved: bool = False,
@@ -128,7 +128,7 @@ class Parcel:
         """Count the answer of a group: it has taken the letters, or one of its queues is full."""
         self.awaited -= 1
         # A queue that has just been deleted takes nothing. What somebody moves there must not get lost.
-        self.is_refused = self.is_refused or isinstance(value, Refused) or (self.is_moved and bool(value))
+        self.is_refused = self.is_refused or isinstance(value, Overflowed) or (self.is_moved and bool(value))
         if not self.awaited and not self.is_void:
             self.outlet.settle()
 
@@ -139,15 +139,15 @@ class Parcel:
     def abandoned(self) -> None:
         """Send all letters again, because the stream to a group has begun anew."""
         if not self.is_void:
-            self.outlet.begin_anew()
+            self.outlet.restart()
 
 
-class Doubt:
+class MetadataWait:
     """Waits until the topology of this node is as new as some letters. Until then, a queue for them may be unknown."""
 
     session = None
 
-    def __init__(self, outlet: "Outlet", last: int) -> None:
+    def __init__(self, outlet: "DeadLetterForwarder", last: int) -> None:
         self._outlet = outlet
         self._last = last
 
@@ -164,24 +164,24 @@ class Doubt:
         self._outlet.is_current(0)
 
 
-class Outlet:
+class DeadLetterForwarder:
     """Sends the letters of one queue. This node leads the group of the queue."""
 
-    def __init__(self, shared: "Shared", group: int, uid: int) -> None:
+    def __init__(self, shared: "SessionContext", group: int, uid: int) -> None:
         self._shared = shared
         self._group = group
         self._uid = uid
         self._sent = 0  # number of the newest letter that was sent
-        self._open: deque[Parcel] = deque()
+        self._open: deque[DeadLetterBatch] = deque()
         self._open_bytes = 0
         self._current = 0  # the topology of this node is as new as the letters up to this number
-        self._is_asking = False  # True: a `Doubt` waits
+        self._is_asking = False  # True: a `MetadataWait` waits
         self._retry_ms = 0
-        self._plans = Plans()
+        self._plans = PlanCache()
         self._version = -1
-        self._kept: dict[tuple[bytes, bytes, Reason, int, Arrival, int], Prepared] = {}
+        self._kept: dict[tuple[bytes, bytes, DeathReason, int, Arrival, int], Prepared] = {}
 
-    def begin_anew(self) -> None:
+    def restart(self) -> None:
         """Forget the letters that are under way. They are sent again, and count once."""
         for parcel in self._open:
             parcel.is_void = True
@@ -193,7 +193,7 @@ class Outlet:
         node = self._shared.node
         if node.now_ms() < self._retry_ms:
             return
-        record = node.topology.queue_by_uid(self._uid)
+        record = node.metadata.queue_by_uid(self._uid)
         low = 0
         for first, letter in letters:
             low = low or first
@@ -207,24 +207,24 @@ class Outlet:
             if not self._send(record, letter, max(first, self._sent + 1), first, low):
                 return
 
-    def _send(self, record: "QueueRecord", letter: "Letter", number: int, first: int, low: int) -> bool:
+    def _send(self, record: "QueueRecord", letter: "DeadLetter", number: int, first: int, low: int) -> bool:
         """Send the messages of a run, from letter `number` on. Returns whether more letters can be sent now."""
         index, command_offset, first_record, count = letter.run[:4]
         try:
             data = self._shared.node.entry_data(self._group, index)
-        except Awaited:
+        except RepairPending:
             return False  # the next tick tries again
         except LostEntry:
-            lost = Parcel(self, number, Plan(()))
+            lost = DeadLetterBatch(self, number, RoutePlan(()))
             lost.last = first + count - 1
             self._submit(lost, low)
             return True
         start, _ = commands_read.enqueue_layout(data, command_offset)
         arrival = Arrival(
-            commands_read.is_letter(data, command_offset), commands_read.bcc_of(data, command_offset)
+            commands_read.is_dead_letter(data, command_offset), commands_read.bcc_of(data, command_offset)
         )
         offset = codec.skip(data, start, first_record + number - first)
-        parcel: Parcel | None = None
+        parcel: DeadLetterBatch | None = None
         more = True
         while more and number < first + count:
             if number - low >= OPEN_MAX or self._is_full(parcel):
@@ -239,26 +239,28 @@ class Outlet:
                 plan = self._plans.to([record])  # its target is gone, so it goes back to its queue
             if parcel is None or parcel.plan is not plan or parcel.asks != asks:
                 self._submit(parcel, low)
-                parcel = Parcel(self, number, plan, asks, is_moved=letter.target > 0)
+                parcel = DeadLetterBatch(self, number, plan, asks, is_moved=letter.target > 0)
             parcel.add(packed, len(prepared.properties) + len(prepared.bcc))
             number += 1
         self._submit(parcel, low)
         return more
 
-    def _is_full(self, parcel: Parcel | None) -> bool:
+    def _is_full(self, parcel: DeadLetterBatch | None) -> bool:
         return self._open_bytes + (parcel.size_bytes if parcel is not None else 0) >= OPEN_BYTES_MAX
 
-    def _may_drop(self, record: "QueueRecord", letter: "Letter", number: int, last: int) -> bool:
+    def _may_drop(self, record: "QueueRecord", letter: "DeadLetter", number: int, last: int) -> bool:
         """Whether to give up the way of letter `number` now, because no queue takes it. If not, it is tried later."""
         node = self._shared.node
-        if record.settings.keeps_letters and not letter.target:
+        if record.settings.keeps_dead_letters and not letter.target:
             self._retry_ms = node.now_ms() + RETRY_MS
             return False
         if number > self._current and not self._is_asking:
             # Somebody may have made a binding on another node, and this node has not heard of it yet.
             self._is_asking = True
-            ticket = self._shared.tickets.issue(Doubt(self, last), METADATA_GROUP, has_deadline=False)
-            node.barrier(ticket)
+            request_id = self._shared.requests.issue(
+                MetadataWait(self, last), METADATA_GROUP, has_deadline=False
+            )
+            node.barrier(request_id)
         return number <= self._current
 
     def is_current(self, last: int) -> None:
@@ -267,10 +269,10 @@ class Outlet:
         self._current = max(self._current, last)
 
     def _prepared(
-        self, record: "QueueRecord", letter: "Letter", data: bytes, offset: int, arrival: Arrival
+        self, record: "QueueRecord", letter: "DeadLetter", data: bytes, offset: int, arrival: Arrival
     ) -> tuple[Prepared, bytes, int]:
         """Return what becomes of the message at `offset`, its new packed form, and the offset after the message."""
-        version = self._shared.node.topology.routes_version
+        version = self._shared.node.metadata.routes_version
         if version != self._version or len(self._kept) >= KEPT_MAX:
             self._kept.clear()
             self._plans.known(version)
@@ -287,7 +289,7 @@ class Outlet:
         return prepared, joined_record(prepared.head, prepared.properties, body), end
 
     def _prepare(
-        self, record: "QueueRecord", letter: "Letter", message: Record, arrival: Arrival
+        self, record: "QueueRecord", letter: "DeadLetter", message: Record, arrival: Arrival
     ) -> Prepared:
         """Work out the next queues of a dead message, and its new properties."""
         node = self._shared.node
@@ -297,22 +299,22 @@ class Outlet:
         came_by = routing_keys_of(message.routing_key, before)
         bcc = arrival.bcc if own_key is None else b""
         keys = [own_key] if own_key is not None else came_by + commands_read.unpack_keys(bcc)
-        properties = buried(
+        properties = with_death_headers(
             before,
             letter,
             queue=record.name,
             exchange=message.exchange,
             routing_keys=came_by,
-            is_letter=arrival.is_letter,
+            is_dead_letter=arrival.is_dead_letter,
             has_key=own_key is not None,
         )
-        view = Opened(properties, node.draw)
+        view = DecodedMessage(properties, node.random_bytes)
         if is_event_exchange(record.vhost, exchange):
             reached = None
         elif len(keys) == 1:
-            reached = node.topology.route(record.vhost, exchange, keys[0], view)
+            reached = node.metadata.route(record.vhost, exchange, keys[0], view)
         else:  # one walk for all keys, as for a publish: CC may have thousands
-            reached = node.topology.route_all(record.vhost, exchange, list(dict.fromkeys(keys)), view)
+            reached = node.metadata.route_all(record.vhost, exchange, list(dict.fromkeys(keys)), view)
         found = [target for target in reached or () if not is_cycle(target.name, properties)]
         for target in found:
             ensure(self._shared, target)
@@ -322,17 +324,17 @@ class Outlet:
         return Prepared(plan, properties.priority or 0, -1, bcc, head, encoded, is_lasting=not view.is_drawn)
 
     def _prepare_moved(
-        self, record: "QueueRecord", letter: "Letter", message: Record, arrival: Arrival
+        self, record: "QueueRecord", letter: "DeadLetter", message: Record, arrival: Arrival
     ) -> Prepared:
         """Work out how a message looks in the queue to which somebody sends it."""
         properties, (exchange, key) = moved(
             message.properties,
             queue=record.name,
-            is_letter=arrival.is_letter,
+            is_dead_letter=arrival.is_dead_letter,
             way=(message.exchange, message.routing_key),
-            is_redriven=letter.reason == Reason.REDRIVEN,
+            is_redriven=letter.reason == DeathReason.REDRIVEN,
         )
-        target = self._shared.node.topology.queue_by_uid(letter.target)
+        target = self._shared.node.metadata.queue_by_uid(letter.target)
         if target is not None:
             ensure(self._shared, target)
         head, encoded, _, _ = parts_of(pack_record(exchange, key, properties, b""), 0)
@@ -342,7 +344,7 @@ class Outlet:
             plan, properties.priority or 0, ttl_ms, arrival.bcc, head, encoded, is_lasting=target is not None
         )
 
-    def _submit(self, parcel: Parcel | None, low: int) -> None:
+    def _submit(self, parcel: DeadLetterBatch | None, low: int) -> None:
         if parcel is None:
             return
         self._open.append(parcel)
@@ -357,8 +359,8 @@ class Outlet:
         options = options_for(self._shared.node, plan.groups, options)
         count = len(parcel.packed)
         for group, targets in zip(plan.groups, plan.targets, strict=True):
-            ticket = self._shared.tickets.issue(parcel, group, has_deadline=False)
-            command = commands.enqueue_with(ticket, targets, count, parcel.packed, options)
+            request_id = self._shared.requests.issue(parcel, group, has_deadline=False)
+            command = commands.enqueue_with(request_id, targets, count, parcel.packed, options)
             self._shared.node.submit(group, command)
         parcel.packed = []
         if not plan.groups:
@@ -370,33 +372,33 @@ class Outlet:
         while self._open and not self._open[0].awaited:
             parcel = self._open[0]
             if parcel.is_refused and (parcel.is_moved or self._keeps_letters()):
-                self.begin_anew()
+                self.restart()
                 self._retry_ms = self._shared.node.now_ms() + RETRY_MS
                 break
             last = parcel.last
             self._open_bytes -= parcel.size_bytes
             self._open.popleft()
         if last:
-            self._shared.node.submit(self._group, commands.letters_done(self._uid, last))
+            self._shared.node.submit(self._group, commands.dead_letters_done(self._uid, last))
 
     def _keeps_letters(self) -> bool:
-        record = self._shared.node.topology.queue_by_uid(self._uid)
-        return record is not None and record.settings.keeps_letters
+        record = self._shared.node.metadata.queue_by_uid(self._uid)
+        return record is not None and record.settings.keeps_dead_letters
 
 
-class Outlets:
+class DeadLetterForwarders:
     """The outlets of this node: one for each queue that has dead letters, if this node leads its group."""
 
-    def __init__(self, shared: "Shared") -> None:
+    def __init__(self, shared: "SessionContext") -> None:
         self._shared = shared
-        self._by_group: dict[int, dict[int, Outlet]] = {}
+        self._by_group: dict[int, dict[int, DeadLetterForwarder]] = {}
 
     def forward(self, group: int, letters: "Mapping[int, Letters]") -> None:
         """Send the letters of a group. `letters` has them all, by the uid of their queue."""
         known = self._by_group.get(group, {})
-        kept = {uid: known.get(uid) or Outlet(self._shared, group, uid) for uid in letters}
+        kept = {uid: known.get(uid) or DeadLetterForwarder(self._shared, group, uid) for uid in letters}
         self._by_group[group] = kept
-        if not self._shared.catch_up.need():
+        if not self._shared.metadata_sync.need():
             return  # the next tick tries again
         for uid, outlet in kept.items():
             outlet.forward(letters[uid])
@@ -404,7 +406,7 @@ class Outlets:
     def leave(self, group: int) -> None:
         """Forget the outlets of a group: another node leads it now, or none of its queues has letters."""
         for outlet in self._by_group.pop(group, {}).values():
-            outlet.begin_anew()
+            outlet.restart()
 
     @property
     def groups(self) -> list[int]:

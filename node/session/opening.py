@@ -25,11 +25,11 @@ LINGER_MS = 10_000
 """After the last client has left, the node hears of each change at once for so long: the next client may come soon."""
 
 
-class CatchUp:
+class MetadataSync:
     """Knows whether the metadata of this node is current and stays so. Clients wait here until it is."""
 
     __slots__ = (
-        "_is_current", "_needed_ms", "_node", "_sessions", "_ticket", "_timers", "_waiting", "look_ms",
+        "_is_current", "_needed_ms", "_node", "_sessions", "_ticket", "_timers", "_waiting", "timer_due_ms",
     )  # fmt: skip
 
     def __init__(self, node: "NodePort", timers: "Timers", sessions: "Mapping[int, ClientSession]") -> None:
@@ -37,7 +37,7 @@ class CatchUp:
         self._node = node
         self._timers = timers
         self._sessions = sessions  # of all connected clients
-        self.look_ms = NEVER_MS
+        self.timer_due_ms = NEVER_MS
         self._needed_ms = 0
         self._ticket = 0  # of the barrier under way
         self._waiting: dict[Hashable, Callable[[], None]] = {}
@@ -56,7 +56,7 @@ class CatchUp:
             self._ask()
         return self._is_current
 
-    def look(self, now_ms: int) -> None:
+    def on_timer(self, now_ms: int) -> None:
         """Let the metadata grow old if nobody has needed it for `LINGER_MS`. Clients need it all the time."""
         if self._sessions:
             self._needed_ms = now_ms
@@ -64,16 +64,16 @@ class CatchUp:
             self._timers.at(self._needed_ms + LINGER_MS, self)
         elif self._is_current:
             self._is_current = False
-            self._node.heed_metadata(is_needed=False)
+            self._node.subscribe_metadata(is_needed=False)
 
     def forget(self, who: "Hashable") -> None:
         """Forget a client whose connection has ended, or whoever else waits no longer."""
         self._waiting.pop(who, None)
         self._needed_ms = self._node.now_ms()
 
-    def passed(self, ticket: int) -> bool:
+    def passed(self, request_id: int) -> bool:
         """Go on with all that has waited, if it was this barrier that has passed. Returns whether it was."""
-        if ticket != self._ticket:
+        if request_id != self._ticket:
             return False
         self._ticket, self._is_current = 0, True
         self._timers.after(LINGER_MS, self)
@@ -82,7 +82,7 @@ class CatchUp:
             action()
         return True
 
-    def begin_anew(self) -> None:
+    def restart(self) -> None:
         """Ask for a new barrier: the node was cut off for long, so an old one will never pass."""
         self._ticket, self._is_current = 0, False
         if self._waiting:
@@ -90,6 +90,6 @@ class CatchUp:
 
     def _ask(self) -> None:
         if not self._ticket:
-            self._node.heed_metadata(is_needed=True)
+            self._node.subscribe_metadata(is_needed=True)
             self._ticket = self._node.next_id()
             self._node.barrier(self._ticket)

@@ -5,7 +5,7 @@ one node does so. No call waits, and no call calls the frontend back. The answer
 `Frontend.on_effects`, `on_barrier`, `on_group_reset` and `on_group_lost`.
 
 Every node has a replica of the metadata, and sessions read it. A node may have no replica of a group with queues. So
-sessions ask such a group for its queues (`ask_queue`), and wait for the data of its entries (`entry_data`).
+sessions ask such a group for its queues (`query_queue`), and wait for the data of its entries (`entry_data`).
 """
 
 from typing import TYPE_CHECKING, NamedTuple, Protocol
@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 from node.addresses import Address
 
 if TYPE_CHECKING:
-    from node.broker.topology.machine import TopologyMachine
+    from node.broker.topology.machine import MetadataMachine
     from node.errors import InternalError
 
 
@@ -29,17 +29,17 @@ class NodePort(Protocol):
         """The name of this node, for texts."""
 
     @property
-    def topology(self) -> "TopologyMachine":
+    def metadata(self) -> "MetadataMachine":
         """The local replica of group 0, for reading only. Ask for it each time, because it may be replaced."""
 
-    def submit(self, group: int, parts: tuple[bytes, ...], *, is_patient: bool = False) -> None:
+    def submit(self, group: int, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:
         """Submit commands to `group`. They are applied exactly once, in the order of the calls.
 
         Args:
             group: 0, a shard, or the memory group of any node.
             parts: one or several whole commands, in pieces. They become part of one log entry, so either all of them
                 take effect or none. Do not change the pieces afterwards.
-            is_patient: nobody waits for the command. It may leave with a later one, or after the next tick.
+            is_deferred: nobody waits for the command. It may leave with a later one, or after the next tick.
         """
 
     def has_group(self, group: int) -> bool:
@@ -62,15 +62,15 @@ class NodePort(Protocol):
         Returns 0 for a memory group, and before the first measurement.
         """
 
-    def ask_queue(self, group: int, uid: int, ticket: int) -> None:
+    def query_queue(self, group: int, uid: int, request_id: int) -> None:
         """Ask a group for one of its queues: `Frontend.on_effects` brings the `Reply` with this ticket.
 
-        Its value is a `QueueState`, or `Refusal.NO_QUEUE`. The answer takes into account all that was committed in the
-        group before this call, and all that this node submitted to the group before. Without a majority, there is no
-        answer.
+        Its value is a `QueueState`, or `Rejection.NO_QUEUE`. The answer takes into account all that was committed in
+        the group before this call, and all that this node submitted to the group before. Without a majority, there is
+        no answer.
         """
 
-    def has_heard(self, group: int, uid: int) -> bool:
+    def knows_queue(self, group: int, uid: int) -> bool:
         """Whether this node is sure that the group knows the queue. If not, tell the group before you use the queue.
 
         Only the number of commands depends on this. A node without a replica of a shard is never sure.
@@ -83,14 +83,14 @@ class NodePort(Protocol):
         No rule of the queue concerns new messages. Its only consumer uses no acks. No command waits for its group.
         """
 
-    def barrier(self, ticket: int) -> None:
+    def barrier(self, request_id: int) -> None:
         """Ask for `Frontend.on_barrier(ticket)` once the metadata is current here.
 
         Current means: this node has applied all that was committed in group 0 before this call, and all that it
         submitted to group 0 before. Without a majority, there is no answer.
         """
 
-    def heed_metadata(self, *, is_needed: bool) -> None:
+    def subscribe_metadata(self, *, is_needed: bool) -> None:
         """Say whether this node needs to hear of each change of the metadata at once, because it routes messages.
 
         If not, it hears of changes with the next heartbeat. After a change to True, older changes may still be unknown
@@ -115,7 +115,7 @@ class NodePort(Protocol):
     def next_id(self) -> int:
         """Return the next number for a ticket, a session or a consumer. Numbers are unique while the process runs."""
 
-    def draw(self, size_bytes: int) -> bytes:
+    def random_bytes(self, size_bytes: int) -> bytes:
         """Return unpredictable bytes, for names that the server makes."""
 
 
@@ -148,7 +148,7 @@ class Close(NamedTuple):
     client_first: bool = False
 
 
-class Cut(NamedTuple):
+class Abort(NamedTuple):
     """Close the socket of `conn` at once, even if there is output left."""
 
     conn: int
@@ -189,7 +189,7 @@ class Fault(NamedTuple):
 
 
 WRONG = "the user or the password is wrong"
-FROM_AFAR = "it may log in from the node's own machine only"
+NOT_LOOPBACK = "it may log in from the node's own machine only"
 """Why a login is refused, in the words of the log."""
 
 
@@ -212,5 +212,5 @@ class EventsDropped(NamedTuple):
 
 
 Output = (
-    Write | Close | Cut | PauseReading | ResumeReading | CheckLogin | Fault | LoginRefused | EventsDropped
+    Write | Close | Abort | PauseReading | ResumeReading | CheckLogin | Fault | LoginRefused | EventsDropped
 )

@@ -21,7 +21,7 @@ Script = Generator[None, Any, None]
 Kept = TypeVar("Kept")
 
 
-class InOrder(ABC, Generic[Kept]):
+class Sequencer(ABC, Generic[Kept]):
     """Carries out events one after the other. It gets the answers for the running script (see `tickets.Waiter`).
 
     Args:
@@ -62,13 +62,13 @@ class InOrder(ABC, Generic[Kept]):
         self._script = script
         self._step(None)
 
-    def ask(self, group: int, *, has_deadline: bool = True) -> int:
+    def request(self, group: int, *, has_deadline: bool = True) -> int:
         """Make a ticket for a question to `group`. The running script must submit the question next.
 
         The group first hears all acks that wait here, because the answer may depend on them.
         """
-        self.session.shared.consumers.tell(group)
-        self._ticket = self.session.tickets.issue(self, group, has_deadline=has_deadline)
+        self.session.shared.consumers.submit_settlements(group)
+        self._ticket = self.session.requests.issue(self, group, has_deadline=has_deadline)
         return self._ticket
 
     def answered(self, value: object) -> None:
@@ -97,5 +97,5 @@ class InOrder(ABC, Generic[Kept]):
             self.fail(error)
 
     def _forget_script(self) -> None:
-        self.session.tickets.drop(self._ticket)
+        self.session.requests.drop(self._ticket)
         self._script = None

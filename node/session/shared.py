@@ -4,22 +4,22 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
 
-from cluster.types import memory_of
-from node.limits import HANDED_IN_BYTES_MAX
-from node.session.bounds.pressure import Pressure
-from node.session.bounds.room import Room
+from cluster.types import transient_group_of
+from node.limits import SUBMITTED_BYTES_MAX
+from node.session.bounds.pressure import BackPressure
+from node.session.bounds.room import InputBudget
 from node.session.bounds.throttle import Throttles
-from node.session.bounds.unread import Unread
+from node.session.bounds.unread import OutputBudget
 from node.session.delivery.consumer import Consumers
 from node.session.delivery.locator import Locator
 from node.session.events import EventPublisher
-from node.session.opening import CatchUp
+from node.session.opening import MetadataSync
 from node.session.ports import NodePort, Output
-from node.session.publishing.lags import Lags
-from node.session.publishing.plans import EndingPlans, Plans
-from node.session.tickets import Tickets
+from node.session.publishing.lags import LagControl
+from node.session.publishing.plans import ExpiringPlanCache, PlanCache
+from node.session.tickets import PendingRequests
 from node.session.timers import Timers
-from node.session.traffic import Ledger
+from node.session.traffic import NodeCounters
 
 if TYPE_CHECKING:
     from node.amqp import AmqpOptions
@@ -35,7 +35,7 @@ class SessionOptions:
         connection_bytes_max: if a client has handed in more bytes than this and they are not applied yet, its socket is
             not read.
         node_bytes_max: the same bound for all connections together.
-        room_bytes_max: most bytes of unfinished messages of all connections together. Also most bytes that were sent
+        budget_bytes_max: most bytes of unfinished messages of all connections together. Also most bytes that were sent
             to all clients together and are not read yet.
         output_bytes_max: most bytes of deliveries for one connection in one turn. The others wait as references.
         request_timeout_ms: how long a request waits for a majority.
@@ -46,8 +46,8 @@ class SessionOptions:
 
     amqp: "AmqpOptions"
     connection_bytes_max: int = 8 << 20
-    node_bytes_max: int = HANDED_IN_BYTES_MAX
-    room_bytes_max: int = 1 << 30
+    node_bytes_max: int = SUBMITTED_BYTES_MAX
+    budget_bytes_max: int = 1 << 30
     output_bytes_max: int = 3 << 19
     request_timeout_ms: int = 10_000
     loopback_users: tuple[str, ...] = ("guest",)
@@ -55,51 +55,53 @@ class SessionOptions:
     events_need_tag: bool = True
 
 
-class Shared:
+class SessionContext:
     """See the module. A node has one object of this class."""
 
     __slots__ = (
         "_lent",
         "_plans",
-        "catch_up",
         "channel_counts",
         "consumers",
         "dirty",
         "ensured",
         "events",
         "getting",
+        "input_budget",
         "lags",
         "ledger",
         "locator",
+        "metadata_sync",
         "node",
         "options",
+        "output_budget",
         "outputs",
         "own_memory",
         "pressure",
-        "room",
+        "requests",
         "sessions",
         "stalled",
         "throttles",
-        "tickets",
         "timers",
-        "unread",
     )  # fmt: skip
 
     def __init__(self, options: SessionOptions, node: NodePort) -> None:
         self.options = options
         self.node = node
-        self.own_memory = (memory_of(node.node_id),)  # the groups of a plan that stays in this node's memory
+        self.own_memory = (
+            transient_group_of(node.node_id),
+        )  # the groups of a plan that stays in this node's memory
         self.timers = Timers(node)
-        self.ledger = Ledger(node.now_ms(), self._account)
+        self.ledger = NodeCounters(node.now_ms(), self._account)
         self.outputs: list[Output] = []
-        self.tickets = Tickets(node, options.request_timeout_ms)
-        self.pressure = Pressure(options.connection_bytes_max, options.node_bytes_max, self.outputs)
+        self.requests = PendingRequests(node, options.request_timeout_ms)
+        self.pressure = BackPressure(options.connection_bytes_max, options.node_bytes_max, self.outputs)
         self.sessions: dict[int, ClientSession] = {}  # by connection
         self.throttles = Throttles(node, self.sessions, self.pressure, self.timers)
-        self.catch_up = CatchUp(node, self.timers, self.sessions)
+        self.metadata_sync = MetadataSync(node, self.timers, self.sessions)
         self.channel_counts: dict[str, int] = {}  # open channels of each user
-        self.room = Room(options.room_bytes_max, self.sessions, self.pressure, self.timers)
-        self.lags = Lags(node.now_ms())
+        self.input_budget = InputBudget(options.budget_bytes_max, self.sessions, self.pressure, self.timers)
+        self.lags = LagControl(node.now_ms())
         self.locator = Locator(node)
         self.consumers = Consumers(node)
         self.getting: list[
@@ -107,26 +109,28 @@ class Shared:
         ] = []  # tickets of those who wait for one message that another node has to give back
         self.dirty: dict[int, ClientSession] = {}  # connections with something to send
         self.stalled: dict[int, ClientSession] = {}  # connections whose deliveries go on in the next turn
-        self.unread = Unread(options.room_bytes_max, self.stalled, self.outputs, self.timers)
+        self.output_budget = OutputBudget(options.budget_bytes_max, self.stalled, self.outputs, self.timers)
         self.ensured: dict[int, None] = {}  # uids for which this node has submitted create_queue
         self.events = EventPublisher(self)
-        self._plans: dict[tuple[str, str], Plans] = {}  # by vhost and user; there are few of both
-        self._lent: dict[int, Plans] = {}  # of the connections with a token
+        self._plans: dict[tuple[str, str], PlanCache] = {}  # by vhost and user; there are few of both
+        self._lent: dict[int, PlanCache] = {}  # of the connections with a token
 
-    def plans_of(self, session: "ClientSession") -> Plans:
+    def plans_of(self, session: "ClientSession") -> PlanCache:
         """The plans for messages that a client publishes. Clients without a token share those of their user."""
         vhost, grant = session.vhost, session.grant
         account = partial(self.ledger.published, vhost)
         if grant is not None:
-            self.forget_plans(session)
-            plans = self._lent[session.conn] = EndingPlans(account, self.node.now_ms, grant.ends_s * 1000)
+            self.evict_plans(session)
+            plans = self._lent[session.conn] = ExpiringPlanCache(
+                account, self.node.now_ms, grant.ends_s * 1000
+            )
             return plans
         key = (vhost, session.user)
         if key not in self._plans:
-            self._plans[key] = Plans(account)
+            self._plans[key] = PlanCache(account)
         return self._plans[key]
 
-    def forget_plans(self, session: "ClientSession") -> None:
+    def evict_plans(self, session: "ClientSession") -> None:
         """Forget the plans that only this client has."""
         plans = self._lent.pop(session.conn, None)
         if plans is not None:
@@ -140,11 +144,11 @@ class Shared:
         else:
             del self.channel_counts[user]
 
-    def forget_creations(self) -> None:
+    def evict_creations(self) -> None:
         """Forget which queues were created in their groups. Commands were lost, so the groups must be told again."""
         self.ensured.clear()
         for plans in (*self._plans.values(), *self._lent.values()):
-            plans.forget()
+            plans.clear()
 
     def _account(self) -> None:
         for plans in (*self._plans.values(), *self._lent.values()):

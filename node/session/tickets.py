@@ -29,7 +29,7 @@ class Waiter(Protocol):
         """Take note that the group will never answer. For this reason the connection is about to be closed."""
 
 
-class Tickets:
+class PendingRequests:
     """Open tickets of one node, by number.
 
     Args:
@@ -52,26 +52,26 @@ class Tickets:
 
     def issue(self, waiter: Waiter, group: int, *, has_deadline: bool) -> int:
         """Make a ticket for one question to `group`."""
-        ticket = self._node.next_id()
-        self._open[ticket] = (waiter, group)
+        request_id = self._node.next_id()
+        self._open[request_id] = (waiter, group)
         if has_deadline:
-            self._deadlines.append((self._node.now_ms() + self._timeout_ms, ticket))
-        return ticket
+            self._deadlines.append((self._node.now_ms() + self._timeout_ms, request_id))
+        return request_id
 
-    def answer(self, ticket: int, value: object) -> None:
+    def answer(self, request_id: int, value: object) -> None:
         """Give a reply to its waiter, if the ticket is still open."""
-        found = self._open.pop(ticket, None)
+        found = self._open.pop(request_id, None)
         if found is not None:
             found[0].answered(value)
 
-    def waiter(self, ticket: int) -> Waiter | None:
+    def waiter(self, request_id: int) -> Waiter | None:
         """Who waits for a ticket. None: it is not open."""
-        found = self._open.get(ticket)
+        found = self._open.get(request_id)
         return found[0] if found is not None else None
 
-    def drop(self, ticket: int) -> None:
+    def drop(self, request_id: int) -> None:
         """Forget a ticket, because nobody wants the answer any more."""
-        self._open.pop(ticket, None)
+        self._open.pop(request_id, None)
 
     def expire(self) -> None:
         """End all tickets whose deadline has passed."""
@@ -84,7 +84,7 @@ class Tickets:
 
     def take_group(self, group: int) -> list[Waiter]:
         """Remove all tickets of a group. Returns their waiters, in the order in which the tickets were made."""
-        void = [(ticket, waiter) for ticket, (waiter, asked) in self._open.items() if asked == group]
-        for ticket, _ in void:
-            del self._open[ticket]
+        void = [(request_id, waiter) for request_id, (waiter, asked) in self._open.items() if asked == group]
+        for request_id, _ in void:
+            del self._open[request_id]
         return [waiter for _, waiter in void]

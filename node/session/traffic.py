@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, ClassVar, Final, TypeVar
 from cluster.histogram import Histogram
 
 if TYPE_CHECKING:
-    from node.broker.topology.machine import TopologyMachine
+    from node.broker.topology.machine import MetadataMachine
 
 Counts = tuple[int, ...]
 Counted = Mapping[str, tuple[int, float]]
@@ -50,7 +50,7 @@ class Counters:
         """Remember the counters as they are now."""
         self._older, self._newer = self._newer, (now_ms, self.read(self))
 
-    def look(self, now_ms: int) -> None:
+    def mark_if_due(self, now_ms: int) -> None:
         """Set a mark if the last one is old: for counters that only those mark who look at them."""
         if now_ms - self._newer[0] >= MARK_MS:
             self.mark(now_ms)
@@ -94,7 +94,7 @@ class Traffic(Counters):
     ack: int
 
 
-class Ledger:
+class NodeCounters:
     """The counters of a node.
 
     Args:
@@ -143,7 +143,7 @@ class Ledger:
         for uid in uids:
             self.queue(uid).publish += count
 
-    def tick(self, now_ms: int, topology: "TopologyMachine") -> None:
+    def tick(self, now_ms: int, topology: "MetadataMachine") -> None:
         """Set some marks; from time to time begin anew, and forget queues and exchanges that are gone."""
         self._now_ms = now_ms
         if now_ms >= self._next_ms:
@@ -158,7 +158,7 @@ class Ledger:
                 traffic.mark(now_ms)
             del self._unmarked[-self._at_once :]
 
-    def _forget(self, topology: "TopologyMachine") -> None:
+    def _forget(self, topology: "MetadataMachine") -> None:
         for uid in [uid for uid in self.queues if topology.queue_by_uid(uid) is None]:
             del self.queues[uid]
         for key in [key for key in self.exchanges if topology.exchange(*key) is None]:

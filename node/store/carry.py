@@ -7,8 +7,8 @@ from typing import Any, Protocol
 
 from node.store import keys
 from node.store.checksum import Buffer
-from node.store.delta import Delta, GroupDelta, Unfolded
-from node.store.record import Spot
+from node.store.delta import Delta, GroupDelta, UnflushedDeltas
+from node.store.record import RowLocation
 
 TRIMS_MAX = 512
 """Rows deleted in one transaction; the others wait for the next one. LMDB lists the pages that a transaction has freed.
@@ -18,30 +18,30 @@ TRANSACTION_BYTES_MAX = 1 << 20
 5 to 7 ms, on a disk that writes 1 GiB a second."""
 
 
-class FoldTarget(Protocol):
+class FlushTarget(Protocol):
     """The LMDB of a data directory, of the present format (environment.py) or an earlier one (former.py)."""
 
     lmdb: Any
     tables: dict[bytes, Any]
 
     @property
-    def is_carrying(self) -> bool:
+    def is_flushing(self) -> bool:
         """Whether LMDB has only a part of a delta."""
 
     def log(self, group: int) -> Any:
         """Handle of the log table of a group."""
 
-    def put_carrying(self, txn: Any) -> None:
+    def put_flushing(self, txn: Any) -> None:
         """Note in a transaction that LMDB then has a part of the records after the last folded one."""
 
-    def put_folded(self, txn: Any, sequence: int) -> None:
+    def put_flushed(self, txn: Any, sequence: int) -> None:
         """Note in a transaction that LMDB then has all records of the journal up to this one."""
 
 
-class Carrier:
+class DeltaWriter:
     """Makes rows of the parts of a delta, and remembers the trims that are still to be done."""
 
-    def __init__(self, environment: FoldTarget, read: Callable[[Spot], Buffer]) -> None:
+    def __init__(self, environment: FlushTarget, read: Callable[[RowLocation], Buffer]) -> None:
         """Args: read: returns the row at a spot of the journal."""
         self._environment = environment
         self._txn: Any = None
@@ -57,11 +57,11 @@ class Carrier:
         """Whether rows still wait to be deleted."""
         return bool(self._trims)
 
-    def fold_all(self, unfolded: Unfolded) -> None:
+    def flush_all(self, unfolded: UnflushedDeltas) -> None:
         """Carry all deltas into LMDB, and do all trims."""
         self.trim_ahead(unfolded.trims())
         while unfolded or self.has_trims:
-            self.fold(unfolded.take() if unfolded else None)
+            self.flush(unfolded.take() if unfolded else None)
 
     def trim_ahead(self, trims: Iterable[tuple[int, int]]) -> None:
         """Delete rows, by (group, index), before the deltas that trim them: earlier deltas may need their space.
@@ -75,12 +75,12 @@ class Carrier:
         if not self._trims:
             return
         while self._trims:
-            self.fold(None)
+            self.flush(None)
         # LMDB uses the pages that a transaction has freed only after one more has changed something.
         with self._environment.lmdb.begin(write=True) as txn:
-            self._environment.put_carrying(txn)
+            self._environment.put_flushing(txn)
 
-    def fold(self, delta: Delta | None) -> None:
+    def flush(self, delta: Delta | None) -> None:
         """Carry a delta into LMDB, if there is one, and do a limited number of trims.
 
         The delta takes several small transactions. The last one notes the delta's sequence. If the process ends before
@@ -89,14 +89,14 @@ class Carrier:
 
         After an error the same delta may be carried again.
         """
-        self._is_anew, self._bytes = self._environment.is_carrying, 0
+        self._is_anew, self._bytes = self._environment.is_flushing, 0
         waiting = len(self._trims)
         self._txn = self._environment.lmdb.begin(write=True)
         try:
             if delta is not None:
                 for group, changes in delta.groups.items():
                     self._carry_group(group, changes)
-                self._environment.put_folded(self._txn, delta.sequence)
+                self._environment.put_flushed(self._txn, delta.sequence)
             for live, group, index in islice(self._trims, TRIMS_MAX):
                 table = self._tables[b"live"] if live else self._environment.log(group)
                 self._delete_entry(table, group, index, live=live)
@@ -113,7 +113,7 @@ class Carrier:
         """Count bytes that were put into the transaction. If there are enough, end it and begin the next one."""
         self._bytes += size
         if self._bytes >= TRANSACTION_BYTES_MAX:
-            self._environment.put_carrying(self._txn)
+            self._environment.put_flushing(self._txn)
             self._txn.commit()
             self._txn = self._environment.lmdb.begin(write=True)
             self._bytes = 0

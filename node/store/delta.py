@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 
 from cluster.ports import GroupWrite
 from cluster.types import HardState, SnapshotMeta
-from node.store.record import Journaled, Spot
+from node.store.record import Journaled, RowLocation
 
 
 @dataclass(slots=True)
@@ -28,14 +28,14 @@ class GroupDelta:
 
     cut: int | None = None
     replaces_rows: bool = False
-    entries: dict[int, Spot] = field(default_factory=dict)
+    entries: dict[int, RowLocation] = field(default_factory=dict)
     hard_state: HardState | None = None
     snapshot: SnapshotMeta | None = None
     rows: dict[bytes, bytes | None] = field(default_factory=dict)
     compacted: tuple[int, int] | None = None  # index, term
     trims: list[int] = field(default_factory=list)
     left_out: list[int] = field(default_factory=list)
-    live_rows: dict[int, Spot] = field(default_factory=dict)
+    live_rows: dict[int, RowLocation] = field(default_factory=dict)
 
     def add(self, journaled: Journaled) -> None:
         """Add a later write of the group."""
@@ -92,7 +92,7 @@ class Delta:
     groups: dict[int, GroupDelta] = field(default_factory=dict)
 
 
-class Unfolded:
+class UnflushedDeltas:
     """Deltas of the segments that LMDB lacks, oldest first."""
 
     def __init__(self) -> None:

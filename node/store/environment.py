@@ -20,11 +20,11 @@ import lmdb
 from cluster.types import Configuration, HardState, SnapshotMeta
 from node.store import keys, lmdb_file
 from node.store.errors import StoreError, damaged, described, lacks_space, unknown_version
-from node.store.faults import Faults
-from node.store.former import take_over
+from node.store.faults import CrashMarker
+from node.store.former import migrate
 from node.store.journal import SEGMENT_BYTES, Journal
 from node.store.meta import JournalProgress, MetaTable
-from node.store.space import Space, check_space_to_open
+from node.store.space import DiskSpace, check_space_to_open
 
 FORMAT = 6
 OLDER_FORMATS = ("3", "4", "5")
@@ -75,7 +75,7 @@ class Environment:
             opened.callback(os.close, _locked(self.path))
             try:
                 check_space_to_open(self.path, segment_bytes)
-                self._faults = Faults(self.path)
+                self._faults = CrashMarker(self.path)
                 opened.callback(self._faults.close)
                 self.lmdb, file_bytes = lmdb_file.opened(self.path, sync=sync, map_bytes=map_bytes)
                 opened.callback(self.lmdb.close)
@@ -84,12 +84,12 @@ class Environment:
                 self._load(file_bytes, now_ms)
                 self.journal = self._open_journal(segment_bytes)
                 opened.callback(self.journal.close)
-                self.space = Space(
+                self.space = DiskSpace(
                     self.path,
                     self.lmdb,
                     segment_bytes,
                     used_bytes=self.used_bytes,
-                    unfolded_bytes=lambda: self.journal.unfolded_bytes,
+                    unflushed_bytes=lambda: self.journal.unflushed_bytes,
                 )
             except (lmdb.Error, OSError) as error:
                 raise described(error, self.path) from error
@@ -98,7 +98,7 @@ class Environment:
     def close(self) -> None:
         """Close the file and give up the directory. No transaction may be open."""
         if self._opened is not None:
-            self._faults.forget()
+            self._faults.clear()
             self._opened.close()
             self._opened = None
 
@@ -107,7 +107,7 @@ class Environment:
 
         LMDB must have all records.
         """
-        assert not self.journal.unfolded_bytes and self._progress.folded == self.mark
+        assert not self.journal.unflushed_bytes and self._progress.folded == self.mark
         self.meta.put({b"journal": ""})
         self.close()
 
@@ -124,16 +124,16 @@ class Environment:
         """
         return self.journal.mark
 
-    def form(self, group: int, configuration: Configuration, *, in_doubt: bool = False) -> None:
+    def form(self, group: int, configuration: Configuration, *, recovering: bool = False) -> None:
         """Create an empty group with its first configuration, durably. The group must not exist.
 
         Args:
-            in_doubt: an earlier store of this node may have acknowledged entries of the group.
+            recovering: an earlier store of this node may have acknowledged entries of the group.
         """
         name = keys.log_table(group)
         self.tables[name] = self.lmdb.open_db(name)
         first = keys.encode_snapshot(group, SnapshotMeta(0, 0, 0, configuration, 0))
-        hard = keys.encode_hard_state(group, HardState(0, 0, 0, in_doubt))
+        hard = keys.encode_hard_state(group, HardState(0, 0, 0, recovering))
         count = len(self.groups()) + 1
         with self.lmdb.begin(write=True) as txn:
             txn.put(keys.group_key(group, keys.SNAPSHOT), first, db=self.tables[b"groups"])
@@ -178,7 +178,7 @@ class Environment:
             self.boot = boot + 1
             self.meta.put({b"boot": str(self.boot)})
 
-    def put_folded(self, txn: Any, sequence: int) -> None:
+    def put_flushed(self, txn: Any, sequence: int) -> None:
         """Note in a transaction that LMDB then has all records of the journal up to this one."""
         pages = int(self.lmdb.info()["last_pgno"]) + 1
         file_bytes = (self.path / "data.mdb").stat().st_size
@@ -186,14 +186,14 @@ class Environment:
             txn, JournalProgress(sequence, max(sequence, self.journal.mark), 0, pages, file_bytes)
         )
 
-    def put_carrying(self, txn: Any) -> None:
+    def put_flushing(self, txn: Any) -> None:
         """Note in a transaction that LMDB then has a part of the records after the last folded one."""
-        self._put_progress(txn, self._progress._replace(is_carrying=1))
+        self._put_progress(txn, self._progress._replace(is_flushing=1))
 
     @property
-    def is_carrying(self) -> bool:
+    def is_flushing(self) -> bool:
         """Whether LMDB has only a part of a delta: a fold is under way, has failed, or ended with its process."""
-        return bool(self._progress.is_carrying)
+        return bool(self._progress.is_flushing)
 
     @property
     def _progress(self) -> JournalProgress:
@@ -231,7 +231,7 @@ class Environment:
             start = {b"boot": "0", b"groups": "0", b"journal": ""}
             self.meta.put({b"format": str(FORMAT), **whose, **start})
         elif stored_format in OLDER_FORMATS:
-            take_over(self.path, self.lmdb, self.meta, str(FORMAT))
+            migrate(self.path, self.lmdb, self.meta, str(FORMAT))
         elif stored_format != str(FORMAT):
             raise unknown_version(self.path, f"format {stored_format}, this program knows {FORMAT}")
         for what, wanted in ((b"cluster", cluster), (b"node", node)):

@@ -20,7 +20,7 @@ _logger = logging.getLogger(__name__)
 _FAULT = re.compile(r'Fatal Python error: (.+)\n\n.+\n  File "(.+)", line (\d+)')
 
 
-class Faults:
+class CrashMarker:
     """The file `faults` of a data directory, while the directory is open.
 
     Args:
@@ -46,7 +46,7 @@ class Faults:
         if self._is_ours:
             faulthandler.enable(self._file, all_threads=False)
 
-    def forget(self) -> None:
+    def clear(self) -> None:
         """Forget earlier faults, because this process used the store without harm."""
         self._file.truncate(0)
 

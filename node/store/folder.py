@@ -8,14 +8,14 @@ and the journal together are the node's state.
 import threading
 from collections.abc import Callable, Iterable
 
-from node.store.carry import Carrier
-from node.store.delta import Delta, Unfolded
+from node.store.carry import DeltaWriter
+from node.store.delta import Delta, UnflushedDeltas
 from node.store.environment import Environment
 from node.store.errors import described, lacks_space
 from node.store.journal import SEGMENTS
 from node.store.record import Journaled
 
-UNFOLDED_MAX = SEGMENTS - 2
+UNFLUSHED_MAX = SEGMENTS - 2
 """Segments that may wait, with the one being written. Of the two others, one is being folded or released, and one is
 free. So the writer waits for the folder only if LMDB is slower than the input."""
 AGAIN_S = 1.0
@@ -29,34 +29,34 @@ def recover(environment: Environment) -> None:
         StoreError: the store is damaged, or the disk is full.
     """
     journal = environment.journal
-    unfolded = Unfolded()
+    unfolded = UnflushedDeltas()
     last = journal.sequence
     for sequence, segment, writes in journal.records():
         unfolded.add(segment, sequence, writes)
         last = sequence
     try:
-        Carrier(environment, journal.read).fold_all(unfolded)
+        DeltaWriter(environment, journal.read).flush_all(unfolded)
         # Each start leaves out one number. A torn record may have had this number, and must never count.
         with environment.lmdb.begin(write=True) as txn:
-            environment.put_folded(txn, last + 1)
+            environment.put_flushed(txn, last + 1)
     except Exception as error:
         raise described(error, environment.path) from error
     journal.begin(last + 1)
     environment.space.refresh()
 
 
-def pass_over(environment: Environment, mark: int) -> None:
+def skip_sequence(environment: Environment, mark: int) -> None:
     """Number the next records above a mark that another node remembers. Call this on a new journal only.
 
     Sectors that earlier records have stamped would look damaged after a long jump (blocks.py).
     """
     if mark > environment.mark:
         with environment.lmdb.begin(write=True) as txn:
-            environment.put_folded(txn, mark)
+            environment.put_flushed(txn, mark)
         environment.journal.begin(mark)
 
 
-class Folder:
+class Flusher:
     """The thread that folds. If LMDB has no space, it waits for some: the journal keeps what LMDB lacks.
 
     Args:
@@ -71,12 +71,12 @@ class Folder:
         on_folded: Callable[[Delta], object],
         on_failure: Callable[[Exception], object],
     ) -> None:
-        self._carrier = Carrier(environment, environment.journal.read)
+        self._carrier = DeltaWriter(environment, environment.journal.read)
         self._journal = environment.journal
         self._space = environment.space
         self._on_folded = on_folded
         self._on_failure = on_failure
-        self._unfolded = Unfolded()
+        self._unfolded = UnflushedDeltas()
         self._due_until = 0  # sequence of the last record that must not wait
         self._wake = threading.Condition()
         self._is_ending = False
@@ -88,10 +88,10 @@ class Folder:
         """Add a record that was appended."""
         with self._wake:
             self._unfolded.add(segment, sequence, writes)
-            if len(self._unfolded) > UNFOLDED_MAX:
+            if len(self._unfolded) > UNFLUSHED_MAX:
                 self._wake.notify()
 
-    def fold_until(self, sequence: int) -> None:
+    def flush_until(self, sequence: int) -> None:
         """Do not put off the records up to this one. The segment of the last one must be closed."""
         with self._wake:
             self._due_until = sequence
@@ -126,7 +126,7 @@ class Folder:
     def _fold(self, delta: Delta | None) -> bool:
         """False: LMDB had no space, and the delta waits again."""
         try:
-            self._carrier.fold(delta)
+            self._carrier.flush(delta)
         except Exception as error:
             if not lacks_space(error):
                 raise
@@ -163,6 +163,6 @@ class Folder:
             return self._unfolded.take() if self._is_due() and not self._is_abandoned else None
 
     def _is_due(self) -> bool:
-        return len(self._unfolded) > (0 if self._is_ending else UNFOLDED_MAX) or self._unfolded.has_until(
+        return len(self._unfolded) > (0 if self._is_ending else UNFLUSHED_MAX) or self._unfolded.has_until(
             self._due_until
         )

@@ -13,16 +13,16 @@ import lmdb
 
 from node.store import keys, record
 from node.store.blocks import BLOCK_BYTES
-from node.store.carry import Carrier
-from node.store.delta import Unfolded
+from node.store.carry import DeltaWriter
+from node.store.delta import UnflushedDeltas
 from node.store.errors import damaged
 from node.store.journal import SEGMENTS
 from node.store.meta import FORMAT, MetaTable
-from node.store.record import Journaled, Spot
+from node.store.record import Journaled, RowLocation
 from node.store.scan import FoundRecord
 
 
-def take_over(path: Path, environment: Any, meta: MetaTable, new_format: str) -> None:
+def migrate(path: Path, environment: Any, meta: MetaTable, new_format: str) -> None:
     """Carry the old journal into LMDB, and give the directory the present format.
 
     Raises:
@@ -32,17 +32,17 @@ def take_over(path: Path, environment: Any, meta: MetaTable, new_format: str) ->
     # The format is the one row without a checksum, and only the present format counts its groups.
     if b"groups" in rows or b"uuid" not in rows or not rows.get(b"journal", "0").isdecimal():
         raise damaged(path, f"its table meta is not one of format {rows[FORMAT]}")
-    directory = FormerDirectory(path, environment)
+    directory = LegacyDirectory(path, environment)
     if b"journal" in rows:
-        unfolded = Unfolded()
+        unfolded = UnflushedDeltas()
         for sequence, segment, writes in directory.records(rows[b"uuid"].encode(), int(rows[b"journal"])):
             unfolded.add(segment, sequence, writes)
-        Carrier(directory, directory.read).fold_all(unfolded)
+        DeltaWriter(directory, directory.read).flush_all(unfolded)
     meta.put({**rows, b"journal": "", b"groups": str(len(directory.groups)), FORMAT: new_format})
 
 
-class FormerDirectory:
-    """The journal and the LMDB of a directory of an earlier format. Implements `node.store.carry.FoldTarget`."""
+class LegacyDirectory:
+    """The journal and the LMDB of a directory of an earlier format. Implements `node.store.carry.FlushTarget`."""
 
     def __init__(self, path: Path, environment: Any) -> None:
         """Open the tables. Raises DamagedStore."""
@@ -76,13 +76,13 @@ class FormerDirectory:
             raise damaged(self._path, f"a record of the journal before record {begun} is missing")
         return found
 
-    def read(self, spot: Spot) -> bytes:
+    def read(self, spot: RowLocation) -> bytes:
         """The row at a spot of the journal."""
         with (self._path / f"journal.{spot.segment}").open("rb", buffering=0) as file:
             return os.pread(file.fileno(), spot.length, spot.offset)
 
     @property
-    def is_carrying(self) -> bool:
+    def is_flushing(self) -> bool:
         """Whether LMDB has only a part of a delta."""
         with self.lmdb.begin() as txn:
             return txn.get(b"carrying", db=self.tables[b"meta"]) is not None
@@ -93,11 +93,11 @@ class FormerDirectory:
             raise damaged(self._path, f"the journal has records of group {group}, which LMDB lacks")
         return self.tables[keys.log_table(group)]
 
-    def put_carrying(self, txn: Any) -> None:
+    def put_flushing(self, txn: Any) -> None:
         """Note in a transaction that LMDB then has a part of the records after the last folded one."""
         txn.put(b"carrying", b"yes", db=self.tables[b"meta"])
 
-    def put_folded(self, txn: Any, sequence: int) -> None:
+    def put_flushed(self, txn: Any, sequence: int) -> None:
         """Note in a transaction that LMDB then has all records of the journal up to this one."""
         txn.put(b"journal", b"%d" % sequence, db=self.tables[b"meta"])
         txn.delete(b"carrying", db=self.tables[b"meta"])

@@ -21,11 +21,11 @@ from node.store.cache import EntryCache
 from node.store.checksum import Buffer
 from node.store.environment import Environment
 from node.store.errors import CorruptRow, damaged
-from node.store.record import Journaled, Spot
+from node.store.record import Journaled, RowLocation
 
 RowKey = TypeVar("RowKey")
 Value = TypeVar("Value")
-Fresh = dict[int, tuple[int, Entry | Spot]]
+Fresh = dict[int, tuple[int, Entry | RowLocation]]
 """Entries that LMDB lacks, by index: the number of the write, and the entry, or its spot once it is durable."""
 
 
@@ -150,7 +150,7 @@ class GroupLog:
     def raw(self, index: int) -> bytes:
         """The bytes that are stored for an entry, not checked; empty if there are none."""
         for table in (self._live, self._fresh):
-            if index in table and isinstance(spot := table[index][1], Spot):
+            if index in table and isinstance(spot := table[index][1], RowLocation):
                 return bytes(self._environment.journal.read(spot))
         live = self._environment.tables[b"live"]
         with self._environment.reading() as txn:
@@ -230,7 +230,7 @@ class GroupLog:
                     table[spot.index] = number, spot
         self._snapshot = journaled.write.checkpoint or journaled.write.install or self._snapshot
 
-    def folded(self, number: int) -> None:
+    def flushed(self, number: int) -> None:
         """LMDB has all writes up to this one, and shows their effect."""
         self._fresh = _later(self._fresh, number)
         self._live = _later(self._live, number)
@@ -243,7 +243,7 @@ class GroupLog:
     def journal_bytes(self) -> int:
         """Bytes of entries that are in the journal and not in LMDB."""
         kept = (*self._fresh.values(), *self._live.values())
-        return sum(found.length for _, found in kept if isinstance(found, Spot))
+        return sum(found.length for _, found in kept if isinstance(found, RowLocation))
 
     def _note_install(self, number: int, write: GroupWrite, meta: SnapshotMeta) -> None:
         # Applied rows stay here and in LMDB. They are the same on all members, so the live ones were not sent again.

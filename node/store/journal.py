@@ -7,7 +7,7 @@ use. Their sequences tell this, because LMDB has already reached them. Records g
 past the page cache (ADR 20).
 
 Every sector says which record wrote it (blocks.py). So a start can tell a torn record from damage (scan.py). Offsets in
-a `Spot` count only the bytes of records, not those of stamps.
+a `RowLocation` count only the bytes of records, not those of stamps.
 
 This module does not know which segments may be written again: `release` tells it. Only one thread may use the journal,
 but any thread may call `read` and `drop_pages`.
@@ -26,7 +26,7 @@ from node.store.aio import AsyncWrite, PageMemory
 from node.store.blocks import BLOCK_BYTES, DATA_BYTES, Stamps
 from node.store.errors import DamagedStore, StoreError, damaged, described, lacks_space
 from node.store.quarantine import sync_folder
-from node.store.record import Body, Journaled, Spot
+from node.store.record import Body, Journaled, RowLocation
 from node.store.scan import FoundRecord, Scan
 
 SEGMENTS = 10
@@ -119,13 +119,13 @@ class Journal:
             self._disk.close()
 
     @property
-    def unfolded_bytes(self) -> int:
+    def unflushed_bytes(self) -> int:
         """Bytes of records that LMDB has not taken over."""
         return sum(self._filled)
 
     # -- appending ---------------------------------------------------------------------------------------
 
-    def make_room(self, length: int) -> bool:
+    def reserve(self, length: int) -> bool:
         """Find a place for a record of `length` bytes. False: all segments are full until one is released."""
         filled = self._filled[self._segment]
         is_full = (
@@ -137,7 +137,7 @@ class Journal:
         return self.leave_segment() or self._is_ending
 
     def allocate(self, length: int) -> bool:
-        """After `make_room`, make the file long enough for a large record. False: the disk has no space for that.
+        """After `reserve`, make the file long enough for a large record. False: the disk has no space for that.
 
         Raises:
             OSError: nothing may be promised any more.
@@ -165,7 +165,7 @@ class Journal:
         return True
 
     def append(self, body: Body) -> None:
-        """Begin to make a record durable, after `make_room`. No other record may be under way.
+        """Begin to make a record durable, after `reserve`. No other record may be under way.
 
         Raises:
             OSError: nothing may be promised any more.
@@ -205,9 +205,9 @@ class Journal:
         Raises:
             OSError: nothing may be promised any more.
         """
-        under_way = self._under_way
-        assert under_way is not None
-        segment, memory, length, offset, rows_at = under_way
+        in_flight = self._under_way
+        assert in_flight is not None
+        segment, memory, length, offset, rows_at = in_flight
         done = self._written + self._disk.end()
         if done < length:  # if the disk is full, the next call says so
             self._written = done
@@ -248,7 +248,7 @@ class Journal:
 
     # -- reading -----------------------------------------------------------------------------------------
 
-    def read(self, spot: Spot) -> memoryview:
+    def read(self, spot: RowLocation) -> memoryview:
         """Read the row at a spot. Its checksum is not checked."""
         first, start = divmod(spot.offset, DATA_BYTES)
         count = -(-(start + spot.length) // DATA_BYTES)

@@ -41,7 +41,7 @@ ENTRY_HEAD_BYTES = _SUM.size + _ENTRY_HEAD.size
 """Bytes of an entry's row before its data."""
 _ROW_HEAD = struct.Struct(">II")  # checksum, length of the value
 _HARD = struct.Struct(">QIQ?")
-_HARD_BEFORE = struct.Struct(">QIQ")  # without `in_doubt`, as older versions wrote it
+_HARD_BEFORE = struct.Struct(">QIQ")  # without `recovering`, as older versions wrote it
 _SNAPSHOT = struct.Struct(">QQQI")
 _COMPACTED = struct.Struct(">QQ")
 _SEED = struct.Struct(">IQ")

@@ -2,7 +2,7 @@
 
 Only the loop's thread may use it. `writer.py` does the writing. In each turn `note(writes)` comes first, then
 `Writer.submit(number, writes)` with the same writes. The writer calls `settle` when they are durable in the journal,
-and `folded` when they are in LMDB.
+and `flushed` when they are in LMDB.
 """
 
 from collections.abc import Iterable, Iterator
@@ -65,10 +65,10 @@ class LmdbStore:
         """Whether the rest of the disk's space must be kept for the writes that make space."""
         return self.environment.space.is_full
 
-    def form(self, group: int, configuration: Configuration, *, in_doubt: bool = False) -> None:
+    def form(self, group: int, configuration: Configuration, *, recovering: bool = False) -> None:
         """Create a group with its first configuration, durably. Nothing happens if the group exists."""
         if group not in self._logs:
-            self.environment.form(group, configuration, in_doubt=in_doubt)
+            self.environment.form(group, configuration, recovering=recovering)
             self._open(group)
 
     def groups(self) -> list[int]:
@@ -92,11 +92,11 @@ class LmdbStore:
             self._logs[write.write.group].settle(self._settled, write)
         self._cache.settle(self._settled)
 
-    def folded(self, count: int, groups: Iterable[int]) -> None:
+    def flushed(self, count: int, groups: Iterable[int]) -> None:
         """The next `count` settled writes, in their order, are in LMDB. They belong to these groups."""
         self._folded += count
         for group in groups:
-            self._logs[group].folded(self._folded)
+            self._logs[group].flushed(self._folded)
 
     def log_bytes(self, group: int) -> int:
         """Bytes that the entries of a group take in LMDB and in the journal, with those below the snapshot."""

@@ -29,7 +29,7 @@ class JournalProgress(NamedTuple):
 
     folded: int
     promised: int = 0
-    is_carrying: int = 0
+    is_flushing: int = 0
     pages: int = 0
     file_bytes: int = 0
 

@@ -39,7 +39,7 @@ _LENGTH = struct.Struct(">I")
 SavedRow = tuple[bytes, bytes | None]
 
 
-class Spot(NamedTuple):
+class RowLocation(NamedTuple):
     """The place of an entry's row in the journal."""
 
     index: int  # type: ignore[assignment]  # the word of the log; tuple.index is not used
@@ -59,8 +59,8 @@ class Journaled:
     """
 
     write: GroupWrite
-    entries: list[Spot]
-    live_rows: list[Spot]
+    entries: list[RowLocation]
+    live_rows: list[RowLocation]
 
 
 class Body(NamedTuple):
@@ -95,10 +95,10 @@ def locate(writes: Iterable[GroupWrite], segment: int, offset: int) -> list[Jour
     """The writes of a record, with the spots of their rows. The rows begin at `offset`."""
     located = []
     for write in writes:
-        spots: list[Spot] = []
+        spots: list[RowLocation] = []
         for entry in (*write.entries, *write.live_rows):
             length = keys.ENTRY_HEAD_BYTES + len(entry.data)
-            spots.append(Spot(entry.index, segment, offset, length))
+            spots.append(RowLocation(entry.index, segment, offset, length))
             offset += length
         count = len(write.entries)
         located.append(Journaled(write, spots[:count], spots[count:]))
@@ -234,8 +234,8 @@ class _Reader:
 def _decode_write(reader: _Reader, segment: int, offset: int) -> Journaled:
     group, fields = reader.numbers(_WRITE)
     write = GroupWrite(group)
-    entries: list[Spot] = []
-    live_rows: list[Spot] = []
+    entries: list[RowLocation] = []
+    live_rows: list[RowLocation] = []
     if fields & INSTALL:
         write.install = keys.decode_snapshot(group, reader.blob() or b"")
         write.install_applied = reader.number(_INDEX)
@@ -245,7 +245,7 @@ def _decode_write(reader: _Reader, segment: int, offset: int) -> Journaled:
     if fields & ENTRIES:
         first, count = reader.numbers(_ENTRIES)
         for index, length in enumerate(reader.numbers(struct.Struct(f">{count}I")), first):
-            entries.append(Spot(index, segment, offset, length))
+            entries.append(RowLocation(index, segment, offset, length))
             offset += length
     if fields & HARD:
         write.hard_state = keys.decode_hard_state(group, reader.blob() or b"")
@@ -259,6 +259,6 @@ def _decode_write(reader: _Reader, segment: int, offset: int) -> Journaled:
     if fields & LIVE:
         for _ in range(reader.number(_LENGTH)):
             index, length = reader.numbers(_LIVE_ROW)
-            live_rows.append(Spot(index, segment, offset, length))
+            live_rows.append(RowLocation(index, segment, offset, length))
             offset += length
     return Journaled(write, entries, live_rows)

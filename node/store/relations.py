@@ -2,30 +2,30 @@
 
 from collections.abc import Mapping
 
-from cluster.founding import Founding
+from cluster.founding import BootstrapRecord
 from node.store.environment import Environment
 
 _FOUNDING = b"founding"
 _MARKS = b"marks"
 
 
-class Relations:
+class ClusterRecords:
     """Writes are durable on return. They are few: at the start, at the end, and now and then on a thread."""
 
     def __init__(self, environment: Environment) -> None:
         """Read the founding. Raises DamagedStore."""
         self._meta = environment.meta
-        self.founding: Founding | None = None
+        self.founding: BootstrapRecord | None = None
         noted = self._meta.get(_FOUNDING)
         if noted is not None:
             cluster, *stores = noted.split("\n")
-            self.founding = Founding(cluster, tuple(stores))
+            self.founding = BootstrapRecord(cluster, tuple(stores))
         elif environment.groups():
             # This store is of a version that did not note the founding. All members then have such stores, and find the
             # same here.
-            self.founding = Founding(self._meta.need(b"cluster"), ())
+            self.founding = BootstrapRecord(self._meta.need(b"cluster"), ())
 
-    def found(self, founding: Founding) -> None:
+    def set_bootstrap_record(self, founding: BootstrapRecord) -> None:
         """This store belongs to the cluster from now on."""
         self._meta.put({_FOUNDING: "\n".join((founding.cluster, *founding.stores))})
         self.founding = founding

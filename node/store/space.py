@@ -26,7 +26,7 @@ _fallocate = ctypes.CDLL(None).fallocate
 _fallocate.argtypes = (ctypes.c_int, ctypes.c_int, ctypes.c_int64, ctypes.c_int64)
 
 
-class Space:
+class DiskSpace:
     """The space of one store. Any thread may use it.
 
     Args:
@@ -34,7 +34,7 @@ class Space:
         environment: LMDB's.
         segment_bytes: size of a file of the journal.
         used_bytes: gives the bytes on LMDB's pages that hold data.
-        unfolded_bytes: gives the bytes that only the journal has.
+        unflushed_bytes: gives the bytes that only the journal has.
 
     Attributes:
         low_bytes: with less free space, publishers must wait, whatever the configuration allows.
@@ -48,13 +48,13 @@ class Space:
         segment_bytes: int,
         *,
         used_bytes: Callable[[], int],
-        unfolded_bytes: Callable[[], int],
+        unflushed_bytes: Callable[[], int],
     ) -> None:
         self._file = path / "data.mdb"
         self._lmdb = environment
         self._reserve_bytes = RESERVE_SEGMENTS * segment_bytes
         self._used_bytes = used_bytes
-        self._unfolded_bytes = unfolded_bytes
+        self._unfolded_bytes = unflushed_bytes
         self._capacity_bytes = 0  # what LMDB could take at the last `refresh`
         self.low_bytes = 0
         self.stalled: set[str] = set()

@@ -16,7 +16,7 @@ from cluster.ports import GroupWrite
 from node.store import record
 from node.store.delta import Delta
 from node.store.errors import described
-from node.store.folder import AGAIN_S, Folder
+from node.store.folder import AGAIN_S, Flusher
 from node.store.log_store import LmdbStore
 from node.store.record import Body
 
@@ -67,7 +67,7 @@ class Writer:
         self._has_failed = False
         self._begun_s = 0.0
         self.flushes_ms = Histogram(LATENCIES_MS)
-        self._folder = Folder(
+        self._folder = Flusher(
             store.environment,
             lambda delta: loop.call_soon_threadsafe(self._folded, delta),
             lambda error: loop.call_soon_threadsafe(self._fail, error),
@@ -82,7 +82,7 @@ class Writer:
             self._is_planned = True
             self._loop.call_soon(self._begin)
 
-    def fold_soon(self) -> None:
+    def flush_soon(self) -> None:
         """Carry into LMDB all that is durable. Only then do trimmed rows give their room back."""
         self._folds_soon = True
         self._begin()
@@ -108,12 +108,12 @@ class Writer:
             return
         if self._folds_soon and self._journal.leave_segment():
             self._folds_soon = False
-            self._folder.fold_until(self._journal.sequence)
+            self._folder.flush_until(self._journal.sequence)
         if not (self._prepared or self._waiting):
             return
         try:
             next_one = self._prepared = self._prepared or self._prepare()
-            if self._journal.make_room(next_one.body.bytes) and self._allocate(next_one.body.bytes):
+            if self._journal.reserve(next_one.body.bytes) and self._allocate(next_one.body.bytes):
                 self._begun_s = self._loop.time()
                 self._journal.append(next_one.body)
         except Exception as error:  # noqa: BLE001 - whatever failed, nothing may be promised any more
@@ -160,7 +160,7 @@ class Writer:
         self._begin()
 
     def _folded(self, delta: Delta) -> None:
-        self._store.folded(delta.writes, delta.groups)
+        self._store.flushed(delta.writes, delta.groups)
         self._journal.release(delta.segment)
         self._begin()
 

@@ -16,7 +16,7 @@ CERTIFICATE_DAYS = 397
 """Some clients refuse certificates that are valid for longer."""
 
 
-class Authority:
+class CertificateAuthority:
     """Signs certificates. Its files, `authority.pem` and `authority.key`, are made if the directory has none.
 
     Raises:

@@ -30,12 +30,12 @@ class CertificateFiles:
 
     certificate: Path
     key: Path
-    authority: Path | None = None
+    ca: Path | None = None
 
     def stamp(self) -> tuple[tuple[int, int, int], ...]:
         """Another value as soon as a file is another one. A file that is missing counts as one that has changed."""
         found = []
-        for path in (self.certificate, self.key, self.authority):
+        for path in (self.certificate, self.key, self.ca):
             if path is not None:
                 try:
                     status = path.stat()
@@ -67,12 +67,12 @@ def make_context(files: CertificateFiles, *, is_required: bool = False) -> ssl.S
     except (OSError, ValueError) as error:
         reason = "the key belongs to another certificate" if _is_mismatch(error) else _why(error)
         raise CertificateError(f"cannot use {files.certificate} with the key {files.key}: {reason}") from None
-    if files.authority is not None:
+    if files.ca is not None:
         try:
             with as_file(authority) as authority_path:
                 context.load_verify_locations(authority_path)
         except OSError as error:
-            raise CertificateError(f"cannot use {files.authority}: {_why(error)}") from None
+            raise CertificateError(f"cannot use {files.ca}: {_why(error)}") from None
         context.verify_mode = ssl.CERT_REQUIRED if is_required else ssl.CERT_OPTIONAL
     return context
 
@@ -95,7 +95,7 @@ def _why(error: Exception) -> str:
 
 def read_files(files: CertificateFiles) -> tuple[bytes, bytes, bytes]:
     """What is in the files: certificate, key and authority. Raises CertificateError."""
-    return _read(files.certificate), _read(files.key), _read(files.authority) if files.authority else b""
+    return _read(files.certificate), _read(files.key), _read(files.ca) if files.ca else b""
 
 
 def find_first_to_expire(files: CertificateFiles) -> list[tuple[Path, x509.Certificate]]:
@@ -105,8 +105,8 @@ def find_first_to_expire(files: CertificateFiles) -> list[tuple[Path, x509.Certi
     of the callers, the one that is valid for longest is enough: the old one stays until all callers are renewed.
     """
     found = [(files.certificate, min(_read_all(files.certificate), key=_end))]
-    if files.authority is not None:
-        found.append((files.authority, max(_read_all(files.authority), key=_end)))
+    if files.ca is not None:
+        found.append((files.ca, max(_read_all(files.ca), key=_end)))
     return found
 
 

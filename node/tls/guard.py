@@ -73,7 +73,7 @@ class _Watched:
         return "; ".join(found) or None
 
 
-class TlsGuard:
+class TlsContexts:
     """Connections that begin after a change of the files get the new certificate. Those that are open go on.
 
     Attributes:
@@ -140,7 +140,7 @@ class TlsGuard:
         """As `for_amqp`, but nobody is asked for a certificate."""
         return lambda: TlsTransport(make, self._http, _nobody, self._handshakes)
 
-    def look(self) -> None:
+    def reload(self) -> None:
         """Take new files, if there are any."""
         for watched in self._watched:
             watched.look()

@@ -14,16 +14,16 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Final, Protocol
 
-from node.callers import Refusals
-from node.tls.steps import Step, Steps
+from node.callers import RejectionLog
+from node.tls.steps import HandshakeQueue, HandshakeStep
 
 HANDSHAKES_MAX = 2_000
 """Handshakes that wait for their clients. Each takes up to 40 KiB of memory."""
-PATIENCE_S = 10.0
+TIMEOUT_S = 10.0
 """How long a node waits for the client, in all steps of a handshake together, and a client for one step of the node."""
 THREADS_MAX = 4
 """Handshakes that are computed at once, and never on more than half of the cores: the others are for messages."""
-AHEAD_MAX = 4
+READ_AHEAD_MAX = 4
 """Steps that a thread has before it, so that it need not wait for the event loop. Nothing can overtake them."""
 
 _REASONS: Final = {
@@ -50,9 +50,9 @@ class TooBusyError(Exception):
 
 
 class Unfinished(Protocol):
-    """A socket whose handshake is not done. Its `patience_s` is what is left of `PATIENCE_S`."""
+    """A socket whose handshake is not done. Its `timeout_s` is what is left of `TIMEOUT_S`."""
 
-    patience_s: float
+    timeout_s: float
 
     @property
     def peer(self) -> str:
@@ -76,16 +76,16 @@ class Handshakes:
         ] = {}  # the longest silent one first
         threads = max(1, min(THREADS_MAX, (os.cpu_count() or 1) // 2))
         self._threads = ThreadPoolExecutor(threads, "tls")
-        self._steps = Steps()
-        self._room = threads * AHEAD_MAX  # for steps that the threads may still get
-        self._refusals = Refusals("clients with TLS")
+        self._steps = HandshakeQueue()
+        self._room = threads * READ_AHEAD_MAX  # for steps that the threads may still get
+        self._refusals = RejectionLog("clients with TLS")
 
     def close(self) -> None:
         """Cut all that wait. Steps that have not begun are never computed."""
         for client in list(self._waiting):
             self.heard(client)
             client.abort()
-        self._steps = Steps()
+        self._steps = HandshakeQueue()
         self._threads.shutdown(wait=False, cancel_futures=True)
 
     def wait_for(self, client: Unfinished) -> None:
@@ -93,8 +93,8 @@ class Handshakes:
         if len(self._waiting) >= HANDSHAKES_MAX:
             self._cut(next(iter(self._waiting)), "it was silent while too many others began a handshake")
         loop = asyncio.get_running_loop()
-        late = f"its handshake takes longer than {PATIENCE_S:.0f} s"
-        timer = loop.call_later(client.patience_s, self._cut, client, late)
+        late = f"its handshake takes longer than {TIMEOUT_S:.0f} s"
+        timer = loop.call_later(client.timeout_s, self._cut, client, late)
         self._waiting[client] = loop.time(), timer
 
     def heard(self, client: Unfinished) -> None:
@@ -102,7 +102,7 @@ class Handshakes:
         since_s, timer = self._waiting.pop(client, (0.0, None))
         if timer is not None:
             timer.cancel()
-            client.patience_s -= asyncio.get_running_loop().time() - since_s
+            client.timeout_s -= asyncio.get_running_loop().time() - since_s
 
     def compute(
         self, address: str, take: Callable[[], bool], done: Callable[[bool | Exception], None]
@@ -113,21 +113,21 @@ class Handshakes:
             address: of the client, without the port.
             take, done: see Step.
         """
-        late = self._steps.add(address, Step(take, done, time.monotonic()))
+        late = self._steps.add(address, HandshakeStep(take, done, time.monotonic()))
         if late is not None:
             late.done(TooBusyError())
         self._hand_out()
 
     def _hand_out(self) -> None:
         while self._room and (step := self._steps.take()):
-            if time.monotonic() - step.since_s > PATIENCE_S:
+            if time.monotonic() - step.since_s > TIMEOUT_S:
                 step.done(TooBusyError())
                 continue
             self._room -= 1
             taken = asyncio.get_running_loop().run_in_executor(self._threads, step.take)
             taken.add_done_callback(partial(self._taken, step))
 
-    def _taken(self, step: Step, taken: asyncio.Future[bool]) -> None:
+    def _taken(self, step: HandshakeStep, taken: asyncio.Future[bool]) -> None:
         if taken.cancelled():
             return  # the node ends
         self._room += 1
@@ -137,7 +137,7 @@ class Handshakes:
 
     def refuse(self, client: Unfinished, reason: str) -> None:
         """Tell the log why a client does not get in."""
-        self._refusals.tell(f"a client from {client.peer}", reason)
+        self._refusals.log(f"a client from {client.peer}", reason)
 
     def _cut(self, client: Unfinished, reason: str) -> None:
         self.heard(client)

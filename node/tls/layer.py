@@ -11,7 +11,7 @@ from typing import Any, cast
 
 from node.addresses import Address
 from node.callers import PROXY_SIGNATURES, UNTRUSTED_PROXY
-from node.tls.handshakes import PATIENCE_S, Handshakes, TooBusyError, describe
+from node.tls.handshakes import TIMEOUT_S, Handshakes, TooBusyError, describe
 
 Make = Callable[[], asyncio.Protocol]
 """Makes the protocol for a new connection."""
@@ -38,7 +38,7 @@ class TlsTransport(asyncio.Protocol, asyncio.Transport):
 
     __slots__ = (
         "_client", "_context", "_handshakes", "_has_ended", "_incoming", "_make", "_name_of", "_outgoing", "_socket",
-        "_tls", "_user", "patience_s",
+        "_tls", "_user", "timeout_s",
     )  # fmt: skip
 
     def __init__(
@@ -58,7 +58,7 @@ class TlsTransport(asyncio.Protocol, asyncio.Transport):
         self._tls: ssl.SSLObject | None = None  # made as late as possible: it takes much memory
         self._user = ""
         self._has_ended = False  # True: the end of the stream is sent, what still comes is dropped
-        self.patience_s = PATIENCE_S
+        self.timeout_s = TIMEOUT_S
 
     # What the event loop calls
 
@@ -135,7 +135,7 @@ class TlsTransport(asyncio.Protocol, asyncio.Transport):
                 self._refuse(describe(result))
                 return
             case TooBusyError():
-                self._refuse(f"the node had no time for its handshake for {PATIENCE_S:.0f} s")
+                self._refuse(f"the node had no time for its handshake for {TIMEOUT_S:.0f} s")
                 return
             case Exception():
                 self.abort()  # nothing else would ever end it

@@ -15,7 +15,7 @@ STEPS_MAX = 10_000
 """As many clients may come at once after the failure of another node."""
 
 
-class Step(NamedTuple):
+class HandshakeStep(NamedTuple):
     """A part of a handshake that the node has to compute.
 
     Args:
@@ -29,14 +29,16 @@ class Step(NamedTuple):
     since_s: float
 
 
-class Steps:
+class HandshakeQueue:
     """See the module."""
 
     def __init__(self) -> None:
-        self._steps: OrderedDict[str, deque[Step]] = OrderedDict()  # by address; the next address first
+        self._steps: OrderedDict[str, deque[HandshakeStep]] = (
+            OrderedDict()
+        )  # by address; the next address first
         self._count = 0
 
-    def add(self, address: str, step: Step) -> Step | None:
+    def add(self, address: str, step: HandshakeStep) -> HandshakeStep | None:
         """Let a step wait. Returns the step that has to give way, if there are too many."""
         address = network_of(address)
         if address not in self._steps:
@@ -49,7 +51,7 @@ class Steps:
         is_alone = len(self._steps[address]) == 1
         return self._take(next(reversed(self._steps)) if is_alone else address, is_newest=False)
 
-    def take(self) -> Step | None:
+    def take(self) -> HandshakeStep | None:
         """The next step; None: no step waits."""
         if not self._steps:
             return None
@@ -57,7 +59,7 @@ class Steps:
         self._steps.move_to_end(address)
         return self._take(address, is_newest=True)
 
-    def _take(self, address: str, *, is_newest: bool) -> Step:
+    def _take(self, address: str, *, is_newest: bool) -> HandshakeStep:
         steps = self._steps[address]
         step = steps.pop() if is_newest else steps.popleft()
         self._count -= 1

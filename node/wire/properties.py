@@ -99,7 +99,7 @@ def decode_only_headers(payload: bytes) -> Table:
     return read_table(payload, reader.offset, "surrogateescape")[0]
 
 
-class AskingProperties(NamedTuple):
+class DirectiveProperties(NamedTuple):
     """The properties that may ask something of the broker. None: the publisher has not set the property.
 
     Args:
@@ -114,7 +114,7 @@ class AskingProperties(NamedTuple):
     user_id: str | None
 
 
-def decode_asking(properties: bytes) -> AskingProperties:
+def decode_directives(properties: bytes) -> DirectiveProperties:
     """Decode only the properties that may ask something of the broker.
 
     Args:
@@ -135,13 +135,13 @@ def decode_asking(properties: bytes) -> AskingProperties:
     reply_to, pos = _text(properties, pos) if flags & 0x0200 else (None, pos)
     expiration, pos = _text(properties, pos) if flags & 0x0100 else (None, pos)
     if not flags & 0x0010:  # user_id
-        return AskingProperties(headers, priority, reply_to, expiration, None)
+        return DirectiveProperties(headers, priority, reply_to, expiration, None)
     if flags & 0x0080:  # message_id
         pos += 1 + properties[pos]
     pos += 8 * bool(flags & 0x0040)  # timestamp
     if flags & 0x0020:  # type
         pos += 1 + properties[pos]
-    return AskingProperties(headers, priority, reply_to, expiration, _text(properties, pos)[0])
+    return DirectiveProperties(headers, priority, reply_to, expiration, _text(properties, pos)[0])
 
 
 def _text(data: bytes, pos: int) -> tuple[str, int]:

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from node.broker.queue_arguments import QUEUE_ARGUMENTS
-from node.broker.topology.policies.definition import ALTERNATE, flaw_of
+from node.broker.topology.policies.definition import ALTERNATE, validation_error
 
 FILE = Path(__file__).parents[2] / "page/src/pages/admin/policies/settings.json"
 SETTINGS: list[dict[str, Any]] = json.loads(FILE.read_text())
@@ -24,6 +24,6 @@ def test_node_takes_what_the_form_offers(setting: dict[str, Any]) -> None:
     key, is_text = setting["key"], setting["kind"] in TEXTS
     good = setting.get("choices") or ["cups" if is_text else 5]
     wrong = 5 if is_text else "cups"
-    assert [flaw_of(key, value, is_operator=False) for value in good] == [""] * len(good)
-    assert flaw_of(key, wrong, is_operator=False) != ""
-    assert (flaw_of(key, good[0], is_operator=True) == "") is setting["isForOperators"]
+    assert [validation_error(key, value, is_operator=False) for value in good] == [""] * len(good)
+    assert validation_error(key, wrong, is_operator=False) != ""
+    assert (validation_error(key, good[0], is_operator=True) == "") is setting["isForOperators"]

@@ -10,11 +10,11 @@ from node.amqp.events import (
     ChannelClosing,
     ChannelOpened,
     ConnectionClosing,
+    Disposition,
     Event,
     Publish,
     Request,
     Settle,
-    Verdict,
 )
 from node.amqp.states import ConnectionState
 from node.errors import NotAllowed, NotFound, PreconditionFailed
@@ -157,11 +157,13 @@ def test_acks_settle_runs() -> None:
     assert channel.unacked.record(90, 1, 2) == 16
     for tag in (1, 2, 3, 5):
         pair.client.ack(1, tag)
-    assert pair.to_server() == [Settle(channel, Verdict.ACK, [(70, 501, 503), (70, 505, 505)])]
+    assert pair.to_server() == [Settle(channel, Disposition.ACK, [(70, 501, 503), (70, 505, 505)])]
     pair.client.ack(1, 16, multiple=True)
-    assert pair.to_server() == [Settle(channel, Verdict.ACK, [(70, 504, 504), (70, 506, 510), (90, 1, 1)])]
+    assert pair.to_server() == [
+        Settle(channel, Disposition.ACK, [(70, 504, 504), (70, 506, 510), (90, 1, 1)])
+    ]
     pair.client.nack(1, 0, multiple=True)
-    assert pair.to_server() == [Settle(channel, Verdict.REQUEUE, [(90, 2, 2)])]
+    assert pair.to_server() == [Settle(channel, Disposition.REQUEUE, [(90, 2, 2)])]
     assert channel.unacked_count == 0
 
 
@@ -174,9 +176,9 @@ def test_reject_and_nack_say_what_becomes_of_the_message() -> None:
     pair.client.nack(1, 3, requeue=False)
     pair.client.nack(1, 4, requeue=True)
     assert pair.to_server() == [
-        Settle(channel, Verdict.REQUEUE, [(7, 1, 1)]),
-        Settle(channel, Verdict.REJECT, [(7, 2, 2), (7, 3, 3)]),
-        Settle(channel, Verdict.REQUEUE, [(7, 4, 4)]),
+        Settle(channel, Disposition.REQUEUE, [(7, 1, 1)]),
+        Settle(channel, Disposition.REJECT, [(7, 2, 2), (7, 3, 3)]),
+        Settle(channel, Disposition.REQUEUE, [(7, 4, 4)]),
     ]
 
 
@@ -187,7 +189,7 @@ def test_unknown_tag_closes_the_channel_after_what_was_right() -> None:
     pair.client.ack(1, 2)
     pair.client.ack(1, 2)
     settle, closed = pair.to_server()
-    assert settle == Settle(channel, Verdict.ACK, [(7, 2, 2)])
+    assert settle == Settle(channel, Disposition.ACK, [(7, 2, 2)])
     assert isinstance(closed, ChannelClosing) and isinstance(closed.error, PreconditionFailed)
     assert (closed.error.class_id, closed.error.method_id) == (60, 80)
     assert channel.take_all() == [(7, 1, 1)]
@@ -271,11 +273,11 @@ def test_settlements_on_either_side_of_a_commit_are_events_of_their_own() -> Non
         pair.client.send(1, method)
     assert pair.to_server() == [
         Request(channel, TxSelect()),
-        Settle(channel, Verdict.ACK, [(7, 1, 1)]),
+        Settle(channel, Disposition.ACK, [(7, 1, 1)]),
         Request(channel, TxCommit()),
-        Settle(channel, Verdict.ACK, [(7, 2, 2)]),
+        Settle(channel, Disposition.ACK, [(7, 2, 2)]),
         Request(channel, TxRollback()),
-        Settle(channel, Verdict.ACK, [(7, 2, 3)]),
+        Settle(channel, Disposition.ACK, [(7, 2, 3)]),
     ]
 
 

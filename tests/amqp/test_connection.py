@@ -9,12 +9,12 @@ from node.amqp.events import (
     ChannelOpened,
     ConnectionClosed,
     ConnectionClosing,
+    Disposition,
     Event,
     Login,
     Open,
     Publish,
     Settle,
-    Verdict,
 )
 from node.amqp.states import ConnectionState
 from node.errors import ConnectionForced, NotAllowed
@@ -301,7 +301,7 @@ def _messages(events: list[Event]) -> list[tuple[int, bytes, bytes]]:
     return messages
 
 
-def _settled(events: list[Event]) -> list[tuple[Verdict, int]]:
+def _settled(events: list[Event]) -> list[tuple[Disposition, int]]:
     return [
         (event.outcome, at)
         for event in events

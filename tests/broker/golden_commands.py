@@ -8,10 +8,17 @@ from cluster.origin import HEADER
 from node.broker.events import EVENT_EXCHANGE
 from node.broker.queue_arguments import NEVER_REACHED_BYTES
 from node.broker.queues import commands
-from node.broker.queues.commands import Deed, Facts, MessageOptions, Parts, Pick, QueueConfig
+from node.broker.queues.commands import (
+    EntryTraits,
+    MessageAction,
+    MessageOptions,
+    MessageRange,
+    Parts,
+    QueueConfig,
+)
 from node.broker.queues.pausing import pause_queue
 from node.broker.topology import changes
-from node.broker.topology.records import Scope, VhostNotes
+from node.broker.topology.records import Scope, VhostMetadata
 from node.broker.values import encode_table
 from node.wire.primitives import Table
 
@@ -110,20 +117,22 @@ def _review(rng: random.Random) -> Parts:
     """As the leader reads the first command of each entry; perhaps for other settings than there are."""
     last, sizes = rng.choice((60, 110, 160)), rng.choice(((), (0, 1, 30, 30, 1, 0)))
     facts = [
-        Facts(index, HEADER.size, 1_700_000_000_000 + 300 * index, -1, sizes)
+        EntryTraits(index, HEADER.size, 1_700_000_000_000 + 300 * index, -1, sizes)
         for index in range(last - 50, last)
     ]
-    return commands.review(rng.choice(OFTEN), rng.randint(1, REVISION_MAX), last, facts)
+    return commands.backfill(rng.choice(OFTEN), rng.randint(1, REVISION_MAX), last, facts)
 
 
 def _pick(rng: random.Random) -> Parts:
     """Messages of many entries, because nobody knows here which are in the queue."""
     times = [1_700_000_000_000 + ms for ms in (15_000, 30_000, 45_000)]
-    deed = rng.choice(list(Deed))
-    value = rng.choice(times) if deed == Deed.DELAY else rng.choice(OFTEN)
+    deed = rng.choice(list(MessageAction))
+    value = rng.choice(times) if deed == MessageAction.DELAY else rng.choice(OFTEN)
     low, due = rng.randint(1, 120), rng.choice((0, 0, *times))
-    picks = [Pick(index, HEADER.size, rng.choice((0, 0, 1)), 2, due) for index in range(low, low + 30)]
-    return commands.pick(1, rng.choice(OFTEN), deed, value, picks)
+    picks = [
+        MessageRange(index, HEADER.size, rng.choice((0, 0, 1)), 2, due) for index in range(low, low + 30)
+    ]
+    return commands.message_op(1, rng.choice(OFTEN), deed, value, picks)
 
 
 def _flags(rng: random.Random, *names: str) -> Any:
@@ -137,7 +146,7 @@ COMMANDS: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
     (20, _create_queue),
     (9, lambda rng: commands.settle(*_deliveries(rng))),
     (4, lambda rng: commands.discard(*_deliveries(rng))),
-    (9, lambda rng: commands.give_back(*_deliveries(rng), **_flags(rng, "failed"))),
+    (9, lambda rng: commands.requeue(*_deliveries(rng), **_flags(rng, "failed"))),
     (2, lambda rng: commands.unsent(*_deliveries(rng))),
     (
         4,
@@ -155,7 +164,7 @@ COMMANDS: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
             rng.randint(0, 3),
         ),
     ),
-    (6, lambda rng: commands.set_ahead(rng.randint(1, CONSUMERS), rng.choice((0, 1, 3)))),
+    (6, lambda rng: commands.set_read_ahead(rng.randint(1, CONSUMERS), rng.choice((0, 1, 3)))),
     (2, lambda rng: commands.resize(rng.randint(1, CONSUMERS), rng.choice((0, 2, 9)))),
     (2, lambda rng: commands.detach(1, rng.randint(1, CONSUMERS))),
     (1, lambda rng: commands.close_session(1, rng.randint(1, 3))),
@@ -166,7 +175,7 @@ COMMANDS: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
             1, rng.choice(list(QUEUES)), **_flags(rng, "if_unused", "if_empty")
         ),
     ),
-    (2, lambda rng: commands.letters_done(rng.choice((2, 4, 8)), rng.randint(1, 30))),
+    (2, lambda rng: commands.dead_letters_done(rng.choice((2, 4, 8)), rng.randint(1, 30))),
     (1, lambda rng: commands.forget_source(rng.choice((2, 4)))),
     (2, _take_turns),
     (6, _change_queue),
@@ -263,7 +272,7 @@ CHANGES: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
     (2, lambda rng: changes.set_topic_permission(1, _name(rng), "/", _name(rng), "^x", "")),
     (1, lambda rng: changes.clear_topic_permissions(1, _name(rng), "/", rng.choice(("", "a")))),
     (2, _set_limits),
-    (1, lambda rng: changes.note_vhost(1, _name(rng), VhostNotes("", ("a", "b")))),
+    (1, lambda rng: changes.set_vhost_metadata(1, _name(rng), VhostMetadata("", ("a", "b")))),
     (2, lambda rng: changes.enter(1, rng.randint(1, 3), _name(rng), _name(rng), is_in=rng.random() < 0.3)),
     (3, _set_policy),
     (2, lambda rng: changes.clear_policy(1, "/", _name(rng), is_operator=rng.random() < 0.3)),

@@ -15,12 +15,20 @@ from cluster import version
 from cluster.host import Host, HostOptions
 from cluster.machine import Meta
 from cluster.origin import GONE, HEADER
-from cluster.types import METADATA_GROUP, Configuration, Entry, EntryKind, GroupId, HardState, memory_of
+from cluster.types import (
+    METADATA_GROUP,
+    Configuration,
+    Entry,
+    EntryKind,
+    GroupId,
+    HardState,
+    transient_group_of,
+)
 from node.broker.queues.commands import CommandKind
 from node.broker.queues.commands_read import frames
 from node.broker.queues.machine import QueueMachine
 from node.broker.topology.changes import ChangeKind, decode_commands
-from node.broker.topology.machine import TopologyMachine
+from node.broker.topology.machine import MetadataMachine
 from node.broker.version import NEWEST
 from tests.broker.golden_commands import make_change, make_command
 from tests.sim.disk import Disk
@@ -49,7 +57,7 @@ def replay(group: GroupId, log: list[Entry]) -> Sums:
     for image in (disk.images[group], disk.durable[group]):
         image.log, image.last = {entry.index: entry for entry in log}, len(log)
         image.hard_state = HardState(log[-1].term, 0, len(log))
-    machine = QueueMachine(1) if group else TopologyMachine(1)
+    machine = QueueMachine(1) if group else MetadataMachine(1)
     sums: Sums = {}
 
     def watch(call: Callable[..., Any]) -> Callable[..., Any]:
@@ -62,7 +70,7 @@ def replay(group: GroupId, log: list[Entry]) -> Sums:
         return watched
 
     machine.apply, machine.origin_gone = watch(machine.apply), watch(machine.origin_gone)  # type: ignore[method-assign]
-    machines: Any = {group: machine, memory_of(1): QueueMachine(1)}
+    machines: Any = {group: machine, transient_group_of(1): QueueMachine(1)}
     options = HostOptions(1, NODES, boot=START_MS, version=NEWEST)
     host = Host(options, disk, machines, random.Random(1).randint, START_MS)
     while host.groups[group].applied < len(log):

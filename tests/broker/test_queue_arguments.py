@@ -36,6 +36,6 @@ def test_settings_follow_the_arguments() -> None:
     )
     assert settings == Settings(overflow="reject-publish-dlx", length_max=3, dead_letter_exchange="")
     assert settings.can_refuse
-    assert settings.buries_refused
+    assert settings.dead_letters_rejected
     assert settings.dead_letters
     assert not read_settings({"x-overflow": "reject-publish"}).can_refuse

@@ -12,7 +12,7 @@ def heard(own_ms: int, *others_ms: int) -> Clock:
     """The clock of a node in a cluster of three, which has heard others; all are given as what they are ahead."""
     clock = Clock(NOW + own_ms, nodes=3)
     for node, other_ms in enumerate(others_ms, start=2):
-        clock.hear(node, NOW + other_ms)
+        clock.observe(node, NOW + other_ms)
     clock.advance(NOW + own_ms)
     return clock
 
@@ -48,7 +48,7 @@ def test_clock_that_fell_silent_has_no_say() -> None:
     clock = heard(HOUR, HOUR)
     for passed_ms in range(500, HEARD_MS_MAX + 501, 500):
         assert clock.ahead_ms == 0
-        clock.hear(3, NOW + passed_ms)
+        clock.observe(3, NOW + passed_ms)
         clock.advance(NOW + HOUR + passed_ms)
     assert clock.ahead_ms == HOUR
 
@@ -58,7 +58,7 @@ def test_clock_that_jumps_takes_no_time_along() -> None:
     clock = heard(0, 0, 0)
     clock.advance(NOW + HOUR)
     assert clock.ts == NOW
-    clock.hear(2, NOW + 50)
+    clock.observe(2, NOW + 50)
     clock.advance(NOW + HOUR + 50)
     assert clock.ts == NOW + 50
 
@@ -67,7 +67,7 @@ def test_paused_node_does_not_take_its_pause_for_an_error() -> None:
     """What others said is compared with the time after the pause, which the node learns a moment later."""
     clock = heard(0, 0, 0)
     for node in (2, 3):
-        clock.hear(node, NOW + 10_000)
+        clock.observe(node, NOW + 10_000)
     clock.advance(NOW + 10_000)
     assert (clock.ts, clock.ahead_ms) == (NOW + 10_000, 0)
 
@@ -76,7 +76,7 @@ def test_difference_of_clocks_is_counted_from_its_begin() -> None:
     """An alarm tells since when."""
     clock = heard(HOUR, 0, 0)
     began_ms = clock.now_ms
-    clock.hear(2, NOW + 100)
+    clock.observe(2, NOW + 100)
     clock.advance(began_ms + 100)
     assert (clock.ahead_ms, clock.ahead_since_ms) == (HOUR, began_ms)
 
@@ -118,7 +118,7 @@ def test_clock_that_runs_fast_does_not_take_a_log_along() -> None:
     time.now()
     for passed_ms in range(0, 100_001, 100):
         for node in (2, 3):
-            clock.hear(node, NOW + passed_ms)
+            clock.observe(node, NOW + passed_ms)
         clock.advance(NOW + 2 * passed_ms)
         time.stamp()
     assert time.last_ts - (NOW + 100_000) <= HOUR + CLOSE_MS
@@ -129,10 +129,10 @@ def test_log_follows_a_clock_that_was_behind_for_a_moment() -> None:
     clock = heard(0, 0, 0)
     time = LogTime(clock, NOW)
     for node in (2, 3):
-        clock.hear(node, NOW - 10_000)
+        clock.observe(node, NOW - 10_000)
     clock.advance(NOW)
     assert time.now() == NOW and time.lead_ms
     for node in (2, 3):
-        clock.hear(node, NOW + 500)
+        clock.observe(node, NOW + 500)
     clock.advance(NOW + 500)
     assert (time.now(), time.lead_ms) == (NOW + 500, 0)

@@ -6,7 +6,7 @@ import time
 import pytest
 
 from cluster.driver import LATE_S, TICK_S, Driver, ProcessClock
-from cluster.envelope import Envelope, Senseless
+from cluster.envelope import Envelope, PeerProtocolError
 from cluster.ports import GroupWrite
 from cluster.turn import Turn
 
@@ -41,11 +41,11 @@ class RecordingCore:
     def tick(self, now_ms: int) -> None:
         self._record("tick")
 
-    def ask_all_if_late(self, now_ms: int) -> bool:
+    def broadcast_if_stalled(self, now_ms: int) -> bool:
         self._record("late?")
         return self.late.pop(0)
 
-    def has_news(self) -> bool:
+    def has_pending_work(self) -> bool:
         return self.news or bool(self.turns or self.outputs)
 
     def take_output(self) -> list[str]:
@@ -249,12 +249,12 @@ def test_senseless_envelope_is_no_failure_of_the_core() -> None:
     class Listener(RecordingCore):
         def receive(self, envelope: Envelope) -> None:
             super().receive(envelope)
-            raise Senseless("there is no group 9")
+            raise PeerProtocolError("there is no group 9")
 
     async def run() -> None:
         core = Listener()
         shells = Shells(core)
-        with pytest.raises(Senseless):
+        with pytest.raises(PeerProtocolError):
             shells.driver.receive(Envelope(2, 1, 1))
         await asyncio.sleep(0)
         await asyncio.sleep(0)

@@ -9,21 +9,21 @@ from cluster.envelope import (
     Batch,
     Envelope,
     Expect,
-    Found,
-    Senseless,
+    PeerProtocolError,
+    RepairReply,
+    RepairRequest,
     SnapshotAccept,
     SnapshotOffer,
     SnapshotPart,
     SnapshotPartReply,
-    Wanted,
 )
 from cluster.host import Host
 from cluster.origin import BOOT_MAX, EPOCH_SHIFT, GONE, HEADER
 from cluster.ports import MARK_MAX
 from cluster.raft import rpc
 from cluster.raft.membership import MembershipChange, Operation, encode_change
-from cluster.sums import Sum
-from cluster.types import MEMORY_GROUP, Configuration, Entry, EntryKind, SnapshotMeta
+from cluster.sums import ChecksumReport
+from cluster.types import TRANSIENT_GROUP, Configuration, Entry, EntryKind, SnapshotMeta
 from cluster.version import FIRST, encode
 from tests.cluster.test_host import Cluster
 
@@ -106,7 +106,7 @@ def test_message_that_no_sound_member_sends_is_senseless(
     before = (raft.term, raft.commit, raft.last_index, raft.leader, raft.configuration)
     envelope = peers.said(message.source, peers.member)
     envelope.messages = [(1, message)]
-    with pytest.raises(Senseless, match=text):
+    with pytest.raises(PeerProtocolError, match=text):
         host.receive(envelope)
     assert (raft.term, raft.commit, raft.last_index, raft.leader, raft.configuration) == before
 
@@ -115,7 +115,7 @@ def test_message_to_an_unknown_group_is_senseless(peers: Peers) -> None:
     """One such frame ended each node."""
     envelope = peers.said(peers.leader, peers.member)
     envelope.messages = [(9, rpc.TimeoutNow(peers.leader, peers.member, peers.term))]
-    with pytest.raises(Senseless, match="there is no group 9"):
+    with pytest.raises(PeerProtocolError, match="there is no group 9"):
         peers.host(peers.member).receive(envelope)
 
 
@@ -128,7 +128,7 @@ def test_reply_about_what_a_leader_never_sent_is_senseless(peers: Peers) -> None
     ):
         envelope = peers.said(peers.member, peers.leader)
         envelope.messages = [(1, reply)]
-        with pytest.raises(Senseless, match=r"group 1 ha[sd] no"):
+        with pytest.raises(PeerProtocolError, match=r"group 1 ha[sd] no"):
             host.receive(envelope)
         reply.term -= 1
         host.receive(envelope)
@@ -140,36 +140,36 @@ def test_batch_is_taken_from_its_own_process_only(peers: Peers) -> None:
     for group, data, text in (
         (1, b"", "without a head"),
         (9, peers.batch(peers.member, boot), "there is no group 9"),
-        (MEMORY_GROUP + peers.member, peers.batch(peers.member, boot), "for its own memory"),
-        (MEMORY_GROUP + 9, peers.batch(peers.member, boot), "there is no group"),
-        (MEMORY_GROUP + peers.other, peers.batch(peers.other, boot), "from another process"),
-        (MEMORY_GROUP + peers.leader, peers.batch(peers.leader, boot), "from another process"),
+        (TRANSIENT_GROUP + peers.member, peers.batch(peers.member, boot), "for its own memory"),
+        (TRANSIENT_GROUP + 9, peers.batch(peers.member, boot), "there is no group"),
+        (TRANSIENT_GROUP + peers.other, peers.batch(peers.other, boot), "from another process"),
+        (TRANSIENT_GROUP + peers.leader, peers.batch(peers.leader, boot), "from another process"),
         (1, peers.batch(peers.other, boot), "from another process"),
         (1, peers.batch(peers.member, boot + 1), "from another process"),
         (1, peers.batch(peers.member, boot, b"odd"), "does not know"),
-        (MEMORY_GROUP + peers.leader, peers.batch(peers.member, boot, b"odd"), "does not know"),
+        (TRANSIENT_GROUP + peers.leader, peers.batch(peers.member, boot, b"odd"), "does not know"),
     ):
         envelope = peers.said(peers.member, peers.leader)
         envelope.batches = [Batch(group, data)]
-        with pytest.raises(Senseless, match=text):
+        with pytest.raises(PeerProtocolError, match=text):
             host.receive(envelope)
 
 
 def test_expect_of_what_was_never_sent_is_senseless(peers: Peers) -> None:
     """A memory group is spoken for by its owner alone."""
     host = peers.host(peers.member)
-    epoch = host.links[MEMORY_GROUP + peers.leader].stream.epoch
+    epoch = host.links[TRANSIENT_GROUP + peers.leader].stream.epoch
     for expect, text in (
         (Expect(9, 1, 1, 1), "there is no group 9"),
-        (Expect(MEMORY_GROUP + peers.other, 0, epoch, 1), "is not the memory of node"),
-        (Expect(MEMORY_GROUP + 9, 0, epoch, 1), "is not the memory of node"),
-        (Expect(MEMORY_GROUP + peers.leader, 0, epoch, 1 << 20), "had no batch"),
-        (Expect(MEMORY_GROUP + peers.other, 0, epoch, 1 << 20, (), peers.member), "had no batch"),
-        (Expect(MEMORY_GROUP + peers.leader, 0, epoch, 1, (), 9), "passed on to node 9"),
+        (Expect(TRANSIENT_GROUP + peers.other, 0, epoch, 1), "is not the memory of node"),
+        (Expect(TRANSIENT_GROUP + 9, 0, epoch, 1), "is not the memory of node"),
+        (Expect(TRANSIENT_GROUP + peers.leader, 0, epoch, 1 << 20), "had no batch"),
+        (Expect(TRANSIENT_GROUP + peers.other, 0, epoch, 1 << 20, (), peers.member), "had no batch"),
+        (Expect(TRANSIENT_GROUP + peers.leader, 0, epoch, 1, (), 9), "passed on to node 9"),
     ):
         envelope = peers.said(peers.leader, peers.member)
         envelope.expects = [expect]
-        with pytest.raises(Senseless, match=text):
+        with pytest.raises(PeerProtocolError, match=text):
             host.receive(envelope)
 
 
@@ -187,7 +187,7 @@ def test_snapshot_that_no_group_can_have_is_senseless(peers: Peers) -> None:
     for meta, text in offers:
         envelope = peers.said(peers.leader, peers.member)
         envelope.rare = [SnapshotOffer(1, term, meta, 1)]
-        with pytest.raises(Senseless, match=text):
+        with pytest.raises(PeerProtocolError, match=text):
             host.receive(envelope)
     for said in (
         SnapshotAccept(9, term, 1, 1),
@@ -197,7 +197,7 @@ def test_snapshot_that_no_group_can_have_is_senseless(peers: Peers) -> None:
     ):
         envelope = peers.said(peers.leader, peers.member)
         envelope.rare = [said]
-        with pytest.raises(Senseless, match=r"no group 9|cannot hold"):
+        with pytest.raises(PeerProtocolError, match=r"no group 9|cannot hold"):
             host.receive(envelope)
 
 
@@ -210,31 +210,31 @@ def test_state_that_nobody_can_become_is_not_installed() -> None:
     rows = ((b"ms", b"no python"),)
     part = SnapshotPart(1, peers.term, meta.index, 0, (), rows, last=True, transfer=1)
     envelope.rare = [SnapshotOffer(1, peers.term, meta, 1), part]
-    with pytest.raises(Senseless, match="that nobody can become"):
+    with pytest.raises(PeerProtocolError, match="that nobody can become"):
         host.receive(envelope)
     assert host.groups[1].raft.last_index == peers.last
 
 
 def test_checksums_that_are_none_are_senseless(peers: Peers) -> None:
     """Of an unknown group, or of no whole number of things."""
-    for told in (Sum(9, 1, 0, 1, 0, 1, b""), Sum(1, 1, 0, 1, 0, 1, b"odd")):
+    for told in (ChecksumReport(9, 1, 0, 1, 0, 1, b""), ChecksumReport(1, 1, 0, 1, 0, 1, b"odd")):
         envelope = peers.said(peers.leader, peers.member)
         envelope.rare = [told]
-        with pytest.raises(Senseless, match=r"no group 9|that are none"):
+        with pytest.raises(PeerProtocolError, match=r"no group 9|that are none"):
             peers.host(peers.member).receive(envelope)
 
 
 def test_copy_of_another_entry_than_was_asked_for_is_senseless(peers: Peers) -> None:
     """It would be stored under the number that it says."""
     for said in (
-        Wanted(9, 1),
-        Found(9, 1, ()),
-        Found(1, 1, (peers.entry(b"", index=2),)),
-        Found(1, 1, (peers.entry(b"odd", index=1),)),
+        RepairRequest(9, 1),
+        RepairReply(9, 1, ()),
+        RepairReply(1, 1, (peers.entry(b"", index=2),)),
+        RepairReply(1, 1, (peers.entry(b"odd", index=1),)),
     ):
         envelope = peers.said(peers.leader, peers.member)
         envelope.rare = [said]
-        with pytest.raises(Senseless, match=r"no group 9|another entry|nobody can apply"):
+        with pytest.raises(PeerProtocolError, match=r"no group 9|another entry|nobody can apply"):
             peers.host(peers.member).receive(envelope)
 
 
@@ -248,5 +248,5 @@ def test_process_that_cannot_have_started_is_senseless(peers: Peers) -> None:
     ):
         envelope = peers.said(peers.leader, peers.member)
         setattr(envelope, name, value)
-        with pytest.raises(Senseless, match=text):
+        with pytest.raises(PeerProtocolError, match=text):
             host.receive(envelope)

@@ -17,8 +17,8 @@ from cluster.raft.membership import MembershipChange, Operation, encode_change
 from cluster.raft.ready import Ready
 from cluster.raft.rpc import AppendEntries, HeartbeatReply
 from cluster.raft.spares import COMMIT_MS_MAX
-from cluster.turn import Outcome
-from cluster.types import MEMORY_GROUP, Entry, EntryKind, GroupId
+from cluster.turn import GroupOutput
+from cluster.types import TRANSIENT_GROUP, Entry, EntryKind, GroupId
 from tests.sim.world import LinkRules, SimNode, World
 
 GROUPS = (0, 1, 2)
@@ -100,7 +100,7 @@ class Cluster:
 
     def _start(self, world: World, sim: SimNode) -> Host:
         machines = {GroupId(group): self.make_machine(sim) for group in GROUPS}
-        machines[GroupId(MEMORY_GROUP + sim.id)] = self.make_machine(sim)
+        machines[GroupId(TRANSIENT_GROUP + sim.id)] = self.make_machine(sim)
         self.machines[sim.id] = dict(machines)  # type: ignore[arg-type]
         options = HostOptions(
             sim.id, tuple(world.nodes), sim.boot, election_ticks=10, heartbeat_ticks=2, version=sim.version
@@ -196,7 +196,7 @@ def test_idle_groups_have_no_share_of_a_turn(monkeypatch: pytest.MonkeyPatch) ->
     envelopes: dict[tuple[int, int], int] = {}
     collect = Group.collect
 
-    def counted(group: Group, turn: int, now_ms: int, outcome: Outcome) -> None:
+    def counted(group: Group, turn: int, now_ms: int, outcome: GroupOutput) -> None:
         shares.append(group.id)
         collect(group, turn, now_ms, outcome)
 
@@ -220,7 +220,7 @@ def test_idle_groups_have_no_share_of_a_turn(monkeypatch: pytest.MonkeyPatch) ->
 def test_group_that_has_come_to_rest_is_saved_if_it_is_worth_it(
     monkeypatch: pytest.MonkeyPatch, bytes_min: int, *, is_saved: bool
 ) -> None:
-    monkeypatch.setattr("cluster.group.CALM_BYTES", bytes_min)
+    monkeypatch.setattr("cluster.group.IDLE_BYTES", bytes_min)
     hosts = Cluster(1)
     world = hosts.world
     world.run(until_ms=world.now_ms + 5000)
@@ -240,7 +240,7 @@ def test_log_of_a_group_that_rests_often_stays_for_members_that_were_away(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """What it was saved for a rest does not shorten it; what followed does, once it is enough."""
-    monkeypatch.setattr("cluster.group.CALM_BYTES", 1)
+    monkeypatch.setattr("cluster.group.IDLE_BYTES", 1)
     monkeypatch.setattr("cluster.group.CHECKPOINT_ENTRIES", 40)
     monkeypatch.setattr(
         "cluster.replicas.comparison.COMPARE_MS", 1 << 40
@@ -303,7 +303,7 @@ def test_change_of_members_is_not_put_off() -> None:
     change = encode_change(MembershipChange(((Operation.ADD_LEARNER, 9),)))
     for kind, data, is_put_off in ((EntryKind.MEMBERSHIP, change, False), (EntryKind.NOOP, b"", True)):
         committed = Entry(index, follower.raft.term, kind, follower.last_ts, data)
-        outcome = Outcome()
+        outcome = GroupOutput()
         follower._carry_out(Ready(1, entries=[committed._replace(index=99)], committed=[committed]), outcome)
         assert (outcome.goes_on, follower.applied == index) == (is_put_off, not is_put_off)
         index += 1
@@ -322,9 +322,9 @@ def test_late_commit_is_asked_of_the_member_that_was_spared() -> None:
     host.submit(group, (bytes(8),))
     now_ms = host.now_ms
     (asked,) = host.flush(now_ms).envelopes
-    assert host.ask_all_if_late(now_ms + COMMIT_MS_MAX)
+    assert host.broadcast_if_stalled(now_ms + COMMIT_MS_MAX)
     assert host.flush(now_ms + COMMIT_MS_MAX).envelopes == {}
-    assert host.ask_all_if_late(now_ms + COMMIT_MS_MAX + 1)
+    assert host.broadcast_if_stalled(now_ms + COMMIT_MS_MAX + 1)
     envelopes = host.flush(now_ms + COMMIT_MS_MAX + 1).envelopes
     (spare,) = envelopes
     assert spare not in (asked, host.node)
@@ -339,7 +339,9 @@ def test_barrier_passes_where_answers_take_longer_than_the_patience(monkeypatch:
     hosts = Cluster(1)
     hosts.world.run(until_ms=hosts.world.now_ms + 5000)
     passed: set[tuple[int, int]] = set()
-    hosts.world.on_turn.append(lambda sim, turn: passed.update((sim.id, ticket) for ticket in turn.passed))
+    hosts.world.on_turn.append(
+        lambda sim, turn: passed.update((sim.id, request_id) for request_id in turn.passed)
+    )
     for node, sim in hosts.world.nodes.items():
         hosts.hosts[node].barrier(GROUPS[0], 7)
         hosts.world.wake(sim)

@@ -8,11 +8,11 @@ from cluster.clock import Clock, LogTime
 from cluster.envelope import Envelope, Expect
 from cluster.host import Host, HostOptions
 from cluster.machine import Meta, Row
-from cluster.memory import TURN_BYTES_MAX, MemoryGroup
+from cluster.memory import TURN_BYTES_MAX, TransientGroup
 from cluster.origin import BATCH_BYTES_MAX, OriginStream
 from cluster.raft.rpc import RequestVote, VoteReply
 from cluster.replicas.transfers import PUT_OFF_MS_MAX
-from cluster.types import MEMORY_GROUP, Configuration, GroupId
+from cluster.types import TRANSIENT_GROUP, Configuration, GroupId
 from cluster.version import FIRST
 from tests.sim.disk import Disk
 
@@ -73,7 +73,7 @@ class OneHost:
         self.now_ms = START_MS
         self.machine = CountingMachine()
         self.memory = CountingMachine()
-        machines = {0: CountingMachine(), 1: self.machine, MEMORY_GROUP + 1: self.memory}
+        machines = {0: CountingMachine(), 1: self.machine, TRANSIENT_GROUP + 1: self.memory}
         options = HostOptions(1, (1, 2), boot=START_MS, election_ticks=4)
         self.host = Host(options, self.disk, machines, random.Random(1).randint, START_MS)  # type: ignore[arg-type]
         self.lost: list[int] = []
@@ -148,7 +148,7 @@ def test_a_turn_before_the_tick_does_not_hide_a_pause() -> None:
 def test_all_that_was_gathered_for_the_own_memory_is_done() -> None:
     """Nothing comes from outside to go on with the rest of a large turn."""
     machine = CountingMachine()
-    group = MemoryGroup(machine, 1, 1, LogTime(Clock()))
+    group = TransientGroup(machine, 1, 1, LogTime(Clock()))
     for _ in range(3):
         group.submit((bytes(TURN_BYTES_MAX),))
     turns = 0
@@ -163,15 +163,15 @@ def test_a_patient_command_for_the_own_memory_asks_for_no_turn_before_the_next_t
     """A settle for each delivery would else double the turns of a node that answers requests."""
     one = OneHost()
     one.begin()
-    memory = one.host.memory
-    one.host.submit(memory.id, (b"patient",), is_patient=True)
+    memory = one.host.transient
+    one.host.submit(memory.id, (b"patient",), is_deferred=True)
     assert not one.host.has_work()
     one.turn()
     assert memory.applied == 0
     one.host.submit(memory.id, (b"urgent",))
     one.turn()
     assert (one.memory.applied, memory.applied) == (len(b"patienturgent"), 2)
-    one.host.submit(memory.id, (b"patient",), is_patient=True)
+    one.host.submit(memory.id, (b"patient",), is_deferred=True)
     one.run(50)
     assert memory.applied == memory.submitted == 3
 
@@ -179,7 +179,7 @@ def test_a_patient_command_for_the_own_memory_asks_for_no_turn_before_the_next_t
 def test_a_batch_of_the_own_memory_is_bounded() -> None:
     """So that one message that stays keeps no more than this much of others in memory."""
     machine = CountingMachine()
-    group = MemoryGroup(machine, 1, 1, LogTime(Clock()))
+    group = TransientGroup(machine, 1, 1, LogTime(Clock()))
     for size in (BATCH_BYTES_MAX - 1, 1, 1, 2 * BATCH_BYTES_MAX):
         group.submit((bytes(size),))
     effects, _ = group.collect(0)
@@ -190,7 +190,7 @@ def test_a_stream_into_the_memory_of_a_dead_process_ends() -> None:
     """It may never come back; who waits for its answer must not wait with it."""
     one = OneHost()
     one.begin()
-    link = MEMORY_GROUP + 2
+    link = TRANSIENT_GROUP + 2
     one.host.submit(link, (b"message",))
     one.run(200)
     assert one.host.links[link].stream.pending_bytes
@@ -204,7 +204,7 @@ def test_a_stream_into_the_memory_of_a_silent_process_waits_for_the_grace() -> N
     """A short silence may be a pause; a long one counts as an end, as for its sessions."""
     one = OneHost()
     one.begin()
-    link = MEMORY_GROUP + 2
+    link = TRANSIENT_GROUP + 2
     one.host.submit(link, (b"message",))
     one.run(3000, peer_speaks=False)
     assert one.lost == []
@@ -218,7 +218,7 @@ def test_an_answer_to_the_stream_before_means_nothing() -> None:
     """A late Expect of the epoch that was given up does not settle what was submitted since."""
     one = OneHost()
     one.begin()
-    link = MEMORY_GROUP + 2
+    link = TRANSIENT_GROUP + 2
     one.host.submit(link, (b"message",))
     one.run(50)
     epoch = one.host.links[link].stream.epoch
@@ -234,7 +234,7 @@ def test_a_slow_disk_does_not_begin_the_election_anew() -> None:
     """The node that should lead campaigns at once where nobody does, but once: its vote must become durable."""
     disk = Disk()
     disk.form(1, Configuration((1, 2, 3)))
-    machines = {GroupId(1): CountingMachine(), GroupId(MEMORY_GROUP + 2): CountingMachine()}
+    machines = {GroupId(1): CountingMachine(), GroupId(TRANSIENT_GROUP + 2): CountingMachine()}
     options = HostOptions(2, (1, 2, 3), boot=START_MS, election_ticks=100)
     host = Host(options, disk, machines, random.Random(1).randint, START_MS)  # type: ignore[arg-type]
     for peer in (1, 3):

@@ -1,7 +1,7 @@
 """How long things take that end in the order in which they began."""
 
 from cluster.histogram import Histogram
-from cluster.latencies import Wait
+from cluster.latencies import Stopwatch
 from cluster.types import GroupId
 from tests.sim.cluster import SimCluster
 
@@ -25,7 +25,7 @@ def test_latencies_are_those_of_a_cluster() -> None:
 
 
 def test_wait_lasts_from_its_beginning_to_its_end() -> None:
-    wait = Wait()
+    wait = Stopwatch()
     wait.begin(4, 100)
     assert wait.until == 4
     wait.end(130)

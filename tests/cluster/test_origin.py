@@ -1,6 +1,6 @@
 """The sending end of a stream: which commands make a batch, and which only ride along."""
 
-from cluster.origin import BATCH_BESIDE_BYTES_MIN, HEADER, TURNS_UNDER_WAY_MAX, OriginStream
+from cluster.origin import BATCH_BESIDE_BYTES_MIN, HEADER, TURNS_IN_FLIGHT_MAX, OriginStream
 
 
 def stream() -> OriginStream:
@@ -14,7 +14,7 @@ def commands_of(made: OriginStream, turn: int) -> list[bytes]:
 def test_patient_commands_make_no_batch_by_themselves() -> None:
     """An ack that nobody waits for costs no entry of its own."""
     made = stream()
-    made.submit((b"a",), is_patient=True)
+    made.submit((b"a",), is_deferred=True)
     assert not made.can_form
     assert commands_of(made, 1) == []
     assert made.has_gathered
@@ -22,9 +22,9 @@ def test_patient_commands_make_no_batch_by_themselves() -> None:
 
 def test_patient_commands_ride_with_the_next_urgent_one_in_order() -> None:
     made = stream()
-    made.submit((b"a",), is_patient=True)
+    made.submit((b"a",), is_deferred=True)
     made.submit((b"b",))
-    made.submit((b"c",), is_patient=True)
+    made.submit((b"c",), is_deferred=True)
     assert commands_of(made, 1) == [b"abc"]
     assert not made.has_gathered
 
@@ -34,7 +34,7 @@ def test_patient_commands_go_when_they_are_hurried() -> None:
     made = stream()
     made.hurry()
     assert not made.can_form
-    made.submit((b"a",), is_patient=True)
+    made.submit((b"a",), is_deferred=True)
     made.hurry()
     assert commands_of(made, 1) == [b"a"]
 
@@ -42,7 +42,7 @@ def test_patient_commands_go_when_they_are_hurried() -> None:
 def test_patient_commands_keep_a_stream_no_more_busy_than_none() -> None:
     """Else who waits for a stream to rest would wait for a tick."""
     made = stream()
-    made.submit((b"a",), is_patient=True)
+    made.submit((b"a",), is_deferred=True)
     assert not made.is_busy
     made.submit((b"b",))
     assert made.is_busy
@@ -55,7 +55,7 @@ def test_patient_commands_keep_a_stream_no_more_busy_than_none() -> None:
 def test_a_bounded_number_of_turns_is_under_way() -> None:
     """More would only make batches smaller; a turn counts once, however many batches it made."""
     made = stream()
-    for turn in range(1, TURNS_UNDER_WAY_MAX + 1):
+    for turn in range(1, TURNS_IN_FLIGHT_MAX + 1):
         made.submit((bytes(200_000),))
         made.submit((bytes(200_000),))
         assert len(made.form(turn)) == 2
@@ -94,7 +94,7 @@ def test_few_commands_wait_for_the_turn_under_way() -> None:
 
 def test_a_new_epoch_forgets_what_was_under_way() -> None:
     made = stream()
-    for turn in range(1, TURNS_UNDER_WAY_MAX + 1):
+    for turn in range(1, TURNS_IN_FLIGHT_MAX + 1):
         made.submit((bytes(BATCH_BESIDE_BYTES_MIN),))
         made.form(turn)
     made.restart()

@@ -59,7 +59,7 @@ def the_saved_state_does_not_say_its_version(patch: Patch) -> None:
 
 def old_programs_are_let_in(patch: Patch) -> None:
     """Whoever returns with an old program gets entries that it does not know."""
-    patch.setattr(world, "objection", lambda _newest, _reached: "")
+    patch.setattr(world, "incompatibility", lambda _newest, _reached: "")
 
 
 def an_old_program_passes_over_the_entry(patch: Patch) -> None:

@@ -6,7 +6,7 @@ from collections.abc import Callable
 import pytest
 
 from node.facts import everywhere
-from node.facts.everywhere import Everywhere
+from node.facts.everywhere import ClusterStats
 from tests.admin.api.asking import Asking
 
 
@@ -17,29 +17,29 @@ class Peer:
         self.thaw = asyncio.Event()
         self.asked = 0
 
-    async def ask(self, _node: int, question: bytes) -> list[bytes] | None:
+    async def query(self, _node: int, question: bytes) -> list[bytes] | None:
         self.asked += 1
         await self.thaw.wait()
         return [b'[["open", "channels", 1]]' if b"traffic" in question else b'[{"name": "n2"}]']
 
 
-def _with_peer(use: Callable[[Everywhere, Peer], object]) -> None:
+def _with_peer(use: Callable[[ClusterStats, Peer], object]) -> None:
     async def run() -> None:
         peer = Peer()
         asking = Asking()
-        await use(Everywhere(asking.here, {2: "n2"}, peer.ask), peer)  # type: ignore[misc]
+        await use(ClusterStats(asking.here, {2: "n2"}, peer.query), peer)  # type: ignore[misc]
 
     asyncio.run(run())
 
 
 def test_frozen_node_is_waited_for_once(monkeypatch: pytest.MonkeyPatch) -> None:
     """The first question waits for it, the next ones hardly do, and once it answers it counts again."""
-    monkeypatch.setattr(everywhere, "PATIENCE_S", 0.05)
+    monkeypatch.setattr(everywhere, "TIMEOUT_S", 0.05)
     monkeypatch.setattr(everywhere, "SILENT_S_MAX", 0)
 
-    async def use(cluster: Everywhere, peer: Peer) -> None:
+    async def use(cluster: ClusterStats, peer: Peer) -> None:
         assert (await cluster.nodes()).silent == ["n2"]
-        monkeypatch.setattr(everywhere, "PATIENCE_S", 60)
+        monkeypatch.setattr(everywhere, "TIMEOUT_S", 60)
         assert (await cluster.nodes()).silent == ["n2"]
         peer.thaw.set()
         await asyncio.sleep(0)
@@ -51,7 +51,7 @@ def test_frozen_node_is_waited_for_once(monkeypatch: pytest.MonkeyPatch) -> None
 
 
 def test_counters_are_asked_for_once_by_all_who_want_them_at_the_same_time() -> None:
-    async def use(cluster: Everywhere, peer: Peer) -> None:
+    async def use(cluster: ClusterStats, peer: Peer) -> None:
         peer.thaw.set()
         first, second = await asyncio.gather(cluster.traffic(), cluster.traffic())
         assert (peer.asked, first is second) == (1, True)
@@ -66,7 +66,7 @@ def test_a_question_about_one_connection_is_not_answered_with_all() -> None:
         asking = Asking()
         asking.connect()
         asking.connect()
-        reported = await asking.node.facts.clients("channels", "client 1")
+        reported = await asking.node.stats.clients("channels", "client 1")
         return [row["name"] for row in reported.rows]
 
     assert asyncio.run(ask()) == ["client 1 (1)"]

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from node.facts import recording
-from node.facts.everywhere import Everywhere
+from node.facts.everywhere import ClusterStats
 from node.facts.history import STEP_S, History, Row
 from tests.admin.api.asking import Asking
 
@@ -53,7 +53,7 @@ def test_node_that_starts_learns_from_the_longest_memory(monkeypatch: pytest.Mon
     async def run() -> Asking:
         asking = Asking()
         asking.alone.declare("jobs")
-        facts = Everywhere(asking.here, {2: "n2", 3: "n3"}, answer)
+        facts = ClusterStats(asking.here, {2: "n2", 3: "n3"}, answer)
         task = asyncio.create_task(recording.record(asking.core, facts))
         while [row.at_s for row in asking.here.history.rows()][:1] != [now_s - DAY_S]:
             await asyncio.sleep(0)

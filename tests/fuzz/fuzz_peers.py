@@ -18,7 +18,7 @@ from typing import Any
 from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
 
-from cluster.envelope import Envelope, Senseless
+from cluster.envelope import Envelope, PeerProtocolError
 from cluster.transport.translate import from_bytes, to_bytes
 from cluster.wire import peer_pb2 as pb
 from node.core import NodeCore
@@ -152,12 +152,12 @@ class Ear:
         """Hear it, or what is said instead."""
         cluster, sender = self._cluster, envelope.sender
         raw = to_bytes(envelope)
-        is_lie = (sender, self._node) == (LIAR, VICTIM) and cluster.chance.rng.random() < cluster.lies
+        is_lie = (sender, self._node) == (LIAR, VICTIM) and cluster.random_below.rng.random() < cluster.lies
         if is_lie:
-            raw = cluster.chance.frame(raw)
+            raw = cluster.random_below.frame(raw)
         try:
             self._core.receive(from_bytes(raw, sender=sender, boot=envelope.boot, receiver=self._node))
-        except Senseless as error:
+        except PeerProtocolError as error:
             cluster.counts["refused", is_lie, " ".join(str(error).split()[:3])] += 1
             cluster.world.break_link(sender, self._node)
         except ValueError:
@@ -177,7 +177,7 @@ class LyingCluster(SimCluster):
     """
 
     def __init__(self, seed: int, limits: Limits) -> None:
-        self.chance = Chance(random.Random(seed))
+        self.random_below = Chance(random.Random(seed))
         self.lies = 0.0
         self.counts: Counter[tuple[str, bool, str]] = Counter()
         super().__init__(seed, nodes=3, shards=1, limits=limits)
@@ -239,7 +239,7 @@ class User:
 def one_seed(seed: int, said: int = 400) -> Counter[tuple[str, bool, str]]:
     """Run a cluster until so many envelopes were said to the victim; returns what became of them."""
     limits = Limits.drawn(random.Random(seed)) if seed % 2 else Limits()
-    with limits.in_force():
+    with limits.effective_arguments():
         cluster = LyingCluster(seed, limits)
         users = [User(cluster, node) for node in (1, 2, 3)]
         for step in range(said):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster.edge import Edge
+from cluster.edge import PeerValidator
 from cluster.group import Group
 from tests.fuzz.fuzz_peers import one_seed
 
@@ -21,9 +21,9 @@ def test_no_node_ends_whatever_a_peer_says(seed: int) -> None:
 def test_without_its_edge_a_node_ends(monkeypatch: pytest.MonkeyPatch) -> None:
     """The fuzzer finds what was found in a running cluster: an unknown group. Nearly every seed comes upon it."""
 
-    def group(self: Edge, number: int, _term: int) -> Group:
+    def group(self: PeerValidator, number: int, _term: int) -> Group:
         return self._groups[number]
 
-    monkeypatch.setattr(Edge, "group", group)
+    monkeypatch.setattr(PeerValidator, "check_group", group)
     with pytest.raises(KeyError):
         _ = [one_seed(seed) for seed in range(1, 11)]

@@ -29,11 +29,14 @@ def test_change_is_answered_when_it_is_applied(caplog: pytest.LogCaptureFixture)
     async def change() -> None:
         with caplog.at_level("INFO"):
             await administration.submit(
-                ADMIN, "the users", METADATA_GROUP, lambda ticket: changes.delete_user(ticket, "guest")
+                ADMIN,
+                "the users",
+                METADATA_GROUP,
+                lambda request_id: changes.delete_user(request_id, "guest"),
             )
 
     asyncio.run(change())
-    assert alone.core.topology.user("guest") is None
+    assert alone.core.metadata.user("guest") is None
     assert "user 'admin' asks for a change: the users" in caplog.text
 
 
@@ -44,7 +47,10 @@ def test_log_names_no_more_than_the_beginning_of_a_long_change(caplog: pytest.Lo
     with caplog.at_level("INFO"):
         asyncio.run(
             administration.submit(
-                ADMIN, "x" * 1_000_000, METADATA_GROUP, lambda ticket: changes.delete_user(ticket, "guest")
+                ADMIN,
+                "x" * 1_000_000,
+                METADATA_GROUP,
+                lambda request_id: changes.delete_user(request_id, "guest"),
             )
         )
     assert "x" * 100 in caplog.text
@@ -64,7 +70,10 @@ def test_change_without_a_majority_is_said_to_be_unanswered() -> None:
     with pytest.raises(UnansweredError):
         asyncio.run(
             administration.submit(
-                ADMIN, "the users", METADATA_GROUP, lambda ticket: changes.delete_user(ticket, "guest")
+                ADMIN,
+                "the users",
+                METADATA_GROUP,
+                lambda request_id: changes.delete_user(request_id, "guest"),
             )
         )
 
@@ -97,7 +106,7 @@ def test_request_waits_until_the_nodes_of_a_new_cluster_have_met() -> None:
         await changing
 
     asyncio.run(change())
-    record = alone.core.topology.queue("/", "jobs")
+    record = alone.core.metadata.queue("/", "jobs")
     assert record is not None
     assert record.settings.length_max == 5
 
@@ -107,7 +116,7 @@ def test_arguments_of_a_queue_change_while_it_runs() -> None:
     alone = Alone(NEWEST)
     alone.declare("jobs")
     alone.wait(40)
-    record = alone.core.topology.queue("/", "jobs")
+    record = alone.core.metadata.queue("/", "jobs")
     assert record is not None
     packed = pack_record("", "jobs", BasicProperties(), b"ten bytes.")
     for _ in range(3):
@@ -128,12 +137,14 @@ def test_arguments_of_a_queue_change_while_it_runs() -> None:
     for value, reason in ((-1, "value_negative"), (1 << 70, f"invalid arguments: {1 << 70} is out of range")):
         with pytest.raises(PreconditionFailed, match=reason):
             asyncio.run(administration.change_queue(ADMIN, "/", "jobs", {"x-max-length": value}))
-    assert alone.core.frontend.open_tickets == 0
+    assert alone.core.frontend.open_requests == 0
 
 
 def set_policy(alone: Alone, definition: dict[str, Any]) -> None:
     made = Administration(alone.core, alone.turn).change(
-        ADMIN, "", lambda ticket: changes.set_policy(ticket, "/", "p", pattern="^j", definition=definition)
+        ADMIN,
+        "",
+        lambda request_id: changes.set_policy(request_id, "/", "p", pattern="^j", definition=definition),
     )
     asyncio.run(made)
 
@@ -144,7 +155,7 @@ def test_policy_alters_the_messages_that_are_there() -> None:
     for name in ("jobs", "other"):
         alone.declare(name)
     alone.wait(40)
-    uids = [record.uid for record in alone.core.topology.queues("/")]
+    uids = [record.uid for record in alone.core.metadata.queues("/")]
     packed = pack_record("", "jobs", BasicProperties(), b"x")
     four = commands.enqueue(0, commands.targets(uids), 4, [packed] * 4)
     alone.core.submit(SHARD, four)
@@ -154,7 +165,7 @@ def test_policy_alters_the_messages_that_are_there() -> None:
     set_policy(alone, {"max-length": 2})
     assert [machine.counts(uid)[0] for uid in uids] == [2, 4]
     clear = Administration(alone.core, alone.turn).change(
-        ADMIN, "", lambda ticket: changes.clear_policy(ticket, "/", "p")
+        ADMIN, "", lambda request_id: changes.clear_policy(request_id, "/", "p")
     )
     asyncio.run(clear)
     alone.core.submit(SHARD, four)
@@ -171,10 +182,10 @@ def test_shard_hears_of_a_policy_though_nobody_tells_it() -> None:
     alone.core.submit(METADATA_GROUP, made)
     alone.wait(40)
     machine = alone.core.shards[SHARD]
-    for record in alone.core.topology.queues("/"):
+    for record in alone.core.metadata.queues("/"):
         followed = machine.followed(record.uid)
         assert followed is not None
-        assert followed[0] == record.in_force != record.table
+        assert followed[0] == record.effective_arguments != record.table
     submitted = alone.core.host.stream(SHARD).submitted
     alone.wait(40)
     assert alone.core.host.stream(SHARD).submitted == submitted
@@ -185,7 +196,7 @@ def test_request_waits_for_the_metadata_but_not_for_ever(monkeypatch: pytest.Mon
     monkeypatch.setattr("node.administration.CURRENT_S_MAX", 0.01)
     alone = Alone()
     cut_off = Administration(alone.core, lambda: None)
-    asyncio.run(cut_off.be_current())
+    asyncio.run(cut_off.await_metadata())
     assert not alone.core.frontend.catch_up.need()
-    asyncio.run(Administration(alone.core, alone.turn).be_current())
+    asyncio.run(Administration(alone.core, alone.turn).await_metadata())
     assert alone.core.frontend.catch_up.need()

@@ -4,7 +4,7 @@ import logging
 
 import pytest
 
-from node.callers import LINES_MAX, PERIOD_S, RefusedLogins, is_loopback, network_of
+from node.callers import LINES_MAX, PERIOD_S, FailedLoginLog, is_loopback, network_of
 
 
 @pytest.mark.parametrize(
@@ -39,14 +39,14 @@ def test_addresses_that_one_machine_can_choose_are_one(host: str, expected: str)
 
 def test_refused_login_is_logged_with_user_and_address(caplog: pytest.LogCaptureFixture) -> None:
     """A name cannot forge a line of its own."""
-    RefusedLogins(lambda: 0.0).note("ann\nroot", "10.0.0.1:5", "the password is wrong")
+    FailedLoginLog(lambda: 0.0).note("ann\nroot", "10.0.0.1:5", "the password is wrong")
     assert caplog.messages == [r"refused user 'ann\nroot' from 10.0.0.1:5: the password is wrong"]
 
 
 def test_refused_logins_fill_no_disk(caplog: pytest.LogCaptureFixture) -> None:
     """Beyond a bound they are counted, and the count is told when the next period begins."""
     now_s = 0.0
-    refused = RefusedLogins(lambda: now_s)
+    refused = FailedLoginLog(lambda: now_s)
     with caplog.at_level(logging.WARNING):
         for _ in range(LINES_MAX + 30):
             refused.note("ann", "10.0.0.1:5", "why")

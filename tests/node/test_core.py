@@ -3,10 +3,10 @@
 import random
 
 from cluster.host import HostOptions
-from cluster.types import MEMORY_GROUP, METADATA_GROUP, Configuration, GroupId
+from cluster.types import METADATA_GROUP, TRANSIENT_GROUP, Configuration, GroupId
 from cluster.version import FIRST
 from node.amqp.handshake import AmqpOptions
-from node.broker.effects import QueueState, Refusal
+from node.broker.effects import QueueState, Rejection
 from node.broker.queues import commands
 from node.broker.topology import changes
 from node.broker.topology.records import OUTSIDE_METADATA
@@ -87,7 +87,7 @@ def test_shard_gets_the_queues_that_nobody_has_used() -> None:
     machine = node.core.shards[SHARD]
     assert list(machine.queue_uids()) == []
     node.wait(20)
-    assert list(machine.queue_uids()) == sorted(record.uid for record in node.core.topology.queues())
+    assert list(machine.queue_uids()) == sorted(record.uid for record in node.core.metadata.queues())
     assert len(machine.queue_uids()) == 2
 
 
@@ -135,7 +135,7 @@ def test_deletion_is_not_repeated_in_a_shard_that_has_done_it() -> None:
     submitted = node.core.host.stream(SHARD).submitted
     node.core.submit(METADATA_GROUP, changes.delete_queue(0, uid))
     node.turn()
-    assert node.core.topology.queue_by_uid(uid) is None
+    assert node.core.metadata.queue_by_uid(uid) is None
     assert node.core.host.stream(SHARD).submitted == submitted
 
 
@@ -159,8 +159,8 @@ def test_auto_delete_queue_that_is_done_leaves_both_groups_at_once() -> None:
     node.core.submit(SHARD, attach)
     node.core.submit(SHARD, commands.detach(0, 2))
     node.turn()
-    assert node.core.topology.queue_by_uid(uid) is None
-    assert not node.core.shards[SHARD].has_duties
+    assert node.core.metadata.queue_by_uid(uid) is None
+    assert not node.core.shards[SHARD].has_leader_tasks
 
 
 class Asker:
@@ -174,8 +174,8 @@ class Asker:
 
     def ask(self, group: int, uid: int) -> None:
         """Ask for a queue."""
-        tickets = self._core.frontend._shared.tickets
-        self._core.ask_queue(group, uid, tickets.issue(self, group, has_deadline=False))
+        tickets = self._core.frontend._shared.requests
+        self._core.query_queue(group, uid, tickets.issue(self, group, has_deadline=False))
 
     def answered(self, value: object) -> None:
         self.told.append(value)
@@ -190,7 +190,7 @@ class Asker:
 def test_group_is_asked_for_a_queue_without_an_entry() -> None:
     """To declare a queue again, or passively, writes nothing to its shard."""
     node = Alone()
-    core, memory, config = node.core, MEMORY_GROUP + 1, commands.QueueConfig().encode()
+    core, memory, config = node.core, TRANSIENT_GROUP + 1, commands.QueueConfig().encode()
     for group in (SHARD, memory):
         core.submit(group, commands.create_queue(0, FIRST_UID, config))
         core.submit(group, commands.enqueue(0, commands.targets([FIRST_UID]), 3, [bytes(24)]))
@@ -201,7 +201,7 @@ def test_group_is_asked_for_a_queue_without_an_entry() -> None:
         asker.ask(group, FIRST_UID)
         asker.ask(group, FIRST_UID + 1)
     core.flush(node.now_ms)
-    assert sorted(asker.told, key=str) == sorted([QueueState(3, 0), Refusal.NO_QUEUE] * 2, key=str)
+    assert sorted(asker.told, key=str) == sorted([QueueState(3, 0), Rejection.NO_QUEUE] * 2, key=str)
     assert core.host.groups[SHARD].applied == applied
     assert not core._asked
 
@@ -209,7 +209,7 @@ def test_group_is_asked_for_a_queue_without_an_entry() -> None:
 def test_memory_keeps_no_queue_that_the_metadata_has_lost() -> None:
     """When the node's epoch ends it is not told which of its exclusive queues went with it."""
     node = Alone()
-    core, memory = node.core, MEMORY_GROUP + 1
+    core, memory = node.core, TRANSIENT_GROUP + 1
     core.submit(memory, commands.create_queue(0, FIRST_UID, commands.QueueConfig(exclusive=True).encode()))
     core.submit(memory, commands.enqueue(0, commands.targets([FIRST_UID]), 1, [bytes(30)]))
     node.turn()
@@ -217,13 +217,13 @@ def test_memory_keeps_no_queue_that_the_metadata_has_lost() -> None:
     assert machine.has_queue(FIRST_UID)
     node.wait(20)
     assert not machine.has_queue(FIRST_UID)
-    assert core.host.memory.entries == {}
+    assert core.host.transient.entries == {}
 
 
 def test_queue_for_replies_is_left_alone_until_its_consumer_goes() -> None:
     """The metadata never hears of it, so it would look like one that was lost there."""
     node = Alone()
-    core, memory, uid = node.core, MEMORY_GROUP + 1, OUTSIDE_METADATA | 1
+    core, memory, uid = node.core, TRANSIENT_GROUP + 1, OUTSIDE_METADATA | 1
     core.submit(memory, commands.create_queue(0, uid, commands.QueueConfig(auto_delete=True).encode()))
     core.submit(memory, commands.attach(0, 1, 2, uid, prefetch=0, no_ack=True, exclusive=False, priority=0))
     node.wait(60)
@@ -232,12 +232,12 @@ def test_queue_for_replies_is_left_alone_until_its_consumer_goes() -> None:
     core.submit(memory, commands.close_session(0, 1))
     node.wait(1)
     assert not machine.has_queue(uid)
-    assert not machine.has_duties
+    assert not machine.has_leader_tasks
 
 
 def test_commands_of_a_version_may_be_submitted_when_the_group_has_come_to_it() -> None:
     """A memory group has no log: its node knows what every node knows by the metadata's version."""
-    groups = (METADATA_GROUP, SHARD, MEMORY_GROUP + 1)
+    groups = (METADATA_GROUP, SHARD, TRANSIENT_GROUP + 1)
     for version, is_known in ((FIRST, False), (NEWEST, True)):
         core = Alone(version).core
         assert [core.has_version(group, NEWEST) for group in groups] == [is_known] * 3
@@ -257,11 +257,11 @@ def test_shard_hears_of_changed_arguments_though_nobody_tells_it() -> None:
     assert before is not None
     assert before[1] == 0
     node.wait(20)
-    record = node.core.topology.queue_by_uid(uid)
+    record = node.core.metadata.queue_by_uid(uid)
     assert record is not None
     followed = machine.followed(uid)
     assert followed is not None
-    assert followed[0] == record.in_force != record.table
+    assert followed[0] == record.effective_arguments != record.table
     submitted = node.core.host.stream(SHARD).submitted
     node.wait(40)
     assert node.core.host.stream(SHARD).submitted == submitted

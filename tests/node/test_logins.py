@@ -8,11 +8,11 @@ from pathlib import Path
 import pytest
 
 from node.broker.topology import changes
-from node.broker.topology.machine import TopologyMachine
+from node.broker.topology.machine import MetadataMachine
 from node.broker.topology.passwords import hash_password
 from node.config import load
-from node.logins import THREADS_MAX, Logins
-from node.oauth.tokens import Tokens, make_tokens
+from node.logins import THREADS_MAX, Authenticator
+from node.oauth.tokens import TokenVerifier, make_tokens
 from node.patience import FREE_COUNT, PENALTY_S, WAIT_S_MAX
 from node.session.grant import Identity
 from tests.broker.topology.driver import Topology
@@ -23,20 +23,20 @@ HERE = "127.0.0.1"
 
 
 def run(
-    talk: Callable[[Logins], Awaitable[None]],
-    topology: TopologyMachine | None = None,
-    tokens: Tokens | None = None,
+    talk: Callable[[Authenticator], Awaitable[None]],
+    topology: MetadataMachine | None = None,
+    tokens: TokenVerifier | None = None,
 ) -> None:
     """Have a talk with a node's logins."""
 
     async def main() -> None:
-        logins = Logins(lambda: known, tokens)
+        logins = Authenticator(lambda: known, tokens)
         try:
             await talk(logins)
         finally:
             logins.close()
 
-    known = topology or TopologyMachine(1)
+    known = topology or MetadataMachine(1)
     asyncio.run(main())
 
 
@@ -44,7 +44,7 @@ def test_few_passwords_are_checked_at_once() -> None:
     """Each check takes 19 MiB and a core."""
     before = threading.active_count()
 
-    async def talk(logins: Logins) -> None:
+    async def talk(logins: Authenticator) -> None:
         count = THREADS_MAX + 2
         answers = await asyncio.gather(
             *[logins.check("guest", f"wrong {number}", HERE) for number in range(count)]
@@ -59,7 +59,7 @@ def test_few_passwords_are_checked_at_once() -> None:
 def test_password_that_was_checked_is_answered_at_once(password: str) -> None:
     """Clients come again and again: those with a wrong password must not keep out the others."""
 
-    async def talk(logins: Logins) -> None:
+    async def talk(logins: Authenticator) -> None:
         first = await logins.check("guest", password, HERE)
         logins.close()  # from here on nothing can be checked
         assert first is await logins.check("guest", password, HERE) is (password == "guest")
@@ -71,7 +71,7 @@ def test_answers_are_forgotten_when_the_password_changes() -> None:
     """The old one was right, and the new one was wrong."""
     topology = Topology()
 
-    async def talk(logins: Logins) -> None:
+    async def talk(logins: Authenticator) -> None:
         assert [await logins.check("guest", each, HERE) for each in ("guest", "new")] == [True, False]
         topology.run(changes.add_user(1, "guest", SALT, hash_password("new", SALT), ()))
         assert [await logins.check("guest", each, HERE) for each in ("guest", "new")] == [False, True]
@@ -82,7 +82,7 @@ def test_answers_are_forgotten_when_the_password_changes() -> None:
 def test_many_connections_of_one_program_wait_for_one_check() -> None:
     """They come together when a node restarts, and none of them is taken for somebody who guesses."""
 
-    async def talk(logins: Logins) -> None:
+    async def talk(logins: Authenticator) -> None:
         assert all(await asyncio.gather(*[logins.check("guest", "guest", HERE) for _ in range(500)]))
 
     run(talk)
@@ -91,7 +91,7 @@ def test_many_connections_of_one_program_wait_for_one_check() -> None:
 def test_who_guesses_must_wait_and_nobody_else() -> None:
     """Guesses at the same time are no way around it: once too many wait, further ones are refused unread."""
 
-    async def talk(logins: Logins) -> None:
+    async def talk(logins: Authenticator) -> None:
         wrong = [f"guess {number}" for number in range(FREE_COUNT + int(WAIT_S_MAX / PENALTY_S) + 5)]
         guesses = [asyncio.create_task(logins.check("guest", each, HERE)) for each in wrong]
         await asyncio.sleep(0)  # now all have been asked
@@ -106,7 +106,7 @@ def test_who_guesses_must_wait_and_nobody_else() -> None:
 def test_who_tries_many_users_holds_up_nobody_else() -> None:
     """All checks share few threads, so each address has one check there at a time."""
 
-    async def talk(logins: Logins) -> None:
+    async def talk(logins: Authenticator) -> None:
         flood = [asyncio.create_task(logins.check(f"user {number}", "x", "10.0.0.7")) for number in range(50)]
         await asyncio.sleep(0)
         assert await logins.check("guest", "guest", HERE)
@@ -123,7 +123,7 @@ def test_who_sends_wrong_tokens_waits_and_right_ones_do_not(tmp_path: Path) -> N
     keys = str(signer.write(tmp_path / "keys.json"))
     tokens = make_tokens(load(None, {"oauth_resource_server_id": AUDIENCE, "oauth_keys_file": keys}))
 
-    async def talk(logins: Logins) -> None:
+    async def talk(logins: Authenticator) -> None:
         wrong = [signer.token(aud="other")] * (FREE_COUNT + int(WAIT_S_MAX / PENALTY_S))
         tries = [asyncio.create_task(logins.identify("", each, HERE)) for each in wrong]
         assert isinstance(await tries[0], str)

@@ -60,7 +60,7 @@ def test_json_has_one_event_a_line(capsys: pytest.CaptureFixture[str]) -> None:
     before = logging.root.handlers[:]
     logging.root.handlers.clear()
     try:
-        logs.begin("info", "json", "n1")
+        logs.configure("info", "json", "n1")
         try:
             raise ValueError("of ours")
         except ValueError:

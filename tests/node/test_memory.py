@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from node.memory import Slack, usable_bytes
+from node.memory import HeapTrimmer, usable_bytes
 
 MIB = 1 << 20
 MACHINE = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
@@ -46,10 +46,10 @@ def test_usable_memory_is_the_machines_when_there_are_no_control_groups(tmp_path
 def test_memory_is_given_back_when_large_messages_are_gone() -> None:
     """Once for each flood, and not while others of its messages are still there."""
     given: list[int] = []
-    slack = Slack(lambda: given.append(1))
+    slack = HeapTrimmer(lambda: given.append(1))
     counts: list[int] = []
     for held_mib in (0, 10, 0, 500, 400, 100, 10, 0, 0, 200, 0, 0):
-        slack.look(held_mib * MIB)
+        slack.poll(held_mib * MIB)
         counts.append(len(given))
     assert counts == [0, 0, 0, 0, 0, 0, 1, 1, 1, 1, 2, 2]
 
@@ -57,14 +57,14 @@ def test_memory_is_given_back_when_large_messages_are_gone() -> None:
 KEPT = """
 import ctypes, threading
 from node.broker.topology.passwords import hash_password
-from node.memory import return_large
+from node.memory import set_mmap_threshold
 
 class Mallinfo(ctypes.Structure):  # struct mallinfo2 of malloc.h
     _fields_ = [(name, ctypes.c_size_t) for name in "arena ordblks smblks hblks hblkhd usm fsm uord ford keep".split()]
 
 library = ctypes.CDLL(None)
 library.mallinfo2.restype = Mallinfo
-return_large()
+set_mmap_threshold()
 before = library.mallinfo2().arena
 for _ in range(3):
     check = threading.Thread(target=hash_password, args=("guest", bytes(16)))
@@ -83,13 +83,13 @@ def test_password_checks_leave_no_memory_behind() -> None:
 
 GARBAGE = """
 import gc
-from node.memory import look_for_garbage
+from node.memory import tune_gc
 looked_at = []
 def note(phase, search):
     if phase == "start":
         looked_at.append(sum([len(gc.get_objects(generation=each)) for each in range(search["generation"] + 1)]))
 gc.callbacks.append(note)
-look_for_garbage()
+tune_gc()
 kept = [[] for _ in range(100_000)]
 for _ in range(1000):
     [[] for _ in range(6000)]

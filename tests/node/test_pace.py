@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from node import pace
-from node.pace import AT_ONCE, PIECE_S, each, give_way, rest, those
+from node.pace import AT_ONCE, PIECE_S, filter_cooperatively, map_cooperatively, yield_if_due, yield_to_loop
 
 
 def test_one_task_works_in_a_round_of_the_loop() -> None:
@@ -17,7 +17,7 @@ def test_one_task_works_in_a_round_of_the_loop() -> None:
 
         async def work(number: int) -> None:
             for _ in range(3):
-                await give_way()
+                await yield_to_loop()
                 worked.append((rounds, number))
 
         tasks = asyncio.gather(*[work(number) for number in range(10)])
@@ -33,9 +33,9 @@ def test_one_task_works_in_a_round_of_the_loop() -> None:
 def test_things_are_worked_on_as_by_map_and_filter() -> None:
     """In their order, also if nothing is left."""
     things = range(5 * AT_ONCE + 1)
-    assert asyncio.run(each(str, things)) == list(map(str, things))
-    assert asyncio.run(those(lambda thing: thing % 3 == 0, things)) == [*things[::3]]
-    assert asyncio.run(each(str, [])) == []
+    assert asyncio.run(map_cooperatively(str, things)) == list(map(str, things))
+    assert asyncio.run(filter_cooperatively(lambda thing: thing % 3 == 0, things)) == [*things[::3]]
+    assert asyncio.run(map_cooperatively(str, [])) == []
 
 
 @pytest.mark.parametrize(("takes_s", "together"), [(PIECE_S / 2, 3), (2 * PIECE_S, 1), (0.011 * PIECE_S, 91)])
@@ -51,10 +51,10 @@ def test_piece_of_work_ends_by_time(takes_s: float, together: int, monkeypatch: 
 
     async def work_on() -> None:
         for _ in range(20):
-            await each(work, range(5), at_once=1)
+            await map_cooperatively(work, range(5), at_once=1)
             for _ in range(5):
                 work(None)
-                await rest()
+                await yield_if_due()
 
     async def measure() -> None:
         nonlocal rounds

@@ -9,7 +9,7 @@ from cluster.histogram import LATENCIES_MS, Histogram
 from cluster.types import GroupId
 from node.config import load
 from node.session.grant import Identity
-from node.session.ports import FROM_AFAR, WRONG
+from node.session.ports import NOT_LOOPBACK, WRONG
 from node.status import CLOCK_MS_MAX, LEADERLESS_MS_MAX, CoreStatus
 from node.wire.methods import BasicConsume
 from tests.amqp_client import Received
@@ -65,7 +65,7 @@ def test_node_is_not_ready_until_it_has_back_what_its_disk_lost() -> None:
     cluster = SimCluster(1, shards=1)
     cluster.world.run(until_ms=cluster.world.now_ms + 2_000)
     cluster.crash(1)
-    cluster.begin_anew(cluster.world.nodes[1])
+    cluster.resync(cluster.world.nodes[1])
     cluster.crash(2)
     cluster.world.start(1)
     cluster.world.run(until_ms=cluster.world.now_ms + 2_000)
@@ -82,7 +82,7 @@ def test_node_is_not_ready_until_it_has_back_what_its_disk_lost() -> None:
     ("user", "password", "address", "answer"),
     [
         ("guest", "right", "127.0.0.1", Identity("guest")),
-        ("guest", "right", "10.0.0.7", FROM_AFAR),
+        ("guest", "right", "10.0.0.7", NOT_LOOPBACK),
         ("guest", "wrong", "10.0.0.7", WRONG),
         ("shop", "right", "10.0.0.7", Identity("shop")),
     ],

@@ -3,7 +3,7 @@
 from typing import Any
 
 from cluster.histogram import LATENCIES_MS, Histogram
-from cluster.sums import Disagreement
+from cluster.sums import Divergence
 from node.config import Config
 from node.status import CoreStatus
 from tests.broker.topology.driver import Topology
@@ -13,7 +13,7 @@ class Core:
     """As much of a node as the text of an alarm needs."""
 
     def __init__(self, topology: Topology) -> None:
-        self.topology = topology.machine
+        self.metadata = topology.machine
         self.host = None
 
 
@@ -42,8 +42,8 @@ def test_alarm_names_who_is_wrong_and_the_queues() -> None:
     """By their names; what the metadata does not know is only counted."""
     topology = Topology()
     uids = tuple(topology.queue(f"q{number}").uid for number in range(7))
-    found = Disagreement(3, 66, ((1, 3), (2,)), (2,), (*uids, 1 << 60), 0)
-    assert status(topology).tell(found) == (
+    found = Divergence(3, 66, ((1, 3), (2,)), (2,), (*uids, 1 << 60), 0)
+    assert status(topology).format_divergence(found) == (
         "the replicas of group 3 differ in queue 'q0' of vhost '/', 'q1' of vhost '/', 'q2' of vhost '/' and 5 more "
         "as of entry 66: n2 against the majority (n1 and n3); n2 begins anew from the others"
     )
@@ -51,7 +51,7 @@ def test_alarm_names_who_is_wrong_and_the_queues() -> None:
 
 def test_alarm_says_so_where_nobody_is_known_to_be_right() -> None:
     """Only the logs differ, and a node is down."""
-    found = Disagreement(0, 9, ((1,), (2,)), (), (), 0)
-    assert status(Topology()).tell(found) == (
+    found = Divergence(0, 9, ((1,), (2,)), (), (), 0)
+    assert status(Topology()).format_divergence(found) == (
         "the replicas of group 0 differ as of entry 9: n1 against n2; there is no majority that shows which is right"
     )

@@ -6,7 +6,7 @@ import pytest
 
 from node.admin.ports import AlarmStatus
 from node.broker.version import NEWEST
-from node.watch import Watch
+from node.watch import ClusterMonitor
 from tests.sim.cluster import SimCluster
 
 
@@ -16,17 +16,17 @@ def test_leaders_and_alarms_are_logged_when_they_change(caplog: pytest.LogCaptur
     cluster.world.run(until_ms=cluster.world.now_ms + 3_000)
     groups = cluster.cores[1].host.groups
     alarms = [AlarmStatus("disk", "little space", 1)]
-    watch = Watch(groups, {1: "a", 2: "b", 3: "c"})
+    watch = ClusterMonitor(groups, {1: "a", 2: "b", 3: "c"})
     with caplog.at_level(logging.INFO):
-        watch.look(alarms)
+        watch.poll(alarms)
         assert len(caplog.messages) == len({group.raft.leader for group in groups.values()}) + 1
         assert caplog.messages[-1] == "alarm disk: little space"
         caplog.clear()
-        watch.look(alarms)
+        watch.poll(alarms)
         assert caplog.messages == []
         alarms.clear()
         groups[2].raft.leader = 1 + groups[2].raft.leader % 3
-        watch.look(alarms)
+        watch.poll(alarms)
     assert caplog.messages == [
         f"node {'?abc'[groups[2].raft.leader]} leads groups 2 from now on",
         "alarm disk is over",
@@ -35,25 +35,25 @@ def test_leaders_and_alarms_are_logged_when_they_change(caplog: pytest.LogCaptur
 
 def test_sessions_of_a_lost_node_end_in_one_line(caplog: pytest.LogCaptureFixture) -> None:
     """Each group ends them in a turn of its own; the log tells of the node."""
-    watch = Watch({}, {2: "b"})
+    watch = ClusterMonitor({}, {2: "b"})
     with caplog.at_level(logging.INFO):
         for group in range(12):
             watch.sessions_ended([(group, 2, "it is silent")])
-        watch.look([])
-        watch.look([])
+        watch.poll([])
+        watch.poll([])
     assert caplog.messages == ["the sessions of node b end in 12 groups: it is silent"]
 
 
 def test_a_new_version_is_logged_when_all_groups_have_come_to_it(caplog: pytest.LogCaptureFixture) -> None:
     """From then on an operator cannot go back to the old program."""
     groups = SimCluster(1, shards=1).cores[1].host.groups
-    watch = Watch(groups, {})
+    watch = ClusterMonitor(groups, {})
     with caplog.at_level(logging.INFO):
         for group in groups.values():
-            watch.look([])
+            watch.poll([])
             assert caplog.messages == []
             group.machine.version += 1
-        watch.look([])
+        watch.poll([])
     assert caplog.messages == [
         f"the cluster has come to version {NEWEST + 1}: older programs are refused now"
     ]

@@ -33,7 +33,7 @@ class _Node(Alone):
 
     def _receive(self, client: Client, data: bytes) -> None:
         self.core.frontend.receive(client.conn, data)
-        while self.core.has_news():
+        while self.core.has_pending_work():
             turn = self.core.flush(self.now_ms)
             if turn.writes:
                 self.disk.submit(turn.number, turn.writes)

@@ -5,7 +5,7 @@ import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from typing import Any, Self
 
-from node.tls.authority import Authority
+from node.tls.authority import CertificateAuthority
 
 
 class Answers(HTTPServer):
@@ -19,7 +19,7 @@ class Answers(HTTPServer):
 
     status = 200
 
-    def __init__(self, authority: Authority, body: bytes) -> None:
+    def __init__(self, authority: CertificateAuthority, body: bytes) -> None:
         super().__init__(("127.0.0.1", 0), _Handler)
         self.body = body
         self.url = f"https://localhost:{self.server_port}"

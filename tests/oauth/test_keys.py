@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from node.oauth.keys import KEYS_MAX, KeysError, read_keys
 from node.oauth.ring import KeyRing
 from node.oauth.sources import KEYS_BYTES_MAX, KeyAddress, KeyFile
-from node.tls.authority import Authority
+from node.tls.authority import CertificateAuthority
 from tests.oauth.server import Answers
 from tests.oauth.signer import Signer, public_pem
 
@@ -24,7 +24,7 @@ MEMBER = SIGNER.member
 
 
 def test_certificate_has_a_key(tmp_path: Path) -> None:
-    certificate, _ = Authority(tmp_path).make("signer")
+    certificate, _ = CertificateAuthority(tmp_path).make("signer")
     assert [key.algorithms for key in read_keys(certificate.read_bytes())] == [("ES256",)]
 
 
@@ -75,7 +75,7 @@ def test_data_without_keys_are_refused(data: bytes, reason: str) -> None:
 
 @pytest.fixture
 def server(tmp_path: Path) -> Iterator[Answers]:
-    with Answers(Authority(tmp_path / "certs"), SIGNER.key_set) as answers:
+    with Answers(CertificateAuthority(tmp_path / "certs"), SIGNER.key_set) as answers:
         yield answers
 
 

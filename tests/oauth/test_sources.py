@@ -11,7 +11,7 @@ from node.oauth.keys import Key, KeysError, read_keys
 from node.oauth.ring import KeyRing
 from node.oauth.sources import Issuer, KeyFile, discovery_url
 from node.session.grant import Identity
-from node.tls.authority import Authority
+from node.tls.authority import CertificateAuthority
 from tests.oauth.checking import check_with
 from tests.oauth.server import Answers
 from tests.oauth.signer import Signer, public_pem
@@ -23,7 +23,7 @@ DISCOVERY = "/realm/.well-known/openid-configuration"
 
 @pytest.fixture
 def server(tmp_path: Path) -> Iterator[Answers]:
-    with Answers(Authority(tmp_path), SIGNER.key_set) as answers:
+    with Answers(CertificateAuthority(tmp_path), SIGNER.key_set) as answers:
         answers.pages[DISCOVERY] = json.dumps({"jwks_uri": f"{answers.url}/keys"}).encode()
         yield answers
 
@@ -130,7 +130,7 @@ def test_source_that_is_down_is_read_with_backoff() -> None:
     async def main() -> None:
         while not ring.keys:
             source.is_down = source.now_s < 70
-            await ring.look_again()
+            await ring.refresh_for_unknown_key()
             source.now_s += 0.5
         ring.close()
 
@@ -147,7 +147,7 @@ def test_old_keys_serve_without_a_wait_while_the_source_is_down() -> None:
         source.now_s, source.is_down = 1.0, False
         await ring.refresh()
         assert (source.reads_s, ring.complaint, len(ring.keys)) == ([0], "down", 1)
-        await ring.look_again()
+        await ring.refresh_for_unknown_key()
         assert (source.reads_s, ring.complaint) == ([0, 1], "")
         ring.close()
 

@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 from node.oauth.claims import ResourceServer
 from node.oauth.keys import Key, read_keys
 from node.oauth.ring import READS_PER_PAUSE_MAX, KeyRing
-from node.oauth.tokens import TOKEN_CHARS_MAX, UNKNOWN_KEY, Tokens
+from node.oauth.tokens import TOKEN_CHARS_MAX, UNKNOWN_KEY, TokenVerifier
 from node.session.grant import Identity, is_token, read_scopes
 from tests.oauth.signer import AUDIENCE, Signer, public_pem
 
@@ -42,7 +42,7 @@ def check_all(tokens: Sequence[str], source: Source, user: str = "") -> list[Ide
     """Have tokens checked one after the other."""
 
     async def main() -> list[Identity | str]:
-        checker = Tokens([KeyRing(source)], ResourceServer(id=AUDIENCE, scope_prefix="rabbitmq."))
+        checker = TokenVerifier([KeyRing(source)], ResourceServer(id=AUDIENCE, scope_prefix="rabbitmq."))
         try:
             return [await checker.check(token, user) for token in tokens]
         finally:

@@ -19,7 +19,7 @@ from node.server import acceptor
 from node.server.connection import BEHIND_BYTES, READ_BYTES_MAX
 from node.server.listener import Listener
 from node.session.frontend import Frontend
-from node.session.ports import CheckLogin, Close, Cut, Fault, PauseReading, ResumeReading, Write
+from node.session.ports import Abort, CheckLogin, Close, Fault, PauseReading, ResumeReading, Write
 from node.sockets import listen
 from tests.leftovers import nothing_left_of
 
@@ -155,7 +155,7 @@ async def _slow_clients_are_told_of() -> None:
     told = server.frontend.unread_bytes
     await server.until(lambda: bool(told) and told[-1] > size)
     assert len(await reader.readexactly(size)) == size
-    server.listener.look()
+    server.listener.poll()
     assert BEHIND_BYTES < told[-1] < size
     assert len(await reader.readexactly(size)) == size
     await server.until(lambda: told[-1] == 0)
@@ -170,7 +170,7 @@ async def _client_that_must_go_is_cut() -> None:
     await server.listener.start([server.socket])
     with socket.create_connection(("127.0.0.1", server.port)):
         await server.until(lambda: bool(server.frontend.calls))
-        server.listener.carry_out([Write(1, [bytes(16 << 20)]), Cut(1, "it does not read")])
+        server.listener.carry_out([Write(1, [bytes(16 << 20)]), Abort(1, "it does not read")])
         await server.until(lambda: ("disconnect", 1) in server.frontend.calls)
     server.listener.close()
 

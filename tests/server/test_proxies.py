@@ -73,7 +73,7 @@ def test_session_gets_the_real_address_and_the_bytes_behind_the_header(
                 await asyncio.sleep(0.002)  # mostly a read of its own; the result is the same if not
             await server.until(lambda: server.frontend.received == b"AMQP")
             assert server.frontend.calls == [("connect", 1, host, is_loopback)]
-            facts = server.listener.facts(1)
+            facts = server.listener.socket_stats(1)
             assert facts is not None
             assert facts["peer_host"] == host.strip("[]")
             assert facts["peer_port"] != 0, "with the port 0, the client would count as the node itself"
@@ -171,7 +171,7 @@ def test_tls_begins_behind_the_header(tmp_path: Path) -> None:
             await writer.start_tls(context)
             writer.write(b"AMQP")
             await server.until(lambda: server.frontend.received == b"AMQP")
-            facts = server.listener.facts(1)
+            facts = server.listener.socket_stats(1)
             assert facts is not None
             assert (facts["name"], facts["ssl"]) == ("192.0.2.7:4000 -> 192.0.2.1:5672", True)
 

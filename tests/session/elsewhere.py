@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import Any
 
-from cluster.ports import Awaited, LostEntry
+from cluster.ports import LostEntry, RepairPending
 from tests.session.loopback import SHARDS, Loopback
 
 TICK_MS = 50
@@ -18,9 +18,9 @@ class Elsewhere(Loopback):
         self._fetched: dict[tuple[int, int], None] = {}
         super().__init__(**bounds)
 
-    def has_heard(self, group: int, uid: int) -> bool:
+    def knows_queue(self, group: int, uid: int) -> bool:
         """Of a shard nobody here can know it."""
-        return group > SHARDS and super().has_heard(group, uid)
+        return group > SHARDS and super().knows_queue(group, uid)
 
     def entry_data(self, group: int, index: int) -> bytes:
         """Data of a live entry, as soon as it has come."""
@@ -30,7 +30,7 @@ class Elsewhere(Loopback):
             raise LostEntry
         if (group, index) not in self._fetched:
             self._wanted[group, index] = None
-            raise Awaited
+            raise RepairPending
         return self.entries[group, index]
 
     def tick(self, time_ms: int) -> None:

@@ -8,13 +8,13 @@ from typing import Any
 
 from cluster.machine import Meta
 from cluster.ports import LostEntry
-from cluster.types import MEMORY_GROUP, METADATA_GROUP
+from cluster.types import METADATA_GROUP, TRANSIENT_GROUP
 from node.amqp.handshake import AmqpOptions
 from node.broker.effects import Probed, Reply
 from node.broker.queues import commands
 from node.broker.queues.machine import QueueMachine
-from node.broker.queues.memory_queues import MemoryQueueMachine
-from node.broker.topology.machine import TopologyMachine
+from node.broker.queues.memory_queues import TransientQueueMachine
+from node.broker.topology.machine import MetadataMachine
 from node.broker.topology.news import QueueDeleted, QueueEnd
 from node.session.amqp.session import AmqpSession
 from node.session.bounds.unread import AHEAD_BYTES_MAX
@@ -22,9 +22,9 @@ from node.session.frontend import Frontend
 from node.session.grant import Identity
 from node.session.ports import (
     WRONG,
+    Abort,
     CheckLogin,
     Close,
-    Cut,
     EventsDropped,
     Fault,
     PauseReading,
@@ -48,10 +48,10 @@ class Loopback:
         self.node_name = "n1"
         self.is_leader = True
         self.dropped_events: list[int] = []  # for the log
-        self.topology = TopologyMachine(NODE)
+        self.metadata = MetadataMachine(NODE)
         self.machines: dict[int, QueueMachine] = {group: QueueMachine(NODE) for group in range(1, SHARDS + 1)}
-        self.machines[MEMORY_GROUP + NODE] = MemoryQueueMachine(NODE)
-        self.other_memory = MemoryQueueMachine(OTHER_NODE)
+        self.machines[TRANSIENT_GROUP + NODE] = TransientQueueMachine(NODE)
+        self.other_memory = TransientQueueMachine(OTHER_NODE)
         self.entries: dict[tuple[int, int], bytes] = {}
         self.held: dict[int, None] = {}
         self.damaged: dict[int, type[Exception]] = {}  # groups whose entries cannot be read, and what is said
@@ -72,17 +72,17 @@ class Loopback:
 
     # NodePort
 
-    def submit(self, group: int, parts: tuple[bytes, ...], *, is_patient: bool = False) -> None:
+    def submit(self, group: int, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:
         """Queue a command of this node."""
         self.submitted += 1
-        self.patient += is_patient
+        self.patient += is_deferred
         self.commands.append((group, b"".join(parts)))
         assert self.has_group(group)
         self._waiting.setdefault(group, []).append((NODE, parts))
 
     def has_group(self, group: int) -> bool:
         """Two nodes and the shards."""
-        return group in {METADATA_GROUP, MEMORY_GROUP + OTHER_NODE, *self.machines}
+        return group in {METADATA_GROUP, TRANSIENT_GROUP + OTHER_NODE, *self.machines}
 
     def leads(self, group: int) -> bool:
         """All groups, or none."""
@@ -90,35 +90,35 @@ class Loopback:
 
     def has_version(self, group: int, version: int) -> bool:
         """Whether the local replica has come so far."""
-        return self.topology.version >= version
+        return self.metadata.version >= version
 
     def round_ms(self, group: int) -> int:
         """Rounds take no time here."""
         return 0
 
-    def ask_queue(self, group: int, uid: int, ticket: int) -> None:
+    def query_queue(self, group: int, uid: int, request_id: int) -> None:
         """Answered when all that was submitted before is applied."""
         if group <= SHARDS:
-            self._asked.append((group, uid, ticket))
+            self._asked.append((group, uid, request_id))
         else:
-            self.submit(group, commands.probe(ticket, uid))
+            self.submit(group, commands.probe(request_id, uid))
 
-    def has_heard(self, group: int, uid: int) -> bool:
+    def knows_queue(self, group: int, uid: int) -> bool:
         """Whether the group has the queue, as far as this node may know."""
         return group not in self.machines or self.machines[group].has_queue(uid)
 
     def idle_consumer(self, uid: int) -> tuple[int, int] | None:
         """Nobody, while commands wait for the memory of this node."""
-        machine: Any = self.machines[MEMORY_GROUP + NODE]
-        return None if MEMORY_GROUP + NODE in self._waiting else machine.idle_consumer(uid)
+        machine: Any = self.machines[TRANSIENT_GROUP + NODE]
+        return None if TRANSIENT_GROUP + NODE in self._waiting else machine.idle_consumer(uid)
 
-    def barrier(self, ticket: int) -> None:
+    def barrier(self, request_id: int) -> None:
         """Passed when all that was submitted before is applied."""
-        self._barriers.append(ticket)
+        self._barriers.append(request_id)
 
-    def heed_metadata(self, *, is_needed: bool) -> None:
+    def subscribe_metadata(self, *, is_needed: bool) -> None:
         """Whether it was said last that somebody routes."""
-        self.topology.is_needed = is_needed
+        self.metadata.is_needed = is_needed
 
     def entry_data(self, group: int, index: int) -> bytes:
         """Data of a live entry. While the disk is damaged, no entry can be read."""
@@ -139,7 +139,7 @@ class Loopback:
         self._ids += 1
         return self._ids
 
-    def draw(self, size_bytes: int) -> bytes:
+    def random_bytes(self, size_bytes: int) -> bytes:
         """Not random, but never the same."""
         return self.next_id().to_bytes(size_bytes, "little")
 
@@ -214,8 +214,10 @@ class Loopback:
         """What the leader's node does for dead letters."""
         before = (self.submitted, len(self._barriers))
         for group, machine in self.machines.items():
-            if lettered := machine.duties().lettered:
-                self.frontend.letters.forward(group, {uid: machine.letters(uid) for uid in lettered})
+            if lettered := machine.leader_tasks().lettered:
+                self.frontend.dead_lettering.forward(
+                    group, {uid: machine.dead_letters(uid) for uid in lettered}
+                )
         if (self.submitted, len(self._barriers)) != before:
             self.run()
 
@@ -230,10 +232,10 @@ class Loopback:
                 index = self._indexes[group] = self._indexes.get(group, 0) + 1
                 data = bytes(HEADER_BYTES) + b"".join(parts)
                 meta = Meta(index, self._now_ms, origin)
-                if group == MEMORY_GROUP + OTHER_NODE:
+                if group == TRANSIENT_GROUP + OTHER_NODE:
                     self._apply_elsewhere(meta, data, parts)
                     continue
-                machine = self.machines.get(group, self.topology)
+                machine = self.machines.get(group, self.metadata)
                 self.entries[group, index] = data
                 effects = machine.apply(meta, data, HEADER_BYTES)
                 self._tell(group, effects)
@@ -258,10 +260,10 @@ class Loopback:
         for effect in self.other_memory.apply(meta, data, HEADER_BYTES):
             if isinstance(effect, Probed):
                 self.submit_elsewhere(
-                    MEMORY_GROUP + effect.origin, commands.answer(effect.question, effect.is_here)
+                    TRANSIENT_GROUP + effect.origin, commands.answer(effect.question, effect.is_here)
                 )
-        replies = [Reply(ticket, 0) for ticket in commands.tickets(parts)]
-        self.frontend.on_effects(MEMORY_GROUP + OTHER_NODE, replies)
+        replies = [Reply(request_id, 0) for request_id in commands.request_ids(parts)]
+        self.frontend.on_effects(TRANSIENT_GROUP + OTHER_NODE, replies)
 
     def _drop_memory_queues(self, effects: Sequence[object]) -> None:
         for effect in effects:
@@ -277,10 +279,10 @@ class Loopback:
             passed, self._barriers = self._barriers, []
         asked = [question for question in self._asked if question[0] not in self.held]
         self._asked = [question for question in self._asked if question[0] in self.held]
-        for ticket in passed:
-            self.frontend.on_barrier(ticket)
-        for group, uid, ticket in asked:
-            self.frontend.on_effects(group, [Reply(ticket, self.machines[group].state(uid))])
+        for request_id in passed:
+            self.frontend.on_barrier(request_id)
+        for group, uid, request_id in asked:
+            self.frontend.on_effects(group, [Reply(request_id, self.machines[group].state(uid))])
         return bool(passed or asked)
 
     def _output(self) -> bool:
@@ -298,7 +300,7 @@ class Loopback:
                     client.is_closed = True
                     del self.clients[conn]
                     self.frontend.disconnect(conn)
-                case Cut(conn):
+                case Abort(conn):
                     client.is_closed = True
                     del self.clients[conn]
                     self.frontend.disconnect(conn)
@@ -310,7 +312,7 @@ class Loopback:
                 case Fault():
                     self.faults.append(output)
                 case CheckLogin(conn, _, user, password, _):
-                    is_right = password == user and self.topology.user(user) is not None
+                    is_right = password == user and self.metadata.user(user) is not None
                     answer = Identity(user) if is_right else WRONG
                     self.frontend.login_result(conn, self.tokens.get(password, answer))
         return bool(outputs) or self.frontend.has_work

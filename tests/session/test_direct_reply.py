@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster.types import MEMORY_GROUP
+from cluster.types import TRANSIENT_GROUP
 from node.broker.queues import commands
 from node.broker.topology.records import OUTSIDE_METADATA
 from node.session import direct_reply
@@ -43,7 +43,7 @@ def _declare(client: Client, name: str) -> m.Method:
 
 def _elsewhere(broker: Loopback, uid: int) -> str:
     """The address of a requester on the other node."""
-    group = MEMORY_GROUP + OTHER_NODE
+    group = TRANSIENT_GROUP + OTHER_NODE
     config = commands.QueueConfig(durable=False, exclusive=True, auto_delete=True).encode()
     broker.submit_elsewhere(group, commands.create_queue(0, uid, config))
     broker.run()
@@ -70,7 +70,7 @@ def test_addresses_differ_and_cannot_be_guessed() -> None:
         found = direct_reply.target(broker, address)
         assert found is not None
         group, uid = found
-        assert group == MEMORY_GROUP + NODE
+        assert group == TRANSIENT_GROUP + NODE
         assert uid & OUTSIDE_METADATA
 
 
@@ -153,7 +153,7 @@ def test_nothing_is_left_of_a_requester_that_has_gone(end: str) -> None:
     other = broker.connect().login().open()
     other.publish(address, b"late", mandatory=True)
     assert other.take() == []
-    memory = broker.machines[MEMORY_GROUP + NODE]
+    memory = broker.machines[TRANSIENT_GROUP + NODE]
     assert list(memory.queue_uids()) == []
     assert dict(memory.live()) == {}
     assert broker.frontend.pending_bytes == 0
@@ -181,10 +181,10 @@ def test_requester_on_another_node_is_asked_for() -> None:
 def test_other_node_that_ends_has_no_requester() -> None:
     broker = Loopback()
     address = _elsewhere(broker, OUTSIDE_METADATA | 7)
-    broker.held[MEMORY_GROUP + OTHER_NODE] = None
+    broker.held[TRANSIENT_GROUP + OTHER_NODE] = None
     client = broker.connect().login().open()
     client.send(1, m.QueueDeclare(queue=address, passive=True))
-    broker.frontend.on_group_lost(MEMORY_GROUP + OTHER_NODE)
+    broker.frontend.on_group_lost(TRANSIENT_GROUP + OTHER_NODE)
     broker.run()
     assert [method.reply_code for method in client.take_methods()] == [404]
 
@@ -224,4 +224,4 @@ def test_ways_of_replies_are_not_kept() -> None:
     client.publish(address, b"1", b"2")
     assert [item.body for item in client.take()] == [b"1", b"2"]
     plans = broker.frontend._sessions[client.conn].plans
-    assert [args for args in plans.known(broker.topology.routes_version) if address.encode() in args] == []
+    assert [args for args in plans.known(broker.metadata.routes_version) if address.encode() in args] == []

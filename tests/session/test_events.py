@@ -9,8 +9,8 @@ from cluster.machine import Meta
 from node.addresses import Address
 from node.broker.events import ACTOR, EVENT_EXCHANGE, OMITTED, table_terms
 from node.broker.topology import changes
-from node.broker.topology.machine import TopologyMachine
-from node.broker.topology.records import Scope, VhostNotes
+from node.broker.topology.machine import MetadataMachine
+from node.broker.topology.records import Scope, VhostMetadata
 from node.broker.version import Behaviour
 from node.session import events
 from node.session.grant import Identity, read_scopes
@@ -175,7 +175,7 @@ def test_administration_makes_the_events_of_rabbitmq() -> None:
     audit = Audit("#")
     steps: list[tuple[Parts, str]] = [
         (changes.add_vhost(0, "v"), "exchange.created " * 6 + "vhost.created"),
-        (changes.note_vhost(0, "v", VhostNotes("shop")), "vhost.updated"),
+        (changes.set_vhost_metadata(0, "v", VhostMetadata("shop")), "vhost.updated"),
         (changes.add_user(0, "u", b"salt", b"one"), "user.created user.tags.set"),
         (changes.add_user(0, "u", b"salt", b"two"), "user.password.changed user.tags.set"),
         (changes.add_user(0, "u", b"", b""), "user.password.cleared user.tags.set"),
@@ -211,7 +211,9 @@ def test_event_names_the_user_for_whom_the_node_asks() -> None:
         answered = expired = abandoned = staticmethod(lambda *_: None)
 
     audit = Audit("vhost.*")
-    audit.broker.frontend.ask(Ignoring(), 0, lambda ticket: changes.add_vhost(ticket, "v"), "anna")
+    audit.broker.frontend.submit_request(
+        Ignoring(), 0, lambda request_id: changes.add_vhost(request_id, "v"), "anna"
+    )
     audit.broker.run()
     assert [headers[ACTOR] for _, headers in audit.take()] == ["anna"]
 
@@ -252,7 +254,7 @@ def test_change_is_published_by_the_node_that_asked_for_it() -> None:
     audit = Audit("#")
     audit.broker.submit_elsewhere(0, declare("q"))
     audit.broker.run()
-    assert audit.broker.topology.queue("/", "q") is not None
+    assert audit.broker.metadata.queue("/", "q") is not None
     assert audit.keys() == []
 
 
@@ -263,13 +265,13 @@ def test_queues_of_a_lost_node_are_published_by_the_leader(is_leader: bool, expe
     broker.is_leader = is_leader
     broker.submit_elsewhere(0, declare("q", exclusive=True))
     broker.run()
-    broker.frontend.on_effects(0, broker.topology.origin_gone(Meta(99, 1000, OTHER_NODE)))
+    broker.frontend.on_effects(0, broker.metadata.origin_gone(Meta(99, 1000, OTHER_NODE)))
     broker.run()
     assert audit.keys() == expected
 
 
 def test_nothing_is_made_while_nothing_is_bound() -> None:
-    assert TopologyMachine(1).apply(Meta(1, 0, 1), b"".join(declare("q")), 0) == []
+    assert MetadataMachine(1).apply(Meta(1, 0, 1), b"".join(declare("q")), 0) == []
 
 
 def test_alarms_are_published_when_they_change() -> None:
@@ -378,7 +380,7 @@ def test_binding_needs_a_tag_that_sees_all_vhosts(
         )
     client = audit.connect().login(user="eyJh.b.c" if has_token else "u").open()
     client.send(1, bind)
-    assert audit.broker.topology.has_event_bindings == is_bound
+    assert audit.broker.metadata.has_event_bindings == is_bound
     if not is_bound:
         (closed,) = client.take_methods()
         assert closed.reply_code == 403
@@ -420,7 +422,7 @@ def test_dead_letters_and_unrouted_messages_do_not_pass_for_events(
 )
 def test_commands_do_not_see_the_exchange_while_older_nodes_run(method: m.Method, code: int) -> None:
     audit = Audit()
-    audit.broker.topology.version = Behaviour.BLOCKS
+    audit.broker.metadata.version = Behaviour.BLOCKS
     audit.listener.send(1, method)
     assert refusal(audit.listener) == code
 
@@ -428,7 +430,7 @@ def test_commands_do_not_see_the_exchange_while_older_nodes_run(method: m.Method
 def test_bindings_of_the_exchange_are_restored_and_only_its_vhost_has_it() -> None:
     audit = Audit("#")
     audit.change(changes.add_vhost(0, "v"))
-    restored = TopologyMachine(1)
-    restored.restore([(key, value) for key, value in audit.broker.topology.checkpoint(full=True) if value])
+    restored = MetadataMachine(1)
+    restored.restore([(key, value) for key, value in audit.broker.metadata.checkpoint(full=True) if value])
     assert restored.has_event_bindings
     assert restored.exchange("v", EVENT_EXCHANGE) is None

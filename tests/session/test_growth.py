@@ -42,7 +42,7 @@ def test_names_that_never_come_again_are_forgotten() -> None:
         broker.tick(LATER_MS)
         for machine in broker.machines.values():
             machine.checkpoint(full=False)  # a shard that is used is saved every few minutes
-        held.append(held_by(broker.frontend, broker.topology, *broker.machines.values(), beside=broker))
+        held.append(held_by(broker.frontend, broker.metadata, *broker.machines.values(), beside=broker))
         kept.append(kept_by_functions())
     assert held[1:] == held[:1] * 2
     assert kept[1:] == kept[:1] * 2

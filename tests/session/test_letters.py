@@ -253,7 +253,7 @@ def test_new_leader_sends_again_and_nothing_comes_twice() -> None:
     client.take()
     broker.held[target] = None
     client.send(1, m.BasicNack(delivery_tag=20, multiple=True, requeue=False))
-    broker.frontend.letters.leave(source)
+    broker.frontend.dead_lettering.leave(source)
     broker.run()
     del broker.held[target]
     broker.run()
@@ -316,17 +316,17 @@ def test_letters_wait_while_the_metadata_knows_no_exchange_for_them() -> None:
         arguments = {"x-dead-letter-exchange": exchange}
         broker.submit_elsewhere(METADATA_GROUP, change_queue(0, "/", SOURCE, arguments))
         broker.run()
-        record = broker.topology.queue("/", SOURCE)
+        record = broker.metadata.queue("/", SOURCE)
         assert record is not None
         if exchange:
-            broker.submit_elsewhere(record.group, follow(broker.topology, record.uid, 0))
+            broker.submit_elsewhere(record.group, follow(broker.metadata, record.uid, 0))
             broker.run()
     _reject(client)
     broker.tick(1000)
     assert _get(client, TARGET) is None
     machine = broker.machines[record.group]
     assert machine.waiting(record.uid) == (0, 1)
-    broker.submit_elsewhere(record.group, follow(broker.topology, record.uid, 0))
+    broker.submit_elsewhere(record.group, follow(broker.metadata, record.uid, 0))
     broker.run()
     assert machine.waiting(record.uid) == (0, 0)
 
@@ -371,7 +371,7 @@ def test_message_with_bcc_is_stored_while_older_nodes_run() -> None:
     """They would ignore a command with BCC keys, so it has none."""
     broker = Loopback()
     client = _open(broker, {})
-    for machine in (broker.topology, *broker.machines.values()):
+    for machine in (broker.metadata, *broker.machines.values()):
         machine.version = Behaviour.BLOCKS
     client.publish("none", b"x", properties=BasicProperties(headers={"BCC": [SOURCE]}))
     assert _got(client, SOURCE).body == b"x"

@@ -17,22 +17,22 @@ def _leave(client: Client) -> None:
 def test_changes_are_told_at_once_until_the_last_client_has_left_for_long() -> None:
     """And the next one waits until all is told that was committed before it came."""
     broker = Loopback()
-    assert not broker.topology.serves()
+    assert not broker.metadata.serves()
     client = watched(broker)
     for _ in range(30):
         broker.tick(1000)
-    assert broker.topology.serves()
+    assert broker.metadata.serves()
     _leave(client)
     broker.tick(LINGER_MS - 1000)
     broker.held[METADATA_GROUP] = None
     _leave(watched(broker))  # by then nothing is asked of the group
     broker.tick(LINGER_MS - 1000)
-    assert broker.topology.serves()
+    assert broker.metadata.serves()
     broker.tick(2000)
-    assert not broker.topology.serves()
+    assert not broker.metadata.serves()
     late = broker.connect().login()
     assert [type(said) for said in late.take_methods()] == [m.ConnectionStart]
-    assert broker.topology.serves()
+    assert broker.metadata.serves()
     del broker.held[METADATA_GROUP]
     broker.run()
     assert [type(said) for said in late.take_methods()] == [m.ConnectionTune, m.ConnectionOpenOk]
@@ -48,7 +48,7 @@ def test_dead_letters_are_routed_by_current_metadata() -> None:
     _leave(client)
     for _ in range(2):
         broker.tick(LINGER_MS)
-    assert not broker.topology.serves()
+    assert not broker.metadata.serves()
     broker.held[METADATA_GROUP] = None
     before = broker.submitted
     for _ in range(2):
@@ -58,10 +58,10 @@ def test_dead_letters_are_routed_by_current_metadata() -> None:
     broker.run()
     assert broker.submitted > before + 1
     broker.tick(0)
-    assert broker.topology.serves()
+    assert broker.metadata.serves()
     for _ in range(2):
         broker.tick(LINGER_MS)
-    assert not broker.topology.serves(), "the letter has long arrived"
+    assert not broker.metadata.serves(), "the letter has long arrived"
     assert ready_count(watched(broker)) == 1
 
 

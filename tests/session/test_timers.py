@@ -13,10 +13,10 @@ class Bell:
     """Notes when it was looked at."""
 
     def __init__(self) -> None:
-        self.look_ms = NEVER_MS
+        self.timer_due_ms = NEVER_MS
         self.looks: list[int] = []
 
-    def look(self, now_ms: int) -> None:
+    def on_timer(self, now_ms: int) -> None:
         self.looks.append(now_ms)
 
 

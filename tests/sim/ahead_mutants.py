@@ -9,8 +9,8 @@ from node.broker.effects import GetResult
 from node.broker.queues import commands
 from node.broker.queues.queue import Queue
 from node.session.delivery.getter import Getter
-from node.session.delivery.settling import Settling
-from node.session.delivery.stock import Stock
+from node.session.delivery.settling import AckBatcher
+from node.session.delivery.stock import ReadAheadBuffer
 
 Patch = pytest.MonkeyPatch
 
@@ -22,8 +22,8 @@ def what_was_never_sent_is_settled(patch: Patch) -> None:
 
 def what_is_given_back_is_sent_all_the_same(patch: Patch) -> None:
     """A node keeps what it has given back, and sends it with the next ack."""
-    original = Stock.keep
-    patch.setattr(Stock, "keep", lambda stock, count_max: original(deepcopy(stock), count_max))
+    original = ReadAheadBuffer.keep
+    patch.setattr(ReadAheadBuffer, "keep", lambda stock, count_max: original(deepcopy(stock), count_max))
 
 
 def a_rewind_takes_back_what_was_sent(patch: Patch) -> None:
@@ -57,21 +57,21 @@ def basic_get_takes_a_message_twice(patch: Patch) -> None:
 
 def a_stock_sends_its_newest_first(patch: Patch) -> None:
     """The messages of one assignment change places. Their delivery ids stay in order."""
-    original = Stock.add
+    original = ReadAheadBuffer.add
 
-    def add(stock: Stock, slices: Any) -> None:
+    def add(stock: ReadAheadBuffer, slices: Any) -> None:
         first_id = slices[0].first_id
         for piece in reversed(slices):
             original(stock, [piece._replace(first_id=first_id)])
             first_id += piece.count
 
-    patch.setattr(Stock, "add", add)
+    patch.setattr(ReadAheadBuffer, "add", add)
 
 
 def only_one_consumer_is_heard(patch: Patch) -> None:
     """Of the acks that wait for each other, those of all consumers but one are forgotten."""
-    original = Settling.take
-    patch.setattr(Settling, "take", lambda settling, group: original(settling, group)[:1])
+    original = AckBatcher.take
+    patch.setattr(AckBatcher, "take", lambda settling, group: original(settling, group)[:1])
 
 
 MUTANTS = [

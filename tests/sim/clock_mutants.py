@@ -12,7 +12,7 @@ Patch = pytest.MonkeyPatch
 
 def leaders_go_by_their_own_clock(patch: Patch) -> None:
     """What other clocks say is not looked at."""
-    patch.setattr(Clock, "hear", lambda clock, node, clock_ms: None)
+    patch.setattr(Clock, "observe", lambda clock, node, clock_ms: None)
 
 
 def the_fastest_clock_is_believed(patch: Patch) -> None:

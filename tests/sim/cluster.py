@@ -167,24 +167,24 @@ class SimCluster:
         self.world = World(seed, nodes, self._start)
         for sim in self.world.nodes.values():
             sim.wall_ms = walls_ms[sim.id] if walls_ms is not None else 0
-            self._form(sim, in_doubt=False)
+            self._form(sim, recovering=False)
         self.world.on_turn.append(self._on_turn)
         self.world.on_crash.append(lambda sim: self._drop_clients(sim.id))
         for node in self.world.nodes:
             self.world.start(node)
 
-    def _form(self, sim: SimNode, *, in_doubt: bool) -> None:
+    def _form(self, sim: SimNode, *, recovering: bool) -> None:
         for group in range(self.shards + 1):
             configuration = first_configuration(group, tuple(self.world.nodes), 3)
-            sim.disk.form(group, configuration, in_doubt=in_doubt, version=self._first_version)
+            sim.disk.form(group, configuration, recovering=recovering, version=self._first_version)
 
-    def begin_anew(self, sim: SimNode) -> None:
+    def resync(self, sim: SimNode) -> None:
         """The node's store cannot be trusted: the node begins with an empty one, in doubt."""
         self.world.note(f"n{sim.id}", "begins anew")
         disk = Disk(max(sim.disk.mark, self.remembered(sim)) + 1_000)
         disk.forgotten = [*sim.disk.forgotten, sim.disk.durable]
         sim.disk = disk
-        self._form(sim, in_doubt=True)
+        self._form(sim, recovering=True)
 
     def remembered(self, sim: SimNode) -> int:
         """The highest mark of a node's store that the peers which it reaches remember."""
@@ -202,7 +202,7 @@ class SimCluster:
     def _start(self, world: World, sim: SimNode) -> NodeCore:
         self._drop_clients(sim.id)
         if self.remembered(sim) > sim.disk.mark:
-            self.begin_anew(sim)
+            self.resync(sim)
         limits = self.limits
         sim.version, sim.reached = NEWEST if sim.id in self.cores else self._first_version, lambda: 0
         options = HostOptions(

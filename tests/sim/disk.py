@@ -183,13 +183,13 @@ class Disk:
         self.forgotten: list[dict[int, GroupImage]] = []  # lost contents, until the node is whole again
         self.durable: dict[int, GroupImage] = {}
         self.images: dict[int, GroupImage] = {}
-        self.under_way: list[tuple[int, list[GroupWrite]]] = []  # (turn, writes), handed over, not durable
+        self.in_flight: list[tuple[int, list[GroupWrite]]] = []  # (turn, writes), handed over, not durable
 
     def form(
-        self, group: int, configuration: Configuration, *, in_doubt: bool = False, version: int = FIRST
+        self, group: int, configuration: Configuration, *, recovering: bool = False, version: int = FIRST
     ) -> None:
         """Create a group as it is when the cluster is formed."""
-        image = GroupImage(SnapshotMeta(0, 0, 0, configuration, version), HardState(0, 0, 0, in_doubt))
+        image = GroupImage(SnapshotMeta(0, 0, 0, configuration, version), HardState(0, 0, 0, recovering))
         self.durable[group] = image
         self.images[group] = image.copy()
 
@@ -202,32 +202,32 @@ class Disk:
 
     def submit(self, turn: int, writes: list[GroupWrite]) -> None:
         """The writer has these; they become durable with `sync`."""
-        self.under_way.append((turn, writes))
+        self.in_flight.append((turn, writes))
 
     def sync(self, turns: int | None = None) -> int:
         """Make the oldest turns under way (all if None) durable; returns the newest durable turn, 0 if none was."""
         newest = 0
-        count = len(self.under_way) if turns is None else turns
-        for turn, writes in self.under_way[:count]:
+        count = len(self.in_flight) if turns is None else turns
+        for turn, writes in self.in_flight[:count]:
             for write in writes:
                 self.durable[write.group].write(write)
             newest = turn
             self.mark += 1
-        del self.under_way[:count]
-        if self.forgotten and not self.in_doubt:
+        del self.in_flight[:count]
+        if self.forgotten and not self.recovering:
             self.forgotten.clear()
         return newest
 
     def crash(self, kept: int) -> None:
         """The power goes: of the turns under way the oldest `kept` had made it."""
         self.sync(kept)
-        self.under_way.clear()
+        self.in_flight.clear()
         self.images = {group: image.copy() for group, image in self.durable.items()}
 
     @property
-    def in_doubt(self) -> bool:
+    def recovering(self) -> bool:
         """Whether a group here may have forgotten what it acknowledged."""
-        return any(image.hard_state.in_doubt for image in self.durable.values())
+        return any(image.hard_state.recovering for image in self.durable.values())
 
     @property
     def has_damage(self) -> bool:

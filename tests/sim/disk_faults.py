@@ -7,7 +7,7 @@ import random
 from typing import TYPE_CHECKING, Any
 
 from cluster import founding
-from cluster.founding import Founding, Standing
+from cluster.founding import BootstrapRecord, DiscoveryReply
 from cluster.raft import throttle
 from tests.sim.disk import Disk
 from tests.sim.history import Violation
@@ -35,7 +35,7 @@ class DiskFaults:
         self._run, self._world, self._counts = run, run.world, counts
         self._chance = random.Random(f"disks {run.seed}")
         self._is_stopped = False
-        self._founding = Founding(CLUSTER, tuple(f"first {node}" for node in self._world.nodes))
+        self._founding = BootstrapRecord(CLUSTER, tuple(f"first {node}" for node in self._world.nodes))
         self._quarantined: dict[int, Disk] = {}
         self._was_full: dict[int, bool] = {}  # at each node's last turn
         if run.seed % EVERY == 2:
@@ -95,7 +95,7 @@ class DiskFaults:
     def _damage_all(self) -> None:
         """All nodes, or all but one, take their stores for damaged at once. They are wrong."""
         sims = list(self._world.nodes.values())
-        if any(sim.disk.in_doubt for sim in sims):
+        if any(sim.disk.recovering for sim in sims):
             self._plan(self._damage_all)
             return
         self._count("damage on all nodes")
@@ -112,7 +112,7 @@ class DiskFaults:
         pasts = {node: self._chance.choice((CLUSTER, "", None)) for node in self._world.nodes}
         pasts[self._chance.choice(list(pasts))] = self._chance.choice((CLUSTER, ""))
         told = {
-            node: Standing(founding.offered_store(f"empty {node}", past), None)
+            node: DiscoveryReply(founding.offered_store(f"empty {node}", past), None)
             for node, past in pasts.items()
         }
         for node, past in pasts.items():
@@ -122,12 +122,12 @@ class DiskFaults:
 
     def _quarantine_all_but(self, whole: SimNode) -> None:
         """The others join the node that is left, which is no majority and cannot give them everything back."""
-        told = {whole.id: Standing("", self._founding)}
+        told = {whole.id: DiscoveryReply("", self._founding)}
         for sim in self._world.nodes.values():
             if sim is not whole:
                 assert founding.decide(sim.id, "empty", told, lambda: "second", CLUSTER) == self._founding
                 self._quarantined[sim.id] = sim.disk
-                self._run.cluster.begin_anew(sim)
+                self._run.cluster.resync(sim)
                 self._run.raft_checks.forgot(sim)
         self._start_all()
         self._plan(self._help)
@@ -141,10 +141,10 @@ class DiskFaults:
         if not self._quarantined:
             return
         for node in self._quarantined:
-            in_doubt = sum(
-                group.raft.in_doubt for group in self._run.cluster.cores[node].host.groups.values()
+            recovering = sum(
+                group.raft.recovering for group in self._run.cluster.cores[node].host.groups.values()
             )
-            if founding.is_replaced(CLUSTER, self._founding, in_doubt):
+            if founding.is_replaced(CLUSTER, self._founding, recovering):
                 raise Violation("quarantined store deleted", f"n{node} has not got its data back")
         self._crash_all()
         for node, disk in self._quarantined.items():

@@ -6,12 +6,12 @@ import pytest
 
 from cluster import founding
 from cluster.origin import HEADER
-from cluster.ports import Awaited
+from cluster.ports import RepairPending
 from cluster.raft.core import Raft
 from cluster.raft.log import RaftLog
 from cluster.raft.rpc import AppendReply
 from cluster.raft.throttle import CatchUpThrottle
-from cluster.replicas.transfers import Transfers
+from cluster.replicas.transfers import SnapshotTransfers
 from cluster.types import EntryKind
 from node.session.delivery.locator import Locator
 from tests.cluster.raft.mutants import Mutant
@@ -30,7 +30,7 @@ def empty_disk_is_taken_for_a_new_one(patch: Patch) -> None:
     """A node whose disk was lost votes as if it had never promised anything."""
     original = Disk.form
 
-    def form(disk: Any, group: int, configuration: Any, *, in_doubt: bool = False, **more: Any) -> None:
+    def form(disk: Any, group: int, configuration: Any, *, recovering: bool = False, **more: Any) -> None:
         original(disk, group, configuration, **more)
 
     patch.setattr(Disk, "form", form)
@@ -45,7 +45,7 @@ def doubt_ends_with_a_batch_of_an_earlier_process(patch: Patch) -> None:
         found = original(raft)
         for entry in found.committed:
             if entry.kind == EntryKind.BATCH and HEADER.unpack_from(entry.data)[0] == raft.id:
-                raft.in_doubt = False
+                raft.recovering = False
         return found
 
     patch.setattr(Raft, "ready", ready)
@@ -58,7 +58,7 @@ def damaged_message_is_passed_over(patch: Patch) -> None:
     def frames(*arguments: Any) -> bytes:
         try:
             return original(*arguments)
-        except Awaited:
+        except RepairPending:
             return b""
 
     patch.setattr(Locator, "frames", frames)
@@ -84,12 +84,14 @@ def former_member_founds_again(patch: Patch) -> None:
 
 def quarantined_store_goes_at_once(patch: Patch) -> None:
     """A node deletes its old store when it has found its cluster, and not when it has the data back."""
-    patch.setattr(founding, "is_replaced", lambda quarantined, found, in_doubt: quarantined == found.cluster)
+    patch.setattr(
+        founding, "is_replaced", lambda quarantined, found, recovering: quarantined == found.cluster
+    )
 
 
 def full_disk_takes_any_snapshot(patch: Patch) -> None:
     """A member without space stores all that it has missed."""
-    patch.setattr(Transfers, "is_too_large", lambda transfers, receiver: False)
+    patch.setattr(SnapshotTransfers, "is_too_large", lambda transfers, receiver: False)
 
 
 def full_disk_acknowledges_what_it_declines(patch: Patch) -> None:

@@ -119,7 +119,7 @@ class Faults:
             self._plan_start(node)
 
     def _forget_disk(self, sim: SimNode) -> None:
-        self.run.cluster.begin_anew(sim)
+        self.run.cluster.resync(sim)
         self.run.raft_checks.forgot(sim)
 
     def _replace_disk(self, sim: SimNode) -> None:
@@ -144,7 +144,7 @@ class Faults:
     def _can_lose(self, node: int) -> bool:
         """One disk at a time: the others must be whole, or nobody could give back what is lost."""
         disks = [sim.disk for sim in self.world.nodes.values() if sim.id != node]
-        return len(disks) > 1 and not any(disk.in_doubt or disk.has_damage for disk in disks)
+        return len(disks) > 1 and not any(disk.recovering or disk.has_damage for disk in disks)
 
     def _is_reached_by_all(self, node: int) -> bool:
         others = [sim for sim in self.world.nodes.values() if sim.id != node]
@@ -324,7 +324,7 @@ class BadTopology:
         run.faults.stop()
         self.kind = rng.choice(self.KINDS)
         # Where a disk was lost or damaged just before, the others are the quorum in good health.
-        ill = [sim.id for sim in world.nodes.values() if sim.disk.in_doubt or sim.disk.has_damage]
+        ill = [sim.id for sim in world.nodes.values() if sim.disk.recovering or sim.disk.has_damage]
         self.node = node = rng.choice(ill or list(world.nodes))
         others = [other for other in world.nodes if other != node]
         self.served, self.closed, self.blocked = others, [], []

@@ -39,7 +39,7 @@ class History:
         self.may_lose: dict[str, None] = {}  # queues whose consumers do not ack, or that are purged
         self.memory_queues: dict[str, None] = {}  # exclusive queues: they are in no log
         self.letters_to: dict[str, str] = {}  # queues with dead letters: the queue that these go to
-        self.letters_of: dict[str, str] = {}  # and back
+        self.dead_letters_of: dict[str, str] = {}  # and back
         self.unordered: dict[str, None] = {}  # queues that hand out messages in an order of their own
         self.takes_back: dict[str, None] = {}  # queues that take messages from slow consumers: checked there
         self.refused: dict[Message, None] = {}
@@ -92,7 +92,7 @@ class History:
         channel, _, rest = body[1:].partition(b":")
         number, _, _ = rest.partition(b">")
         message = (int(channel), int(number))
-        home = self.letters_of.get(queue, queue)
+        home = self.dead_letters_of.get(queue, queue)
         require(
             message in self.targets and home in self.targets[message], "unexpected", f"{message} in {queue}"
         )

@@ -38,15 +38,15 @@ CONSTANTS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
     (cluster.group, "BARRIER_RETRY_MS", (100, 500)),
     (cluster.origin, "BATCH_BYTES_MAX", (200, 2_000, 256 * 1024)),
     (cluster.origin, "BATCH_BESIDE_BYTES_MIN", (0, 200, 16 * 1024)),
-    (cluster.origin, "TURNS_UNDER_WAY_MAX", (1, 2, 6)),
+    (cluster.origin, "TURNS_IN_FLIGHT_MAX", (1, 2, 6)),
     (cluster.origin, "UNAPPLIED_BYTES_MAX", (500, 8 << 20)),
     (cluster.host, "RESEND_MS", (100, 400, 1_000)),
     (cluster.balance, "SETTLED_MS", (100, 500, 5_000)),
-    (cluster.balance, "HAND_BACK_MS", (5_000, 30_000)),
-    (cluster.host, "TICK_DUTIES", (1, 3, 10)),
+    (cluster.balance, "REBALANCE_MS", (5_000, 30_000)),
+    (cluster.host, "TICK_TASKS", (1, 3, 10)),
     (cluster.memory, "RESEND_MS", (100, 1_000)),
     (cluster.replicas.snapshot, "PART_BYTES_MAX", (1, 300, 1 << 20)),
-    (cluster.replicas.snapshot, "PARTS_UNDER_WAY_MAX", (1, 4)),
+    (cluster.replicas.snapshot, "PARTS_IN_FLIGHT_MAX", (1, 4)),
     (cluster.replicas.transfers, "STALLED_MS_MAX", (300, 10_000)),
     (cluster.replicas.transfers, "PUT_OFF_MS_MAX", (500, 3_000)),
     (cluster.replicas.transfers, "SENDERS_MAX", (1, 2)),
@@ -55,12 +55,12 @@ CONSTANTS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
     (node.broker.queues.base, "ASSIGN_SLICES_MAX", (1, 4, 8_192)),
     (node.broker.queues.consumer, "HELD_SHIFT", (1, 3, 10)),
     (node.broker.queues.saving, "CHUNK_SHIFT", (1, 3, 8)),
-    (node.broker.queues.ahead, "AHEAD_MAX", (1, 5, 2_000)),
+    (node.broker.queues.ahead, "READ_AHEAD_MAX", (1, 5, 2_000)),
     (node.session.publishing.plans, "PLANS_MAX", (1, 16_384)),
     (node.session.delivery.locator, "RUNS_MAX", (1, 1024)),
-    (cluster.group, "CALM_BYTES", (1, 300, 256 * 1024)),
-    (cluster.group, "CALM_TICKS", (1, 10)),
-    (cluster.raft.spares, "SPARE_BYTES_MAX", (0, 300, 64 << 10)),
+    (cluster.group, "IDLE_BYTES", (1, 300, 256 * 1024)),
+    (cluster.group, "IDLE_TICKS", (1, 10)),
+    (cluster.raft.spares, "LAZY_BYTES_MAX", (0, 300, 64 << 10)),
     (cluster.raft.spares, "COMMIT_MS_MAX", (0, 10, 300)),
 )
 
@@ -78,7 +78,7 @@ PACES: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
     (node.session.publishing.lags, "FAST_PER_S", (1, 1, 1_000)),
     (node.session.publishing.lags, "FREE_PER_S", (10, 4_000)),
     (node.session.publishing.lags, "FLOOD_PER_S", (10, 20_000)),
-    (node.broker.queues.ahead, "FAST_AHEAD", (1, 1, 32)),
+    (node.broker.queues.ahead, "FAST_READ_AHEAD", (1, 1, 32)),
 )
 """What counts as fast. Simulated clients are so slow that the product's values would leave most rules unused."""
 
@@ -113,7 +113,7 @@ FAULTS: dict[str, int] = {
     "client_drops": 3,
     "client_is_slow": 2,
 }
-"""Kinds of faults (methods of `Faults`) and how often each comes, relative to the others."""
+"""Kinds of faults (methods of `CrashMarker`) and how often each comes, relative to the others."""
 PARTIAL_FAULTS: dict[str, int] = {"cut_link": 2, "refuse_link": 1, "low_on_disk": 1}
 """More of them, which a seed draws apart."""
 
@@ -169,7 +169,7 @@ class Limits:
         return limits
 
     @contextmanager
-    def in_force(self) -> Iterator[None]:
+    def effective_arguments(self) -> Iterator[None]:
         """Set the product's constants for the time of a run."""
         before = [(module, name, vars(module)[name]) for module, name, _ in self.constants]
         options = vars(cluster.host)["RaftOptions"]

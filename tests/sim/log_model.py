@@ -48,7 +48,7 @@ class Options(NamedTuple):
     """What an enqueue asks for, as far as it matters here."""
 
     priority: int = 0
-    is_letter: bool = False
+    is_dead_letter: bool = False
     has_dedup_ids: bool = False
 
 
@@ -105,7 +105,7 @@ class GroupModel:
             for record, found in enumerate(_BODY.findall(records)):
                 message = channel, number = int(found[0]), int(found[1])
                 self.messages.setdefault(message, []).append((entry.index, offset, record))
-                if options.is_letter:
+                if options.is_dead_letter:
                     continue
                 self.arrivals.setdefault(message, Arrival(entry.ts, len(self.arrivals)))
                 if options.has_dedup_ids:

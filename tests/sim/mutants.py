@@ -13,10 +13,10 @@ from typing import Any
 import pytest
 
 from cluster import saved
-from cluster.endings import Endings
+from cluster.endings import SessionExpiry
 from cluster.group import Group
 from cluster.host import Host
-from cluster.memory import MemoryLink
+from cluster.memory import TransientLink
 from cluster.origin import Intake, Origins, OriginStream
 from cluster.ports import GroupWrite
 from cluster.raft import core, follower, leader
@@ -30,10 +30,10 @@ from node.broker.errors import UnknownCommand
 from node.broker.queues import base, commands_read, consumer
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.queue import Queue
-from node.broker.topology.machine import TopologyMachine
+from node.broker.topology.machine import MetadataMachine
 from node.session.amqp.channel import ChannelSession
-from node.session.opening import CatchUp
-from node.session.publishing.plans import Plan
+from node.session.opening import MetadataSync
+from node.session.publishing.plans import RoutePlan
 from node.session.publishing.receipt import Receipt
 from tests.cluster.raft.mutants import Mutant, after
 from tests.sim.world import SimNode, World
@@ -61,8 +61,8 @@ def failed_sync_is_tried_again(patch: Patch) -> None:
     """The kernel dropped the pages of the failed sync and reports success for the next one."""
 
     def sync_failed(world: World, sim: SimNode, count: int) -> None:
-        lost = sim.disk.under_way[count - 1][0]
-        del sim.disk.under_way[:count]
+        lost = sim.disk.in_flight[count - 1][0]
+        del sim.disk.in_flight[:count]
         world.synced(sim, lost)
 
     patch.setattr(World, "sync_failed", sync_failed)
@@ -152,7 +152,7 @@ def older_snapshot_is_installed(patch: Patch) -> None:
     """A saved state replaces the log whatever the log has."""
 
     def step(raft: Any, message: Any) -> None:
-        raft.hear(message.source)
+        raft.on_leader_message(message.source)
         raft.log.restore(message.meta)
         raft.applying.clear()
         raft.applying_bytes = 0
@@ -288,19 +288,19 @@ def only_the_oldest_batch_is_sent_again(patch: Patch) -> None:
 
 def effects_run_on_replay(patch: Patch) -> None:
     """What an earlier process of this node was told is told again to this one's clients."""
-    patch.setattr(Group, "tell_sessions", lambda group, effects, outcome: outcome.effects.extend(effects))
+    patch.setattr(Group, "publish_effects", lambda group, effects, outcome: outcome.effects.extend(effects))
 
 
 def gone_streams_stay(patch: Patch) -> None:
     """Nobody ends the sessions of a process that is gone: what they hold stays with them."""
-    patch.setattr(Endings, "end_origins", lambda endings, now_ms: [])
-    for machine in (QueueMachine, TopologyMachine):
+    patch.setattr(SessionExpiry, "end_origins", lambda endings, now_ms: [])
+    for machine in (QueueMachine, MetadataMachine):
         patch.setattr(machine, "origin_gone", lambda _machine, _meta: [])
 
 
 def memory_batches_are_not_sent_again(patch: Patch) -> None:
     """What was under way to another node's memory when the link lost it is never missed."""
-    patch.setattr(MemoryLink, "resend", lambda link, now_ms: [])
+    patch.setattr(TransientLink, "resend", lambda link, now_ms: [])
 
 
 # -- the queue machine --------------------------------------------------------------------------------------
@@ -320,12 +320,12 @@ def consumers_stand_in_no_order(patch: Patch) -> None:
 
 def apply_looks_at_the_clock(patch: Patch) -> None:
     """Whether a returned message counts as failed depends on the time at which a replica applies."""
-    original = Queue.give_back
+    original = Queue.requeue
 
-    def give_back(which: Any, runs: Any, *, failed: bool, now: int) -> None:
+    def requeue(which: Any, runs: Any, *, failed: bool, now: int) -> None:
         original(which, runs, failed=failed and time.perf_counter_ns() % 2 == 0, now=now)
 
-    patch.setattr(Queue, "give_back", give_back)
+    patch.setattr(Queue, "requeue", requeue)
 
 
 def unknown_commands_are_passed_over(patch: Patch) -> None:
@@ -344,11 +344,11 @@ def unknown_commands_are_passed_over(patch: Patch) -> None:
 def returned_messages_go_to_the_end(patch: Patch) -> None:
     """A requeued message is put behind the others, as if it were new."""
 
-    def give_back(which: Any, runs: Any, *, failed: bool, now: int) -> None:
+    def requeue(which: Any, runs: Any, *, failed: bool, now: int) -> None:
         for run in runs:
             which.put(run)
 
-    patch.setattr(Queue, "give_back", give_back)
+    patch.setattr(Queue, "requeue", requeue)
 
 
 def windows_are_passed_by_one(patch: Patch) -> None:
@@ -356,11 +356,11 @@ def windows_are_passed_by_one(patch: Patch) -> None:
     original = base.assign
 
     def assign(which: Queue, *rest: Any, may_fill: bool) -> int:
-        takers = [taker for line in which.service.values() for taker in line]
-        for taker in takers:
+        handlers = [taker for line in which.service.values() for taker in line]
+        for taker in handlers:
             taker.window += 1
         given = original(which, *rest, may_fill=may_fill)
-        for taker in takers:
+        for taker in handlers:
             taker.window -= 1
         return given
 
@@ -408,7 +408,7 @@ def confirm_comes_with_the_first_group(patch: Patch) -> None:
 
 def bursts_are_sorted_whatever_queues_they_share(patch: Patch) -> None:
     """A queue that is reached in two ways gets a burst's messages way by way."""
-    after(patch, Plan, "__init__", lambda plan, *_: setattr(plan, "uids", frozenset()))
+    after(patch, RoutePlan, "__init__", lambda plan, *_: setattr(plan, "uids", frozenset()))
 
 
 def cancel_forgets_who_waits(patch: Patch) -> None:
@@ -426,7 +426,7 @@ def cancel_forgets_who_waits(patch: Patch) -> None:
 
 def connections_open_at_once(patch: Patch) -> None:
     """A restarted node takes clients before it knows what was bound while it was away."""
-    patch.setattr(CatchUp, "wait", lambda _, _who, action: action())
+    patch.setattr(MetadataSync, "wait", lambda _, _who, action: action())
 
 
 MUTANTS: list[tuple[Mutant, int]] = [

@@ -2,10 +2,10 @@
 
 import pytest
 
-from cluster.balance import Balance
-from cluster.connectivity import Connectivity
+from cluster.balance import LeaderBalancer
+from cluster.connectivity import FailureDetector
 from cluster.leases import Leases
-from cluster.memory import MemoryLink
+from cluster.memory import TransientLink
 from node.session.frontend import Frontend
 
 Patch = pytest.MonkeyPatch
@@ -19,15 +19,15 @@ def a_lease_never_lapses(patch: Patch) -> None:
 
 def a_refusal_stays_with_the_owner(patch: Patch) -> None:
     """A publisher on another node is not told that an exclusive queue is full."""
-    original = MemoryLink.receive_expect
+    original = TransientLink.receive_expect
     patch.setattr(
-        MemoryLink, "receive_expect", lambda link, expect, now_ms: original(link, expect, now_ms)[:0]
+        TransientLink, "receive_expect", lambda link, expect, now_ms: original(link, expect, now_ms)[:0]
     )
 
 
 def a_leader_stays_at_a_broken_link(patch: Patch) -> None:
     """The node at the other end has no leader."""
-    patch.setattr(Balance, "avoid_broken_links", lambda balance, now_ms: None)
+    patch.setattr(LeaderBalancer, "avoid_broken_links", lambda balance, now_ms: None)
 
 
 def a_node_that_is_cut_off_keeps_its_clients(patch: Patch) -> None:
@@ -37,7 +37,7 @@ def a_node_that_is_cut_off_keeps_its_clients(patch: Patch) -> None:
 
 def a_shortage_is_kept_secret(patch: Patch) -> None:
     """Publishers of other nodes fill the disk of a node that is low on it."""
-    patch.setattr(Connectivity, "shortages", lambda links: {})
+    patch.setattr(FailureDetector, "shortages", lambda links: {})
 
 
 MUTANTS = [(a_refusal_stays_with_the_owner, 1)]

@@ -59,7 +59,7 @@ class QueueChecks:
             if consumer.window:
                 self._open_windows[key] = consumer.window
             # Messages may still lie ahead that were assigned before fewer were to.
-            if consumer.attached and consumer.unacked > self._open_windows.get(key, 0) + ahead.AHEAD_MAX:
+            if consumer.attached and consumer.unacked > self._open_windows.get(key, 0) + ahead.READ_AHEAD_MAX:
                 raise Violation("prefetch", f"{who} {consumer.key} holds {consumer.unacked}")
 
     def _is_damaged_and_dead(self, group: Group, index: int) -> bool:
@@ -95,7 +95,7 @@ def audit(who: str, machine: QueueMachine) -> None:
         seen: set[tuple[int, int, int]] = set()
         ready = sum(_place(who, uid, [*lane.runs(), *lane.returned], seen) for lane in queue.lanes.values())
         delayed = _place(who, uid, [run for _, run in queue.delayed], seen)
-        _place(who, uid, [letter.run for _, letter in queue.letters], seen)
+        _place(who, uid, [letter.run for _, letter in queue.outbox], seen)
         if delayed != queue.delayed.count:
             raise Violation("counts", f"{who} queue {uid}: {delayed} delayed, not {queue.delayed.count}")
         held = 0
@@ -112,7 +112,7 @@ def audit(who: str, machine: QueueMachine) -> None:
             )
         if queue.attached_count != sum(consumer.attached for consumer in queue.consumers.values()):
             raise Violation("counts", f"{who} queue {uid}: {queue.attached_count} attached")
-        everything = [run for _, run in queue.delayed] + [letter.run for _, letter in queue.letters]
+        everything = [run for _, run in queue.delayed] + [letter.run for _, letter in queue.outbox]
         everything += [run for lane in queue.lanes.values() for run in (*lane.runs(), *lane.returned)]
         for consumer in queue.consumers.values():
             everything += [run for chunk in consumer.chunks.values() for _, run in chunk]
@@ -163,11 +163,11 @@ def _rules(who: str, queue: Queue) -> None:
     loaded = {key for key, taker in queue.consumers.items() if taker.ahead and taker.unacked > taker.window}
     if loaded != queue.loaded.keys():
         raise Violation("loaded", f"{who}: {sorted(queue.loaded)}, not {sorted(loaded)}")
-    numbers = [(first, first + letter.run[3]) for first, letter in queue.letters]
-    if [end for _, end in numbers] != [*[first for first, _ in numbers[1:]], queue.next_letter][
+    numbers = [(first, first + letter.run[3]) for first, letter in queue.outbox]
+    if [end for _, end in numbers] != [*[first for first, _ in numbers[1:]], queue.next_dead_letter][
         : len(numbers)
     ]:
-        raise Violation("letters", f"{who}: {numbers}, next {queue.next_letter}")
+        raise Violation("letters", f"{who}: {numbers}, next {queue.next_dead_letter}")
 
 
 def _service(who: str, queue: Queue) -> None:

@@ -8,14 +8,14 @@ import pytest
 from node.broker.queues import commands, lane, machine, online, pausing, picking, saving
 from node.broker.queues.base import QueueBase
 from node.broker.queues.consumer import Consumer
-from node.broker.queues.dedup import Window
+from node.broker.queues.dedup import DedupWindow
 from node.broker.queues.machine import QueueMachine
-from node.broker.queues.queue import Queue, Reason
-from node.broker.queues.sources import Source
+from node.broker.queues.queue import DeathReason, Queue
+from node.broker.queues.sources import DeadLetterSource
 from node.session.amqp import channel
 from node.session.amqp.settle import settle
 from node.session.amqp.transaction import Transaction
-from node.session.letters import Outlets
+from node.session.letters import DeadLetterForwarders
 from node.session.publishing.receipt import RefusableReceipt
 from tests.cluster.raft.mutants import after
 
@@ -41,10 +41,12 @@ def _with_settings(patch: Patch, name: str, **changes: Any) -> None:
 
 def letters_of_another_leader_are_dropped(patch: Patch) -> None:
     """A new leader takes the letters that it finds for forwarded."""
-    original = Outlets.forward
+    original = DeadLetterForwarders.forward
     terms: dict[Any, int] = {}
     nodes: dict[Any, Any] = {}
-    after(patch, Outlets, "__init__", lambda outlets, shared: nodes.update({outlets: shared.node}))
+    after(
+        patch, DeadLetterForwarders, "__init__", lambda outlets, shared: nodes.update({outlets: shared.node})
+    )
 
     def forward(outlets: Any, group: int, letters: dict[int, Any]) -> None:
         node = nodes[outlets]
@@ -53,30 +55,30 @@ def letters_of_another_leader_are_dropped(patch: Patch) -> None:
             terms[outlets, group] = term
             for uid in letters:
                 first, letter = list(letters[uid])[-1]
-                node.submit(group, commands.letters_done(uid, first + letter.run[3] - 1))
+                node.submit(group, commands.dead_letters_done(uid, first + letter.run[3] - 1))
         original(outlets, group, letters)
 
-    patch.setattr(Outlets, "forward", forward)
+    patch.setattr(DeadLetterForwarders, "forward", forward)
 
 
 def letters_count_as_often_as_they_come(patch: Patch) -> None:
     """Nobody remembers which letters have come: what a new leader sends again is there twice."""
-    patch.setattr(Source, "accept", lambda source, low, first, count: [(first, first + count - 1)])
+    patch.setattr(DeadLetterSource, "accept", lambda source, low, first, count: [(first, first + count - 1)])
 
 
 def a_queue_keeps_one_too_many(patch: Patch) -> None:
     """The oldest is dropped when there are two more than the limit."""
-    _with_settings(patch, "shorten", length_max=lambda limit: limit + (limit >= 0))
+    _with_settings(patch, "enforce_length_limits", length_max=lambda limit: limit + (limit >= 0))
 
 
 def a_full_queue_takes_one_more(patch: Patch) -> None:
     """A publish is refused when there is one more than the limit."""
-    _with_settings(patch, "room", length_max=lambda limit: limit + (limit >= 0))
+    _with_settings(patch, "capacity", length_max=lambda limit: limit + (limit >= 0))
 
 
 def the_newest_is_dropped(patch: Patch) -> None:
     """A queue that is too long drops what came last."""
-    original = Queue.shorten
+    original = Queue.enforce_length_limits
 
     def shorten(queue: Any, now: int) -> None:
         for one in queue.in_order:
@@ -85,7 +87,7 @@ def the_newest_is_dropped(patch: Patch) -> None:
         for one in queue.in_order:
             one.ready.reverse()
 
-    patch.setattr(Queue, "shorten", shorten)
+    patch.setattr(Queue, "enforce_length_limits", shorten)
 
 
 def refused_messages_are_confirmed(patch: Patch) -> None:
@@ -106,13 +108,13 @@ def messages_expire_early(patch: Patch) -> None:
 
 def _expire_by_another_clock(patch: Patch, ahead_ms: int) -> None:
     """Dead letters still tell the right time: that of the entry."""
-    expire, bury = Queue.expire, Queue.bury
+    expire, bury = Queue.expire, Queue.dead_letter
     patch.setattr(Queue, "expire", lambda queue, now, **state: expire(queue, now + ahead_ms, **state))
 
-    def mutated(queue: Any, runs: Any, reason: Reason, now: int) -> None:
-        bury(queue, runs, reason, now - ahead_ms if reason is Reason.EXPIRED else now)
+    def mutated(queue: Any, runs: Any, reason: DeathReason, now: int) -> None:
+        bury(queue, runs, reason, now - ahead_ms if reason is DeathReason.EXPIRED else now)
 
-    patch.setattr(Queue, "bury", mutated)
+    patch.setattr(Queue, "dead_letter", mutated)
 
 
 def two_consumers_are_active(patch: Patch) -> None:
@@ -155,7 +157,7 @@ def delays_are_over_early(patch: Patch) -> None:
 
 def dedup_ids_are_forgotten_at_restore(patch: Patch) -> None:
     """A replica that restarts takes what it has seen before."""
-    patch.setattr(Window, "read_chunk", lambda window, number, value: None)
+    patch.setattr(DedupWindow, "read_chunk", lambda window, number, value: None)
 
 
 def dedup_ids_are_not_looked_at(patch: Patch) -> None:
@@ -200,9 +202,9 @@ def failures_are_not_counted(patch: Patch) -> None:
 
 def one_more_failure_is_allowed(patch: Patch) -> None:
     """A message is given up when it has failed once more than it may."""
-    original = Queue.give_back
+    original = Queue.requeue
 
-    def give_back(queue: Any, runs: Any, *, failed: bool, now: int) -> None:
+    def requeue(queue: Any, runs: Any, *, failed: bool, now: int) -> None:
         settings = queue.settings
         queue.settings = replace(
             settings, delivery_limit=settings.delivery_limit + (settings.delivery_limit >= 0)
@@ -210,7 +212,7 @@ def one_more_failure_is_allowed(patch: Patch) -> None:
         original(queue, runs, failed=failed, now=now)
         queue.settings = settings
 
-    patch.setattr(Queue, "give_back", give_back)
+    patch.setattr(Queue, "requeue", requeue)
 
 
 def timers_are_forgotten_at_restore(patch: Patch) -> None:
@@ -237,7 +239,7 @@ def what_times_out_is_lost(patch: Patch) -> None:
 
     def time_out(machine: Any, consumer: Any, queue: Any) -> None:
         with pytest.MonkeyPatch.context() as once:
-            once.setattr(Queue, "give_back", lambda queue, runs, **_: queue.gone.extend(runs))
+            once.setattr(Queue, "requeue", lambda queue, runs, **_: queue.gone.extend(runs))
             original(machine, consumer, queue)
 
     patch.setattr(QueueBase, "time_out", time_out)
@@ -294,7 +296,7 @@ def messages_keep_their_time_to_live(patch: Patch) -> None:
 
     def change(queue: Any, *args: Any) -> None:
         original(queue, *args)
-        queue.unreviewed = (0, 0)
+        queue.backfill_pending = (0, 0)
 
     patch.setattr(online, "change", change)
 
@@ -312,14 +314,14 @@ def moved_messages_are_forgotten(patch: Patch) -> None:
     def send(queue: Any, runs: Any, reason: Any, target: int, now: int) -> None:
         original(queue, runs, reason, target, now)
         if target:
-            queue.letters_done(queue.next_letter - 1)
+            queue.dead_letters_done(queue.next_dead_letter - 1)
 
     patch.setattr(Queue, "send", send)
 
 
 def consumers_stay_paused(patch: Patch) -> None:
     """When a pause ends, only new consumers get messages."""
-    patch.setattr(pausing, "go_on", lambda queue: setattr(queue, "pause", None))
+    patch.setattr(pausing, "resume", lambda queue: setattr(queue, "pause", None))
 
 
 MUTANTS: list[tuple[Any, int]] = [

@@ -104,7 +104,7 @@ class RaftChecks:
         self._log_matching(sim, group)
         self._commit(sim, group)
         self._durable(sim, group)
-        if sim.disk.forgotten and not raft.in_doubt:
+        if sim.disk.forgotten and not raft.recovering:
             self._whole(sim, group)
         if raft.role is Role.LEADER:
             self._leader(sim, group, before)

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
-from cluster.envelope import Senseless
+from cluster.envelope import PeerProtocolError
 from node.broker.errors import UnknownCommand
 from node.wire.primitives import Table
 from tests.amqp_client import Received
@@ -28,7 +28,7 @@ from tests.sim.trace import Line
 from tests.sim.world import SimNode
 
 EVENTS = 2_000
-PATIENCE_MS = 90_000
+STALL_TIMEOUT_MS = 90_000
 """Virtual time in which a healthy cluster must come to rest, or serve a client; far more than it ever needs."""
 UPGRADE_EVERY = 10
 """Every so many seeds begin with an old program on each node, and with the new one where a node starts again."""
@@ -91,7 +91,7 @@ class Run:
     def execute(self) -> Report:
         """Run; a violation, or an exception of the broker, ends up in the report."""
         report = Report(self.seed, self.events)
-        with self.limits.in_force(), self.takeovers.watching():
+        with self.limits.effective_arguments(), self.takeovers.watching():
             self.cluster = SimCluster(
                 self.seed,
                 self.node_count,
@@ -169,7 +169,7 @@ class Run:
 
     def _hear_replicas(self, sim: SimNode, turn: object) -> None:
         """The replicas compare themselves; on disks that work they never differ."""
-        for found in turn.disagreements:  # type: ignore[attr-defined]
+        for found in turn.divergences:  # type: ignore[attr-defined]
             raise Violation("replicas differ", f"n{sim.id} finds {found}")
 
     def _check_touched(self) -> None:
@@ -203,7 +203,7 @@ class Run:
 
     # -- the play --------------------------------------------------------------------------------------
 
-    def _until(self, holds: Callable[[], bool], what: str, limit_ms: int = PATIENCE_MS) -> None:
+    def _until(self, holds: Callable[[], bool], what: str, limit_ms: int = STALL_TIMEOUT_MS) -> None:
         deadline = self.world.now_ms + limit_ms
         while not holds():
             if self.world.now_ms >= deadline:
@@ -229,7 +229,7 @@ class Run:
         known = self.model.groups[0]
         self._until(lambda: all(c.host.groups[0].applied == known.commit for c in cores.values()), "all know")
         for name, arguments in queues.items():
-            record = cores[1].topology.queue("/", name)
+            record = cores[1].metadata.queue("/", name)
             assert record is not None
             self.groups[name] = record.group
             if not arguments.get("x-single-active-consumer"):
@@ -346,7 +346,7 @@ class Run:
         self.world.wake(self.world.nodes[1])
         try:
             self.world.run(until_ms=self.world.now_ms + 5_000)
-        except (UnknownCommand, Senseless):  # who applies it stops; who is sent it does not take it
+        except (UnknownCommand, PeerProtocolError):  # who applies it stops; who is sent it does not take it
             return
         raise Violation("newer command passed over", "nobody stopped at it")
 
@@ -393,7 +393,7 @@ class Run:
                     return False
             for queue, group in self.groups.items():
                 for core in self.cluster.cores.values():
-                    record = core.topology.queue("/", queue)
+                    record = core.metadata.queue("/", queue)
                     if record is None:
                         return False
                     machine = core.shards[group]
@@ -422,11 +422,11 @@ class Run:
             if any(core.host.groups[group].machine.version != known for core in cores):
                 return False
         for core in cores:
-            if core.frontend.open_tickets or core.frontend.connection_count or core.frontend.pending_bytes:
+            if core.frontend.open_requests or core.frontend.connection_count or core.frontend.pending_bytes:
                 return False
             if any(machine._consumers for machine in core.queues.values()):
                 return False
-            wanted = sorted(record.uid for record in core.topology.queues())
+            wanted = sorted(record.uid for record in core.metadata.queues())
             if wanted != sorted(uid for machine in core.shards.values() for uid in machine.queue_uids()):
                 return False
         return True

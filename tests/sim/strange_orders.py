@@ -271,9 +271,9 @@ def play(seed: int, *, nodes: int = 1, acts: int = 150) -> None:
             audit(f"n{node}", machine)
         left: dict[str, Any] = {
             "consumers": [key for machine in machines for key in machine._consumers],
-            "exclusive queues": list(core.queues[core.host.memory.id].queue_uids()),
-            "their entries": list(core.host.memory.entries),
-            "tickets": core.frontend.open_tickets,
+            "exclusive queues": list(core.queues[core.host.transient.id].queue_uids()),
+            "their entries": list(core.host.transient.entries),
+            "tickets": core.frontend.open_requests,
             "bytes": core.frontend.pending_bytes,
         }
         for what, value in left.items():

@@ -70,15 +70,15 @@ def test_node_without_clients_knows_a_new_queue_when_the_first_one_comes() -> No
     one.flush()
     while not (isinstance(one.events[-1], Replied) and "Declare" in type(one.events[-1].method).__name__):
         cluster.world.run(until_ms=cluster.world.now_ms + 1)
-    knows = [cluster.cores[node].topology.queue("/", "q") is not None for node in others]
+    knows = [cluster.cores[node].metadata.queue("/", "q") is not None for node in others]
     assert not all(knows), "each node was told at once"
     behind = others[knows.index(False)]
     other = SimClient(cluster, behind)
     while not other.events:
         cluster.world.run(until_ms=cluster.world.now_ms + 1)
     assert isinstance(other.events[-1], ConnectionReady)
-    assert cluster.cores[behind].topology.queue("/", "q") is not None
-    assert cluster.cores[behind].topology.serves()
+    assert cluster.cores[behind].metadata.queue("/", "q") is not None
+    assert cluster.cores[behind].metadata.serves()
 
 
 def test_a_replica_that_lost_a_message_gets_it_back(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -88,14 +88,14 @@ def test_a_replica_that_lost_a_message_gets_it_back(monkeypatch: pytest.MonkeyPa
     world, wrong = cluster.world, 2
     begun: list[int] = []
 
-    def begin_anew(sim: SimNode, turn: Any) -> None:
-        if turn.begin_anew:
+    def resync(sim: SimNode, turn: Any) -> None:
+        if turn.resync:
             begun.append(sim.id)
             world.crash(sim.id)
-            cluster.begin_anew(sim)
+            cluster.resync(sim)
             world.start(sim.id)
 
-    world.on_turn.append(begin_anew)
+    world.on_turn.append(resync)
     client = SimClient(cluster, 1)
     step(cluster, client)
     client.amqp.open_channel(1)
@@ -105,7 +105,7 @@ def test_a_replica_that_lost_a_message_gets_it_back(monkeypatch: pytest.MonkeyPa
     for _ in range(3):
         client.amqp.publish(1, "", "q", b"message")
         step(cluster, client)
-    record = cluster.cores[wrong].topology.queue("/", "q")
+    record = cluster.cores[wrong].metadata.queue("/", "q")
     assert record is not None
 
     def counts() -> list[int]:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster.availability import Service
+from cluster.availability import Readiness
 from cluster.envelope import Health
 from node.session.frontend import CUT_OFF
 from tests.amqp_client import Confirmed, ConnectionGone, ConnectionReady, Received
@@ -101,7 +101,7 @@ def test_cold_start_works_however_long_the_first_node_is_alone():
     cluster.crash(2)
     cluster.crash(3)
     wait(cluster, 8_000)
-    assert cluster.cores[1].host.availability.service is Service.NO_MAJORITY
+    assert cluster.cores[1].host.availability.service is Readiness.NO_MAJORITY
     cluster.world.start(3)
     wait(cluster, 2_000)
     client = SimClient(cluster, 1)
@@ -166,7 +166,7 @@ def test_end_of_a_broken_link_that_leads_for_a_moment_ends_no_session_of_the_oth
         step(cluster, client, 50)
     cut(cluster, (1, 2))
     wait(cluster, 12_000)
-    cluster.cores[3].host.balance.hand_over()
+    cluster.cores[3].host.balancer.transfer_leadership()
     wait(cluster, 6_000)
     assert leaders(cluster) == {3}
     assert [farewell(client) for client in clients] == [[], []]
@@ -177,8 +177,8 @@ def test_node_that_dies_in_silence_is_no_partition():
     cluster.world.pause(2)
     for _ in range(60):
         wait(cluster, 100)
-        assert not cluster.cores[1].host.connectivity.broken
-        assert not cluster.cores[3].host.connectivity.broken
+        assert not cluster.cores[1].host.failure_detector.broken
+        assert not cluster.cores[3].host.failure_detector.broken
 
 
 def test_node_that_reaches_a_majority_but_no_voter_of_a_shard_sends_its_clients_away():
@@ -201,7 +201,7 @@ def test_five_nodes_with_three_replicas_survive_one_failure_and_serve_the_rest_a
     assert availability.failures_tolerated() == 0
     cluster.crash(5)
     wait(cluster, 15_000)
-    assert [cluster.cores[n].host.availability.service for n in (1, 2, 3)] == [Service.SERVING] * 3
+    assert [cluster.cores[n].host.availability.service for n in (1, 2, 3)] == [Readiness.SERVING] * 3
 
 
 def test_node_may_stop_only_while_the_others_have_a_majority_without_it():
@@ -211,7 +211,7 @@ def test_node_may_stop_only_while_the_others_have_a_majority_without_it():
     cluster.crash(2)
     wait(cluster, 100)
     assert status.unstoppable_reason() == "4 of 4 groups would have no majority without this node: n2 is away"
-    cluster.begin_anew(cluster.world.nodes[2])
+    cluster.resync(cluster.world.nodes[2])
     cluster.world.nodes[2].sync_ms = (2_000, 2_000)
     cluster.world.start(2)
     wait(cluster, 500)
@@ -274,7 +274,7 @@ def test_shortage_ends_with_its_node():
     wait(cluster, 200)
     cluster.crash(2)
     wait(cluster, 200)
-    assert cluster.cores[1].host.connectivity.shortages() == {}
+    assert cluster.cores[1].host.failure_detector.shortages() == {}
 
 
 @pytest.mark.parametrize("way", ["direct", "lossy", "relayed"])
@@ -301,7 +301,7 @@ def test_message_for_an_exclusive_queue_of_a_dead_node_is_confirmed_once_the_que
     declare(cluster, owner, "own", exclusive=True)
     cluster.world.pause(1)
     assert publish(cluster, other, "own", ms=7_000) == [True]
-    assert cluster.cores[2].topology.queue("/", "own") is None
+    assert cluster.cores[2].metadata.queue("/", "own") is None
 
 
 def test_exclusive_queue_of_a_node_that_restarts_behind_a_broken_link_gets_its_messages():
@@ -342,7 +342,7 @@ def test_returning_node_does_not_deliver_what_others_have_delivered(away, takes)
     assert publish(cluster, one, "q") == [True]
     slow.amqp.consume(1, "q") if takes == "consume" else slow.amqp.get(1, "q")
     slow.flush()
-    machine = cluster.cores[1].queues[(record := cluster.cores[1].topology.queue("/", "q")).group]
+    machine = cluster.cores[1].queues[(record := cluster.cores[1].metadata.queue("/", "q")).group]
     while not machine.counts(record.uid)[1]:
         world.run(steps=1)
     world.pause(3) if away == "paused" else cut(cluster, (1, 3), (2, 3))
@@ -367,7 +367,7 @@ def test_ack_that_is_read_first_after_a_pause_lets_no_message_ahead_go_out():
     slow.amqp.consume(1, "q")
     step(cluster, slow, 50)
     (consumer,) = cluster.cores[3].frontend._shared.consumers.by_id.values()
-    while not consumer.stock.count:
+    while not consumer.read_ahead.count:
         slow.amqp.ack(1, len(flags(slow)))
         step(cluster, slow, 30)
     world.pause(3)

@@ -5,10 +5,10 @@ from collections.abc import Iterable
 from typing import Any
 
 from cluster.envelope import (
-    Anew,
     Envelope,
+    HealthReport,
     Rare,
-    Report,
+    ResyncVote,
     SnapshotAccept,
     SnapshotOffer,
     SnapshotPart,
@@ -81,9 +81,9 @@ def _rare(said: Rare) -> str:
             return f"g{said.group}:part({said.index},{said.number})"
         case SnapshotPartReply():
             return f"g{said.group}:parted({said.number},{said.ok})"
-        case Report():
+        case HealthReport():
             return f"report({list(said.contacts)},{said.health.value})"
-        case Anew():
+        case ResyncVote():
             return "agrees" if said.is_consent else "asks to begin anew"
         case _:
             return f"g{said.group}:{type(said).__name__}({said.index})"

@@ -13,7 +13,7 @@ from typing import Any, Protocol
 
 from cluster.envelope import Envelope, SnapshotPart
 from cluster.ports import DamagedRow
-from cluster.version import FIRST, NewerVersion, objection
+from cluster.version import FIRST, NewerVersion, incompatibility
 from tests.sim.disk import Disk
 from tests.sim.trace import LINES_KEPT, Line
 
@@ -28,7 +28,7 @@ class Process(Protocol):
 
     def receive(self, envelope: Envelope) -> None: ...
     def tick(self, now_ms: int) -> None: ...
-    def ask_all_if_late(self, now_ms: int) -> bool: ...
+    def broadcast_if_stalled(self, now_ms: int) -> bool: ...
     def flush(self, now_ms: int) -> Any: ...
     def persisted(self, number: int) -> None: ...
     def peer_up(self, node: int, boot: int, version: int) -> None: ...
@@ -175,10 +175,10 @@ class World:
         sim = self.nodes[node]
         if sim.process is None:
             return
-        under_way = len(sim.disk.under_way)
-        count = self.random.randint(0, under_way) if kept is None else min(kept, under_way)
+        in_flight = len(sim.disk.in_flight)
+        count = self.random.randint(0, in_flight) if kept is None else min(kept, in_flight)
         self.touched[node] = sim
-        self.note(f"n{node}", "crash", count, "of", under_way, "turns kept")
+        self.note(f"n{node}", "crash", count, "of", in_flight, "turns kept")
         sim.process = None
         sim.disk.crash(count)
         for hook in self.on_crash:
@@ -209,7 +209,7 @@ class World:
         sim, other = self.nodes[node], self.nodes[peer]
         if sim.process is None or peer in sim.links_up or other.process is None:
             return
-        if objection(sim.version, other.reached()) or objection(other.version, sim.reached()):
+        if incompatibility(sim.version, other.reached()) or incompatibility(other.version, sim.reached()):
             return
         if self.rules[(node, peer)].cut or self.rules[(peer, node)].cut or sim.paused or other.paused:
             self._plan_connect(node, peer)
@@ -238,7 +238,7 @@ class World:
             if sim.process is not None:
                 action()
         self.wake(sim)
-        if sim.disk.under_way and not sim.syncing:
+        if sim.disk.in_flight and not sim.syncing:
             self._plan_sync(sim)
 
     def _tick(self, sim: SimNode, boot: int) -> None:
@@ -253,7 +253,7 @@ class World:
                 self.note(f"n{sim.id}", "needs a row that no other has")
                 self.on_damage(sim)
                 return
-            sim.process.ask_all_if_late(self.now_ms + sim.clock_ms)
+            sim.process.broadcast_if_stalled(self.now_ms + sim.clock_ms)
             self.wake(sim)
         self.after(TICK_MS, lambda: self._tick(sim, boot))
 
@@ -311,7 +311,7 @@ class World:
     def _plan_sync(self, sim: SimNode) -> None:
         sim.syncing = True
         boot = sim.boot
-        count = len(sim.disk.under_way)
+        count = len(sim.disk.in_flight)
 
         def sync() -> None:
             if sim.process is None or sim.boot != boot:
@@ -334,7 +334,7 @@ class World:
         assert sim.process is not None
         sim.process.persisted(number)
         self.wake(sim)
-        if sim.disk.under_way:
+        if sim.disk.in_flight:
             self._plan_sync(sim)
 
     def sync_failed(self, sim: SimNode, count: int) -> None:

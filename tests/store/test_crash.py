@@ -92,7 +92,7 @@ def power_loss_violations(trace: str) -> list[str]:
     """
     violations = []
     dirty: set[str] = set()
-    under_way = False
+    in_flight = False
     synced: set[str] = set()  # files that are written through O_DSYNC descriptors only
     unfolded: set[str] = set()  # segments of the journal that were written since LMDB's last flush
     for call in whole_calls(trace):
@@ -103,15 +103,15 @@ def power_loss_violations(trace: str) -> list[str]:
         ):
             (synced.add if "O_DSYNC" in call or "O_SYNC" in call else synced.discard)(stored[0])
         elif REPORT.match(call):
-            violations += [call] if dirty or under_way else []
+            violations += [call] if dirty or in_flight else []
         elif submitted := SUBMIT.match(call):
             name = Path(submitted[1]).name
-            under_way = True
+            in_flight = True
             dirty |= set() if name in synced else {name}
             violations += [call] if submitted[2] == "0" and name in unfolded else []
             unfolded.add(name)
         elif re.match(r"io_getevents\(.*\) += 1$", call):
-            under_way = False
+            in_flight = False
         elif (done := CALL.match(call)) and (stored := STORED.search(done[2])):
             name, writes = stored[1], "write" in done[1]
             if name == "data.mdb":

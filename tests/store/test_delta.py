@@ -2,7 +2,7 @@
 
 from cluster.ports import GroupWrite
 from cluster.types import HardState, SnapshotMeta
-from node.store.delta import Delta, Unfolded
+from node.store.delta import Delta, UnflushedDeltas
 from node.store.record import Journaled, locate
 from tests.store.conftest import FIRST, entries
 
@@ -17,7 +17,7 @@ class Journal:
     """Hands records over as a writer does; each has a segment of its own unless one is named."""
 
     def __init__(self) -> None:
-        self.unfolded = Unfolded()
+        self.unfolded = UnflushedDeltas()
         self.sequence = 0
 
     def add(self, *writes: GroupWrite, segment: int | None = None) -> list[Journaled]:

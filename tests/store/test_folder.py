@@ -12,11 +12,11 @@ from cluster.ports import GroupWrite
 from cluster.types import HardState, SnapshotMeta
 from node.store import carry, keys, record
 from node.store.blocks import SECTOR_BYTES, file_bytes
-from node.store.carry import Carrier
-from node.store.delta import Unfolded
+from node.store.carry import DeltaWriter
+from node.store.delta import UnflushedDeltas
 from node.store.environment import Environment
 from node.store.errors import StoreError
-from node.store.folder import UNFOLDED_MAX
+from node.store.folder import UNFLUSHED_MAX
 from node.store.journal import SEGMENTS
 from node.store.log_store import LmdbStore
 from tests.sim.disk import Disk
@@ -67,7 +67,7 @@ def test_entries_are_read_from_the_journal_and_not_kept_in_memory(tmp_path: Path
     assert stored(large.environment) == []
     assert large.store._cache.bytes <= 100_000
     view = large.store.view(1)
-    assert all(isinstance(found, record.Spot) for _, found in view._fresh.values())
+    assert all(isinstance(found, record.RowLocation) for _, found in view._fresh.values())
     assert view.entries(1, 101, 1 << 40) == written
     assert [large.store.data(1, index + 1000) for index in range(1, 101)] == [one.data for one in written]
     assert large.store.log_bytes(1) > 2 * sum(len(one.data) for one in written)
@@ -95,7 +95,7 @@ def test_memory_of_what_is_not_folded_is_bounded(harness: Harness) -> None:
         harness.write(GroupWrite(1, entries=[entry(turn, b"x" * 20_000)], hard_state=HardState(1, 1, turn)))
         assert len(harness.writer._folder._unfolded) <= SEGMENTS
         assert len(harness.store.view(1)._fresh) <= SEGMENTS * 3 + 1
-        assert harness.environment.journal.unfolded_bytes <= SEGMENTS * SEGMENT_BYTES
+        assert harness.environment.journal.unflushed_bytes <= SEGMENTS * SEGMENT_BYTES
 
 
 def test_what_finds_no_room_is_written_when_there_is_some(
@@ -103,8 +103,8 @@ def test_what_finds_no_room_is_written_when_there_is_some(
 ) -> None:
     """A disk on which LMDB is slower than the journal holds the writer up, and loses nothing."""
     may_fold = threading.Event()
-    fold = Carrier.fold
-    monkeypatch.setattr(Carrier, "fold", lambda *args: (may_fold.wait(), fold(*args)))
+    fold = DeltaWriter.flush
+    monkeypatch.setattr(DeltaWriter, "flush", lambda *args: (may_fold.wait(), fold(*args)))
     turns = 2 * SEGMENTS
     for turn in range(1, turns + 1):
         write = GroupWrite(1, entries=[entry(turn, b"x" * (SEGMENT_BYTES - 8192))])
@@ -115,7 +115,7 @@ def test_what_finds_no_room_is_written_when_there_is_some(
     while harness.durable[-1] < SEGMENTS or journal.is_appending:
         harness.run()
     assert harness.durable[-1] < turns
-    assert harness.writer._prepared is not None and not journal.make_room(SEGMENT_BYTES)
+    assert harness.writer._prepared is not None and not journal.reserve(SEGMENT_BYTES)
     may_fold.set()
     while harness.durable[-1] < turns:
         harness.wait()
@@ -132,10 +132,10 @@ def test_trimmed_rows_give_their_room_back_before_the_journal_is_full(harness: H
         GroupWrite(1, checkpoint=snapshot(last), compact_to=last - 1, compact_term=1, trims=[*range(1, last)])
     )
     journal = harness.environment.journal
-    assert journal.unfolded_bytes > SEGMENT_BYTES
+    assert journal.unflushed_bytes > SEGMENT_BYTES
     assert stored(harness.environment)
-    harness.writer.fold_soon()
-    while journal.unfolded_bytes:
+    harness.writer.flush_soon()
+    while journal.unflushed_bytes:
         harness.run()
     harness.write(GroupWrite(1, entries=[entry(last + 1)]))  # the journal goes on in another segment
     again = harness.reopen()
@@ -164,8 +164,8 @@ class Steps:
         self.life = GroupLife(self.random, self.disk)
         self.environment = open_environment(path / "data")
         LmdbStore(self.environment).form(GROUP, FIRST)
-        self.carrier = Carrier(self.environment, self.environment.journal.read)
-        self.unfolded = Unfolded()
+        self.carrier = DeltaWriter(self.environment, self.environment.journal.read)
+        self.unfolded = UnflushedDeltas()
         self.folded: list[int] = []
 
     def step(self) -> None:
@@ -177,7 +177,7 @@ class Steps:
             self.disk.note([write])
             self.disk.submit(1, [write])
             journal = self.environment.journal
-            assert journal.make_room(body.bytes)
+            assert journal.reserve(body.bytes)
             end = journal._filled[journal.segment] + file_bytes(body.bytes)
             journal._lengthen(journal.segment, end)  # as `append` does before it writes
             before = self.journal_files() if self.random.random() < 0.1 else None
@@ -198,12 +198,12 @@ class Steps:
     def fold_or_release(self) -> None:
         if self.folded and self.random.random() < 0.5:
             self.environment.journal.release(self.folded.pop(0))
-        elif len(self.unfolded) > 1 and (len(self.unfolded) > UNFOLDED_MAX or self.random.random() < 0.5):
+        elif len(self.unfolded) > 1 and (len(self.unfolded) > UNFLUSHED_MAX or self.random.random() < 0.5):
             delta = self.unfolded.take()
-            self.carrier.fold(delta)
+            self.carrier.flush(delta)
             self.folded.append(delta.segment)
         elif self.carrier.has_trims:
-            self.carrier.fold(None)
+            self.carrier.flush(None)
         self.crash_now_and_then()
 
     def journal_files(self) -> dict[Path, bytes]:
@@ -269,16 +269,16 @@ def test_crash_between_the_transactions_of_a_fold_leaves_what_was_durable(
     steps = Steps(tmp_path, seed)
     broken_off = 0
     monkeypatch.setattr(carry, "TRANSACTION_BYTES_MAX", 1)
-    weigh = Carrier._weigh
+    weigh = DeltaWriter._weigh
 
-    def crash_behind(carrier: Carrier, size: int) -> None:
+    def crash_behind(carrier: DeltaWriter, size: int) -> None:
         nonlocal broken_off
         weigh(carrier, size)
         if carrier is steps.carrier and steps.random.random() < 0.3:
             broken_off += 1
             copy = steps.copy()
             with monkeypatch.context() as early:
-                early.setattr(Environment, "put_folded", end)
+                early.setattr(Environment, "put_flushed", end)
                 environment = open_environment(copy)
                 with pytest.raises(StoreError, match="the process ends"):
                     LmdbStore(environment)
@@ -288,7 +288,7 @@ def test_crash_between_the_transactions_of_a_fold_leaves_what_was_durable(
     def end(*_: object) -> None:
         raise lmdb.Error("the process ends")
 
-    monkeypatch.setattr(Carrier, "_weigh", crash_behind)
+    monkeypatch.setattr(DeltaWriter, "_weigh", crash_behind)
     for _ in range(100):
         steps.step()
     assert broken_off > 5

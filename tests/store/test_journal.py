@@ -39,7 +39,7 @@ def journal(tmp_path: Path) -> Iterator[Journal]:
 
 def append(journal: Journal, *writes: GroupWrite) -> list[Journaled]:
     body = record.encode(writes)
-    assert journal.make_room(body.bytes)
+    assert journal.reserve(body.bytes)
     return finish(journal, body, writes)
 
 
@@ -67,7 +67,7 @@ def test_records_are_found_in_order_over_all_segments(journal: Journal, tmp_path
     """20 records fill three segments; a start finds those that LMDB lacks."""
     places = [append(journal, write_of(number))[0].entries[0] for number in range(1, 21)]
     assert {spot.segment for spot in places} == {0, 1, 2}
-    assert journal.unfolded_bytes == 20 * BLOCK_BYTES
+    assert journal.unflushed_bytes == 20 * BLOCK_BYTES
     assert found(tmp_path) == list(range(1, 21))
     assert found(tmp_path, 8) == list(range(9, 21))
     assert found(tmp_path, 20) == []
@@ -95,7 +95,7 @@ def test_large_record_makes_its_file_larger_for_a_while(tmp_path: Path, sync: bo
     assert found(tmp_path) == [1, 2, 3]
     journal.release(1)
     assert (tmp_path / "journal.1").stat().st_size == SEGMENT
-    assert journal.unfolded_bytes == 2 * BLOCK_BYTES
+    assert journal.unflushed_bytes == 2 * BLOCK_BYTES
     append(journal, write_of(4, 30))
     journal.begin(4)
     assert {(tmp_path / f"journal.{n}").stat().st_size for n in range(SEGMENTS)} == {SEGMENT}
@@ -113,9 +113,9 @@ def test_writer_waits_for_a_free_segment(journal: Journal) -> None:
     """The ring is bounded: who appends faster than LMDB can take over has to wait."""
     for number in range(1, SEGMENTS + 1):
         append(journal, write_of(number, 6))
-    assert not journal.make_room(6 * BLOCK_BYTES)
+    assert not journal.reserve(6 * BLOCK_BYTES)
     journal.release(3)
-    assert journal.make_room(6 * BLOCK_BYTES)
+    assert journal.reserve(6 * BLOCK_BYTES)
     assert journal.segment == 3
 
 

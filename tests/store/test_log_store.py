@@ -325,10 +325,10 @@ def test_random_turns_read_like_a_list(harness: Harness) -> None:
 
 def test_group_keeps_its_doubt_until_the_hard_state_says_otherwise(harness: Harness) -> None:
     """A node that begins anew remembers across restarts that it may have forgotten something."""
-    harness.store.form(3, FIRST, in_doubt=True)
+    harness.store.form(3, FIRST, recovering=True)
     harness = harness.reopen()
-    assert harness.store.view(3).initial_state()[0].in_doubt
+    assert harness.store.view(3).initial_state()[0].recovering
     harness.write(GroupWrite(3, hard_state=HardState(1, 0, 0)))
     harness = harness.reopen()
-    assert not harness.store.view(3).initial_state()[0].in_doubt
+    assert not harness.store.view(3).initial_state()[0].recovering
     harness.close()

@@ -75,7 +75,7 @@ def test_what_was_written_is_decoded(group_writes: list[GroupWrite], sequence: i
         (one.entries, one.live_rows) for one in located
     ]
 
-    def entry(group: int, spot: record.Spot) -> Entry:
+    def entry(group: int, spot: record.RowLocation) -> Entry:
         row = data[spot.offset : spot.offset + spot.length]
         return keys.decode_entry(group, spot.index, [row])
 

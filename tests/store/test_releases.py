@@ -14,7 +14,7 @@ import pytest
 from node.store import carry
 from node.store.environment import Environment
 from node.store.errors import StoreError
-from node.store.former import FormerDirectory
+from node.store.former import LegacyDirectory
 from node.store.journal import Journal
 from node.store.log_store import LmdbStore
 from node.store.meta import MetaTable
@@ -22,8 +22,8 @@ from tests.store.conftest import MAP_BYTES, SEGMENT_BYTES
 
 ARCHIVE = Path(__file__).parents[1] / "golden/stores/0.1.0-killed.tar.xz"
 STEPS = [
-    (FormerDirectory, "put_carrying"),
-    (FormerDirectory, "put_folded"),
+    (LegacyDirectory, "put_flushing"),
+    (LegacyDirectory, "put_flushed"),
     (MetaTable, "put"),
     (Journal, "_lengthen"),
 ]

@@ -29,8 +29,8 @@ def filled(harness: Harness) -> int:
     while not harness.environment.space.stalled:
         index += 1
         harness.write(GroupWrite(1, entries=[entry(index, BODY)]))
-        harness.writer.fold_soon()
-        while harness.environment.journal.unfolded_bytes and not harness.environment.space.stalled:
+        harness.writer.flush_soon()
+        while harness.environment.journal.unflushed_bytes and not harness.environment.space.stalled:
             harness.run()
             os.sched_yield()
     return index

@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from node.cli import main
-from node.tls.authority import Authority
+from node.tls.authority import CertificateAuthority
 from node.tls.certificates import CertificateError, CertificateFiles, expiry, make_context
 from node.tls.names import NameRule, certified_user
 
@@ -79,7 +79,7 @@ def test_user_is_named_as_in_rabbitmq(login_from: str, user: str) -> None:
 
 
 def test_complaint_names_the_file(tmp_path: Path) -> None:
-    authority = Authority(tmp_path)
+    authority = CertificateAuthority(tmp_path)
     good, key = authority.make("n1", ["localhost"])
     _, other_key = authority.make("n2", ["localhost"])
     garbage = tmp_path / "garbage.pem"
@@ -98,14 +98,14 @@ def test_complaint_names_the_file(tmp_path: Path) -> None:
 
 
 def test_authority_is_made_once_and_keys_are_private(tmp_path: Path) -> None:
-    Authority(tmp_path)
+    CertificateAuthority(tmp_path)
     first = (tmp_path / "authority.pem").read_bytes()
-    _, key = Authority(tmp_path).make("n1", ["localhost"])
+    _, key = CertificateAuthority(tmp_path).make("n1", ["localhost"])
     assert (tmp_path / "authority.pem").read_bytes() == first
     assert [file.stat().st_mode & 0o777 for file in (key, tmp_path / "authority.key")] == [0o600, 0o600]
     for name in ("authority", "../n1", ""):
         with pytest.raises(ValueError, match="cannot be the name"):
-            Authority(tmp_path).make(name)
+            CertificateAuthority(tmp_path).make(name)
 
 
 def test_commands_of_the_page_make_certificates(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -13,8 +13,8 @@ import uvloop
 
 from node.config import load
 from node.tls import handshakes
-from node.tls.authority import Authority
-from node.tls.guard import TlsGuard
+from node.tls.authority import CertificateAuthority
+from node.tls.guard import TlsContexts
 
 HOST = "127.0.0.1"
 
@@ -46,11 +46,11 @@ class Server:
 
     def __init__(self, directory: Path, **settings: str) -> None:
         self.directory = directory
-        self.authority = Authority(directory)
+        self.authority = CertificateAuthority(directory)
         self.renew()
         given = {"amqps": "5671", "tls_certificate_file": "n1.pem", "tls_key_file": "n1.key"} | settings
         files = {name: str(directory / text) if "file" in name else text for name, text in given.items()}
-        self.guard = TlsGuard(load(None, files))
+        self.guard = TlsContexts(load(None, files))
         Echo.users = []
 
     def renew(self) -> None:
@@ -118,7 +118,7 @@ async def _certificate_names_the_user(directory: Path) -> None:
     await server.echo(server.context("alice"))
     await server.echo()
     assert Echo.users == ["alice", ""]
-    other = Authority(directory / "other")
+    other = CertificateAuthority(directory / "other")
     context = server.context()
     context.load_cert_chain(*other.make("alice"))
     with pytest.raises((ssl.SSLError, ConnectionError, asyncio.IncompleteReadError)):
@@ -146,11 +146,11 @@ async def _new_certificate_is_taken(directory: Path) -> None:
     server.renew()
     new_key = (directory / "n1.key").read_bytes()
     (directory / "n1.key").write_bytes(old_key)
-    server.guard.look()
+    server.guard.reload()
     assert "the key belongs to another certificate" in (server.guard.alarm() or "")
     assert await _shown(server) == before
     (directory / "n1.key").write_bytes(new_key)
-    server.guard.look()
+    server.guard.reload()
     assert server.guard.alarm() is None
     assert await _shown(server) != before
     writer.write(b"still here")
@@ -195,6 +195,6 @@ def test_tls(
 ) -> None:
     """Each scenario on both event loops: uvloop's transports are not asyncio's."""
     monkeypatch.setattr(handshakes, "HANDSHAKES_MAX", 10)
-    monkeypatch.setattr("node.tls.layer.PATIENCE_S", 1.0)
+    monkeypatch.setattr("node.tls.layer.TIMEOUT_S", 1.0)
     run = uvloop.run if loop == "uvloop" else asyncio.run
     run(scenario(tmp_path))  # type: ignore[arg-type]

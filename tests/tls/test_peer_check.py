@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from node.config import load
-from node.tls.guard import TlsGuard
+from node.tls.guard import TlsContexts
 from node.tls.peer_check import find_faults
 
 P256, P384, P521 = (
@@ -114,20 +114,20 @@ def write(directory: Path, content: Files) -> dict[str, str]:
 
 
 def test_node_names_the_fault_at_its_start(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
-    guard = TlsGuard(load(None, write(tmp_path, files(key=ED25519))))
+    guard = TlsContexts(load(None, write(tmp_path, files(key=ED25519))))
     line = f"gRPC cannot use {tmp_path}/certificate between the nodes: {CASES['Ed25519'][1]}"
     assert (caplog.messages, guard.alarm()) == ([line], line)
     write(tmp_path, files())
-    guard.look()
+    guard.reload()
     assert guard.alarm() is None
     guard.close()
 
 
 def test_old_certificate_stays_if_grpc_cannot_use_the_new_one(tmp_path: Path) -> None:
     good = files()
-    guard = TlsGuard(load(None, write(tmp_path, good)))
+    guard = TlsContexts(load(None, write(tmp_path, good)))
     write(tmp_path, files(SERVER_ONLY))
-    guard.look()
+    guard.reload()
     assert guard.for_peers is not None and guard.for_peers.content == good
     assert "clientAuth" in (guard.alarm() or "")
     guard.close()
@@ -138,6 +138,6 @@ def test_files_are_read_as_people_save_them(tmp_path: Path, encoding: str) -> No
     certificate, key, authority = (
         f"friendlyName: Zürich\n{each.decode()}\n".replace("\n", "\r\n").encode(encoding) for each in files()
     )
-    guard = TlsGuard(load(None, write(tmp_path, (certificate, key, authority))))
+    guard = TlsContexts(load(None, write(tmp_path, (certificate, key, authority))))
     assert guard.for_peers is not None and grpc_connects(*guard.for_peers.content)
     guard.close()

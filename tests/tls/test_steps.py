@@ -3,14 +3,14 @@
 import pytest
 
 from node.tls import steps
-from node.tls.steps import Step, Steps
+from node.tls.steps import HandshakeQueue, HandshakeStep
 
 
-def step(number: int) -> Step:
-    return Step(lambda: True, lambda _: None, number)
+def step(number: int) -> HandshakeStep:
+    return HandshakeStep(lambda: True, lambda _: None, number)
 
 
-def take_all(waiting: Steps) -> list[float]:
+def take_all(waiting: HandshakeQueue) -> list[float]:
     taken = []
     while found := waiting.take():
         taken.append(found.since_s)
@@ -19,7 +19,7 @@ def take_all(waiting: Steps) -> list[float]:
 
 def test_crowd_keeps_only_itself_waiting() -> None:
     """Another address is next, and has its turn again after one step of the crowd. The newest step is taken first."""
-    waiting = Steps()
+    waiting = HandshakeQueue()
     for number in range(4):
         waiting.add("crowd", step(number))
     waiting.add("client", step(10))
@@ -28,7 +28,7 @@ def test_crowd_keeps_only_itself_waiting() -> None:
 
 
 def test_newest_address_comes_first() -> None:
-    waiting = Steps()
+    waiting = HandshakeQueue()
     for number in range(3):
         waiting.add(str(number), step(number))
     assert take_all(waiting) == [2, 1, 0]
@@ -36,7 +36,7 @@ def test_newest_address_comes_first() -> None:
 
 def test_machine_with_many_addresses_has_one_turn() -> None:
     """One machine can choose among all addresses of an IPv6 network."""
-    waiting = Steps()
+    waiting = HandshakeQueue()
     waiting.add("2001:db8::1", step(0))
     waiting.add("2001:db8:0:1::1", step(10))
     waiting.add("2001:db8::2", step(1))
@@ -46,7 +46,7 @@ def test_machine_with_many_addresses_has_one_turn() -> None:
 
 def test_oldest_steps_give_way_when_there_are_too_many(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(steps, "STEPS_MAX", 2)
-    waiting = Steps()
+    waiting = HandshakeQueue()
     given_up = [waiting.add("crowd", step(number)) for number in range(4)]
     assert [each and each.since_s for each in given_up] == [None, None, 0, 1]
     given_up = [waiting.add("client", step(10))]

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from node.errors import UnexpectedFrame
 from node.wire.properties import (
     BasicProperties,
-    decode_asking,
+    decode_directives,
     decode_header,
     decode_only_headers,
     encode_header,
@@ -63,7 +63,7 @@ def test_properties_survive_a_round_trip(properties: BasicProperties) -> None:
 def test_asking_properties_are_those_of_the_whole_decode(properties: BasicProperties) -> None:
     """The short way says the same as the long one, of what it tells."""
     payload = encode_header(7, properties)
-    asking, whole = decode_asking(payload[12:]), decode_header(payload)[1]
+    asking, whole = decode_directives(payload[12:]), decode_header(payload)[1]
     for name in ("priority", "reply_to", "expiration", "user_id"):
         assert getattr(asking, name) == getattr(whole, name)
     headers = whole.headers

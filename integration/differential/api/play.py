@@ -45,17 +45,17 @@ def _import_refusal(rabbitmq: Broker, warren: Broker) -> str:
 def play(seed: int, rabbitmq: Broker, warren: Broker) -> Played:
     """Send the requests until the brokers are in different states."""
     drawing, played, sent = Drawing(seed), Played(), []
-    is_sound = True  # RabbitMQ stores some values of a wrong type, and exports them
+    is_valid = True  # RabbitMQ stores some values of a wrong type, and exports them
     for request in drawing.sequence():
         answers = rabbitmq.ask(request), warren.ask(request)
         sent.append(f"  {request}")
-        is_sound = is_sound and not (request.is_spoilt and answers[0].is_done)
+        is_valid = is_valid and not (request.is_spoilt and answers[0].is_done)
         if unexplained := played.compare(request, *answers):
             played.difference = "\n".join([f"seed {seed}:", *sent, *unexplained])
             break
         if request.method != "GET" and answers[0].is_done != answers[1].is_done:
             break
-    if is_sound and not played.difference and (refusal := _import_refusal(rabbitmq, warren)):
+    if is_valid and not played.difference and (refusal := _import_refusal(rabbitmq, warren)):
         played.difference = "\n".join([f"seed {seed}:", *sent, f"    Warren's import: {refusal}"])
     for broker in (rabbitmq, warren):
         clean(broker, drawing)

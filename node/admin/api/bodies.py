@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any, Final
 
 from node.limits import JSON_DEPTH_MAX
-from node.pace import rest
+from node.pace import yield_if_due
 from node.wire.extent import is_deeper
 
 SHORT_BYTES: Final = 32 << 10
@@ -68,7 +68,7 @@ async def read_json(
             next(steps)
         except StopIteration as end:
             return end.value
-        await rest()
+        await yield_if_due()
 
 
 def _make_object(on_repeated: OnRepeated, pairs: list[tuple[str, Any]]) -> dict[str, Any]:

@@ -9,15 +9,15 @@ from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from cluster.ports import Awaited, LostEntry
+from cluster.ports import LostEntry, RepairPending
 from cluster.types import Entry
 from node.admin.api import refusals
-from node.admin.api.values import check_unicode, whole
+from node.admin.api.values import check_unicode, non_negative_int
 from node.broker.queues import commands_read
-from node.broker.queues.looking import START, Seen, Spot, State, spot_after
+from node.broker.queues.looking import START, BrowsedRun, MessageState, Position, cursor_after
 from node.broker.topology.records import QueueRecord
 from node.core import NodeCore
-from node.pace import rest
+from node.pace import yield_if_due
 from node.wire import codec
 from node.wire.properties import BasicProperties
 from node.wire.records import Record, read_record
@@ -27,10 +27,10 @@ SEARCHED_MAX = 10_000
 SEARCHED_BYTES_MAX = 64 << 20
 """When so many bytes of entries are read, a search ends."""
 STATES = {
-    "held": (State.HELD,),
-    "ready": (State.READY,),
-    "delayed": (State.DELAYED,),
-    "": (State.HELD, State.READY, State.DELAYED),
+    "held": (MessageState.HELD,),
+    "ready": (MessageState.READY,),
+    "delayed": (MessageState.DELAYED,),
+    "": (MessageState.HELD, MessageState.READY, MessageState.DELAYED),
 }
 """What a caller may ask for. Messages that lie ahead of consumers are found among the held ones."""
 NUMBER_END = 1 << 64
@@ -47,9 +47,9 @@ class Cursor(NamedTuple):
         spot: see `looking`.
     """
 
-    state: State
+    state: MessageState
     number: int = 1
-    spot: Spot = START
+    spot: Position = START
 
     def __str__(self) -> str:
         """As a caller gets it, and gives it back."""
@@ -63,7 +63,7 @@ class Cursor(NamedTuple):
         if len(numbers) != len(parts) or len(parts) != 8 or max(numbers) >= NUMBER_END or numbers[0] > 3:
             raise refusals.bad_request("from must be what an earlier answer called next")
         state, number, *spot = numbers
-        return cls(State(state), number, (spot[0], spot[1], spot[2], spot[3], spot[4], spot[5]))
+        return cls(MessageState(state), number, (spot[0], spot[1], spot[2], spot[3], spot[4], spot[5]))
 
 
 @dataclass(slots=True, frozen=True)
@@ -79,7 +79,7 @@ class Filters:
         names: of the messages, by their commands.
     """
 
-    states: tuple[State, ...]
+    states: tuple[MessageState, ...]
     routing_key: str | None = None
     exchange: str | None = None
     header: tuple[str, str | None] | None = None
@@ -109,9 +109,9 @@ class Filters:
             texts["exchange"],
             (name, value if equals else None) if name else None,
             check_unicode("text", text) if text else None,
-            1000 * whole("age_s_min", given.get("age_s_min", 0)),
-            None if oldest is None else 1000 * whole("age_s_max", oldest),
-            whole("position", given.get("position", 1)),
+            1000 * non_negative_int("age_s_min", given.get("age_s_min", 0)),
+            None if oldest is None else 1000 * non_negative_int("age_s_max", oldest),
+            non_negative_int("position", given.get("position", 1)),
             _read_ids(given["ids"]) if "ids" in given else None,
         )
 
@@ -120,12 +120,12 @@ class Filters:
         """Whether somebody has said more than where the messages are."""
         return self != Filters(self.states)
 
-    def may_have(self, seen: Seen) -> bool:
+    def may_have(self, seen: BrowsedRun) -> bool:
         """Whether a run may contain a message whose id is wanted."""
         if self.names is None:
             return True
-        first = seen.spot[5]
-        return any(first <= at < first + seen.messages for at in self.names.get(seen.spot[3:5], ()))
+        first = seen.position[5]
+        return any(first <= at < first + seen.messages for at in self.names.get(seen.position[3:5], ()))
 
     def is_of_age(self, age_ms: int) -> bool:
         """Whether messages of this age are wanted."""
@@ -172,13 +172,13 @@ class FoundMessage(NamedTuple):
         place: of this message.
         seen: the run that it belongs to.
         ts: when it came into the queue, in ms since 1970.
-        is_letter: it came as a dead letter, so a broker wrote its x-death.
+        is_dead_letter: it came as a dead letter, so a broker wrote its x-death.
     """
 
     place: Cursor
-    seen: Seen
+    seen: BrowsedRun
     ts: int
-    is_letter: bool
+    is_dead_letter: bool
     record: Record
 
     @property
@@ -220,23 +220,23 @@ class Search:
             if state < first.state:
                 continue
             self.place = first if state == first.state else Cursor(state)
-            for step in machine.look(self._queue.uid, state, self.place.spot):
-                await rest()
+            for step in machine.browse(self._queue.uid, state, self.place.spot):
+                await yield_if_due()
                 if self._skip(step):
                     continue
                 for seen in step:
                     for message in self._read(seen):
                         if message is not None:
                             yield message
-                        await rest()
+                        await yield_if_due()
                     if self._left <= 0 or self._left_bytes <= 0:
                         return
         self.place = None
 
-    def _skip(self, step: Sequence[Seen]) -> bool:
+    def _skip(self, step: Sequence[BrowsedRun]) -> bool:
         """Pass by ready messages that all stand before the wanted position. Returns whether it has done so."""
         assert self.place is not None, "the search is not over"
-        if not step or step[0].state != State.READY:
+        if not step or step[0].state != MessageState.READY:
             return False
         end = self.place.number + sum([seen.messages for seen in step])
         if end > self.filters.position:
@@ -244,12 +244,14 @@ class Search:
         self._go_on(step[-1], end - step[-1].messages, step[-1].messages)
         return True
 
-    def _read(self, seen: Seen) -> Iterator[FoundMessage | None]:
+    def _read(self, seen: BrowsedRun) -> Iterator[FoundMessage | None]:
         """Read the messages of a run that are wanted. None stands for another one, or for all of them."""
         assert self.place is not None, "the search is not over"
         number = self.place.number
         skipped = (
-            min(max(self.filters.position - number, 0), seen.messages) if seen.state == State.READY else 0
+            min(max(self.filters.position - number, 0), seen.messages)
+            if seen.state == MessageState.READY
+            else 0
         )
         entry = self._entry(seen, skipped) if self.filters.may_have(seen) else None
         if entry is None or not self.filters.is_of_age(
@@ -258,10 +260,10 @@ class Search:
             self._go_on(seen, number, seen.messages)
             yield None
             return
-        command_offset, record = seen.spot[4:]
+        command_offset, record = seen.position[4:]
         start, _ = commands_read.enqueue_layout(entry.data, command_offset)
         offset = codec.skip(entry.data, start, record + skipped)
-        is_letter = commands_read.is_letter(entry.data, command_offset)
+        is_dead_letter = commands_read.is_dead_letter(entry.data, command_offset)
         for at in range(skipped, seen.messages):
             if self._left <= 0:
                 return
@@ -270,24 +272,24 @@ class Search:
             place = self._go_on(seen, number, at)
             self._go_on(seen, number, at + 1)
             yield (
-                FoundMessage(place, seen, entry.ts, is_letter, message)
+                FoundMessage(place, seen, entry.ts, is_dead_letter, message)
                 if self.filters.takes(place.spot[3:], message)
                 else None
             )
 
-    def _go_on(self, seen: Seen, number: int, passed: int) -> Cursor:
+    def _go_on(self, seen: BrowsedRun, number: int, passed: int) -> Cursor:
         """Note that so many messages of a run are looked at."""
-        state = State.HELD if seen.state == State.AHEAD else seen.state
-        self.place = Cursor(state, number + passed, spot_after(seen, passed))
+        state = MessageState.HELD if seen.state == MessageState.AHEAD else seen.state
+        self.place = Cursor(state, number + passed, cursor_after(seen, passed))
         return self.place
 
-    def _entry(self, seen: Seen, skipped: int) -> Entry | None:
+    def _entry(self, seen: BrowsedRun, skipped: int) -> Entry | None:
         """The entry of a run. None: all of the run is skipped, or nobody can read it now."""
         if skipped == seen.messages:
             return None
         try:
-            entry = self._core.host.mending.entry(self._queue.group, seen.spot[3])
-        except (Awaited, LostEntry):
+            entry = self._core.host.repair.entry(self._queue.group, seen.position[3])
+        except (RepairPending, LostEntry):
             self.unreadable += seen.messages
             return None
         except KeyError:

@@ -10,12 +10,12 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from node.admin.api import refusals
-from node.admin.api.inner import InnerClient
+from node.admin.api.inner import InternalClient
 from node.admin.ports import AdminPort, Caller, StatusSource, UnansweredError
 from node.broker.topology.changes import Parts
 from node.broker.version import Behaviour
 from node.core import NodeCore
-from node.facts.everywhere import Everywhere
+from node.facts.everywhere import ClusterStats
 from node.limits import HANDSHAKE_TIMEOUT_MS
 
 NO_JSON = object()
@@ -70,12 +70,12 @@ class ManagedNode:
     names: Mapping[int, str]
     accept: Callable[[], asyncio.Protocol]
     ports: Sequence[OpenPort]
-    facts: Everywhere
+    stats: ClusterStats
     expiries: Callable[[], Sequence[tuple[Path, dt.datetime]]] = tuple
 
 
 @dataclass(slots=True, frozen=True)
-class Call:
+class ApiRequest:
     """One request.
 
     Args:
@@ -110,32 +110,32 @@ class Call:
         vhost = self.path["vhost"]
         if not self.may_enter(vhost):
             raise refusals.not_allowed("User not authorised to access virtual host")
-        if self.node.core.topology.exchange(vhost, "") is None:
+        if self.node.core.metadata.exchange(vhost, "") is None:
             if self.method in ("PUT", "POST"):
-                raise refusals.RequestRefused(404, "not_found", "vhost_not_found")
-            raise refusals.absent()
+                raise refusals.ApiError(404, "not_found", "vhost_not_found")
+            raise refusals.not_found()
         return vhost
 
-    def has(self, tag: Tag) -> bool:
+    def has_tag(self, tag: Tag) -> bool:
         """Whether the caller is that."""
         return not tag.holders.isdisjoint(self.caller.tags)
 
-    def must_be(self, tag: Tag) -> None:
+    def require_tag(self, tag: Tag) -> None:
         """Raise 401 unless the caller is that."""
-        if not self.has(tag):
+        if not self.has_tag(tag):
             raise refusals.not_allowed(tag.refusal)
 
     def may_enter(self, vhost: str) -> bool:
         """Whether the caller may see what is in a virtual host."""
-        if self.has(Tag.ADMINISTRATOR):
+        if self.has_tag(Tag.ADMINISTRATOR):
             return True
         if self.caller.grant is not None:
             return self.caller.grant.may_enter(vhost)
-        return self.node.core.topology.permission(self.caller.name, vhost) is not None
+        return self.node.core.metadata.permission(self.caller.name, vhost) is not None
 
     def open_vhosts(self) -> list[str]:
         """The virtual hosts that the caller may enter."""
-        return [vhost for vhost in self.node.core.topology.vhosts() if self.may_enter(vhost)]
+        return [vhost for vhost in self.node.core.metadata.vhosts() if self.may_enter(vhost)]
 
     def body(self) -> dict[str, Any]:
         """The JSON object of the body; empty if there is no body. Its Content-Type does not matter."""
@@ -151,7 +151,7 @@ class Call:
             raise refusals.bad_request("not_json")
         return value
 
-    def needed(self, *names: str) -> list[Any]:
+    def required(self, *names: str) -> list[Any]:
         """Values of the body that must be there."""
         body = self.body()
         missing = [f"{{key_missing,{name}}}" for name in names if name not in body]
@@ -175,7 +175,7 @@ class Call:
             return False
         raise refusals.bad_request(f"{name} is true or false, not {value!r}")
 
-    def asks_for(self, name: str) -> bool:
+    def query_flag(self, name: str) -> bool:
         """Whether the query has `name=true`. Raises 400 for a word that is neither true nor false."""
         value = self.query.get(name, "")
         if value not in ("true", "false", ""):
@@ -183,20 +183,20 @@ class Call:
         return value == "true"
 
     @asynccontextmanager
-    async def amqp(self, vhost: str) -> AsyncIterator[InnerClient]:
+    async def amqp(self, vhost: str) -> AsyncIterator[InternalClient]:
         """An AMQP client for what the caller asks, with the caller's permissions.
 
         Raises:
             AmqpError: the node refuses something.
             UnansweredError: it takes too long.
         """
-        client = InnerClient(self.node.accept(), self.host)
+        client = InternalClient(self.node.accept(), self.host)
         try:
             async with asyncio.timeout(ANSWER_S_MAX):
                 async with asyncio.timeout(OPEN_S_MAX):
                     await client.open(self.caller.name, self.password, vhost)
                 yield client
-                await client.leave()
+                await client.close_connection()
         except TimeoutError:
             raise UnansweredError("no majority of the nodes answers; the change may still happen") from None
         finally:

@@ -6,11 +6,11 @@ from aiohttp import web
 
 from node.admin.api import refusals
 from node.admin.api.bodies import VALUES_MAX, VALUES_OF_ADMINISTRATOR_MAX, TooDeep, TooManyValues, read_json
-from node.admin.api.call import NO_JSON, Call, Tag
+from node.admin.api.call import NO_JSON, ApiRequest, Tag
 from node.admin.api.multipart import uploaded_file
 from node.admin.api.resource import Resource
 from node.definitions.files import note_repeated
-from node.errors import forget_frames
+from node.errors import drop_traceback
 from node.textfile import TextError, decode
 
 BULK_BYTES_PER_VALUE: Final = 100
@@ -21,26 +21,26 @@ NOT_JSON: Final = "failed_to_parse_json"
 IN_PARTS: Final = "; `warren definitions import` sends definitions of any size, in parts"
 
 
-async def read_content(request: web.Request, resource: Resource, call: Call) -> Any:
-    """See `Call.content`. A compressed body is refused: a small one can have the node unpack gigabytes.
+async def read_content(request: web.Request, resource: Resource, call: ApiRequest) -> Any:
+    """See `ApiRequest.content`. A compressed body is refused: a small one can have the node unpack gigabytes.
 
     Raises:
         RequestRefused: 413, the body is too large; 415, it is compressed; 400, it nests too deep or is cut short.
     """
     if request.headers.get("Content-Encoding", "identity").lower() != "identity":
-        raise refusals.RequestRefused(415, "bad_request", "the body must not be compressed")
+        raise refusals.ApiError(415, "bad_request", "the body must not be compressed")
     bytes_max = request.client_max_size
-    values_max = VALUES_OF_ADMINISTRATOR_MAX if call.has(Tag.ADMINISTRATOR) else VALUES_MAX
+    values_max = VALUES_OF_ADMINISTRATOR_MAX if call.has_tag(Tag.ADMINISTRATOR) else VALUES_MAX
     advice = ""
     if resource.is_bulk:
         # An export grows with what the cluster holds, and that grows with the memory of its nodes.
-        share_bytes = call.node.core.frontend.room_bytes_max
+        share_bytes = call.node.core.frontend.budget_bytes_max
         bytes_max = max(bytes_max, share_bytes)
         values_max = max(values_max, share_bytes // BULK_BYTES_PER_VALUE)
         advice = IN_PARTS
     raw = await _read(request, bytes_max)
     if raw is None:
-        raise refusals.RequestRefused(413, "bad_request", f"the body has more than {bytes_max} bytes{advice}")
+        raise refusals.ApiError(413, "bad_request", f"the body has more than {bytes_max} bytes{advice}")
     if resource.is_bulk:
         raw = uploaded_file(request.headers.get("Content-Type", ""), raw)
     repeated: list[str] = []
@@ -57,7 +57,7 @@ async def read_content(request: web.Request, resource: Resource, call: Call) -> 
             raise refusals.bad_request(NOT_JSON, {"file": _cause(raw, error)}) from None
         return NO_JSON
     except TooManyValues as error:
-        raise refusals.RequestRefused(413, "bad_request", f"{error}{advice}") from None
+        raise refusals.ApiError(413, "bad_request", f"{error}{advice}") from None
     note_repeated(content, repeated)
     return content
 
@@ -83,6 +83,6 @@ async def _read(request: web.Request, bytes_max: int) -> bytearray | None:
             if len(raw) > bytes_max:
                 return None
     except ConnectionError as error:
-        forget_frames(error)
+        drop_traceback(error)
         raise refusals.bad_request("the connection ended before the body did") from None
     return raw

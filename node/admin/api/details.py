@@ -11,7 +11,7 @@ from itertools import accumulate
 from typing import Any, Final
 
 from node.admin.api import refusals
-from node.admin.api.call import Call
+from node.admin.api.call import ApiRequest
 from node.admin.api.described import COUNT, Schema
 from node.facts.everywhere import Changes
 from node.facts.samples import LENGTHS, SAMPLE_S, Key
@@ -59,8 +59,8 @@ class SampleRange:
         ends_ahead: the newest sample is the number as it is now, with the time of the next increment.
     """
 
-    def __init__(self, call: Call, prefix: str, *, ends_ahead: bool = False) -> None:
-        self._facts = call.node.facts
+    def __init__(self, call: ApiRequest, prefix: str, *, ends_ahead: bool = False) -> None:
+        self._facts = call.node.stats
         self._times_s: Sequence[int] = ()
         self._is_ahead = False
         self._changes: Changes = {}

@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Iterator, Sequence
 from itertools import islice
 from typing import Any, Final, TypeVar
 
-from node.pace import rest
+from node.pace import yield_if_due
 from node.wire.primitives import shown_bytes
 
 TOGETHER: Final = 10
@@ -38,7 +38,7 @@ async def stream_json(rows: Iterator[Any]) -> AsyncIterator[bytes]:
     yield b"["
     for number, row in enumerate(map(dump, rows)):
         yield b"," + row if number else row
-        await rest()
+        await yield_if_due()
     yield b"]"
 
 
@@ -60,7 +60,7 @@ async def _parts(value: Any) -> list[bytes | memoryview]:
     parts: list[bytes | memoryview] = []
     for name, member in value.items():
         parts += [b"," if parts else b"{", dump(str(name)), b":", *await _parts(member)]
-        await rest()
+        await yield_if_due()
     return [*parts, b"}"]
 
 
@@ -73,7 +73,7 @@ async def _list(rows: Iterator[Any], *, has_gaps: bool) -> list[bytes | memoryvi
     while some := list(islice(rows, TOGETHER)):
         if there := [row for row in some if row is not None] if has_gaps else some:
             parts += [b"," if len(parts) > 1 else b"", memoryview(dump(there))[1:-1]]
-        await rest()
+        await yield_if_due()
     return [*parts, b"]"]
 
 

@@ -36,7 +36,7 @@ FRAME_OVERHEAD_BYTES = 8
 CHANNEL = 1
 
 
-class Told(NamedTuple):
+class Received(NamedTuple):
     """What the node says. `header` and `body` belong to methods with content."""
 
     method: Any
@@ -44,7 +44,7 @@ class Told(NamedTuple):
     body: bytes = b""
 
 
-class InnerClient(asyncio.Transport):
+class InternalClient(asyncio.Transport):
     """One connection with one channel.
 
     Args:
@@ -55,7 +55,7 @@ class InnerClient(asyncio.Transport):
     def __init__(self, peer: asyncio.Protocol, host: str) -> None:
         super().__init__({"peername": (host, 0)})
         self._peer = peer
-        self._told: asyncio.Queue[Told] = asyncio.Queue()
+        self._told: asyncio.Queue[Received] = asyncio.Queue()
         self._frame_max = INITIAL_FRAME_MAX_BYTES
         self._rest = b""
         self._begun: Method | None = None  # its content has not come yet
@@ -85,16 +85,16 @@ class InnerClient(asyncio.Transport):
         )
         await self.wait_for(ChannelOpenOk)
 
-    def tell(self, method: Method) -> None:
+    def send(self, method: Method) -> None:
         """Say something that has no answer. Raises 406 for what AMQP cannot carry, such as a name that is too long."""
         self._send(self._framed(CHANNEL, method))
 
-    async def ask(self, method: Method) -> Told:
+    async def request(self, method: Method) -> Received:
         """Say something, and return the answer. Raises AmqpError."""
-        self.tell(method)
-        return await self.hear()
+        self.send(method)
+        return await self.receive()
 
-    async def hear(self) -> Told:
+    async def receive(self) -> Received:
         """What the node says next. Raises AmqpError if it closes the channel or the connection."""
         told = await self._told.get()
         if isinstance(told.method, ChannelClose | ConnectionClose):
@@ -105,7 +105,7 @@ class InnerClient(asyncio.Transport):
     async def wait_for(self, kind: type[Method]) -> Any:
         """The next method of this kind; others are ignored. Raises AmqpError."""
         while True:
-            told = await self.hear()
+            told = await self.receive()
             if isinstance(told.method, kind):
                 return told.method
 
@@ -118,7 +118,7 @@ class InnerClient(asyncio.Transport):
         bodies = [frame(3, CHANNEL, body[at : at + size]) for at in range(0, len(body), size)]
         self._send(method_frame(CHANNEL, method), frame(2, CHANNEL, header), *bodies)
 
-    async def leave(self) -> None:
+    async def close_connection(self) -> None:
         """Say goodbye. Everything that was said before is done when this returns."""
         self._send(method_frame(0, ConnectionClose(200, "Goodbye")))
         await self.wait_for(ConnectionCloseOk)
@@ -179,7 +179,7 @@ class InnerClient(asyncio.Transport):
         if not self._is_closed:
             self._is_closed = True
             end = ConnectionClose(InternalError.reply_code, "the node has ended the connection")
-            self._told.put_nowait(Told(end))
+            self._told.put_nowait(Received(end))
             asyncio.get_running_loop().call_soon(self._peer.connection_lost, None)
 
     def _take(self, item: Item) -> None:
@@ -188,9 +188,9 @@ class InnerClient(asyncio.Transport):
             if method.has_content:
                 self._begun, self._content = method, []
             else:
-                self._told.put_nowait(Told(method))
+                self._told.put_nowait(Received(method))
         elif item[0] == ACK:
-            self._told.put_nowait(Told(BasicAck(item[3], item[4])))
+            self._told.put_nowait(Received(BasicAck(item[3], item[4])))
         elif item[0] in (HEADER, BODY):
             self._take_content(item[2])
 
@@ -202,4 +202,4 @@ class InnerClient(asyncio.Transport):
         self._content.append(payload)
         if not self._missing_bytes:
             header, *bodies = self._content
-            self._told.put_nowait(Told(self._begun, header, b"".join(bodies)))
+            self._told.put_nowait(Received(self._begun, header, b"".join(bodies)))

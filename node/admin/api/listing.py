@@ -12,10 +12,10 @@ from typing import Any, Generic, TypeVar
 
 from node.admin.api import refusals
 from node.admin.api.encoding import taken
-from node.admin.api.order import in_order
+from node.admin.api.order import sorted_cooperatively
 from node.broker.topology.permissions import read_pattern
 from node.errors import PreconditionFailed
-from node.pace import drop, each, those
+from node.pace import clear_cooperatively, filter_cooperatively, map_cooperatively
 
 PAGE_SIZE_USUAL = 100
 PAGE_SIZE_MAX = 500
@@ -59,12 +59,12 @@ class Listing(Generic[Row]):
         """What the caller wants of the list: all rows, a page with its counts, or for a file all rows that match."""
         is_file = _is_for_file(query)
         page = None if is_file else _read_page(query)
-        rows = await each(lambda row: row, self._rows)
+        rows = await map_cooperatively(lambda row: row, self._rows)
         self._rows = ()
         if is_file:
             rows = await self._filter(rows, query)
         answer = await (self._shown(rows, query) if page is None else self._page(rows, query, *page))
-        await drop(rows)
+        await clear_cooperatively(rows)
         return answer
 
     async def _page(
@@ -74,7 +74,7 @@ class Listing(Generic[Row]):
         start = (number - 1) * size
         if start > len(found):
             text = f"Page out of range, page: {number} page size: {size}, len: {len(found)}"
-            raise refusals.RequestRefused(400, "page_out_of_range", text)
+            raise refusals.ApiError(400, "page_out_of_range", text)
         return {
             "filtered_count": len(found),
             "item_count": min(size, len(found) - start),
@@ -96,9 +96,9 @@ class Listing(Generic[Row]):
                 table = await asyncio.to_thread(read_pattern, wanted, is_caseless=True)
             except PreconditionFailed as error:
                 raise refusals.bad_request(error.text) from None
-            return await those(lambda row: table.matches(place(row)[1]), rows)
+            return await filter_cooperatively(lambda row: table.matches(place(row)[1]), rows)
         text = wanted.lower()
-        return await those(lambda row: text in place(row)[1].lower(), rows)
+        return await filter_cooperatively(lambda row: text in place(row)[1].lower(), rows)
 
     async def _shown(
         self, rows: list[Row], query: Mapping[str, str], wanted: slice = slice(None)
@@ -106,7 +106,7 @@ class Listing(Generic[Row]):
         """The wanted rows, in the order of the column `sort`."""
         is_reverse = query.get("sort_reverse") == "true"
         key = self._key(query.get("sort", ""), is_reverse=is_reverse)
-        rows = await in_order(rows, key, wanted)
+        rows = await sorted_cooperatively(rows, key, wanted)
         if self._prepare is not None:
             await self._prepare(rows)
         show, columns = self._show, query.get("columns", "")
@@ -191,5 +191,5 @@ def _read_page(query: Mapping[str, str]) -> tuple[int, int] | None:
     page, size = query["page"], query.get("page_size") or str(PAGE_SIZE_USUAL)
     if not (_NUMBER.fullmatch(page) and _NUMBER.fullmatch(size) and int(size) <= PAGE_SIZE_MAX):
         text = f"page must be 1 or more, and page_size between 1 and {PAGE_SIZE_MAX}"
-        raise refusals.RequestRefused(400, "invalid_pagination_parameters", text)
+        raise refusals.ApiError(400, "invalid_pagination_parameters", text)
     return int(page), int(size)

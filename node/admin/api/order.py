@@ -5,7 +5,7 @@ from collections.abc import Callable
 from itertools import chain
 from typing import Any, Final, TypeVar
 
-from node.pace import drop, each, rest
+from node.pace import clear_cooperatively, map_cooperatively, yield_if_due
 
 RUN: Final = 1000
 """So many rows are sorted in one go, which takes less than a millisecond."""
@@ -16,15 +16,17 @@ CUT: Final = 16
 Row = TypeVar("Row")
 
 
-async def in_order(rows: list[Row], key: Callable[[Row], Any], wanted: slice = slice(None)) -> list[Row]:
+async def sorted_cooperatively(
+    rows: list[Row], key: Callable[[Row], Any], wanted: slice = slice(None)
+) -> list[Row]:
     """The same as `sorted(rows, key=key)[wanted]`. Args: wanted: has no step. The other rows cost little."""
     first, last, _ = wanted.indices(len(rows))
-    keys = await each(key, rows)
+    keys = await map_cooperatively(key, rows)
     runs = []
     for start in range(0, len(rows), RUN):
         # The place of a row makes it differ from those with the same key.
         runs.append(sorted(zip(keys[start : start + RUN], range(start, len(rows)))))  # noqa: B905 - to the shorter end
-        await rest()
+        await yield_if_due()
     cuts = sorted([mark for run in runs for mark in run[::STRIDE]])[CUT::CUT]
     found: list[Row] = []
     done, begins = 0, [0] * len(runs)
@@ -39,7 +41,7 @@ async def in_order(rows: list[Row], key: Callable[[Row], Any], wanted: slice = s
             some = sorted(chain.from_iterable(parts))[max(first - done, 0) : max(last - done, 0)]
             found += [rows[at] for _, at in some]
         done, begins = done + count, ends
-        await rest()
-    await drop(runs)
-    await drop(keys)
+        await yield_if_due()
+    await clear_cooperatively(runs)
+    await clear_cooperatively(keys)
     return found

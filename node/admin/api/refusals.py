@@ -9,7 +9,7 @@ REASON_SIZE_MAX = 2000
 """Characters of a reason. It may quote a value of the request, which can have megabytes."""
 
 
-class RequestRefused(Exception):
+class ApiError(Exception):
     """A request is refused.
 
     Args:
@@ -27,16 +27,16 @@ class RequestRefused(Exception):
         self.fields = fields or {}
 
 
-def absent() -> RequestRefused:
+def not_found() -> ApiError:
     """404: there is no such thing."""
-    return RequestRefused(404, "Object Not Found", "Not Found")
+    return ApiError(404, "Object Not Found", "Not Found")
 
 
-def bad_request(reason: str, fields: Mapping[str, str] | None = None) -> RequestRefused:
+def bad_request(reason: str, fields: Mapping[str, str] | None = None) -> ApiError:
     """400: the request makes no sense."""
-    return RequestRefused(400, "bad_request", reason, fields)
+    return ApiError(400, "bad_request", reason, fields)
 
 
-def not_allowed(reason: str) -> RequestRefused:
+def not_allowed(reason: str) -> ApiError:
     """401: the caller is known, and may not do that."""
-    return RequestRefused(401, "not_authorised", reason)
+    return ApiError(401, "not_authorised", reason)

@@ -45,7 +45,7 @@ class LargeRows:
         self.rows = rows
 
 
-class News:
+class EventStream:
     """The answer 200 that goes on for a while. Args: questions: whose answers are sent again and again."""
 
     __slots__ = ("questions",)
@@ -55,7 +55,7 @@ class News:
 
 
 Answer: TypeAlias = (
-    Listing[Any] | dict[str, Any] | list[Any] | LargeRows | Payload | News | Created | Failed | None
+    Listing[Any] | dict[str, Any] | list[Any] | LargeRows | Payload | EventStream | Created | Failed | None
 )
 """What a method may return. `Created` is 201, `Failed` 503, None 204, and all others are 200."""
 
@@ -63,8 +63,8 @@ Answer: TypeAlias = (
 class Resource:
     """What stands under one path.
 
-    A subclass has a coroutine for each method that it knows: get, put, post, delete, patch. Each takes a `Call` and
-    returns an `Answer`. The description of the API says what its type says, so name only what it does return.
+    A subclass has a coroutine for each method that it knows: get, put, post, delete, patch. Each takes a `ApiRequest`
+    and returns an `Response`. The description of the API says what its type says, so name only what it does return.
 
     Args:
         path: below `/api`. A part in braces is a name, which the call knows by the word in the braces.

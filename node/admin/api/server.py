@@ -14,18 +14,18 @@ from aiohttp import web
 import node.admin.api.resources  # noqa: F401  # they register
 from node.admin.api import refusals
 from node.admin.api.bodies import SHORT_BYTES
-from node.admin.api.call import Call, ManagedNode, Tag
+from node.admin.api.call import ApiRequest, ManagedNode, Tag
 from node.admin.api.content import read_content
 from node.admin.api.encoding import encode_json, stream_json
 from node.admin.api.listing import Listing, columns_of
-from node.admin.api.resource import Answer, Created, Failed, LargeRows, News, Payload, Resource, find
+from node.admin.api.resource import Answer, Created, EventStream, Failed, LargeRows, Payload, Resource, find
 from node.admin.api.sheet import make_csv
-from node.admin.api.telling import tell
+from node.admin.api.telling import stream_events
 from node.admin.login import address_of, is_from_other_site, parse_login
 from node.admin.ports import UnansweredError
-from node.callers import RefusedLogins
+from node.callers import FailedLoginLog
 from node.errors import AccessRefused, AmqpError, ConnectionForced, NotAllowed, NotFound, ResourceError
-from node.session.ports import FROM_AFAR
+from node.session.ports import NOT_LOOPBACK
 
 REALM: Final = {"WWW-Authenticate": 'Basic realm="RabbitMQ Management"'}
 UNTIMED: Final = web.AppKey[Callable[[web.Request], None]]("untimed")
@@ -35,7 +35,7 @@ UNTIMED: Final = web.AppKey[Callable[[web.Request], None]]("untimed")
 class Api:
     """Answers everything under `/api`. Args: refused_logins: is told of each refused login."""
 
-    def __init__(self, managed: ManagedNode, refused_logins: RefusedLogins) -> None:
+    def __init__(self, managed: ManagedNode, refused_logins: FailedLoginLog) -> None:
         self._node = managed
         self._refused_logins = refused_logins
         self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()  # by user
@@ -44,13 +44,13 @@ class Api:
         """Answer a request."""
         try:
             return _ready(await self._answer(request))
-        except refusals.RequestRefused as refusal:
+        except refusals.ApiError as refusal:
             return _ready(_refused(refusal))
 
     async def _answer(self, request: web.Request) -> web.StreamResponse:
         found = find(_parts(request.rel_url.raw_path, request.query))
         if found is None:
-            raise refusals.absent()
+            raise refusals.not_found()
         resource, names = found
         method = "GET" if request.method == "HEAD" else request.method
         if method not in resource.allowed:
@@ -63,32 +63,36 @@ class Api:
         if login is None:
             return web.Response(status=401, headers=REALM)
         # Somebody may have changed on another node what this request is about, and be here a moment later.
-        await self._node.changes.be_current()
+        await self._node.changes.await_metadata()
         address = address_of(request)
         identity = await self._node.status.identify(*login, address)
         if isinstance(identity, str):
             self._refused_logins.note(login[0], f"{address} (HTTP)", identity)
-            if identity == FROM_AFAR:
+            if identity == NOT_LOOPBACK:
                 raise refusals.not_allowed("User can only log in via localhost")
-            raise refusals.RequestRefused(401, "not_authorized", "Login failed")
+            raise refusals.ApiError(401, "not_authorized", "Login failed")
         caller = self._node.changes.caller(identity)
-        call = Call(self._node, method, caller, login[1], address, names, request.query, request.headers)
-        call.must_be(Tag.MANAGEMENT)
-        call.must_be(resource.sees if method == "GET" else resource.changes)
+        call = ApiRequest(
+            self._node, method, caller, login[1], address, names, request.query, request.headers
+        )
+        call.require_tag(Tag.MANAGEMENT)
+        call.require_tag(resource.sees if method == "GET" else resource.changes)
         # Nobody else's body is read.
         if resource.is_bulk:
             request.app.get(UNTIMED, lambda _request: None)(request)
         return await self._in_turn(request, resource, call)
 
-    async def _in_turn(self, request: web.Request, resource: Resource, call: Call) -> web.StreamResponse:
+    async def _in_turn(
+        self, request: web.Request, resource: Resource, call: ApiRequest
+    ) -> web.StreamResponse:
         """Carry out a request. What takes much memory goes one after the other for each user."""
         takes_much = resource.is_long or _has_long_body(request)
         turn = self._turns.setdefault(call.caller.name, asyncio.Lock()) if takes_much else nullcontext()
         async with turn:
             call = replace(call, content=await read_content(request, resource, call))
             answer = await _carry_out(resource, call.method, call)
-            if isinstance(answer, News):
-                return await tell(request, partial(self._answers, request, call, answer.questions))
+            if isinstance(answer, EventStream):
+                return await stream_events(request, partial(self._answers, request, call, answer.questions))
             response = await _shape(answer, request.query)
             if resource.is_long:
                 # A slow reader keeps one such answer in memory, and not one for each of his requests.
@@ -98,7 +102,7 @@ class Api:
         return response
 
     async def _answers(
-        self, request: web.Request, call: Call, questions: Sequence[str]
+        self, request: web.Request, call: ApiRequest, questions: Sequence[str]
     ) -> list[web.Response] | None:
         """Answer the questions of a stream. The caller may have lost his login or his rights since it began."""
         login = parse_login(request.headers.get("Authorization", ""))
@@ -110,24 +114,24 @@ class Api:
         return [await _ask(call, question) for question in questions]
 
 
-async def _ask(call: Call, question: str) -> web.Response:
+async def _ask(call: ApiRequest, question: str) -> web.Response:
     """Answer a question of `/api/news`, as if the caller had asked it alone."""
     path, _, words = question.partition("?")
     query = dict(parse_qsl(words, keep_blank_values=True))
     found = find(_parts(f"/api/{path}", query))
     try:
         if found is None:
-            raise refusals.absent()
+            raise refusals.not_found()
         resource, names = found
         if "GET" not in resource.allowed or resource.is_long or query.get("format") == "csv":
             raise refusals.bad_request("this cannot be asked again and again")
         call = replace(call, path=names, query=query)
-        call.must_be(resource.sees)
+        call.require_tag(resource.sees)
         answer = await _carry_out(resource, "GET", call)
-        if isinstance(answer, News):
+        if isinstance(answer, EventStream):
             raise refusals.bad_request("this is a stream itself")
         return await _shape(answer, query)
-    except refusals.RequestRefused as refusal:
+    except refusals.ApiError as refusal:
         return _refused(refusal)
 
 
@@ -159,19 +163,19 @@ def _parts(raw_path: str, query: Mapping[str, str]) -> list[str]:
     return parts[:-1] if len(parts) > 1 and not parts[-1] else parts
 
 
-async def _carry_out(resource: Resource, method: str, call: Call) -> Answer:
+async def _carry_out(resource: Resource, method: str, call: ApiRequest) -> Answer:
     try:
         answer: Answer = await getattr(resource, method.lower())(call)
     except (AccessRefused, NotAllowed):
         raise refusals.not_allowed("Access refused.") from None
     except NotFound as error:
-        raise refusals.RequestRefused(404, "not_found", error.text) from None
+        raise refusals.ApiError(404, "not_found", error.text) from None
     except (ResourceError, ConnectionForced) as error:
-        raise refusals.RequestRefused(503, "unanswered", error.text) from None
+        raise refusals.ApiError(503, "unanswered", error.text) from None
     except AmqpError as error:
         raise refusals.bad_request(error.text) from None
     except UnansweredError as error:
-        raise refusals.RequestRefused(503, "unanswered", str(error)) from None
+        raise refusals.ApiError(503, "unanswered", str(error)) from None
     return answer
 
 
@@ -198,7 +202,7 @@ async def _shape(answer: Answer, query: Mapping[str, str]) -> web.Response:
     return web.Response(body=await encode_json(value), content_type="application/json")
 
 
-def _refused(refusal: refusals.RequestRefused) -> web.Response:
+def _refused(refusal: refusals.ApiError) -> web.Response:
     # Who gave a wrong password may try another one; who may not do a thing would only be asked again.
     headers = REALM if refusal.error == "not_authorized" else {}
     body: dict[str, Any] = {"error": refusal.error, "reason": refusal.reason}

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from node.admin.api.encoding import dump, join, taken
 from node.admin.api.listing import pick
-from node.pace import each
+from node.pace import map_cooperatively
 
 _FORMULA: Final = re.compile('(^|[,;|\t\r\n])([ "]*)(?=[=+@\uff1d\uff0b\uff20\uff0d-])')
 """The beginning of a formula. Some languages write the signs with other letters."""
@@ -27,11 +27,11 @@ async def make_csv(made: Iterable[Mapping[str, Any]], columns: str) -> bytes:
     """
     names = columns.split(",")
     if not columns:
-        rows = await each(lambda row: row, made)
+        rows = await map_cooperatively(lambda row: row, made)
         known: dict[str, None] = {}
-        await each(lambda row: known.update(dict.fromkeys(row)), rows)
+        await map_cooperatively(lambda row: known.update(dict.fromkeys(row)), rows)
         names, made = list(known), taken(rows)
-    lines = await each(lambda row: _line([pick(row, name) for name in names]), made, at_once=1)
+    lines = await map_cooperatively(lambda row: _line([pick(row, name) for name in names]), made, at_once=1)
     return await join([_line(names), *lines])
 
 

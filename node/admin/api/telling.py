@@ -22,7 +22,7 @@ HEADERS: Final = {
 Answers = Callable[[], Awaitable[Sequence[web.Response] | None]]
 
 
-async def tell(request: web.Request, answers: Answers) -> web.StreamResponse:
+async def stream_events(request: web.Request, answers: Answers) -> web.StreamResponse:
     """Answer a request with a stream.
 
     Args:

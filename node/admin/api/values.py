@@ -4,7 +4,7 @@ from dataclasses import fields
 from typing import Any
 
 from node.admin.api import refusals
-from node.admin.api.call import Call
+from node.admin.api.call import ApiRequest
 from node.limits import TAG_SIZE_MAX, TAGS_MAX
 from node.wire.properties import BasicProperties
 
@@ -12,9 +12,9 @@ NUMBERS = ("delivery_mode", "priority", "timestamp")
 """Properties that are numbers."""
 
 
-def texts_of(call: Call, *names: str) -> list[str]:
+def required_strings(call: ApiRequest, *names: str) -> list[str]:
     """Texts of the body that must be there. Raises 400 if one is missing or is no text."""
-    values = call.needed(*names)
+    values = call.required(*names)
     if not all(isinstance(value, str) for value in values):
         raise refusals.bad_request(f"{', '.join(names)} must be texts")
     return values
@@ -39,7 +39,7 @@ def check_unicode(name: str, text: str) -> bytes:
         raise refusals.bad_request(f"{name} is not valid Unicode") from None
 
 
-def whole(name: str, value: Any) -> int:
+def non_negative_int(name: str, value: Any) -> int:
     """A number from 0, which may be written as a text. Raises 400 for anything else."""
     if isinstance(value, str) and value.isascii() and value.isdigit() and len(value) < 10:
         value = int(value)

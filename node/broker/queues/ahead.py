@@ -5,7 +5,7 @@ between the nodes. The node of the consumer says how many messages may lie ahead
 in such a round.
 
 A message ahead was never sent, so it counts as ready. It comes back when another consumer could have it at once
-(`AskedBack`), or when it has lain ahead for too long. Then it is in the queue as if it had never left.
+(`Recall`), or when it has lain ahead for too long. Then it is in the queue as if it had never left.
 """
 
 from collections.abc import Iterable
@@ -18,9 +18,9 @@ from node.broker.version import Behaviour
 if TYPE_CHECKING:
     from node.broker.queues.queue import Queue
 
-AHEAD_MAX = 2000
+READ_AHEAD_MAX = 2000
 """The most messages that lie ahead of one consumer."""
-FAST_AHEAD = 32
+FAST_READ_AHEAD = 32
 """A consumer that wants so many messages ahead needs hardly longer for a message than the nodes need for a round."""
 SHORT_COUNT = 4
 """A queue is short while it has at most so many ready messages for each other consumer."""
@@ -44,7 +44,7 @@ def is_near_timeout(consumer: Consumer, now: int) -> bool:
     return consumer.timeout_ms > 0 and consumer.deadline() <= now + NEAR_TIMEOUT_MS
 
 
-def allows_ahead(queue: "Queue", version: int) -> bool:
+def allows_read_ahead(queue: "Queue", version: int) -> bool:
     """Whether the rules of a queue let messages lie ahead."""
     # With priorities, a more important message may still come. A limit of length counts what is ready, and drops the
     # oldest of it: the group must know exactly what that is.
@@ -57,20 +57,20 @@ def is_worth_filling(queue: "Queue", version: int) -> bool:
     In a short queue, a job is better off if it waits for whichever worker is free first. That costs the worker a round,
     which matters only to a fast one.
     """
-    if not (queue.reserve and allows_ahead(queue, version)):
+    if not (queue.reserve and allows_read_ahead(queue, version)):
         return False
     if version < Behaviour.FITTED_AHEAD or queue.settings.single_active:
         return True
-    is_fast = queue.reserve[max(queue.reserve)][0].ahead >= FAST_AHEAD
+    is_fast = queue.reserve[max(queue.reserve)][0].ahead >= FAST_READ_AHEAD
     return is_fast or queue.ready_count > SHORT_COUNT * (queue.attached_count - 1)
 
 
-def may_lie_ahead(queue: "Queue", now: int) -> bool:
+def may_read_ahead(queue: "Queue", now: int) -> bool:
     """Whether there is a next message, and it does not expire soon."""
     run = queue.base.next_run()
     return run is not None and not 0 < run[TRAITS][EXPIRES_AT] < now + EXPIRY_MS_MIN
 
 
-def lying_ahead(consumers: Iterable[Consumer]) -> int:
+def read_ahead_count(consumers: Iterable[Consumer]) -> int:
     """How many messages lie ahead of these consumers, as far as the group knows."""
     return sum([min(consumer.unacked - consumer.window, consumer.ahead) for consumer in consumers])

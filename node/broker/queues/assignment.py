@@ -7,7 +7,7 @@ ahead of a fast consumer; see `ahead`. bench/micro/queue.py measures this module
 
 from collections.abc import Callable
 
-from node.broker.queues.ahead import may_lie_ahead
+from node.broker.queues.ahead import may_read_ahead
 from node.broker.queues.consumer import Consumer
 from node.broker.queues.queue import Queue
 from node.broker.queues.runs import COUNT, FAILURES, Run
@@ -32,7 +32,7 @@ def assign(queue: Queue, slices_max: int, now: int, assigned: Assigned, *, may_f
     counts_attempts = queue.settings.counts_attempts
     while queue.ready_count and given < slices_max:
         is_ahead = not service
-        if is_ahead and not (may_fill and reserve and may_lie_ahead(queue, now)):
+        if is_ahead and not (may_fill and reserve and may_read_ahead(queue, now)):
             break
         lines = reserve if is_ahead else service
         priority = next(iter(lines)) if len(lines) == 1 else max(lines)

@@ -12,30 +12,40 @@ from typing import NamedTuple
 
 from cluster.machine import Meta, Row
 from node.broker.effects import (
-    AskedBack,
     Cancelled,
     Deliver,
     GetResult,
+    Overflowed,
     QueueEffect,
     QueueState,
-    Refusal,
-    Refused,
+    Recall,
+    Rejection,
     Reply,
     Slice,
 )
 from node.broker.queues import ahead, columns, gets, online, packed, restoring, saving, sums
 from node.broker.queues.assignment import assign
 from node.broker.queues.consumer import Consumer, ConsumerKey
-from node.broker.queues.live import Live
-from node.broker.queues.looking import ConsumerInfo, Seen, Spot, State, attached, first_waiting, look
-from node.broker.queues.online import Review
+from node.broker.queues.live import EntryRefCounts
+from node.broker.queues.looking import (
+    BrowsedRun,
+    ConsumerInfo,
+    MessageState,
+    Position,
+    attached,
+    browse,
+    first_waiting,
+)
+from node.broker.queues.online import Backfill
 from node.broker.queues.pausing import Pause
-from node.broker.queues.queue import Letter, Queue
+from node.broker.queues.queue import DeadLetter, Queue
 from node.broker.queues.runs import COUNT, FIRST, LOG_INDEX, OFFSET, RETURNS, Run, size_of
 from node.broker.version import Behaviour
 
 ASSIGN_SLICES_MAX = 8192
-"""Most slices assigned in one `apply`, some 20 ms of work. The rest waits for the next entry (`Duties.unfinished`)."""
+"""Most slices assigned in one `apply`, some 20 ms of work. The rest waits for the next entry
+(`LeaderTasks.unfinished`).
+"""
 STALE_TIMERS_MAX = 10_000
 """Timers that no queue needs any more stay in the heap. When there are more than this, the heap is made anew."""
 RELEASED_RUNS_MAX = 8192
@@ -48,7 +58,7 @@ DEAD_MAX = 65_536
 """Most indexes that one call of `take_dead` returns."""
 
 
-class Duties(NamedTuple):
+class LeaderTasks(NamedTuple):
     """Work for the leader of the group.
 
     Args:
@@ -69,29 +79,30 @@ class QueueBase:
     """See the module. The state is the same on every replica. Only the effects depend on `local_node`.
 
     Attributes:
-        has_duties: whether `duties` would name anything. It is stored, because each turn asks all groups for it.
+        has_leader_tasks: whether `leader_tasks` would name anything. It is stored, because each turn asks all groups
+            for it.
         is_save_due: see `cluster.machine.StateMachine`.
-        unreviewed: by uid, the first and last entry that the leader must read again; see `online`.
+        backfill_pending: by uid, the first and last entry that the leader must read again; see `online`.
     """
 
     version: int
 
     def __init__(self, local_node: int) -> None:
         self._local_node = local_node
-        self.has_duties = False
+        self.has_leader_tasks = False
         self._queues: dict[int, Queue] = {}
         self._expired: dict[int, None] = {}
         self._consumers: dict[ConsumerKey, tuple[Consumer, Queue]] = {}
         self._sessions: dict[ConsumerKey, dict[ConsumerKey, None]] = {}
         self._local_sessions = 0
-        self._all_live = Live()
+        self._all_live = EntryRefCounts()
         self._live = self._all_live.recent
         self._dead = array("Q")
         self._unsaved_runs = 0
         self.is_save_due = False
         self._unfinished: dict[int, None] = {}
         self._lettered: dict[int, None] = {}
-        self.unreviewed: dict[int, tuple[int, int]] = {}
+        self.backfill_pending: dict[int, tuple[int, int]] = {}
         self._unheard = False  # messages of a local command that asks for no reply were refused
         self._fed: dict[int, dict[int, None]] = {}  # source queue: the queues that took its dead letters
         self._timers: list[tuple[int, int]] = []  # a heap of (when, uid); valid if the queue is due then
@@ -102,7 +113,7 @@ class QueueBase:
         self._effects: list[QueueEffect] = []
         self._deliveries: dict[int, list[Slice]] = {}
         self._slices_left = 0
-        self._changes = saving.Changes()
+        self._changes = saving.DirtyQueues()
 
     # --- saved state ---
 
@@ -127,9 +138,11 @@ class QueueBase:
         self._consumers, self._sessions, self._dead = {}, {}, array("Q")
         self._unsaved_runs, self.is_save_due = 0, False
         self._local_sessions = 0
-        self._lettered = {queue.uid: None for queue in queues.values() if queue.letters.run_count}
+        self._lettered = {queue.uid: None for queue in queues.values() if queue.outbox.run_count}
         self._retimed, self._fed = {}, {}
-        self.unreviewed = {queue.uid: queue.unreviewed for queue in queues.values() if queue.unreviewed[1]}
+        self.backfill_pending = {
+            queue.uid: queue.backfill_pending for queue in queues.values() if queue.backfill_pending[1]
+        }
         self._unheard = False
         for queue in queues.values():
             for uid in queue.sources:
@@ -143,8 +156,8 @@ class QueueBase:
         self._unfinished = {
             queue.uid: None for queue in queues.values() if queue.ready_count and queue.service
         }
-        self._changes = saving.Changes(is_started=bool(stored))
-        self.has_duties = bool(self._expired or self._unfinished or self._lettered)
+        self._changes = saving.DirtyQueues(is_started=bool(stored))
+        self.has_leader_tasks = bool(self._expired or self._unfinished or self._lettered)
 
     def state_bytes(self) -> bytes:
         """Return the whole state as bytes. They are equal on all replicas that applied the same log."""
@@ -202,22 +215,22 @@ class QueueBase:
         """Return what `stored_bytes` does. None: the queue has messages whose bytes it has not counted."""
         queue = self._queues.get(uid)
         if queue is None or not (
-            queue.ready_count or queue.unacked_count or queue.delayed.count or queue.letters.run_count
+            queue.ready_count or queue.unacked_count or queue.delayed.count or queue.outbox.run_count
         ):
             return 0
-        return queue.stored_bytes if queue.counts_bytes and not queue.unreviewed[1] else None
+        return queue.stored_bytes if queue.counts_bytes and not queue.backfill_pending[1] else None
 
-    def state(self, uid: int) -> QueueState | Refusal:
-        """Return what a client may ask of a queue, or `Refusal.NO_QUEUE`."""
+    def state(self, uid: int) -> QueueState | Rejection:
+        """Return what a client may ask of a queue, or `Rejection.NO_QUEUE`."""
         ready, _, consumers = self.counts(uid)
-        return QueueState(ready, consumers) if uid in self._queues else Refusal.NO_QUEUE
+        return QueueState(ready, consumers) if uid in self._queues else Rejection.NO_QUEUE
 
     def waiting(self, uid: int) -> tuple[int, int]:
         """Return the numbers of (delayed messages, dead letters that are not forwarded yet) of a queue."""
         queue = self._queues.get(uid)
         if queue is None:
             return 0, 0
-        return queue.delayed.count, queue.letter_count
+        return queue.delayed.count, queue.dead_letter_count
 
     def queue_uids(self) -> KeysView[int]:
         """Return the uids of all queues but the expired ones, as a live view in no order."""
@@ -238,30 +251,30 @@ class QueueBase:
         queue = self._queues.get(uid)
         return queue.pause if queue is not None else None
 
-    def look(self, uid: int, state: State, start: Spot) -> Iterator[list[Seen]]:
+    def browse(self, uid: int, state: MessageState, start: Position) -> Iterator[list[BrowsedRun]]:
         """Find the messages of a queue in steps; see `looking`."""
         queue = self._queues.get(uid)
-        return look(queue, state, start) if queue is not None else iter(())
+        return browse(queue, state, start) if queue is not None else iter(())
 
     # --- duties of the leader ---
 
-    def duties(self) -> Duties:
+    def leader_tasks(self) -> LeaderTasks:
         """Return the work that waits for the leader."""
-        return Duties(sorted(self._expired), bool(self._unfinished), sorted(self._lettered))
+        return LeaderTasks(sorted(self._expired), bool(self._unfinished), sorted(self._lettered))
 
     @property
     def due_ts(self) -> int:
         """When the leader should propose `commands.tick()`. It may be too early. 0: time changes nothing here."""
         return self._timers[0][0] if self._timers else 0
 
-    def letters(self, uid: int) -> Iterable[tuple[int, Letter]]:
+    def dead_letters(self, uid: int) -> Iterable[tuple[int, DeadLetter]]:
         """The dead letters of a queue that wait to be forwarded, each with the number of its first message."""
         queue = self._queues.get(uid)
-        return queue.letters if queue is not None else ()
+        return queue.outbox if queue is not None else ()
 
-    def to_review(self, uid: int, entries_max: int) -> Review:
-        """Say what the leader must read next for a queue that is in `unreviewed`."""
-        return online.to_review(self._queues[uid], entries_max)
+    def to_backfill(self, uid: int, entries_max: int) -> Backfill:
+        """Say what the leader must read next for a queue that is in `backfill_pending`."""
+        return online.to_backfill(self._queues[uid], entries_max)
 
     def followed(self, uid: int) -> tuple[bytes, int] | None:
         """The arguments that a queue follows, encoded, and their revision. None: the queue is not here."""
@@ -301,7 +314,7 @@ class QueueBase:
                 if queue is not None:
                     self._set_timer(queue)
             self._retimed = {}
-        self.has_duties = bool(self._expired or self._unfinished or self._lettered)
+        self.has_leader_tasks = bool(self._expired or self._unfinished or self._lettered)
         effects, self._effects = self._effects, []
         return effects
 
@@ -359,14 +372,14 @@ class QueueBase:
         runs = consumer.release(1, consumer.next_id)
         queue.unacked_count -= sum([run[COUNT] for run in runs])
         self._forget(consumer, queue)
-        queue.give_back(runs, failed=False, now=self._now)
+        queue.requeue(runs, failed=False, now=self._now)
         queue.serve_next()
 
     def _reply(
-        self, meta: Meta, ticket: int, value: int | Refusal | Refused | GetResult | None = None
+        self, meta: Meta, request_id: int, value: int | Rejection | Overflowed | GetResult | None = None
     ) -> None:
-        if ticket and meta.origin == self._local_node:
-            self._effects.append(Reply(ticket, value))
+        if request_id and meta.origin == self._local_node:
+            self._effects.append(Reply(request_id, value))
 
     def _ask_back(self) -> None:
         """Ask the consumers of this node for the messages ahead that others could have at once."""
@@ -376,7 +389,7 @@ class QueueBase:
                 continue
             for origin, number in sorted(queue.loaded):
                 if origin == self._local_node:
-                    self._effects.append(AskedBack(number, bool(queue.getting)))
+                    self._effects.append(Recall(number, bool(queue.getting)))
         self._wanted = {}
 
     # --- what follows from a change ---
@@ -406,7 +419,7 @@ class QueueBase:
             self._unfinished.pop(uid, None)
         if queue.ready_count:
             if queue.is_limited:
-                queue.shorten(now)
+                queue.enforce_length_limits(now)
             if queue.is_timed:
                 queue.expire(now, is_served=True)
         elif queue.loaded and (queue.service or queue.getting):
@@ -417,7 +430,7 @@ class QueueBase:
         if queue.gone_blocks:
             self._unrefer_blocks(queue, queue.gone_blocks)
             queue.gone_blocks = []
-        if queue.letters.run_count:
+        if queue.outbox.run_count:
             self._lettered[uid] = None
 
     def _answer_gets(self, queue: Queue) -> None:
@@ -433,8 +446,8 @@ class QueueBase:
             else:
                 value = None
             if key[0] == self._local_node:
-                self._effects.append(Reply(holder.ticket, value))
-            holder.ticket = 0
+                self._effects.append(Reply(holder.request_id, value))
+            holder.request_id = 0
             del queue.getting[key]
             queue.dirty_consumers[key] = None
             if not holder.unacked:
@@ -450,7 +463,7 @@ class QueueBase:
             is_ending = ahead.is_near_timeout(consumer, self._now)
             self._effects.append(Deliver(number, slices, consumer is self._late and not is_ending))
             if is_ending and consumer.ahead:
-                self._effects.append(AskedBack(number, is_asked=True))
+                self._effects.append(Recall(number, is_asked=True))
         again = run[RETURNS] > 0
         slices.append(Slice(run[LOG_INDEX], run[OFFSET], run[FIRST], run[COUNT], first_id, again, attempts))
 
@@ -486,10 +499,10 @@ class QueueBase:
         self.is_save_due = self.is_save_due or self._unsaved_runs >= UNSAVED_RUNS_MAX
 
     def _note_unreviewed(self, queue: Queue) -> None:
-        if queue.unreviewed[1]:
-            self.unreviewed[queue.uid] = queue.unreviewed
+        if queue.backfill_pending[1]:
+            self.backfill_pending[queue.uid] = queue.backfill_pending
         else:
-            self.unreviewed.pop(queue.uid, None)
+            self.backfill_pending.pop(queue.uid, None)
 
     # --- consumers and queues ---
 
@@ -502,7 +515,7 @@ class QueueBase:
         session[consumer.key] = None
 
     def _forget(self, consumer: Consumer, queue: Queue) -> None:
-        queue.forget(consumer)
+        queue.remove_consumer(consumer)
         del self._consumers[consumer.key]
         session = self._sessions[consumer.session]
         del session[consumer.key]
@@ -540,5 +553,5 @@ class QueueBase:
         del self._queues[queue.uid]
         for noted in (self._unfinished, self._lettered, self._retimed):
             noted.pop(queue.uid, None)
-        self.unreviewed.pop(queue.uid, None)
+        self.backfill_pending.pop(queue.uid, None)
         self._changes.drop(queue)

@@ -57,7 +57,7 @@ def length(block: bytes) -> int:
     return int.from_bytes(block[:4])
 
 
-def is_sound(block: bytes, columns: int) -> bool:
+def is_valid(block: bytes, columns: int) -> bool:
     """Whether these bytes are a block with so many columns."""
     widths = block[_HEAD.size : _HEAD.size + columns]
     if len(widths) != columns or block[4] != columns or not all(width in _WIDTHS for width in widths):

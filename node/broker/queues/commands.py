@@ -9,8 +9,8 @@ big-endian. A command is
 Its name is the offset of its kind in the data of the entry. The machine ignores a body that makes no sense. It stops at
 a kind that it does not know (`errors.UnknownCommand`), because the group must then have a newer version.
 
-`session`, `consumer` and `ticket` are u64. The node that submits the command chooses them, unique within its epoch. A
-command with ticket 0 gets no reply. `uid` is the number of a queue (u64); the topology gives it.
+`session`, `consumer` and `request_id` are u64. The node that submits the command chooses them, unique within its
+epoch. A command with ticket 0 gets no reply. `uid` is the number of a queue (u64); the topology gives it.
 """
 
 import struct
@@ -34,8 +34,8 @@ KEY_LENGTH = struct.Struct(">I")
 UID_BYTES = 8
 RECORD = struct.Struct(">II")  # bytes of head and body of a packed record
 RECORD_BYTES_MIN = RECORD.size
-TICKET = struct.Struct(">Q")
-TICKET_UID = struct.Struct(">QQ")
+REQUEST_ID = struct.Struct(">Q")
+REQUEST_ID_UID = struct.Struct(">QQ")
 DELETE = struct.Struct(">QQB")
 CHANGE = struct.Struct(">QQQ")
 REVIEW = struct.Struct(">QQQ")
@@ -44,7 +44,7 @@ ATTACH = struct.Struct(">QQQQIBiQ")
 GET = struct.Struct(">QQQQ")
 GET_SOME = struct.Struct(">QQQQI")
 SETTLE = struct.Struct(">QI")
-GIVE_BACK = struct.Struct(">QBI")
+REQUEUE = struct.Struct(">QBI")
 PICK = struct.Struct(">QQBQ")
 PICKED = struct.Struct(">QIIIQ")
 _PREFETCH_MAX = 0xFFFFFFFF
@@ -72,7 +72,7 @@ class CommandKind(IntEnum):
     ATTACH = 5
     DETACH = 6
     SETTLE = 7
-    GIVE_BACK = 8
+    REQUEUE = 8
     DISCARD = 9
     GET = 10
     CLOSE_SESSION = 11
@@ -80,16 +80,16 @@ class CommandKind(IntEnum):
     ENQUEUE = 13
     ENQUEUE_WITH = 14
     FENCE = 15
-    LETTERS_DONE = 16
+    DEAD_LETTERS_DONE = 16
     FORGET_SOURCE = 17
     RESIZE = 18
     PROBE = 19
     ANSWER = 20
     CHANGE_QUEUE = 21
-    REVIEW = 22
+    BACKFILL = 22
     GET_SOME = 23
-    SET_AHEAD = 24
-    PICK = 25
+    SET_READ_AHEAD = 24
+    MESSAGE_OP = 25
     PAUSE = 26  # `pausing` has its encoder
 
 
@@ -104,14 +104,14 @@ _UNTICKETED = frozenset(
     (
         *(
             CommandKind.SETTLE,
-            CommandKind.GIVE_BACK,
+            CommandKind.REQUEUE,
             CommandKind.DISCARD,
             CommandKind.RESIZE,
             CommandKind.TICK,
-            CommandKind.LETTERS_DONE,
+            CommandKind.DEAD_LETTERS_DONE,
             CommandKind.FORGET_SOURCE,
-            CommandKind.REVIEW,
-            CommandKind.SET_AHEAD,
+            CommandKind.BACKFILL,
+            CommandKind.SET_READ_AHEAD,
         ),
         *(CommandKind.PROBE, CommandKind.ANSWER),  # they carry a ticket, but another group answers it
     )
@@ -184,7 +184,7 @@ class MessageOptions(NamedTuple):
     bcc: bytes = b""
 
 
-class Facts(NamedTuple):
+class EntryTraits(NamedTuple):
     """What an entry tells about the messages of one enqueue command.
 
     Args:
@@ -202,7 +202,7 @@ class Facts(NamedTuple):
     sizes: tuple[int, ...]
 
 
-class Deed(IntEnum):
+class MessageAction(IntEnum):
     """What happens to picked messages."""
 
     DELETE = 1
@@ -211,7 +211,7 @@ class Deed(IntEnum):
     DELAY = 4  # until another time
 
 
-class Pick(NamedTuple):
+class MessageRange(NamedTuple):
     """Consecutive messages of one enqueue command that somebody has picked.
 
     Args:
@@ -242,13 +242,13 @@ def pack_keys(keys: Iterable[str]) -> bytes:
     return b"".join([KEY_LENGTH.pack(len(key)) + key for key in encoded])
 
 
-def enqueue(ticket: int, uids: bytes, count: int, packed: Iterable[bytes]) -> Parts:
+def enqueue(request_id: int, uids: bytes, count: int, packed: Iterable[bytes]) -> Parts:
     """Put a run into queues. The reply is the number of queues in `uids` that do not exist (0: all took the run).
 
     All messages of the run go to the same queues. Their exchanges and routing keys may differ, so each record has both.
 
     Args:
-        ticket: names the reply. The publisher's confirm follows from it.
+        request_id: names the reply. The publisher's confirm follows from it.
         uids: the queues, encoded by `targets`.
         count: messages in the run, at least 1.
         packed: the messages as `node.wire` packs them, in pieces.
@@ -256,50 +256,50 @@ def enqueue(ticket: int, uids: bytes, count: int, packed: Iterable[bytes]) -> Pa
     body_bytes = ENQUEUE_BODY.size + len(uids)
     for piece in packed:
         body_bytes += len(piece)
-    head = ENQUEUE.pack(KIND_ENQUEUE, body_bytes, ticket, count, len(uids) // UID_BYTES)
+    head = ENQUEUE.pack(KIND_ENQUEUE, body_bytes, request_id, count, len(uids) // UID_BYTES)
     return head + uids, *packed
 
 
 def enqueue_with(
-    ticket: int, uids: bytes, count: int, packed: Iterable[bytes], options: MessageOptions
+    request_id: int, uids: bytes, count: int, packed: Iterable[bytes], options: MessageOptions
 ) -> Parts:
     """Like `enqueue`, for messages that ask something of their queues.
 
-    If a full queue refused messages, the reply to both commands is `effects.Refused`.
+    If a full queue refused messages, the reply to both commands is `effects.Overflowed`.
     """
     dedup = b"".join([bytes((len(name),)) + name for name in options.dedup_ids])
     extra = OPTIONS.pack(*options[:7], len(options.dedup_ids)) + dedup + options.bcc
     body_bytes = ENQUEUE_BODY.size + len(uids) + OPTIONS_LENGTH.size + len(extra)
     for piece in packed:
         body_bytes += len(piece)
-    head = ENQUEUE.pack(KIND_ENQUEUE_WITH, body_bytes, ticket, count, len(uids) // UID_BYTES)
+    head = ENQUEUE.pack(KIND_ENQUEUE_WITH, body_bytes, request_id, count, len(uids) // UID_BYTES)
     return head + uids + OPTIONS_LENGTH.pack(len(extra)) + extra, *packed
 
 
-def create_queue(ticket: int, uid: int, config: bytes) -> Parts:
+def create_queue(request_id: int, uid: int, config: bytes) -> Parts:
     """Create a queue, unless the uid exists already. The reply is None.
 
     Args:
-        ticket: names the reply.
+        request_id: names the reply.
         uid: of the queue.
         config: `QueueConfig.encode()`.
     """
-    return _command(CommandKind.CREATE_QUEUE, TICKET_UID.pack(ticket, uid) + config)
+    return _command(CommandKind.CREATE_QUEUE, REQUEST_ID_UID.pack(request_id, uid) + config)
 
 
-def change_queue(ticket: int, uid: int, revision: int, arguments: bytes) -> Parts:
-    """Let a queue follow other arguments from now on. The reply is None or a `Refusal`.
+def change_queue(request_id: int, uid: int, revision: int, arguments: bytes) -> Parts:
+    """Let a queue follow other arguments from now on. The reply is None or a `Rejection`.
 
     Args:
-        ticket: names the reply.
+        request_id: names the reply.
         uid: of the queue.
         revision: of the arguments. The command changes nothing if the queue has this revision or a newer one.
         arguments: all arguments that are then in force, as an encoded field table.
     """
-    return _command(CommandKind.CHANGE_QUEUE, CHANGE.pack(ticket, uid, revision) + arguments)
+    return _command(CommandKind.CHANGE_QUEUE, CHANGE.pack(request_id, uid, revision) + arguments)
 
 
-def review(uid: int, revision: int, last: int, facts: Sequence[Facts]) -> Parts:
+def backfill(uid: int, revision: int, last: int, facts: Sequence[EntryTraits]) -> Parts:
     """Apply the present settings of a queue to messages that are older than the settings; see `online`.
 
     Args:
@@ -312,37 +312,39 @@ def review(uid: int, revision: int, last: int, facts: Sequence[Facts]) -> Parts:
     for one in facts:
         parts.append(FACTS.pack(*one[:4], len(one.sizes)))
         parts.append(struct.pack(f">{len(one.sizes)}I", *one.sizes))
-    return _command(CommandKind.REVIEW, b"".join(parts))
+    return _command(CommandKind.BACKFILL, b"".join(parts))
 
 
-def delete_queue(ticket: int, uid: int, *, if_unused: bool, if_empty: bool) -> Parts:
-    """Delete a queue. The reply is its number of ready messages or a `Refusal`."""
-    return _command(CommandKind.DELETE_QUEUE, DELETE.pack(ticket, uid, if_unused | if_empty << 1))
+def delete_queue(request_id: int, uid: int, *, if_unused: bool, if_empty: bool) -> Parts:
+    """Delete a queue. The reply is its number of ready messages or a `Rejection`."""
+    return _command(CommandKind.DELETE_QUEUE, DELETE.pack(request_id, uid, if_unused | if_empty << 1))
 
 
-def purge(ticket: int, uid: int) -> Parts:
-    """Drop all ready messages, but not those that clients hold. The reply is their number or a `Refusal`."""
-    return _command(CommandKind.PURGE, TICKET_UID.pack(ticket, uid))
+def purge(request_id: int, uid: int) -> Parts:
+    """Drop all ready messages, but not those that clients hold. The reply is their number or a `Rejection`."""
+    return _command(CommandKind.PURGE, REQUEST_ID_UID.pack(request_id, uid))
 
 
-def pick(ticket: int, uid: int, deed: Deed, value: int, picks: Iterable[Pick]) -> Parts:
-    """Do something with single messages of a queue (`Behaviour.PICKED`). The reply is their number or a `Refusal`.
+def message_op(
+    request_id: int, uid: int, deed: MessageAction, value: int, picks: Iterable[MessageRange]
+) -> Parts:
+    """Do something with single messages of a queue (`Behaviour.PICKED`). The reply is their number or a `Rejection`.
 
     Messages that a consumer has, or that have left the queue, are passed over.
 
     Args:
-        ticket: names the reply.
+        request_id: names the reply.
         uid: of the queue.
         deed: what to do.
         value: the uid of the queue that they go to, or the time at which delayed messages are ready; else 0.
         picks: the messages. Only DELETE and DELAY find delayed ones.
     """
     picked = b"".join([PICKED.pack(*each) for each in picks])
-    return _command(CommandKind.PICK, PICK.pack(ticket, uid, deed, value) + picked)
+    return _command(CommandKind.MESSAGE_OP, PICK.pack(request_id, uid, deed, value) + picked)
 
 
 def attach(
-    ticket: int,
+    request_id: int,
     session: int,
     consumer: int,
     uid: int,
@@ -353,10 +355,10 @@ def attach(
     priority: int,
     timeout_ms: int = 0,
 ) -> Parts:
-    """Start a consumer. The reply is None or a `Refusal`.
+    """Start a consumer. The reply is None or a `Rejection`.
 
     Args:
-        ticket: names the reply.
+        request_id: names the reply.
         session: when it ends, the consumer ends too.
         consumer: a new id.
         uid: of the queue.
@@ -370,13 +372,13 @@ def attach(
     limit = min(prefetch, _PREFETCH_MAX)
     clamped = max(-(1 << 31), min(priority, (1 << 31) - 1))
     return _command(
-        CommandKind.ATTACH, ATTACH.pack(ticket, session, consumer, uid, limit, flags, clamped, timeout_ms)
+        CommandKind.ATTACH, ATTACH.pack(request_id, session, consumer, uid, limit, flags, clamped, timeout_ms)
     )
 
 
-def detach(ticket: int, consumer: int) -> Parts:
+def detach(request_id: int, consumer: int) -> Parts:
     """Give a consumer no more messages. It keeps those that it holds until it settles them. The reply is None."""
-    return _command(CommandKind.DETACH, TICKET_UID.pack(ticket, consumer))
+    return _command(CommandKind.DETACH, REQUEST_ID_UID.pack(request_id, consumer))
 
 
 def settle(consumer: int, ranges: Sequence[Range]) -> Parts:
@@ -384,7 +386,7 @@ def settle(consumer: int, ranges: Sequence[Range]) -> Parts:
     return _command(CommandKind.SETTLE, SETTLE.pack(consumer, len(ranges)) + _pack_ranges(ranges))
 
 
-def give_back(consumer: int, ranges: Sequence[Range], *, failed: bool) -> Parts:
+def requeue(consumer: int, ranges: Sequence[Range], *, failed: bool) -> Parts:
     """Make deliveries ready again, in their old place. They count as redelivered.
 
     Args:
@@ -393,8 +395,8 @@ def give_back(consumer: int, ranges: Sequence[Range], *, failed: bool) -> Parts:
         failed: each delivery counts as a failed one, and so towards the delivery limit.
     """
     return _command(
-        CommandKind.GIVE_BACK,
-        GIVE_BACK.pack(consumer, failed, len(ranges)) + _pack_ranges(ranges),
+        CommandKind.REQUEUE,
+        REQUEUE.pack(consumer, failed, len(ranges)) + _pack_ranges(ranges),
     )
 
 
@@ -403,9 +405,7 @@ def unsent(consumer: int, ranges: Sequence[Range]) -> Parts:
 
     The consumer gets no more messages ahead, until its acks have shown again how fast it is.
     """
-    return _command(
-        CommandKind.GIVE_BACK, GIVE_BACK.pack(consumer, UNSENT, len(ranges)) + _pack_ranges(ranges)
-    )
+    return _command(CommandKind.REQUEUE, REQUEUE.pack(consumer, UNSENT, len(ranges)) + _pack_ranges(ranges))
 
 
 def rewind(consumer: int, first_id: int) -> Parts:
@@ -418,60 +418,60 @@ def discard(consumer: int, ranges: Sequence[Range]) -> Parts:
     return _command(CommandKind.DISCARD, SETTLE.pack(consumer, len(ranges)) + _pack_ranges(ranges))
 
 
-def get_one(ticket: int, session: int, consumer: int, uid: int) -> Parts:
-    """Take one message (basic.get). The reply is None (the queue is empty), a `GetResult` or a `Refusal`.
+def get_one(request_id: int, session: int, consumer: int, uid: int) -> Parts:
+    """Take one message (basic.get). The reply is None (the queue is empty), a `GetResult` or a `Rejection`.
 
     Args:
-        ticket: names the reply.
+        request_id: names the reply.
         session: when it ends, the message is ready again.
         consumer: an id that holds the message until it is settled. It must not be the id of an attached consumer. When
             it holds nothing any more, the machine forgets it, and its delivery ids start from 1 again.
         uid: of the queue.
     """
-    return _command(CommandKind.GET, GET.pack(ticket, session, consumer, uid))
+    return _command(CommandKind.GET, GET.pack(request_id, session, consumer, uid))
 
 
-def get_some(ticket: int, session: int, consumer: int, uid: int, more: int) -> Parts:
+def get_some(request_id: int, session: int, consumer: int, uid: int, more: int) -> Parts:
     """Like `get_one`, but up to `more` messages then lie ahead, for the next basic.gets (`Behaviour.AHEAD`)."""
-    return _command(CommandKind.GET_SOME, GET_SOME.pack(ticket, session, consumer, uid, more))
+    return _command(CommandKind.GET_SOME, GET_SOME.pack(request_id, session, consumer, uid, more))
 
 
-def close_session(ticket: int, session: int) -> Parts:
+def close_session(request_id: int, session: int) -> Parts:
     """End a session. Its consumers go, and the messages that they hold are ready again. The reply is None."""
-    return _command(CommandKind.CLOSE_SESSION, TICKET_UID.pack(ticket, session))
+    return _command(CommandKind.CLOSE_SESSION, REQUEST_ID_UID.pack(request_id, session))
 
 
 def tick() -> Parts:
-    """Let the machine do what is due, and go on with unfinished work (`Duties.unfinished`)."""
+    """Let the machine do what is due, and go on with unfinished work (`LeaderTasks.unfinished`)."""
     return _command(CommandKind.TICK, b"")
 
 
-def fence(ticket: int) -> Parts:
+def fence(request_id: int) -> Parts:
     """Change nothing. The reply, None, shows that all earlier commands are done."""
-    return _command(CommandKind.FENCE, TICKET.pack(ticket))
+    return _command(CommandKind.FENCE, REQUEST_ID.pack(request_id))
 
 
 def resize(consumer: int, window: int) -> Parts:
     """Change how many messages a consumer may hold. If it holds more, it keeps them. With 0 it gets no new ones."""
-    return _command(CommandKind.RESIZE, TICKET_UID.pack(consumer, window))
+    return _command(CommandKind.RESIZE, REQUEST_ID_UID.pack(consumer, window))
 
 
-def set_ahead(consumer: int, count: int) -> Parts:
+def set_read_ahead(consumer: int, count: int) -> Parts:
     """Change how many messages may lie ahead of a consumer, beyond its window (`Behaviour.AHEAD`)."""
-    return _command(CommandKind.SET_AHEAD, TICKET_UID.pack(consumer, count))
+    return _command(CommandKind.SET_READ_AHEAD, REQUEST_ID_UID.pack(consumer, count))
 
 
-def probe(ticket: int, uid: int) -> Parts:
+def probe(request_id: int, uid: int) -> Parts:
     """Ask the owner of a memory group whether it has a queue. The owner replies by the command `answer`."""
-    return _command(CommandKind.PROBE, TICKET_UID.pack(ticket, uid))
+    return _command(CommandKind.PROBE, REQUEST_ID_UID.pack(request_id, uid))
 
 
-def answer(ticket: int, value: int) -> Parts:
+def answer(request_id: int, value: int) -> Parts:
     """Answer `probe` with 1 or 0. This command goes into the memory group of the node that asked."""
-    return _command(CommandKind.ANSWER, TICKET_UID.pack(ticket, value))
+    return _command(CommandKind.ANSWER, REQUEST_ID_UID.pack(request_id, value))
 
 
-def tickets(parts: Parts) -> list[int]:
+def request_ids(parts: Parts) -> list[int]:
     """Return the tickets of several commands, without those that are 0. Each command must begin with a new part."""
     found = []
     left = 0
@@ -479,20 +479,20 @@ def tickets(parts: Parts) -> list[int]:
         if left == 0:
             kind, length = HEAD.unpack_from(part)
             left = HEAD.size + length
-            if kind not in _UNTICKETED and (ticket := TICKET.unpack_from(part, HEAD.size)[0]):
-                found.append(ticket)
+            if kind not in _UNTICKETED and (request_id := REQUEST_ID.unpack_from(part, HEAD.size)[0]):
+                found.append(request_id)
         left -= len(part)
     return found
 
 
-def letters_done(uid: int, last: int) -> Parts:
+def dead_letters_done(uid: int, last: int) -> Parts:
     """Tell a queue that its dead letters up to number `last` have reached their queues, or that no queue takes them."""
-    return _command(CommandKind.LETTERS_DONE, TICKET_UID.pack(uid, last))
+    return _command(CommandKind.DEAD_LETTERS_DONE, REQUEST_ID_UID.pack(uid, last))
 
 
 def forget_source(uid: int) -> Parts:
     """Forget a queue that has sent dead letters here: it is deleted, and none of its letters is under way."""
-    return _command(CommandKind.FORGET_SOURCE, TICKET.pack(uid))
+    return _command(CommandKind.FORGET_SOURCE, REQUEST_ID.pack(uid))
 
 
 def _command(kind: CommandKind, body: bytes) -> Parts:
@@ -500,4 +500,4 @@ def _command(kind: CommandKind, body: bytes) -> Parts:
 
 
 def _pack_ranges(ranges: Sequence[Range]) -> bytes:
-    return b"".join([TICKET_UID.pack(first, last) for first, last in ranges])
+    return b"".join([REQUEST_ID_UID.pack(first, last) for first, last in ranges])

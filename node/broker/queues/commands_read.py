@@ -13,7 +13,6 @@ from node.broker.queues.commands import (
     FACTS,
     GET,
     GET_SOME,
-    GIVE_BACK,
     HEAD,
     KEY_LENGTH,
     KIND_ENQUEUE,
@@ -26,16 +25,17 @@ from node.broker.queues.commands import (
     PICKED,
     RECORD,
     RECORD_BYTES_MIN,
+    REQUEST_ID,
+    REQUEST_ID_UID,
+    REQUEUE,
     REVIEW,
     SETTLE,
-    TICKET,
-    TICKET_UID,
     UID_BYTES,
-    Deed,
-    Facts,
+    EntryTraits,
     MalformedCommand,
+    MessageAction,
     MessageOptions,
-    Pick,
+    MessageRange,
     QueueConfig,
     Range,
 )
@@ -69,7 +69,7 @@ def frames(data: bytes, offset: int) -> list[tuple[int, int, int, int]]:
     return found
 
 
-def are_sound(data: bytes, offset: int) -> bool:
+def are_valid(data: bytes, offset: int) -> bool:
     """Whether all commands in `data[offset:]` have a known kind, and whether their messages can be read.
 
     `apply` ignores other bodies that make no sense. But it does not look at messages, and later somebody delivers them.
@@ -109,7 +109,7 @@ def enqueue_layout(data: bytes, command_offset: int) -> tuple[int, int]:
     return records, count
 
 
-def is_letter(data: bytes, command_offset: int) -> bool:
+def is_dead_letter(data: bytes, command_offset: int) -> bool:
     """Whether the messages of an enqueue command are dead letters of another queue."""
     if data[command_offset] != KIND_ENQUEUE_WITH:
         return False
@@ -148,19 +148,19 @@ def decode_enqueue(data: bytes, body: int, end: int) -> tuple[int, int, tuple[in
     """
     if end - body < ENQUEUE_BODY.size:
         raise MalformedCommand
-    ticket, count, queues = ENQUEUE_BODY.unpack_from(data, body)
+    request_id, count, queues = ENQUEUE_BODY.unpack_from(data, body)
     first_uid = body + ENQUEUE_BODY.size
     # Each record has at least its two lengths. So a count that is too high shows here, before any record is read.
     if first_uid + UID_BYTES * queues + count * RECORD_BYTES_MIN > end or not count:
         raise MalformedCommand
     if queues == 1:
-        return ticket, count, TICKET.unpack_from(data, first_uid)
-    return ticket, count, struct.unpack_from(f">{queues}Q", data, first_uid)
+        return request_id, count, REQUEST_ID.unpack_from(data, first_uid)
+    return request_id, count, struct.unpack_from(f">{queues}Q", data, first_uid)
 
 
 def decode_enqueue_with(data: bytes, body: int, end: int) -> tuple[int, int, tuple[int, ...], MessageOptions]:
     """Return (ticket, count, uids, options)."""
-    ticket, count, uids = decode_enqueue(data, body, end)
+    request_id, count, uids = decode_enqueue(data, body, end)
     at = body + ENQUEUE_BODY.size + UID_BYTES * len(uids)
     start = at + OPTIONS_LENGTH.size
     if start + OPTIONS.size > end:
@@ -177,7 +177,7 @@ def decode_enqueue_with(data: bytes, body: int, end: int) -> tuple[int, int, tup
         dedup_ids.append(data[first:at])
     if at > stop or not fixed[6] + count < 1 << 63:
         raise MalformedCommand
-    return ticket, count, uids, MessageOptions._make((*fixed, tuple(dedup_ids), data[at:stop]))
+    return request_id, count, uids, MessageOptions._make((*fixed, tuple(dedup_ids), data[at:stop]))
 
 
 def body_sizes(data: bytes, offset: int, count: int) -> list[int]:
@@ -204,37 +204,37 @@ def decode_pair(data: bytes, body: int, end: int) -> tuple[int, int]:
     - purge, probe: (ticket, uid); detach: (ticket, consumer); close_session: (ticket, session); answer: (ticket, value)
     - letters_done: (uid, last); resize: (consumer, window); set_ahead: (consumer, count)
     """
-    if end - body != TICKET_UID.size:
+    if end - body != REQUEST_ID_UID.size:
         raise MalformedCommand
-    ticket, subject = TICKET_UID.unpack_from(data, body)
-    return ticket, subject
+    request_id, subject = REQUEST_ID_UID.unpack_from(data, body)
+    return request_id, subject
 
 
 def decode_one(data: bytes, body: int, end: int) -> int:
     """Return the number that is the body of some commands. fence: the ticket; forget_source: the uid."""
-    if end - body != TICKET.size:
+    if end - body != REQUEST_ID.size:
         raise MalformedCommand
-    (value,) = TICKET.unpack_from(data, body)
+    (value,) = REQUEST_ID.unpack_from(data, body)
     return int(value)
 
 
 def decode_create_queue(data: bytes, body: int, end: int) -> tuple[int, int, QueueConfig]:
     """Return (ticket, uid, config)."""
-    if end - body < TICKET_UID.size:
+    if end - body < REQUEST_ID_UID.size:
         raise MalformedCommand
-    ticket, uid = TICKET_UID.unpack_from(data, body)
-    return ticket, uid, QueueConfig.decode(data[body + TICKET_UID.size : end])
+    request_id, uid = REQUEST_ID_UID.unpack_from(data, body)
+    return request_id, uid, QueueConfig.decode(data[body + REQUEST_ID_UID.size : end])
 
 
 def decode_change_queue(data: bytes, body: int, end: int) -> tuple[int, int, int, bytes]:
     """Return (ticket, uid, revision, arguments)."""
     if end - body < CHANGE.size:
         raise MalformedCommand
-    ticket, uid, revision = CHANGE.unpack_from(data, body)
-    return ticket, uid, revision, data[body + CHANGE.size : end]
+    request_id, uid, revision = CHANGE.unpack_from(data, body)
+    return request_id, uid, revision, data[body + CHANGE.size : end]
 
 
-def decode_review(data: bytes, body: int, end: int) -> tuple[int, int, int, list[Facts]]:
+def decode_backfill(data: bytes, body: int, end: int) -> tuple[int, int, int, list[EntryTraits]]:
     """Return (uid, revision, last, facts)."""
     if end - body < REVIEW.size:
         raise MalformedCommand
@@ -249,11 +249,13 @@ def decode_review(data: bytes, body: int, end: int) -> tuple[int, int, int, list
         at = start + 4 * count
         if at > end:
             raise MalformedCommand
-        facts.append(Facts._make((*fixed, struct.unpack_from(f">{count}I", data, start))))
+        facts.append(EntryTraits._make((*fixed, struct.unpack_from(f">{count}I", data, start))))
     return uid, revision, last, facts
 
 
-def read_facts(entry_data: bytes, index: int, command_offset: int, ts: int, *, has_sizes: bool) -> Facts:
+def read_traits(
+    entry_data: bytes, index: int, command_offset: int, ts: int, *, has_sizes: bool
+) -> EntryTraits:
     """Return what an entry tells about the messages of an enqueue command. `ts` is the time of the entry."""
     begins_ms, ttl_ms = ts, -1
     kind, length = HEAD.unpack_from(entry_data, command_offset)
@@ -263,50 +265,58 @@ def read_facts(entry_data: bytes, index: int, command_offset: int, ts: int, *, h
         begins_ms, ttl_ms = max(options.deliver_at_ms, ts + options.delay_ms), options.ttl_ms
     layout = enqueue_layout(entry_data, command_offset)
     sizes = body_sizes(entry_data, *layout) if has_sizes else ()
-    return Facts(index, command_offset, max(begins_ms, ts), ttl_ms, tuple(sizes))
+    return EntryTraits(index, command_offset, max(begins_ms, ts), ttl_ms, tuple(sizes))
 
 
 def decode_delete_queue(data: bytes, body: int, end: int) -> tuple[int, int, bool, bool]:
     """Return (ticket, uid, if_unused, if_empty)."""
     if end - body != DELETE.size:
         raise MalformedCommand
-    ticket, uid, flags = DELETE.unpack_from(data, body)
-    return ticket, uid, bool(flags & 1), bool(flags & 2)
+    request_id, uid, flags = DELETE.unpack_from(data, body)
+    return request_id, uid, bool(flags & 1), bool(flags & 2)
 
 
-def decode_pick(data: bytes, body: int, end: int) -> tuple[int, int, Deed, int, list[Pick]]:
+def decode_message_op(
+    data: bytes, body: int, end: int
+) -> tuple[int, int, MessageAction, int, list[MessageRange]]:
     """Return (ticket, uid, deed, value, picks)."""
     start = body + PICK.size
     if start > end or (end - start) % PICKED.size:
         raise MalformedCommand
-    ticket, uid, deed, value = PICK.unpack_from(data, body)
-    if not Deed.DELETE <= deed <= Deed.DELAY:
+    request_id, uid, deed, value = PICK.unpack_from(data, body)
+    if not MessageAction.DELETE <= deed <= MessageAction.DELAY:
         raise MalformedCommand
-    return ticket, uid, Deed(deed), value, list(map(Pick._make, PICKED.iter_unpack(data[start:end])))
+    return (
+        request_id,
+        uid,
+        MessageAction(deed),
+        value,
+        list(map(MessageRange._make, PICKED.iter_unpack(data[start:end]))),
+    )
 
 
 def decode_attach(data: bytes, body: int, end: int) -> tuple[int, int, int, int, int, int, int, int]:
     """Return (ticket, session, consumer, uid, prefetch, flags, priority, timeout_ms). Flags: 1 no_ack, 2 exclusive."""
     if end - body != ATTACH.size:
         raise MalformedCommand
-    ticket, session, consumer, uid, prefetch, flags, priority, timeout_ms = ATTACH.unpack_from(data, body)
-    return ticket, session, consumer, uid, prefetch, flags & 3, priority, timeout_ms
+    request_id, session, consumer, uid, prefetch, flags, priority, timeout_ms = ATTACH.unpack_from(data, body)
+    return request_id, session, consumer, uid, prefetch, flags & 3, priority, timeout_ms
 
 
 def decode_get(data: bytes, body: int, end: int) -> tuple[int, int, int, int]:
     """Return (ticket, session, consumer, uid)."""
     if end - body != GET.size:
         raise MalformedCommand
-    ticket, session, consumer, uid = GET.unpack_from(data, body)
-    return ticket, session, consumer, uid
+    request_id, session, consumer, uid = GET.unpack_from(data, body)
+    return request_id, session, consumer, uid
 
 
 def decode_get_some(data: bytes, body: int, end: int) -> tuple[int, int, int, int, int]:
     """Return (ticket, session, consumer, uid, more)."""
     if end - body != GET_SOME.size:
         raise MalformedCommand
-    ticket, session, consumer, uid, more = GET_SOME.unpack_from(data, body)
-    return ticket, session, consumer, uid, more
+    request_id, session, consumer, uid, more = GET_SOME.unpack_from(data, body)
+    return request_id, session, consumer, uid, more
 
 
 def decode_settle(data: bytes, body: int, end: int) -> tuple[int, tuple[int, ...]]:
@@ -317,12 +327,12 @@ def decode_settle(data: bytes, body: int, end: int) -> tuple[int, tuple[int, ...
     return consumer, _unpack_ranges(data, body + SETTLE.size, end, count)
 
 
-def decode_give_back(data: bytes, body: int, end: int) -> tuple[int, int, tuple[int, ...]]:
+def decode_requeue(data: bytes, body: int, end: int) -> tuple[int, int, tuple[int, ...]]:
     """Return (consumer, failed or UNSENT, ranges). `ranges` is flat: first id, last id, first id, ..."""
-    if end - body < GIVE_BACK.size:
+    if end - body < REQUEUE.size:
         raise MalformedCommand
-    consumer, failed, count = GIVE_BACK.unpack_from(data, body)
-    return consumer, failed, _unpack_ranges(data, body + GIVE_BACK.size, end, count)
+    consumer, failed, count = REQUEUE.unpack_from(data, body)
+    return consumer, failed, _unpack_ranges(data, body + REQUEUE.size, end, count)
 
 
 def pairs(ranges: tuple[int, ...]) -> Iterable[Range]:

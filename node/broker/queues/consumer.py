@@ -41,7 +41,7 @@ class Consumer:
     ahead: int = 0  # how many messages may lie ahead of it, beyond `window`; see `queues.ahead`
     is_in_reserve: bool = False  # it is in the queue's `reserve`
     purged: int = 0  # a purge drops the messages up to this delivery id, if they come back unsent
-    ticket: int = 0  # of a basic.get that waits until messages ahead of others come back; 0: none waits
+    request_id: int = 0  # of a basic.get that waits until messages ahead of others come back; 0: none waits
     chunks: dict[int, list[Held]] = field(default_factory=dict)  # ascending numbers, each list ascending ids
     dirty_chunks: dict[int, None] = field(default_factory=dict)
     given: deque[tuple[int, int]] = field(default_factory=deque)  # (first delivery id, when), with a timeout

@@ -1,7 +1,7 @@
 """The commands of consumers and their sessions, and the one that pauses all consumers of a queue."""
 
 from cluster.machine import Meta
-from node.broker.effects import AskedBack, Refusal
+from node.broker.effects import Recall, Rejection
 from node.broker.queues import ahead, commands, commands_read, pausing
 from node.broker.queues.base import QueueBase
 from node.broker.queues.commands import UNLIMITED_WINDOW
@@ -15,18 +15,18 @@ class ConsumerCommands(QueueBase):
     """A part of the queue machine; see `machine`."""
 
     def _attach(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        ticket, session, number, uid, prefetch, flags, priority, timeout_ms = commands_read.decode_attach(
+        request_id, session, number, uid, prefetch, flags, priority, timeout_ms = commands_read.decode_attach(
             data, body, end
         )
         no_ack, exclusive = bool(flags & 1), bool(flags & 2)
         key = (meta.origin, number)
         queue = self._queues.get(uid)
         if queue is None:
-            self._reply(meta, ticket, Refusal.NO_QUEUE)
+            self._reply(meta, request_id, Rejection.NO_QUEUE)
         elif key in self._consumers:
-            self._reply(meta, ticket, Refusal.DUPLICATE)
+            self._reply(meta, request_id, Rejection.DUPLICATE)
         elif queue.has_exclusive() or (exclusive and queue.attached_count):
-            self._reply(meta, ticket, Refusal.EXCLUSIVE_USE)
+            self._reply(meta, request_id, Rejection.EXCLUSIVE_USE)
         else:
             window = commands.NO_ACK_WINDOW if no_ack else prefetch or UNLIMITED_WINDOW
             consumer = Consumer(
@@ -43,7 +43,7 @@ class ConsumerCommands(QueueBase):
                 queue.is_timed = queue.has_timeouts = True
             self._changes.touch(uid)
             self._remember(consumer, queue)
-            self._reply(meta, ticket)
+            self._reply(meta, request_id)
             queue.attach(consumer)
             self._follow_up(queue)
 
@@ -51,7 +51,7 @@ class ConsumerCommands(QueueBase):
         number, window = commands_read.decode_pair(data, body, end)
         consumer, queue = self._consumers.get((meta.origin, number), (None, None))
         if consumer is not None and queue is not None and consumer.attached and not consumer.no_ack:
-            queue.drop_ahead(consumer)
+            queue.drop_read_ahead(consumer)
             queue.resize(consumer, min(window, UNLIMITED_WINDOW))
             self._changes.touch(queue.uid)
             self._follow_up(queue)
@@ -60,13 +60,13 @@ class ConsumerCommands(QueueBase):
         number, count = commands_read.decode_pair(data, body, end)
         consumer, queue = self._consumers.get((meta.origin, number), (None, None))
         if consumer is not None and queue is not None and consumer.attached and not consumer.no_ack:
-            consumer.ahead = min(count, ahead.AHEAD_MAX)
+            consumer.ahead = min(count, ahead.READ_AHEAD_MAX)
             queue.resize(consumer, consumer.window)
             self._changes.touch(queue.uid)
             self._follow_up(queue)
 
     def _detach(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        ticket, number = commands_read.decode_pair(data, body, end)
+        request_id, number = commands_read.decode_pair(data, body, end)
         consumer, queue = self._consumers.get((meta.origin, number), (None, None))
         if consumer is not None and queue is not None and consumer.attached:
             queue.detach(consumer)
@@ -77,13 +77,13 @@ class ConsumerCommands(QueueBase):
                 self._let_go(consumer, queue)
                 queue.serve_next()
                 self._follow_up(queue)
-        self._reply(meta, ticket)
+        self._reply(meta, request_id)
 
     def _close_session(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        ticket, session = commands_read.decode_pair(data, body, end)
+        request_id, session = commands_read.decode_pair(data, body, end)
         # Perhaps the client ended because of a message that it held. So this is a failed delivery, as in RabbitMQ.
         self._end_sessions([(meta.origin, session)], failed=True)
-        self._reply(meta, ticket)
+        self._reply(meta, request_id)
 
     def _end_sessions(self, sessions: list[ConsumerKey], *, failed: bool) -> None:
         """End sessions, and make their messages ready again.
@@ -105,7 +105,7 @@ class ConsumerCommands(QueueBase):
                 runs += consumer.release(1, consumer.next_id)
                 self._forget(consumer, queue)
             queue.unacked_count -= sum(run[COUNT] for run in runs)
-            queue.give_back(runs, failed=failed, now=self._now)
+            queue.requeue(runs, failed=failed, now=self._now)
             self._changes.touch(uid)
             if not (had_consumers and self._ends_unused(queue)):
                 queue.serve_next()
@@ -115,21 +115,21 @@ class ConsumerCommands(QueueBase):
         """Serve a consumer again after it has released messages, or forget it if nothing is left of it."""
         if consumer.attached:
             queue.serve(consumer)
-        elif not (consumer.unacked or consumer.ticket):
+        elif not (consumer.unacked or consumer.request_id):
             self._forget(consumer, queue)
             queue.serve_next()
 
     def _pause(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        ticket, uid, is_paused, by = pausing.decode_pause(data, body, end)
+        request_id, uid, is_paused, by = pausing.decode_pause(data, body, end)
         queue = self._queues.get(uid)
         if queue is not None and is_paused != (queue.pause is not None):
             if is_paused:
                 pausing.pause(queue, meta.ts, by)
                 for origin, number in sorted(queue.consumers):
                     if origin == self._local_node:
-                        self._effects.append(AskedBack(number, is_asked=False, is_all=True))
+                        self._effects.append(Recall(number, is_asked=False, is_all=True))
             else:
-                pausing.go_on(queue)
+                pausing.resume(queue)
             self._changes.touch(uid)
             self._follow_up(queue)
-        self._reply(meta, ticket, Refusal.NO_QUEUE if queue is None else None)
+        self._reply(meta, request_id, Rejection.NO_QUEUE if queue is None else None)

@@ -8,15 +8,15 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
-from node.broker.queues.queue import Letter, Reason
+from node.broker.queues.queue import DeadLetter, DeathReason
 from node.wire.primitives import FieldValue, Long, LongstrBytes, Table, Timestamp
 from node.wire.properties import BasicProperties
 
 REASONS = {
-    Reason.REJECTED: "rejected",
-    Reason.EXPIRED: "expired",
-    Reason.MAXLEN: "maxlen",
-    Reason.DELIVERY_LIMIT: "delivery_limit",
+    DeathReason.REJECTED: "rejected",
+    DeathReason.EXPIRED: "expired",
+    DeathReason.MAXLEN: "maxlen",
+    DeathReason.DELIVERY_LIMIT: "delivery_limit",
 }
 
 Deaths = list[Any]
@@ -38,14 +38,14 @@ def keys_in(header: Sequence[FieldValue]) -> list[str]:
     ]
 
 
-def buried(
+def with_death_headers(
     properties: BasicProperties,
-    letter: Letter,
+    letter: DeadLetter,
     *,
     queue: str,
     exchange: str,
     routing_keys: Sequence[str],
-    is_letter: bool,
+    is_dead_letter: bool,
     has_key: bool,
 ) -> BasicProperties:
     """Return the properties of a message after its death.
@@ -55,7 +55,7 @@ def buried(
         letter: says why and when the message died.
         queue: the queue in which it died.
         exchange, routing_keys: how it came into that queue.
-        is_letter: the message was a dead letter before. So a broker wrote its x-death.
+        is_dead_letter: the message was a dead letter before. So a broker wrote its x-death.
         has_key: the queue gives its dead letters a routing key, which replaces the keys in CC.
     """
     headers: Table = dict(properties.headers or {})
@@ -70,7 +70,7 @@ def buried(
     }
     if properties.expiration is not None:
         death["original-expiration"] = properties.expiration
-    known: Any = headers.get("x-death") if is_letter else None
+    known: Any = headers.get("x-death") if is_dead_letter else None
     others: Deaths = []
     for table in known or ():
         if table.get("queue") == queue and table.get("reason") == reason:
@@ -103,17 +103,17 @@ def origin_of(properties: BasicProperties, queue: str) -> tuple[str, str, str] |
 
 
 def moved(
-    properties: BasicProperties, *, queue: str, is_letter: bool, way: tuple[str, str], is_redriven: bool
+    properties: BasicProperties, *, queue: str, is_dead_letter: bool, way: tuple[str, str], is_redriven: bool
 ) -> tuple[BasicProperties, tuple[str, str]]:
     """Return the properties of a message that somebody sends to another queue, and its exchange and routing key.
 
     Args:
         queue: where it is.
-        is_letter: it came there as a dead letter.
+        is_dead_letter: it came there as a dead letter.
         way: its present exchange and routing key.
         is_redriven: it gets back those that it had before it died.
     """
-    if not is_letter:
+    if not is_dead_letter:
         # In its next queue it will look like a dead letter. Then its x-death must not be that of a client.
         headers = {name: value for name, value in (properties.headers or {}).items() if name != "x-death"}
         return replace(properties, headers=headers if properties.headers is not None else None), way
@@ -125,7 +125,7 @@ def is_cycle(queue: str, properties: BasicProperties) -> bool:
     """Whether a dead letter that goes to `queue` was there before, and no client has rejected it since."""
     deaths: Any = (properties.headers or {}).get("x-death")
     for table in deaths or ():
-        if table["reason"] == REASONS[Reason.REJECTED]:
+        if table["reason"] == REASONS[DeathReason.REJECTED]:
             return False
         if table["queue"] == queue:
             return True

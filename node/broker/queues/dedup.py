@@ -13,7 +13,7 @@ CHUNK_SHIFT = 8
 
 
 @dataclass(slots=True, eq=False)
-class Window:
+class DedupWindow:
     """The ids that a queue remembers. The position of an id says how many ids came before it."""
 
     head: int = 0  # position of ids[0], always the first of a chunk

@@ -54,7 +54,7 @@ class Remainder(NamedTuple):
         return (_item(block, at) for at in positions[skipped:])
 
 
-class Delayed:
+class DelayedRuns:
     """See the module.
 
     Attributes:

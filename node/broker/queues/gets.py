@@ -1,7 +1,7 @@
 """basic.get: a client gets one message. If it asks again and again, some more lie ahead of it."""
 
 from node.broker.effects import GetResult, Slice
-from node.broker.queues.ahead import allows_ahead, may_lie_ahead
+from node.broker.queues.ahead import allows_read_ahead, may_read_ahead
 from node.broker.queues.consumer import Consumer
 from node.broker.queues.queue import Queue
 from node.broker.queues.runs import COUNT, FAILURES, FIRST, LOG_INDEX, OFFSET, RETURNS
@@ -13,7 +13,7 @@ def take(queue: Queue, holder: Consumer, more: int, now: int, version: int) -> G
         holder.window = holder.unacked
     first = _take_slice(queue, holder, 1)
     ahead: list[Slice] = []
-    while more and allows_ahead(queue, version) and may_lie_ahead(queue, now):
+    while more and allows_read_ahead(queue, version) and may_read_ahead(queue, now):
         ahead.append(_take_slice(queue, holder, more))
         more -= ahead[-1].count
     holder.ahead = sum([piece.count for piece in ahead])

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from node.broker.queues import commands_read
 from node.broker.queues.commands import MessageOptions
 from node.broker.queues.lane import BLOCK_RUNS
-from node.broker.queues.queue import Queue, Reason
+from node.broker.queues.queue import DeathReason, Queue
 from node.broker.queues.runs import (
     COUNT,
     FIRST,
@@ -86,7 +86,7 @@ def sizes_for(queues: list[Queue], data: bytes, command_offset: int) -> list[int
     return []
 
 
-def forget_letters(queue: Queue, options: MessageOptions, refused: list[Range]) -> None:
+def forget_dead_letters(queue: Queue, options: MessageOptions, refused: list[Range]) -> None:
     """Note that a full queue has refused dead letters. Their source queue may keep them and send them again."""
     source, shift = queue.sources[options.source_uid], options.source_seq
     for first, last in refused:
@@ -107,7 +107,7 @@ def merged(refused: list[Range]) -> tuple[Range, ...]:
 def _put_or_refuse(queue: Queue, run: Run, now: int, follow_up: Callable[[Queue], None]) -> list[Range]:
     """Put messages into the queue while there is room or consumers make some. Refuse the rest."""
     while True:
-        room = min(queue.room(run[TRAITS][SIZE]), run[COUNT])
+        room = min(queue.capacity(run[TRAITS][SIZE]), run[COUNT])
         if not room:
             break
         queue.put(first_part(run, room))
@@ -115,8 +115,8 @@ def _put_or_refuse(queue: Queue, run: Run, now: int, follow_up: Callable[[Queue]
         if room == run[COUNT]:
             return []
         run = last_part(run, room)
-    if queue.settings.buries_refused:
-        queue.bury([run], Reason.MAXLEN, now)
+    if queue.settings.dead_letters_rejected:
+        queue.dead_letter([run], DeathReason.MAXLEN, now)
     else:
         queue.gone.append(run)
     return [(run[FIRST], run[FIRST] + run[COUNT] - 1)]
@@ -126,7 +126,7 @@ def _unknown(queue: Queue, run: Run, names: tuple[bytes, ...]) -> list[Run]:
     """The parts of a run whose x-dedup-ids are new to the queue. The other parts go to `queue.gone`."""
     parts: list[Run] = []
     is_new: list[bool] = []
-    known = queue.window.known
+    known = queue.dedup_window.known
     seen: set[bytes] = set()  # asked, never iterated
     for name in names[run[FIRST] : run[FIRST] + run[COUNT]]:
         is_new.append(not name or (name not in known and name not in seen))
@@ -156,7 +156,7 @@ def _note(queue: Queue, run: Run, names: tuple[bytes, ...], refused: list[Range]
         if name in lost:
             more.append((at, at))
         else:
-            queue.window.add(name)
+            queue.dedup_window.add(name)
     return more
 
 

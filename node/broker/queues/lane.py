@@ -185,7 +185,7 @@ class Lane:
         self.head += 1
         return run
 
-    def give_back(self, runs: list[Run]) -> None:
+    def requeue(self, runs: list[Run]) -> None:
         """Make runs (ascending, not empty) ready again, in their old order."""
         batch = joined(runs)
         place = _place(self.returned, batch[-1])

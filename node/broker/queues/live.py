@@ -42,7 +42,7 @@ class Recent(dict[int, int]):
         return count
 
 
-class Live(Mapping[int, int]):
+class EntryRefCounts(Mapping[int, int]):
     """Log index -> number of live messages, which is never 0. An index is in `recent` or in a page, not in both.
 
     Attributes:

@@ -1,7 +1,7 @@
 """Looks into a queue and changes nothing: which messages it has, in their order, and who has them.
 
 A queue may have millions of messages, and clients wait while somebody looks. So a look is a generator that does a
-little at a time. The queue may change in between: each step finds its place again by a `Spot`.
+little at a time. The queue may change in between: each step finds its place again by a `RowLocation`.
 """
 
 from bisect import bisect_right, insort
@@ -10,7 +10,7 @@ from enum import IntEnum
 from heapq import nsmallest
 from typing import NamedTuple
 
-from node.broker.queues.ahead import lying_ahead
+from node.broker.queues.ahead import read_ahead_count
 from node.broker.queues.commands import UNLIMITED_WINDOW
 from node.broker.queues.consumer import HELD_SHIFT, Consumer
 from node.broker.queues.delayed import Item, Remainder
@@ -28,7 +28,7 @@ from node.broker.queues.runs import (
     last_part,
 )
 
-Spot = tuple[int, int, int, int, int, int]
+Position = tuple[int, int, int, int, int, int]
 """The place of a message among all that have the same state. A look finds messages in the order of their spots.
 
 The last three numbers name the message: log index, command offset, record. Before them stand
@@ -37,7 +37,7 @@ The last three numbers name the message: log index, command offset, record. Befo
 - ready messages: 255 - priority, then 0 and 0 if they came back from a consumer, else 1 and the position in the lane
 - delayed messages: when they are due, 0, 0
 """
-START: Spot = (0, 0, 0, 0, 0, 0)
+START: Position = (0, 0, 0, 0, 0, 0)
 RUNS_AT_ONCE = 250
 """Ready runs that one step finds."""
 DELAYED_AT_ONCE = 1000
@@ -46,7 +46,7 @@ BLOCKS_AT_ONCE = 100
 """Blocks of delayed runs that one step looks at."""
 
 
-class State(IntEnum):
+class MessageState(IntEnum):
     """Where a message is."""
 
     HELD = 0  # a client has it
@@ -55,7 +55,7 @@ class State(IntEnum):
     DELAYED = 3
 
 
-class Seen(NamedTuple):
+class BrowsedRun(NamedTuple):
     """Consecutive messages of a run.
 
     Args:
@@ -67,8 +67,8 @@ class Seen(NamedTuple):
         since_ms: when the consumer got them. 0: nobody knows, because the consumer may hold them as long as it likes.
     """
 
-    spot: Spot
-    state: State
+    position: Position
+    state: MessageState
     messages: int
     returns: int
     expires_ms: int
@@ -94,22 +94,22 @@ class ConsumerInfo(NamedTuple):
     is_active: bool
 
 
-def spot_after(seen: Seen, skipped: int) -> Spot:
+def cursor_after(seen: BrowsedRun, skipped: int) -> Position:
     """The spot of the message that comes `skipped` messages after the first one."""
-    first, second, third, index, offset, record = seen.spot
-    if seen.state <= State.AHEAD:
+    first, second, third, index, offset, record = seen.position
+    if seen.state <= MessageState.AHEAD:
         third += skipped
     return first, second, third, index, offset, record + skipped
 
 
-def look(queue: Queue, state: State, start: Spot) -> Iterator[list[Seen]]:
+def browse(queue: Queue, state: MessageState, start: Position) -> Iterator[list[BrowsedRun]]:
     """Find messages from a spot on, in steps. A step may find nothing. HELD also finds messages that lie ahead."""
-    if state == State.DELAYED:
+    if state == MessageState.DELAYED:
         yield from _delayed(queue, start)
         return
-    find = _ready if state == State.READY else _held
+    find = _ready if state == MessageState.READY else _held
     while found := find(queue, start):
-        start = spot_after(found[-1], found[-1].messages)
+        start = cursor_after(found[-1], found[-1].messages)
         yield found
 
 
@@ -134,7 +134,9 @@ def attached(queue: Queue) -> list[ConsumerInfo]:
             no_ack=consumer.no_ack,
             exclusive=consumer.exclusive,
             priority=consumer.priority,
-            unacked=consumer.unacked - lying_ahead([consumer]) if key in queue.loaded else consumer.unacked,
+            unacked=consumer.unacked - read_ahead_count([consumer])
+            if key in queue.loaded
+            else consumer.unacked,
             is_active=not queue.settings.single_active or queue.active is consumer,
         )
         for key, consumer in sorted(queue.consumers.items(), key=lambda item: item[0])
@@ -142,14 +144,14 @@ def attached(queue: Queue) -> list[ConsumerInfo]:
     ]
 
 
-def _seen(spot: Spot, state: State, run: Run, since_ms: int = 0) -> Seen:
-    return Seen(spot, state, run[COUNT], run[RETURNS], run[TRAITS][EXPIRES_AT], since_ms)
+def _seen(spot: Position, state: MessageState, run: Run, since_ms: int = 0) -> BrowsedRun:
+    return BrowsedRun(spot, state, run[COUNT], run[RETURNS], run[TRAITS][EXPIRES_AT], since_ms)
 
 
 # --- ready messages ----------------------------------------------------------------------------------
 
 
-def _ready(queue: Queue, start: Spot) -> list[Seen]:
+def _ready(queue: Queue, start: Position) -> list[BrowsedRun]:
     for lane in queue.in_order:
         rank = 255 - lane.priority
         if rank < start[0]:
@@ -158,7 +160,7 @@ def _ready(queue: Queue, start: Spot) -> list[Seen]:
         if not begin[1]:
             runs = lane.returned_from(begin[3:], RUNS_AT_ONCE)
             if runs:
-                return [_seen((rank, 0, 0, *run[:3]), State.READY, run) for run in runs]
+                return [_seen((rank, 0, 0, *run[:3]), MessageState.READY, run) for run in runs]
             begin = START
         found = _never_delivered(lane, rank, begin)
         if found:
@@ -166,7 +168,7 @@ def _ready(queue: Queue, start: Spot) -> list[Seen]:
     return []
 
 
-def _never_delivered(lane: Lane, rank: int, start: Spot) -> list[Seen]:
+def _never_delivered(lane: Lane, rank: int, start: Position) -> list[BrowsedRun]:
     """Find runs from a spot on."""
     message = start[3:]
     place = _place_of(lane, max(start[2] - lane.head, 0), message)
@@ -177,7 +179,7 @@ def _never_delivered(lane: Lane, rank: int, start: Spot) -> list[Seen]:
             if skipped >= run[COUNT]:
                 continue
             run = last_part(run, skipped)
-        found.append(_seen((rank, 1, at, *run[:3]), State.READY, run))
+        found.append(_seen((rank, 1, at, *run[:3]), MessageState.READY, run))
     return found
 
 
@@ -208,7 +210,7 @@ def _is_behind(lane: Lane, place: int, message: tuple[int, int, int]) -> bool:
 # --- messages of consumers ---------------------------------------------------------------------------
 
 
-def _held(queue: Queue, start: Spot) -> list[Seen]:
+def _held(queue: Queue, start: Position) -> list[BrowsedRun]:
     for key in sorted(queue.consumers):
         if key < start[:2]:
             continue
@@ -216,7 +218,7 @@ def _held(queue: Queue, start: Spot) -> list[Seen]:
         consumer = queue.consumers[key]
         ahead_id = _first_ahead(consumer)[0] if key in queue.loaded else consumer.next_id
         for number, chunk in consumer.chunks.items():
-            found: list[Seen] = []
+            found: list[BrowsedRun] = []
             for run_id, run in chunk if number >= first_id >> HELD_SHIFT else ():
                 found += _seen_held(consumer, max(run_id, first_id), ahead_id, run_id, run)
             if found:
@@ -224,11 +226,11 @@ def _held(queue: Queue, start: Spot) -> list[Seen]:
     return []
 
 
-def _seen_held(consumer: Consumer, low: int, ahead_id: int, run_id: int, run: Run) -> Iterator[Seen]:
+def _seen_held(consumer: Consumer, low: int, ahead_id: int, run_id: int, run: Run) -> Iterator[BrowsedRun]:
     """What is seen of a run from the delivery id `low` on: what the client has, and what lies ahead of it."""
     end = run_id + run[COUNT]
     middle = min(max(ahead_id, low), end)
-    for state, first, last in ((State.HELD, low, middle), (State.AHEAD, middle, end)):
+    for state, first, last in ((MessageState.HELD, low, middle), (MessageState.AHEAD, middle, end)):
         if first < last:
             part = first_part(last_part(run, first - run_id), last - first)
             yield _seen((*consumer.key, first, *part[:3]), state, part, _since(consumer, first))
@@ -244,7 +246,7 @@ def _first_ahead(consumer: Consumer) -> tuple[int, int]:
 
     These are the newest messages of the consumer.
     """
-    left = lying_ahead([consumer])
+    left = read_ahead_count([consumer])
     for chunk in reversed(consumer.chunks.values()):
         for run_id, run in reversed(chunk):
             if left <= run[COUNT]:
@@ -256,7 +258,7 @@ def _first_ahead(consumer: Consumer) -> tuple[int, int]:
 # --- delayed messages --------------------------------------------------------------------------------
 
 
-def _delayed(queue: Queue, start: Spot) -> Iterator[list[Seen]]:
+def _delayed(queue: Queue, start: Position) -> Iterator[list[BrowsedRun]]:
     """Find what is due first. For this, the beginning of each block is looked at."""
     begin = (start[0], *start[3:])
     while True:
@@ -291,7 +293,7 @@ def _end(run: Run) -> tuple[int, int, int]:
     return run[0], run[1], run[FIRST] + run[COUNT]
 
 
-def _seen_delayed(due: int, run: Run, begin: tuple[int, ...]) -> Seen:
+def _seen_delayed(due: int, run: Run, begin: tuple[int, ...]) -> BrowsedRun:
     if (due, *run[:2]) == begin[:3] and run[FIRST] < begin[3]:
         run = last_part(run, begin[3] - run[FIRST])
-    return _seen((due, 0, 0, *run[:3]), State.DELAYED, run)
+    return _seen((due, 0, 0, *run[:3]), MessageState.DELAYED, run)

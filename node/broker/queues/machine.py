@@ -8,18 +8,18 @@ The machine never looks at bodies. The name of a message is its log index, comma
 which entries of the log must be kept. The commands of each node arrive exactly once and in order, so the machine does
 not look for doubles.
 
-`apply` never raises on what a client can cause: it answers with a `Refusal`, or ignores the command. It raises only if
-the kind of a command belongs to a newer version.
+`apply` never raises on what a client can cause: it answers with a `Rejection`, or ignores the command. It raises only
+if the kind of a command belongs to a newer version.
 """
 
 from collections.abc import Callable
 from itertools import chain
 
 from cluster.machine import Meta
-from node.broker.effects import AskedBack, QueueEffect, QueueFlow, Refusal, Refused, Rewound
+from node.broker.effects import Overflowed, QueueEffect, QueueFlow, Recall, Rejection, Rewound
 from node.broker.queues import commands_read, gets, online, picking
-from node.broker.queues.ahead import allows_ahead, needs_more
-from node.broker.queues.base import Duties
+from node.broker.queues.ahead import allows_read_ahead, needs_more
+from node.broker.queues.base import LeaderTasks
 from node.broker.queues.commands import (
     ALL_IDS,
     UNLIMITED_WINDOW,
@@ -30,13 +30,13 @@ from node.broker.queues.commands import (
 )
 from node.broker.queues.consumer import Consumer
 from node.broker.queues.consuming import ConsumerCommands
-from node.broker.queues.intake import admit, forget_letters, merged, sizes_for
-from node.broker.queues.queue import Queue, Reason
+from node.broker.queues.intake import admit, forget_dead_letters, merged, sizes_for
+from node.broker.queues.queue import DeathReason, Queue
 from node.broker.queues.runs import COUNT, PLAIN, Run
-from node.broker.queues.sources import Range, Source
+from node.broker.queues.sources import DeadLetterSource, Range
 from node.broker.version import NEWEST, Behaviour
 
-__all__ = ["UNLIMITED_WINDOW", "Duties", "QueueMachine"]
+__all__ = ["UNLIMITED_WINDOW", "LeaderTasks", "QueueMachine"]
 
 
 class QueueMachine(ConsumerCommands):
@@ -57,20 +57,20 @@ class QueueMachine(ConsumerCommands):
             CommandKind.ATTACH: self._attach,
             CommandKind.DETACH: self._detach,
             CommandKind.SETTLE: self._settle,
-            CommandKind.GIVE_BACK: self._give_back,
+            CommandKind.REQUEUE: self._give_back,
             CommandKind.DISCARD: self._discard,
             CommandKind.GET: self._get,
             CommandKind.GET_SOME: self._get_some,
-            CommandKind.SET_AHEAD: self._set_ahead,
+            CommandKind.SET_READ_AHEAD: self._set_ahead,
             CommandKind.CLOSE_SESSION: self._close_session,
             CommandKind.TICK: self._tick,
             CommandKind.FENCE: self._fence,
-            CommandKind.LETTERS_DONE: self._letters_done,
+            CommandKind.DEAD_LETTERS_DONE: self._letters_done,
             CommandKind.FORGET_SOURCE: self._forget_source,
             CommandKind.RESIZE: self._resize,
             CommandKind.CHANGE_QUEUE: self._change_queue,
-            CommandKind.REVIEW: self._review,
-            CommandKind.PICK: self._pick,
+            CommandKind.BACKFILL: self._review,
+            CommandKind.MESSAGE_OP: self._pick,
             CommandKind.PAUSE: self._pause,
             # Only the memory groups of nodes handle these two: see `memory_queues`.
             CommandKind.PROBE: self._tick,
@@ -84,8 +84,8 @@ class QueueMachine(ConsumerCommands):
         return type(self)(self._local_node)
 
     def understands(self, data: bytes, offset: int) -> bool:
-        """Whether `data[offset:]` may get into a log; see `commands_read.are_sound`."""
-        return commands_read.are_sound(data, offset)
+        """Whether `data[offset:]` may get into a log; see `commands_read.are_valid`."""
+        return commands_read.are_valid(data, offset)
 
     def apply(self, meta: Meta, data: bytes, offset: int) -> list[QueueEffect]:
         """Run the commands in `data[offset:]`. Returns the effects for the local node, in order.
@@ -128,7 +128,7 @@ class QueueMachine(ConsumerCommands):
     # --- messages ---
 
     def _enqueue(self, meta: Meta, data: bytes, command_offset: int, body: int, end: int) -> None:
-        ticket, count, uids = commands_read.decode_enqueue(data, body, end)
+        request_id, count, uids = commands_read.decode_enqueue(data, body, end)
         if len(uids) > 1:
             uids = tuple(dict.fromkeys(uids))
         queues = [queue for uid in uids if (queue := self._queues.get(uid)) is not None]
@@ -148,12 +148,12 @@ class QueueMachine(ConsumerCommands):
                 else:
                     refused += admit(queue, run, None, sizes, meta.ts, self._follow_up)
         if refused or self._unheard:
-            self._reply_refused(meta, ticket, refused)
+            self._reply_refused(meta, request_id, refused)
         else:
-            self._reply(meta, ticket, len(uids) - len(queues))
+            self._reply(meta, request_id, len(uids) - len(queues))
 
     def _enqueue_with(self, meta: Meta, data: bytes, command_offset: int, body: int, end: int) -> None:
-        ticket, count, uids, options = commands_read.decode_enqueue_with(data, body, end)
+        request_id, count, uids, options = commands_read.decode_enqueue_with(data, body, end)
         if options.bcc and self.version < Behaviour.RABBITMQ_4:
             raise MalformedCommand
         uids = tuple(dict.fromkeys(uids))
@@ -170,20 +170,20 @@ class QueueMachine(ConsumerCommands):
                     turned_away = admit(queue, run, options, sizes, meta.ts, self._follow_up)
                     refused += turned_away
                     if options.source_uid:
-                        forget_letters(queue, options, turned_away)
+                        forget_dead_letters(queue, options, turned_away)
         if refused or self._unheard:
-            self._reply_refused(meta, ticket, refused)
+            self._reply_refused(meta, request_id, refused)
         else:
-            self._reply(meta, ticket, len(uids) - len(queues))
+            self._reply(meta, request_id, len(uids) - len(queues))
 
-    def _reply_refused(self, meta: Meta, ticket: int, refused: list[Range]) -> None:
+    def _reply_refused(self, meta: Meta, request_id: int, refused: list[Range]) -> None:
         """Reply that queues refused messages of this command, or of earlier ones that asked for no reply.
 
         A node asks for one reply to several commands if it has not heard yet that a queue refuses messages.
         """
         if meta.origin == self._local_node:
-            self._reply(meta, ticket, Refused(merged(refused)))
-            self._unheard = not ticket
+            self._reply(meta, request_id, Overflowed(merged(refused)))
+            self._unheard = not request_id
 
     def _new_to(self, queue: Queue, options: MessageOptions, count: int) -> list[Range]:
         """The messages of a command that are new to the queue, as ranges. Only dead letters can come twice."""
@@ -192,7 +192,7 @@ class QueueMachine(ConsumerCommands):
             return [(0, count - 1)]
         source = queue.sources.get(uid)
         if source is None:
-            source = queue.sources[uid] = Source()
+            source = queue.sources[uid] = DeadLetterSource()
             self._fed.setdefault(uid, {})[queue.uid] = None
         queue.dirty_sources[uid] = None
         first = options.source_seq
@@ -206,7 +206,7 @@ class QueueMachine(ConsumerCommands):
         if found is None:
             return
         consumer, queue = found
-        if queue.ready_count and needs_more(consumer) and allows_ahead(queue, self.version):
+        if queue.ready_count and needs_more(consumer) and allows_read_ahead(queue, self.version):
             self._late = consumer
         held = consumer.unacked
         self._unrefer(queue, self._release(consumer, queue, ranges))
@@ -221,12 +221,12 @@ class QueueMachine(ConsumerCommands):
         if found is None:
             return
         consumer, queue = found
-        queue.bury(self._release(consumer, queue, ranges), Reason.REJECTED, meta.ts)
+        queue.dead_letter(self._release(consumer, queue, ranges), DeathReason.REJECTED, meta.ts)
         self._let_go(consumer, queue)
         self._follow_up(queue)
 
     def _give_back(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        number, failed, ranges = commands_read.decode_give_back(data, body, end)
+        number, failed, ranges = commands_read.decode_requeue(data, body, end)
         found = self._consumers.get((meta.origin, number))
         if found is None:
             return
@@ -235,7 +235,7 @@ class QueueMachine(ConsumerCommands):
             if consumer.purged:
                 purged = [(first, min(last, consumer.purged)) for first, last in commands_read.pairs(ranges)]
                 self._unrefer(queue, self._release(consumer, queue, tuple(chain.from_iterable(purged))))
-            queue.drop_ahead(consumer)
+            queue.drop_read_ahead(consumer)
             self._changes.touch(queue.uid)
             is_marked = self.version < Behaviour.AHEAD
             queue.undo(self._release(consumer, queue, ranges), meta.ts, is_marked=is_marked)
@@ -245,7 +245,7 @@ class QueueMachine(ConsumerCommands):
                 self._effects.append(Rewound(number))
         else:
             runs = self._release(consumer, queue, ranges)
-            queue.give_back(runs, failed=bool(failed), now=meta.ts)
+            queue.requeue(runs, failed=bool(failed), now=meta.ts)
         self._let_go(consumer, queue)
         self._follow_up(queue)
 
@@ -270,22 +270,24 @@ class QueueMachine(ConsumerCommands):
         *asked, more = commands_read.decode_get_some(data, body, end)
         self._serve_get(meta, *asked, more=more)
 
-    def _serve_get(self, meta: Meta, ticket: int, session: int, number: int, uid: int, *, more: int) -> None:
+    def _serve_get(
+        self, meta: Meta, request_id: int, session: int, number: int, uid: int, *, more: int
+    ) -> None:
         queue = self._queues.get(uid)
         if queue is None:
-            self._reply(meta, ticket, Refusal.NO_QUEUE)
+            self._reply(meta, request_id, Rejection.NO_QUEUE)
             return
         key = (meta.origin, number)
         holder, home = self._consumers.get(key, (None, queue))
         if home is not queue or (holder is not None and holder.attached):
-            self._reply(meta, ticket, Refusal.DUPLICATE)
+            self._reply(meta, request_id, Rejection.DUPLICATE)
             return
         queue.used_ts = meta.ts
         self._changes.touch(uid)
         self._follow_up(queue)
         is_empty = not (queue.ready_count or any(other != key for other in queue.loaded))
         if is_empty or queue.pause is not None:
-            self._reply(meta, ticket)
+            self._reply(meta, request_id)
             return
         if holder is None:
             holder = Consumer(key, (meta.origin, session), window=0, attached=False)
@@ -296,10 +298,10 @@ class QueueMachine(ConsumerCommands):
             # Expired messages behind this one are next now. They go, and are not counted.
             self._follow_up(queue)
             remaining = queue.waiting_count - holder.ahead
-            self._reply(meta, ticket, found._replace(remaining=remaining))
+            self._reply(meta, request_id, found._replace(remaining=remaining))
         else:
             # Messages lie ahead of other consumers. The queue is empty only if all of those were sent: ask for them.
-            holder.ticket = ticket
+            holder.request_id = request_id
             queue.getting[key] = holder
             queue.dirty_consumers[key] = None
             self._follow_up(queue)
@@ -307,7 +309,7 @@ class QueueMachine(ConsumerCommands):
     # --- queues ---
 
     def _create_queue(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        ticket, uid, config = commands_read.decode_create_queue(data, body, end)
+        request_id, uid, config = commands_read.decode_create_queue(data, body, end)
         # An expired queue is not created again: it is on its way out of the topology.
         if uid not in self._queues and uid not in self._expired:
             self._queues[uid] = Queue(uid, config, is_in_blocks=self.version >= Behaviour.BLOCKS)
@@ -317,54 +319,54 @@ class QueueMachine(ConsumerCommands):
             queue.used_ts = meta.ts
             self._changes.touch(uid)
             self._follow_up(queue)
-        self._reply(meta, ticket)
+        self._reply(meta, request_id)
 
     def _change_queue(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        ticket, uid, revision, arguments = commands_read.decode_change_queue(data, body, end)
+        request_id, uid, revision, arguments = commands_read.decode_change_queue(data, body, end)
         queue = self._queues.get(uid)
         if queue is not None and revision > queue.revision:
             online.change(queue, revision, arguments, meta)
             self._changed_online(queue)
-        self._reply(meta, ticket, Refusal.NO_QUEUE if queue is None else None)
+        self._reply(meta, request_id, Rejection.NO_QUEUE if queue is None else None)
 
     def _review(self, _meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        uid, revision, last, facts = commands_read.decode_review(data, body, end)
+        uid, revision, last, facts = commands_read.decode_backfill(data, body, end)
         queue = self._queues.get(uid)
         if queue is not None and revision == queue.revision:
-            online.review(queue, last, facts)
+            online.backfill(queue, last, facts)
             self._note_moved(len(facts))
             self._changed_online(queue)
 
     def _changed_online(self, queue: Queue) -> None:
-        if not queue.letters.run_count:
+        if not queue.outbox.run_count:
             self._lettered.pop(queue.uid, None)
         self._note_unreviewed(queue)
         self._changes.touch(queue.uid)
         self._follow_up(queue)
 
     def _delete_queue(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        ticket, uid, if_unused, if_empty = commands_read.decode_delete_queue(data, body, end)
+        request_id, uid, if_unused, if_empty = commands_read.decode_delete_queue(data, body, end)
         queue = self._queues.get(uid)
         if uid in self._expired:
             del self._expired[uid]
             self._changes.expire(uid)
-            self._reply(meta, ticket, 0)
+            self._reply(meta, request_id, 0)
         elif queue is None:
-            self._reply(meta, ticket, Refusal.NO_QUEUE)
+            self._reply(meta, request_id, Rejection.NO_QUEUE)
         elif if_unused and queue.attached_count:
-            self._reply(meta, ticket, Refusal.IN_USE)
+            self._reply(meta, request_id, Rejection.IN_USE)
         elif if_empty and queue.waiting_count:
-            self._reply(meta, ticket, Refusal.NOT_EMPTY)
+            self._reply(meta, request_id, Rejection.NOT_EMPTY)
         else:
             waiting = queue.waiting_count
             self._drop(queue)
-            self._reply(meta, ticket, waiting)
+            self._reply(meta, request_id, waiting)
 
     def _purge(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        ticket, uid = commands_read.decode_pair(data, body, end)
+        request_id, uid = commands_read.decode_pair(data, body, end)
         queue = self._queues.get(uid)
         if queue is None:
-            self._reply(meta, ticket, Refusal.NO_QUEUE)
+            self._reply(meta, request_id, Rejection.NO_QUEUE)
             return
         purged = queue.waiting_count
         queue.drop_ready()
@@ -372,30 +374,30 @@ class QueueMachine(ConsumerCommands):
             consumer.purged = consumer.next_id - 1
             queue.dirty_consumers[key] = None
             if key[0] == self._local_node:
-                self._effects.append(AskedBack(key[1], is_asked=True))
+                self._effects.append(Recall(key[1], is_asked=True))
         self._changes.touch(uid)
         self._follow_up(queue)
-        self._reply(meta, ticket, purged)
+        self._reply(meta, request_id, purged)
 
     def _pick(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        ticket, uid, deed, value, picks = commands_read.decode_pick(data, body, end)
+        request_id, uid, deed, value, picks = commands_read.decode_message_op(data, body, end)
         queue = self._queues.get(uid)
         if queue is None:
-            self._reply(meta, ticket, Refusal.NO_QUEUE)
+            self._reply(meta, request_id, Rejection.NO_QUEUE)
             return
-        found = picking.carry_out(queue, deed, value, picks, meta.ts)
+        found = picking.apply_action(queue, deed, value, picks, meta.ts)
         self._changes.touch(uid)
         self._follow_up(queue)
-        self._reply(meta, ticket, found)
+        self._reply(meta, request_id, found)
 
     def _letters_done(self, _meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
         uid, last = commands_read.decode_pair(data, body, end)
         queue = self._queues.get(uid)
         if queue is None:
             return
-        queue.letters_done(last)
-        queue.drop_letters()
-        if not queue.letters.run_count:
+        queue.dead_letters_done(last)
+        queue.drop_dead_letters()
+        if not queue.outbox.run_count:
             self._lettered.pop(uid, None)
         self._changes.touch(uid)
         self._follow_up(queue)

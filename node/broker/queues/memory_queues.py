@@ -9,7 +9,7 @@ import struct
 from itertools import chain
 
 from cluster.machine import Meta, RemoteReply
-from node.broker.effects import GetResult, Probed, QueueState, Refusal, Refused, Reply
+from node.broker.effects import GetResult, Overflowed, Probed, QueueState, Rejection, Reply
 from node.broker.queues import commands_read
 from node.broker.queues.commands import CommandKind
 from node.broker.queues.intake import merged
@@ -19,20 +19,20 @@ from node.broker.queues.sources import Range
 _NUMBER = struct.Struct(">Q")
 
 
-def encode_refusal(ticket: int, refused: Refused) -> RemoteReply:
+def encode_rejection(request_id: int, refused: Overflowed) -> RemoteReply:
     """Make the reply for a publisher on another node."""
-    return RemoteReply(b"".join(map(_NUMBER.pack, [ticket, *chain.from_iterable(refused.ranges)])))
+    return RemoteReply(b"".join(map(_NUMBER.pack, [request_id, *chain.from_iterable(refused.ranges)])))
 
 
-def decode_refusal(reply: RemoteReply) -> Reply:
-    """Read what `encode_refusal` has made. Bytes that make no sense are a reply to nothing."""
+def decode_rejection(reply: RemoteReply) -> Reply:
+    """Read what `encode_rejection` has made. Bytes that make no sense are a reply to nothing."""
     if len(reply.data) % (2 * _NUMBER.size) != _NUMBER.size:
         return Reply(0, None)
-    ticket, *numbers = [number for (number,) in _NUMBER.iter_unpack(reply.data)]
-    return Reply(ticket, Refused(tuple(zip(numbers[::2], numbers[1::2], strict=True))))
+    request_id, *numbers = [number for (number,) in _NUMBER.iter_unpack(reply.data)]
+    return Reply(request_id, Overflowed(tuple(zip(numbers[::2], numbers[1::2], strict=True))))
 
 
-class MemoryQueueMachine(QueueMachine):
+class TransientQueueMachine(QueueMachine):
     """See the module."""
 
     def __init__(self, local_node: int) -> None:
@@ -51,32 +51,32 @@ class MemoryQueueMachine(QueueMachine):
         (consumer,) = queue.consumers.values()
         return (consumer.key[1], consumer.next_id) if consumer.no_ack and consumer.is_in_service else None
 
-    def _reply_refused(self, meta: Meta, ticket: int, refused: list[Range]) -> None:
+    def _reply_refused(self, meta: Meta, request_id: int, refused: list[Range]) -> None:
         if meta.origin == self._local_node:
-            super()._reply_refused(meta, ticket, refused)
+            super()._reply_refused(meta, request_id, refused)
             return
         if refused:
             self._unheard_origins.add(meta.origin)
-        self._reply(meta, ticket, Refused(merged(refused)))
+        self._reply(meta, request_id, Overflowed(merged(refused)))
 
     def _reply(
-        self, meta: Meta, ticket: int, value: int | Refusal | Refused | GetResult | None = None
+        self, meta: Meta, request_id: int, value: int | Rejection | Overflowed | GetResult | None = None
     ) -> None:
-        if ticket and meta.origin == self._local_node:
-            self._effects.append(Reply(ticket, value))
-        elif ticket and meta.origin in self._unheard_origins:
+        if request_id and meta.origin == self._local_node:
+            self._effects.append(Reply(request_id, value))
+        elif request_id and meta.origin in self._unheard_origins:
             self._unheard_origins.remove(meta.origin)
-            reply = encode_refusal(ticket, value if isinstance(value, Refused) else Refused(()))
+            reply = encode_rejection(request_id, value if isinstance(value, Overflowed) else Overflowed(()))
             self._effects.append(reply)  # type: ignore[arg-type]  # the memory group takes it out; no session sees it
 
     def _probe(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        ticket, uid = commands_read.decode_pair(data, body, end)
+        request_id, uid = commands_read.decode_pair(data, body, end)
         if meta.origin == self._local_node:
-            self._effects.append(Reply(ticket, self.state(uid)))
+            self._effects.append(Reply(request_id, self.state(uid)))
         else:
-            self._effects.append(Probed(meta.origin, ticket, self.has_queue(uid)))
+            self._effects.append(Probed(meta.origin, request_id, self.has_queue(uid)))
 
     def _answer(self, _meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        ticket, is_here = commands_read.decode_pair(data, body, end)
+        request_id, is_here = commands_read.decode_pair(data, body, end)
         # Other nodes ask only about queues for direct replies. Such a queue has one consumer, and ends with it.
-        self._effects.append(Reply(ticket, QueueState(0, 1) if is_here else Refusal.NO_QUEUE))
+        self._effects.append(Reply(request_id, QueueState(0, 1) if is_here else Rejection.NO_QUEUE))

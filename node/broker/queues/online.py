@@ -4,7 +4,7 @@ Most settings are read when they are needed, so a new value counts at once. But 
 the run came: the time when its messages expire, and the size of their bodies (if the queue limits bytes). To work them
 out anew, somebody must read the entries of the messages again, and the machine cannot read old entries. So the queue
 notes up to which entry its messages are *unreviewed*. The leader of the group reads these entries (`node.reviews`), and
-tells all members what they say by the command `review`. Until then a message follows the old settings.
+tells all members what they say by the command `backfill`. Until then a message follows the old settings.
 """
 
 from collections.abc import Callable, Sequence
@@ -12,10 +12,10 @@ from typing import NamedTuple
 
 from cluster.machine import Meta
 from node.broker.queues import columns, packed
-from node.broker.queues.commands import Facts
+from node.broker.queues.commands import EntryTraits
 from node.broker.queues.intake import by_size
 from node.broker.queues.lane import Lane
-from node.broker.queues.queue import TIME_MAX, Queue, Reason
+from node.broker.queues.queue import TIME_MAX, DeathReason, Queue
 from node.broker.queues.runs import (
     COUNT,
     FAILURES,
@@ -37,7 +37,7 @@ Rejudge = Callable[[Run], list[Run]]
 """Works out the traits of a run anew, by the present settings. Returns the run in parts that have the same traits."""
 
 
-class Review(NamedTuple):
+class Backfill(NamedTuple):
     """What the leader must read.
 
     Args:
@@ -64,11 +64,11 @@ def change(queue: Queue, revision: int, arguments: bytes, meta: Meta) -> None:
     has_messages = queue.ready_count or queue.unacked_count or queue.delayed.count
     counts_bytes_now = before.bytes_max < 0 <= settings.bytes_max
     if has_messages and (settings.ttl_ms != before.ttl_ms or counts_bytes_now):
-        queue.unreviewed = (1, meta.index)
-    elif queue.unreviewed[1]:
+        queue.backfill_pending = (1, meta.index)
+    elif queue.backfill_pending[1]:
         # The leader may be reading for the settings before these. A new range makes it begin again.
-        queue.unreviewed = (queue.unreviewed[0], meta.index)
-    queue.drop_letters()
+        queue.backfill_pending = (queue.backfill_pending[0], meta.index)
+    queue.drop_dead_letters()
     if settings.delivery_limit >= 0:
         for lane in queue.in_order:
             _give_up_spent(queue, lane, meta.ts)
@@ -84,12 +84,12 @@ def _give_up_spent(queue: Queue, lane: Lane, now: int) -> None:
     lane.returned_kept = 0
     queue.ready_count -= sum([run[COUNT] for run in spent])
     queue.ready_bytes -= sum([run[COUNT] * run[TRAITS][SIZE] for run in spent])
-    queue.bury(spent, Reason.DELIVERY_LIMIT, now)
+    queue.dead_letter(spent, DeathReason.DELIVERY_LIMIT, now)
 
 
-def to_review(queue: Queue, entries_max: int) -> Review:
+def to_backfill(queue: Queue, entries_max: int) -> Backfill:
     """Say what the leader must read next, of at most `entries_max` entries. This looks at all blocks of the queue."""
-    first, last = queue.unreviewed
+    first, last = queue.backfill_pending
     found = {run[:2] for run in queue.loose_runs(has_letters=False) if first <= run[LOG_INDEX] <= last}
     for block in queue.blocks(has_letters=False):
         if packed.may_refer(block, first, last):
@@ -98,7 +98,7 @@ def to_review(queue: Queue, entries_max: int) -> Review:
             if len(found) > 2 * COMMANDS_MAX:
                 commands, last = _first_commands(found, entries_max, last)
                 found = set(commands)
-    return Review(queue.revision, queue.counts_bytes, *_first_commands(found, entries_max, last))
+    return Backfill(queue.revision, queue.counts_bytes, *_first_commands(found, entries_max, last))
 
 
 def _first_commands(
@@ -114,12 +114,12 @@ def _first_commands(
     return [command for command in commands if command[0] <= last], last
 
 
-def review(queue: Queue, last: int, facts: Sequence[Facts]) -> None:
+def backfill(queue: Queue, last: int, facts: Sequence[EntryTraits]) -> None:
     """Work out the traits of messages anew, as if the messages had come under the present settings."""
-    if last >= queue.unreviewed[1]:
-        queue.unreviewed = (0, 0)
+    if last >= queue.backfill_pending[1]:
+        queue.backfill_pending = (0, 0)
     else:
-        queue.unreviewed = (last + 1, queue.unreviewed[1])
+        queue.backfill_pending = (last + 1, queue.backfill_pending[1])
     if not facts:
         return
     known = {(one.index, one.command_offset): one for one in facts}
@@ -140,7 +140,7 @@ def review(queue: Queue, last: int, facts: Sequence[Facts]) -> None:
     queue.stored_bytes = size_of(queue.loose_runs()) + sum(map(packed.size_of, queue.blocks()))
 
 
-def _judged(queue: Queue, run: Run, said: Facts) -> list[Run]:
+def _judged(queue: Queue, run: Run, said: EntryTraits) -> list[Run]:
     """Work out the traits of one run, as `intake.admit` does for a new run."""
     own_priority = run[TRAITS][PRIORITY]
     lives = [ttl_ms for ttl_ms in (queue.settings.ttl_ms, said.ttl_ms) if ttl_ms >= 0]

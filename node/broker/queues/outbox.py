@@ -18,7 +18,7 @@ FIELDS: Final = packed.FIELDS + 3
 """The columns of a block: those of the runs, then reason, time and target."""
 
 
-class Reason(IntEnum):
+class DeathReason(IntEnum):
     """Why a message became a dead letter. The header x-death has the same names."""
 
     REJECTED = 1
@@ -29,24 +29,24 @@ class Reason(IntEnum):
     REDRIVEN = 6
 
 
-class Letter(NamedTuple):
+class DeadLetter(NamedTuple):
     """A run of dead letters that wait to be forwarded.
 
     Args:
         target: uid of the queue that somebody sends them to. 0: they go by the dead letter exchange.
     """
 
-    reason: Reason
+    reason: DeathReason
     ts: int
     run: Run
     target: int = 0
 
 
-Numbered = tuple[int, Letter]
+Numbered = tuple[int, DeadLetter]
 """A letter, and the number of its first message."""
 
 
-class Outbox:
+class DeadLetterOutbox:
     """See the module. Letters stand in `_front`, `blocks` and `_tail`, in this order.
 
     Attributes:
@@ -73,7 +73,7 @@ class Outbox:
         """Return the runs of the letters that are not packed."""
         return [letter.run for _, letter in (*self._front, *self._tail)]
 
-    def add(self, first: int, letter: Letter) -> None:
+    def add(self, first: int, letter: DeadLetter) -> None:
         """Add a letter at the end."""
         self.run_count += 1
         self._tail.append((first, letter))
@@ -127,7 +127,7 @@ class Outbox:
             self._tail = []
 
 
-def letters_of(block: bytes, reason: Reason, ts: int) -> bytes:
+def dead_letters_of(block: bytes, reason: DeathReason, ts: int) -> bytes:
     """Make packed letters of packed runs. They go by the dead letter exchange."""
     return columns.extended(block, (reason, ts, 0))
 
@@ -141,6 +141,6 @@ def _unpack(first: int, block: bytes) -> list[Numbered]:
     reasons, times, targets = [columns.column(block, field) for field in range(packed.FIELDS, FIELDS)]
     letters = []
     for reason, ts, run, target in zip(reasons, times, packed.unpack(block), targets, strict=True):
-        letters.append((first, Letter(Reason(reason), ts, run, target)))
+        letters.append((first, DeadLetter(DeathReason(reason), ts, run, target)))
         first += run[COUNT]
     return letters

@@ -29,7 +29,7 @@ class Pause(NamedTuple):
     by: bytes
 
 
-def pause_queue(ticket: int, uid: int, *, is_paused: bool, by: str) -> Parts:
+def pause_queue(request_id: int, uid: int, *, is_paused: bool, by: str) -> Parts:
     """Pause the consumers of a queue, or let them go on. Reply: None, or NO_QUEUE. Only for `Behaviour.PAUSED`.
 
     If the queue is paused already, nothing changes, and the first user is remembered.
@@ -39,7 +39,7 @@ def pause_queue(ticket: int, uid: int, *, is_paused: bool, by: str) -> Parts:
         is_paused: False: the consumers go on.
         by: the user who wants it.
     """
-    body = _PAUSE.pack(ticket, uid, is_paused) + by.encode(errors="replace")[:BY_BYTES_MAX]
+    body = _PAUSE.pack(request_id, uid, is_paused) + by.encode(errors="replace")[:BY_BYTES_MAX]
     return (HEAD.pack(CommandKind.PAUSE, len(body)) + body,)
 
 
@@ -48,8 +48,8 @@ def decode_pause(data: bytes, body: int, end: int) -> tuple[int, int, bool, byte
     start = body + _PAUSE.size
     if not start <= end <= start + BY_BYTES_MAX:
         raise MalformedCommand
-    ticket, uid, is_paused = _PAUSE.unpack_from(data, body)
-    return ticket, uid, bool(is_paused), data[start:end]
+    request_id, uid, is_paused = _PAUSE.unpack_from(data, body)
+    return request_id, uid, bool(is_paused), data[start:end]
 
 
 def pause(queue: "Queue", now: int, by: bytes) -> None:
@@ -59,7 +59,7 @@ def pause(queue: "Queue", now: int, by: bytes) -> None:
         queue.leave_line(consumer)
 
 
-def go_on(queue: "Queue") -> None:
+def resume(queue: "Queue") -> None:
     """Serve the consumers again, the oldest first."""
     queue.pause = None
     for consumer in sorted(queue.consumers.values(), key=lambda each: each.number):

@@ -12,30 +12,32 @@ from collections import deque
 from collections.abc import Iterable, Sequence
 
 from node.broker.queues import columns, packed
-from node.broker.queues.commands import Deed, Pick, Range
+from node.broker.queues.commands import MessageAction, MessageRange, Range
 from node.broker.queues.delayed import Item
 from node.broker.queues.lane import Lane
-from node.broker.queues.queue import TIME_MAX, Queue, Reason
+from node.broker.queues.queue import TIME_MAX, DeathReason, Queue
 from node.broker.queues.runs import COUNT, FIRST, LOG_INDEX, SIZE, TRAITS, Run, first_part, last_part
 
 Picked = dict[tuple[int, int], list[Range]]
 """By log index and command offset: ranges of records, ascending."""
 
 
-def carry_out(queue: Queue, deed: Deed, value: int, picks: Sequence[Pick], now: int) -> int:
+def apply_action(
+    queue: Queue, deed: MessageAction, value: int, picks: Sequence[MessageRange], now: int
+) -> int:
     """Do something with the picked messages that are in the queue. Returns how many they are.
 
     Args:
-        value: what the deed needs; see `commands.pick`.
+        value: what the deed needs; see `commands.message_op`.
         now: time of the entry.
     """
-    items = _take_delayed(queue, picks) if deed in (Deed.DELETE, Deed.DELAY) else []
+    items = _take_delayed(queue, picks) if deed in (MessageAction.DELETE, MessageAction.DELAY) else []
     items += [(now, run) for run in _take_ready(queue, _by_command(picks))]
     runs = [run for _, run in items]
     match deed:
-        case Deed.DELETE:
+        case MessageAction.DELETE:
             queue.gone += runs
-        case Deed.DELAY:
+        case MessageAction.DELAY:
             due = max(value, now)
             for was_due, run in items:
                 later = _later(run, due - was_due)
@@ -44,11 +46,13 @@ def carry_out(queue: Queue, deed: Deed, value: int, picks: Sequence[Pick], now: 
                 else:
                     queue.end_delay(later, now)
         case _:
-            queue.send(runs, Reason.MOVED if deed == Deed.MOVE else Reason.REDRIVEN, value, now)
+            queue.send(
+                runs, DeathReason.MOVED if deed == MessageAction.MOVE else DeathReason.REDRIVEN, value, now
+            )
     return sum([run[COUNT] for run in runs])
 
 
-def _by_command(picks: Iterable[Pick]) -> Picked:
+def _by_command(picks: Iterable[MessageRange]) -> Picked:
     picked: Picked = {}
     for index, command_offset, first, count, _ in sorted(picks):
         picked.setdefault((index, command_offset), []).append((first, first + count - 1))
@@ -166,9 +170,9 @@ def _part(run: Run, low: int, high: int) -> Run:
 # --- delayed messages --------------------------------------------------------------------------------
 
 
-def _take_delayed(queue: Queue, picks: Sequence[Pick]) -> list[Item]:
+def _take_delayed(queue: Queue, picks: Sequence[MessageRange]) -> list[Item]:
     """Take the picked messages out of those that wait for their time."""
-    by_due: dict[int, list[Pick]] = {}
+    by_due: dict[int, list[MessageRange]] = {}
     for pick in picks:
         if pick.due_ms:
             by_due.setdefault(pick.due_ms, []).append(pick)

@@ -12,13 +12,13 @@ from dataclasses import dataclass, field
 
 from node.broker.queue_arguments import Settings, settings_of
 from node.broker.queues import packed
-from node.broker.queues.ahead import lying_ahead
+from node.broker.queues.ahead import read_ahead_count
 from node.broker.queues.commands import QueueConfig
 from node.broker.queues.consumer import Consumer, ConsumerKey
-from node.broker.queues.dedup import Window
-from node.broker.queues.delayed import Delayed
+from node.broker.queues.dedup import DedupWindow
+from node.broker.queues.delayed import DelayedRuns
 from node.broker.queues.lane import BLOCK_RUNS, Lane, returned_runs
-from node.broker.queues.outbox import Letter, Outbox, Reason, letters_of
+from node.broker.queues.outbox import DeadLetter, DeadLetterOutbox, DeathReason, dead_letters_of
 from node.broker.queues.pausing import Pause
 from node.broker.queues.runs import (
     COUNT,
@@ -34,9 +34,9 @@ from node.broker.queues.runs import (
     TRAITS,
     Run,
 )
-from node.broker.queues.sources import Source
+from node.broker.queues.sources import DeadLetterSource
 
-__all__ = ["TIME_MAX", "DelayedKey", "Letter", "Queue", "Reason"]
+__all__ = ["TIME_MAX", "DeadLetter", "DeathReason", "DelayedKey", "Queue"]
 
 TIME_MAX = (1 << 63) - 1
 """A time that never comes. It is the highest one that fits into a row."""
@@ -52,7 +52,9 @@ class Queue:
     uid: int
     config: QueueConfig
     is_in_blocks: bool = False
-    """The store has the runs in blocks, as since version 14. Else `dirty_letters` and `dirty_delayed` are needed."""
+    """The store has the runs in blocks, as since version 14. Else `dirty_dead_letters` and `dirty_delayed` are
+    needed.
+    """
     settings: Settings = field(init=False)
     takes_as_is: bool = field(init=False)  # no rule of the queue concerns new plain messages
     is_limited: bool = field(init=False)  # the number of messages or of bytes has a limit
@@ -77,13 +79,13 @@ class Queue:
     """Consumers that may get more messages ahead, in the same form. They are served when `service` is empty."""
     loaded: dict[ConsumerKey, Consumer] = field(default_factory=dict)  # consumers with messages ahead
     getting: dict[ConsumerKey, Consumer] = field(default_factory=dict)  # holders whose basic.get waits
-    delayed: Delayed = field(default_factory=Delayed)
-    letters: Outbox = field(default_factory=Outbox)
-    next_letter: int = 1
-    sources: dict[int, Source] = field(
+    delayed: DelayedRuns = field(default_factory=DelayedRuns)
+    outbox: DeadLetterOutbox = field(default_factory=DeadLetterOutbox)
+    next_dead_letter: int = 1
+    sources: dict[int, DeadLetterSource] = field(
         default_factory=dict
     )  # by the uid of the queue that sends dead letters here
-    window: Window = field(default_factory=Window)
+    dedup_window: DedupWindow = field(default_factory=DedupWindow)
     used_ts: int = 0  # when somebody last used the queue; x-expires counts from here
     due_ts: int = 0  # the time of its timer in the machine; 0: it has none
     is_timed: bool = False  # time may change something in the queue
@@ -91,9 +93,12 @@ class Queue:
     gone: list[Run] = field(default_factory=list)
     gone_blocks: list[bytes] = field(default_factory=list)
     revision: int = 0  # of the arguments; 0: as declared
-    unreviewed: tuple[int, int] = (0, 0)  # first and last log index, see `online`; (0, 0): all is reviewed
+    backfill_pending: tuple[int, int] = (
+        0,
+        0,
+    )  # first and last log index, see `online`; (0, 0): all is reviewed
     dirty_consumers: dict[ConsumerKey, None] = field(default_factory=dict)
-    dirty_letters: dict[int, Letter | None] = field(default_factory=dict)
+    dirty_dead_letters: dict[int, DeadLetter | None] = field(default_factory=dict)
     dirty_sources: dict[int, None] = field(default_factory=dict)
     dirty_delayed: dict[DelayedKey, Run | None] = field(default_factory=dict)
     saved_consumers: dict[ConsumerKey, dict[int, None]] = field(default_factory=dict)
@@ -120,7 +125,7 @@ class Queue:
     @property
     def waiting_count(self) -> int:
         """Number of messages that no client has: those that are ready here, and those that lie ahead of consumers."""
-        return self.ready_count + lying_ahead(self.loaded.values()) if self.loaded else self.ready_count
+        return self.ready_count + read_ahead_count(self.loaded.values()) if self.loaded else self.ready_count
 
     def lane(self, priority: int) -> Lane:
         """Return the lane of a priority."""
@@ -196,7 +201,7 @@ class Queue:
         runs += [run for _, run in self.delayed.fresh]
         for consumer in self.consumers.values():
             runs += [run for chunk in consumer.chunks.values() for _, run in chunk]
-        return runs + self.letters.loose_runs() if has_letters else runs
+        return runs + self.outbox.loose_runs() if has_letters else runs
 
     def blocks(self, *, has_letters: bool = True) -> Iterator[bytes]:
         """Yield the blocks with all other runs."""
@@ -204,12 +209,12 @@ class Queue:
             yield from lane.blocks()
         for remainder in self.delayed.blocks.values():
             yield remainder.as_block()
-        for _, block in self.letters.blocks if has_letters else ():
+        for _, block in self.outbox.blocks if has_letters else ():
             yield block
 
     # --- messages that come back ---
 
-    def give_back(self, runs: list[Run], *, failed: bool, now: int) -> None:
+    def requeue(self, runs: list[Run], *, failed: bool, now: int) -> None:
         """Make returned runs ready again, in their old order. Each has one more return, and a failure if `failed`."""
         if not runs:
             return
@@ -241,7 +246,7 @@ class Queue:
             return runs
         spent = [run for run in runs if run[FAILURES] > limit]
         if spent:
-            self.bury(spent, Reason.DELIVERY_LIMIT, now)
+            self.dead_letter(spent, DeathReason.DELIVERY_LIMIT, now)
             runs = [run for run in runs if run[FAILURES] <= limit]
         return runs
 
@@ -252,7 +257,7 @@ class Queue:
             self.ready_bytes += run[COUNT] * run[TRAITS][SIZE]
             by_priority.setdefault(run[TRAITS][PRIORITY], []).append(run)
         for priority, part in by_priority.items():
-            self.lane(priority).give_back(part)
+            self.lane(priority).requeue(part)
 
     # --- messages that wait for their time ---
 
@@ -307,8 +312,8 @@ class Queue:
             while True:
                 block = lane.next_block() if lane.packed else None
                 if block is not None and all(0 < ts < now for ts in packed.expiries(block)):
-                    self.bury(expired, Reason.EXPIRED, now)
-                    self._bury_block(self._take_block(lane), Reason.EXPIRED, now)
+                    self.dead_letter(expired, DeathReason.EXPIRED, now)
+                    self._bury_block(self._take_block(lane), DeathReason.EXPIRED, now)
                     expired = []
                     continue
                 run = lane.next_run()
@@ -316,11 +321,11 @@ class Queue:
                     break
                 expired.append(self._take_from(lane, run[COUNT]))
             if expired:
-                self.bury(expired, Reason.EXPIRED, now)
+                self.dead_letter(expired, DeathReason.EXPIRED, now)
 
     # --- messages that are given up ---
 
-    def shorten(self, now: int) -> None:
+    def enforce_length_limits(self, now: int) -> None:
         """Drop messages until the queue is within its limits: the lowest priority first, and of that the oldest."""
         settings = self.settings
         if settings.refuses:
@@ -339,8 +344,8 @@ class Queue:
             if block is not None and (
                 excess >= packed.message_count(block) or excess_bytes > packed.size_of(block)
             ):
-                self.bury(dropped, Reason.MAXLEN, now)
-                self._bury_block(self._take_block(lane), Reason.MAXLEN, now)
+                self.dead_letter(dropped, DeathReason.MAXLEN, now)
+                self._bury_block(self._take_block(lane), DeathReason.MAXLEN, now)
                 dropped = []
                 continue
             run = lane.next_run()
@@ -350,9 +355,9 @@ class Queue:
                 excess = max(excess, -(-excess_bytes // size) if size else run[COUNT])
             dropped.append(self._take_from(lane, excess))
         if dropped:
-            self.bury(dropped, Reason.MAXLEN, now)
+            self.dead_letter(dropped, DeathReason.MAXLEN, now)
 
-    def room(self, size: int) -> int:
+    def capacity(self, size: int) -> int:
         """Return how many more messages of `size` bytes the limits of the queue allow."""
         settings = self.settings
         room = settings.length_max - self.ready_count if settings.length_max >= 0 else 1 << 62
@@ -360,52 +365,52 @@ class Queue:
             room = min(room, (settings.bytes_max - self.ready_bytes) // size)
         return max(room, 0)
 
-    def bury(self, runs: list[Run], reason: Reason, now: int) -> None:
+    def dead_letter(self, runs: list[Run], reason: DeathReason, now: int) -> None:
         """Give up runs. They become dead letters if the queue has a dead letter exchange."""
         if not self.settings.dead_letters:
             self.gone += runs
             return
         self.send(runs, reason, 0, now)
 
-    def _bury_block(self, block: bytes, reason: Reason, now: int) -> None:
+    def _bury_block(self, block: bytes, reason: DeathReason, now: int) -> None:
         """Give up packed runs. They stay packed, because they may be millions."""
         if not self.settings.dead_letters:
             self.gone_blocks.append(block)
         elif self.is_in_blocks:
-            self.letters.add_block(self.next_letter, letters_of(block, reason, now))
-            self.next_letter += packed.message_count(block)
+            self.outbox.add_block(self.next_dead_letter, dead_letters_of(block, reason, now))
+            self.next_dead_letter += packed.message_count(block)
         else:
             self.send(packed.unpack(block), reason, 0, now)
 
-    def send(self, runs: list[Run], reason: Reason, target: int, now: int) -> None:
-        """Let runs wait to be forwarded; see `Letter`."""
+    def send(self, runs: list[Run], reason: DeathReason, target: int, now: int) -> None:
+        """Let runs wait to be forwarded; see `DeadLetter`."""
         for run in runs:
-            letter = Letter(reason, now, run, target)
-            self.letters.add(self.next_letter, letter)
+            letter = DeadLetter(reason, now, run, target)
+            self.outbox.add(self.next_dead_letter, letter)
             if not self.is_in_blocks:
-                self.dirty_letters[self.next_letter] = letter
-            self.next_letter += run[COUNT]
+                self.dirty_dead_letters[self.next_dead_letter] = letter
+            self.next_dead_letter += run[COUNT]
 
     @property
-    def letter_count(self) -> int:
+    def dead_letter_count(self) -> int:
         """Number of messages that wait to be forwarded."""
-        return self.next_letter - self.letters.peek()[0] if self.letters.run_count else 0
+        return self.next_dead_letter - self.outbox.peek()[0] if self.outbox.run_count else 0
 
-    def letters_done(self, last: int) -> None:
+    def dead_letters_done(self, last: int) -> None:
         """Forget the dead letters up to number `last`: they have reached their queues, or no queue takes them."""
-        letters = self.letters
+        letters = self.outbox
         while letters.run_count and letters.peek()[0] <= last:
             first, letter = letters.peek()
             done = letters.take(last - first + 1)
             self.gone.append(done)
             if not self.is_in_blocks:
-                self.dirty_letters[first] = None
+                self.dirty_dead_letters[first] = None
                 if done[COUNT] < letter.run[COUNT]:
-                    self.dirty_letters[last + 1] = letters.peek()[1]
+                    self.dirty_dead_letters[last + 1] = letters.peek()[1]
 
-    def drop_letters(self) -> None:
+    def drop_dead_letters(self) -> None:
         """Forget the dead letters that are next if they have nowhere to go, because the queue has new arguments."""
-        letters = self.letters
+        letters = self.outbox
         while letters.run_count and not self.settings.dead_letters:
             if self.is_in_blocks and (block := letters.take_untargeted_block()) is not None:
                 self.gone_blocks.append(block)
@@ -413,7 +418,7 @@ class Queue:
             first, letter = letters.peek()
             if letter.target:
                 break
-            self.letters_done(first + letter.run[COUNT] - 1)
+            self.dead_letters_done(first + letter.run[COUNT] - 1)
 
     # --- consumers ---
 
@@ -457,7 +462,7 @@ class Queue:
             self.active = None
 
     def resize(self, consumer: Consumer, window: int) -> None:
-        """Let an attached consumer hold `window` messages from now on."""
+        """Let an attached consumer hold `dedup_window` messages from now on."""
         consumer.window = window
         self.dirty_consumers[consumer.key] = None
         if consumer.unacked >= window:
@@ -467,7 +472,7 @@ class Queue:
         self.serve(consumer)
         self.note_load(consumer)
 
-    def drop_ahead(self, consumer: Consumer) -> None:
+    def drop_read_ahead(self, consumer: Consumer) -> None:
         """Let no more messages lie ahead of a consumer, until its acks have shown again how fast it is."""
         consumer.ahead = 0
         self.dirty_consumers[consumer.key] = None
@@ -483,7 +488,7 @@ class Queue:
         elif self.loaded:
             self.loaded.pop(consumer.key, None)
 
-    def forget(self, consumer: Consumer) -> None:
+    def remove_consumer(self, consumer: Consumer) -> None:
         """Forget a consumer that is not attached and holds nothing."""
         del self.consumers[consumer.key]
         self.end_turn(consumer)

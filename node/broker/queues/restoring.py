@@ -9,9 +9,9 @@ from node.broker.queues.commands import QueueConfig
 from node.broker.queues.consumer import Consumer, ConsumerKey
 from node.broker.queues.delayed import DUE, Remainder
 from node.broker.queues.pausing import Pause
-from node.broker.queues.queue import Letter, Queue, Reason
+from node.broker.queues.queue import DeadLetter, DeathReason, Queue
 from node.broker.queues.runs import COUNT, EXPIRES_AT, PLAIN, TRAITS, Run, Traits, size_of
-from node.broker.queues.sources import Source
+from node.broker.queues.sources import DeadLetterSource
 
 State = tuple[dict[int, Queue], list[int]]
 """The queues by uid, and the uids of expired queues."""
@@ -90,10 +90,10 @@ class RowReader:
                 queue.is_timed = True
             case rows_.LETTER:
                 letter = self._letter(value)
-                queue.letters.add(rows_.NUMBER_KEY.unpack(key)[3], letter)
+                queue.outbox.add(rows_.NUMBER_KEY.unpack(key)[3], letter)
                 queue.stored_bytes += size_of([letter.run])
             case rows_.DEDUP:
-                queue.window.read_chunk(rows_.NUMBER_KEY.unpack(key)[3], value)
+                queue.dedup_window.read_chunk(rows_.NUMBER_KEY.unpack(key)[3], value)
             case rows_.SOURCE:
                 queue.sources[rows_.NUMBER_KEY.unpack(key)[3]] = _source(value)
             case rows_.PAUSE:
@@ -103,7 +103,7 @@ class RowReader:
                 raise _not_ours(key)
 
     def _read_header(self, uid: int, value: bytes) -> None:
-        version, ever, next_letter, used_ts, origin, active, config_bytes, lanes, lines = (
+        version, ever, next_dead_letter, used_ts, origin, active, config_bytes, lanes, lines = (
             rows_.HEADER_VALUE.unpack_from(value)
         )
         if version != rows_.ROW_VERSION:
@@ -114,7 +114,7 @@ class RowReader:
             uid, QueueConfig.decode(value[rows_.HEADER_VALUE.size : at]), is_in_blocks=self._in_blocks
         )
         self._queues[uid] = queue
-        queue.attached_ever, queue.next_letter, queue.used_ts = ever, next_letter, used_ts
+        queue.attached_ever, queue.next_dead_letter, queue.used_ts = ever, next_dead_letter, used_ts
         if origin:
             self._active.append((queue, (origin, active)))
         for _ in range(lanes + 1):
@@ -124,8 +124,8 @@ class RowReader:
         for _ in range(lines):
             at = self._read_line(queue, value, at, is_reserve=False)
         if at < len(value):
-            queue.revision, *unreviewed = rows_.ONLINE.unpack_from(value, at)
-            queue.unreviewed = (unreviewed[0], unreviewed[1])
+            queue.revision, *backfill_pending = rows_.ONLINE.unpack_from(value, at)
+            queue.backfill_pending = (backfill_pending[0], backfill_pending[1])
             at += rows_.ONLINE.size
         while at < len(value):
             at = self._read_line(queue, value, at, is_reserve=True)
@@ -160,11 +160,11 @@ class RowReader:
             queue.is_timed = queue.is_timed or run[TRAITS][EXPIRES_AT] > 0
         queue.stored_bytes += size_of(run for _, run in held)
 
-    def _letter(self, value: bytes) -> Letter:
+    def _letter(self, value: bytes) -> DeadLetter:
         reason, ts, *fields = rows_.LETTER_VALUE.unpack_from(value)
         rest = value[rows_.LETTER_VALUE.size :]
         target = rows_.TARGET.unpack(rest)[0] if rest else 0
-        return Letter(Reason(reason), ts, self._run(tuple(fields)), target)
+        return DeadLetter(DeathReason(reason), ts, self._run(tuple(fields)), target)
 
     def _run(self, fields: tuple[int, ...]) -> Run:
         traits = (fields[6], fields[7], fields[8])
@@ -200,12 +200,12 @@ def _restore_blocks(queue: Queue) -> None:
                 queue.stored_bytes += packed.size_of(remainder.as_block())
                 queue.is_timed = True
             elif section == rows_.LETTER_BLOCK:
-                queue.letters.add_block(number, _checked(block, outbox.FIELDS))
+                queue.outbox.add_block(number, _checked(block, outbox.FIELDS))
                 queue.stored_bytes += packed.size_of(block)
 
 
 def _checked(block: bytes, fields: int) -> bytes:
-    if not columns.is_sound(block, fields):
+    if not columns.is_valid(block, fields):
         raise ValueError(f"a row of {len(block)} bytes is not a block of {fields} columns")
     return block
 
@@ -229,10 +229,10 @@ def _not_ours(key: bytes) -> ValueError:
     return ValueError(f"row {key!r} is not of a queue machine")
 
 
-def _source(value: bytes) -> Source:
+def _source(value: bytes) -> DeadLetterSource:
     low, count = rows_.RANGE.unpack_from(value)
     pairs = [rows_.RANGE.unpack_from(value, rows_.RANGE.size * (number + 1)) for number in range(count)]
-    return Source(low, [(first, last) for first, last in pairs])
+    return DeadLetterSource(low, [(first, last) for first, last in pairs])
 
 
 def _read_consumer(queue: Queue, key: bytes, value: bytes) -> None:
@@ -252,11 +252,11 @@ def _read_consumer(queue: Queue, key: bytes, value: bytes) -> None:
     )
     at = rows_.CONSUMER_VALUE.size
     if flags & rows_.HAS_AHEAD:
-        consumer.ahead, consumer.purged, consumer.ticket = rows_.AHEAD.unpack_from(value, at)
+        consumer.ahead, consumer.purged, consumer.request_id = rows_.AHEAD.unpack_from(value, at)
         at += rows_.AHEAD.size
     consumer.given.extend((first_id, ts) for first_id, ts in rows_.GIVEN.iter_unpack(value[at:]))
     queue.consumers[consumer.key] = consumer
-    if consumer.ticket:
+    if consumer.request_id:
         queue.getting[consumer.key] = consumer
     queue.attached_count += consumer.attached
     if timeout_ms:

@@ -36,11 +36,11 @@ from cluster.machine import Row
 from node.broker.queues import packed
 from node.broker.queues.consumer import Consumer, ConsumerKey, Held
 from node.broker.queues.lane import Lane, SavedLane
-from node.broker.queues.live import Live
+from node.broker.queues.live import EntryRefCounts
 from node.broker.queues.pausing import Pause
-from node.broker.queues.queue import DelayedKey, Letter, Queue
+from node.broker.queues.queue import DeadLetter, DelayedKey, Queue
 from node.broker.queues.runs import COUNT, LOG_INDEX, TRAITS, Run
-from node.broker.queues.sources import Source
+from node.broker.queues.sources import DeadLetterSource
 
 ROW_VERSION = 2
 CHUNK_SHIFT = 8
@@ -82,7 +82,7 @@ if its arguments were changed while it ran, or if it has consumers in `reserve`.
 Rows = dict[bytes, bytes | None]
 
 
-class Changes:
+class DirtyQueues:
     """Knows which queues have changed since the last checkpoint. Each queue knows what has changed in it."""
 
     def __init__(self, *, is_started: bool = False) -> None:
@@ -154,9 +154,9 @@ def state_bytes(queues: Mapping[int, Queue], expired: Mapping[int, None]) -> byt
     return b"".join(parts)
 
 
-def live_counts(queues: Iterable[Queue]) -> Live:
+def live_counts(queues: Iterable[Queue]) -> EntryRefCounts:
     """Count the messages of queues: log index -> number of live messages."""
-    live = Live()
+    live = EntryRefCounts()
     for queue in queues:
         live.add([(run[LOG_INDEX], run[COUNT]) for run in queue.loose_runs()])
         for block in queue.blocks():
@@ -188,8 +188,8 @@ def _rows_of(queue: Queue) -> Iterator[tuple[bytes, bytes]]:
         yield CONSUMER_KEY.pack(b"Q", uid, CONSUMER, *key), _consumer_value(consumer)
         for number, chunk in consumer.chunks.items():
             yield HELD_KEY.pack(b"Q", uid, HELD, *key, number), _held_value(chunk)
-    for number in range(*queue.window.chunk_range()):
-        yield NUMBER_KEY.pack(b"Q", uid, DEDUP, number), queue.window.chunk(number)
+    for number in range(*queue.dedup_window.chunk_range()):
+        yield NUMBER_KEY.pack(b"Q", uid, DEDUP, number), queue.dedup_window.chunk(number)
     for source_uid, source in queue.sources.items():
         yield NUMBER_KEY.pack(b"Q", uid, SOURCE, source_uid), _source_value(source)
     if queue.pause is not None:
@@ -203,7 +203,7 @@ def _run_rows(queue: Queue) -> Iterator[tuple[bytes, bytes]]:
         yield from _ready_rows(uid, lane.priority, list(lane.runs()), lane.head)
     for due, run in queue.delayed:
         yield DELAYED_KEY.pack(b"Q", uid, DELAYED, due, *run[:3]), _runs_value((run,))
-    for first, letter in queue.letters:
+    for first, letter in queue.outbox:
         yield NUMBER_KEY.pack(b"Q", uid, LETTER, first), _letter_value(letter)
 
 
@@ -259,9 +259,9 @@ def _pack(queue: Queue) -> dict[tuple[int, int], dict[int, bytes]]:
         delayed = queue.delayed.blocks.items()
         values[DELAYED_BLOCK, 0] = {number: block for number, (block, _) in delayed}
         values[DELAYED_TAKEN, 0] = {number: TAKEN.pack(taken) for number, (_, taken) in delayed if taken}
-    if queue.letters.run_count:
-        queue.letters.pack()
-        values[LETTER_BLOCK, 0] = dict(queue.letters.blocks)
+    if queue.outbox.run_count:
+        queue.outbox.pack()
+        values[LETTER_BLOCK, 0] = dict(queue.outbox.blocks)
     return {place: found for place, found in values.items() if found}
 
 
@@ -272,7 +272,7 @@ def _run_changes(queue: Queue, rows: Rows) -> None:
         _ready_changes(uid, lane, rows)
     for delayed_key, run in queue.dirty_delayed.items():
         rows[DELAYED_KEY.pack(b"Q", uid, DELAYED, *delayed_key)] = _runs_value((run,)) if run else None
-    for first, letter in queue.dirty_letters.items():
+    for first, letter in queue.dirty_dead_letters.items():
         rows[NUMBER_KEY.pack(b"Q", uid, LETTER, first)] = _letter_value(letter) if letter else None
 
 
@@ -323,7 +323,7 @@ def _consumer_changes(queue: Queue, key: ConsumerKey, rows: Rows) -> None:
 
 
 def _dedup_changes(queue: Queue, rows: Rows) -> None:
-    window = queue.window
+    window = queue.dedup_window
     if window.tail == window.saved_tail:
         return
     low, high = window.chunk_range()
@@ -343,7 +343,7 @@ def _header_value(queue: Queue) -> bytes:
         HEADER_VALUE.pack(
             ROW_VERSION,
             queue.attached_ever,
-            queue.next_letter,
+            queue.next_dead_letter,
             queue.used_ts,
             *active,
             len(config),
@@ -355,7 +355,7 @@ def _header_value(queue: Queue) -> bytes:
     parts += [LANE_HEAD.pack(lane.priority, lane.head) for lane in queue.in_order]
     parts += _lines(queue.service)
     if queue.revision or queue.reserve:
-        parts.append(ONLINE.pack(queue.revision, *queue.unreviewed))
+        parts.append(ONLINE.pack(queue.revision, *queue.backfill_pending))
         parts += _lines(queue.reserve)
     return b"".join(parts)
 
@@ -398,9 +398,9 @@ def _runs_value(runs: Iterable[Run]) -> bytes:
 def _consumer_value(consumer: Consumer) -> bytes:
     flags = consumer.attached | consumer.no_ack << 1 | consumer.exclusive << 2
     ahead = b""
-    if consumer.ahead or consumer.purged or consumer.ticket:
+    if consumer.ahead or consumer.purged or consumer.request_id:
         flags |= HAS_AHEAD
-        ahead = AHEAD.pack(consumer.ahead, consumer.purged, consumer.ticket)
+        ahead = AHEAD.pack(consumer.ahead, consumer.purged, consumer.request_id)
     head = CONSUMER_VALUE.pack(
         consumer.session[1],
         consumer.window,
@@ -419,12 +419,12 @@ def _held_value(chunk: list[Held]) -> bytes:
     return b"".join([pack_one(first_id, *run[:6], *run[TRAITS]) for first_id, run in chunk])
 
 
-def _letter_value(letter: Letter) -> bytes:
+def _letter_value(letter: DeadLetter) -> bytes:
     value = LETTER_VALUE.pack(letter.reason, letter.ts, *letter.run[:6], *letter.run[TRAITS])
     return value + TARGET.pack(letter.target) if letter.target else value
 
 
-def _source_value(source: Source) -> bytes:
+def _source_value(source: DeadLetterSource) -> bytes:
     return b"".join(
         [RANGE.pack(source.low, len(source.taken)), *[RANGE.pack(*pair) for pair in source.taken]]
     )
@@ -454,9 +454,9 @@ def _mark_saved_parts(queue: Queue) -> None:
         saved.returned = lane.returned_kept = len(lane.returned)
         lane.is_head_taken = False
         lane.changed_end = 0
-    queue.window.mark_saved()
+    queue.dedup_window.mark_saved()
     queue.saved_pause = queue.pause
-    queue.dirty_consumers, queue.dirty_letters, queue.dirty_delayed, queue.dirty_sources = {}, {}, {}, {}
+    queue.dirty_consumers, queue.dirty_dead_letters, queue.dirty_delayed, queue.dirty_sources = {}, {}, {}, {}
 
 
 def mark_saved(queue: Queue) -> None:
@@ -487,7 +487,7 @@ def _saved_keys(queue: Queue) -> Iterator[bytes]:
         yield from _saved_run_keys(queue)
     for source_uid in {**queue.sources, **queue.dirty_sources}:
         yield NUMBER_KEY.pack(b"Q", uid, SOURCE, source_uid)
-    for number in range(queue.window.saved_low, queue.window.saved_high):
+    for number in range(queue.dedup_window.saved_low, queue.dedup_window.saved_high):
         yield NUMBER_KEY.pack(b"Q", uid, DEDUP, number)
     if queue.saved_pause is not None:
         yield QUEUE_KEY.pack(b"Q", uid, PAUSE)
@@ -502,5 +502,5 @@ def _saved_run_keys(queue: Queue) -> Iterator[bytes]:
     delayed: dict[DelayedKey, None] = {(due, *run[:3]): None for due, run in queue.delayed}
     for delayed_key in {**delayed, **queue.dirty_delayed}:
         yield DELAYED_KEY.pack(b"Q", uid, DELAYED, *delayed_key)
-    for first in {**dict(queue.letters), **queue.dirty_letters}:
+    for first in {**dict(queue.outbox), **queue.dirty_dead_letters}:
         yield NUMBER_KEY.pack(b"Q", uid, LETTER, first)

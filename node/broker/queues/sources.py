@@ -11,7 +11,7 @@ Range = tuple[int, int]
 
 
 @dataclass(slots=True, eq=False)
-class Source:
+class DeadLetterSource:
     """The letters of one source queue that need not come again: all below `low`, and those in the ranges `taken`."""
 
     low: int = 0

@@ -44,7 +44,7 @@ def _checksum(queue: Queue) -> int:
             queue.unacked_count,
             queue.attached_ever,
             queue.used_ts,
-            queue.next_letter,
+            queue.next_dead_letter,
             base.head,
         )
     )
@@ -55,13 +55,13 @@ def _checksum(queue: Queue) -> int:
             _add_lane(lane, numbers)
     if queue.consumers:
         _add_consumers(queue, numbers)
-    if queue.delayed.count or queue.letters.run_count or queue.sources or queue.window.ids:
+    if queue.delayed.count or queue.outbox.run_count or queue.sources or queue.dedup_window.ids:
         taken = sum(
             [source.low + sum([last for _, last in source.taken]) for source in queue.sources.values()]
         )
-        numbers += (queue.delayed.count, queue.letters.run_count, taken & _MASK, queue.window.tail)
+        numbers += (queue.delayed.count, queue.outbox.run_count, taken & _MASK, queue.dedup_window.tail)
     if queue.revision:
-        numbers += (queue.revision & _MASK, queue.unreviewed[0] & _MASK)
+        numbers += (queue.revision & _MASK, queue.backfill_pending[0] & _MASK)
     if queue.pause is not None:
         numbers.append(queue.pause.ts & _MASK)
     return zlib.crc32(struct.pack(f"<{len(numbers)}q", *numbers), value) if numbers else value

@@ -17,12 +17,12 @@ from typing import Any
 
 from node.broker.errors import UnknownCommand
 from node.broker.topology.accounts.limits import check_limits
-from node.broker.topology.permissions import check_pattern, filled_in
+from node.broker.topology.permissions import check_pattern, expand_variables
 from node.broker.topology.policies.compiler import compile_pattern
 from node.broker.topology.policies.definition import check_definition
 from node.broker.topology.policies.parameter import write_value
 from node.broker.topology.policies.policy import check_apply_to
-from node.broker.topology.records import Scope, VhostNotes
+from node.broker.topology.records import Scope, VhostMetadata
 from node.broker.values import Arguments, encode_table
 from node.errors import PreconditionFailed
 
@@ -102,7 +102,7 @@ def strip_name(name: str) -> str:
 
 
 def declare_exchange(
-    ticket: int,
+    request_id: int,
     vhost: str,
     name: str,
     exchange_type: str,
@@ -116,49 +116,61 @@ def declare_exchange(
     table = encode_table(arguments)
     flags = (durable, auto_delete, internal)
     return _command(
-        ChangeKind.DECLARE_EXCHANGE, ticket, vhost, strip_name(name), exchange_type, *flags, table
+        ChangeKind.DECLARE_EXCHANGE, request_id, vhost, strip_name(name), exchange_type, *flags, table
     )
 
 
-def delete_exchange(ticket: int, vhost: str, name: str, *, if_unused: bool) -> Parts:
+def delete_exchange(request_id: int, vhost: str, name: str, *, if_unused: bool) -> Parts:
     """Reply: None (also if there is no such exchange), or 403, 406 (the exchange is in use)."""
-    return _command(ChangeKind.DELETE_EXCHANGE, ticket, vhost, strip_name(name), if_unused)
+    return _command(ChangeKind.DELETE_EXCHANGE, request_id, vhost, strip_name(name), if_unused)
 
 
 def bind_queue(
-    ticket: int, vhost: str, queue: str, exchange: str, routing_key: str, arguments: Arguments, session: int
+    request_id: int,
+    vhost: str,
+    queue: str,
+    exchange: str,
+    routing_key: str,
+    arguments: Arguments,
+    session: int,
 ) -> Parts:
     """Reply: None, or 403, 404, 405 (the queue belongs to another session), 406 (x-match)."""
     names = (vhost, strip_name(queue), strip_name(exchange), routing_key)
-    return _command(ChangeKind.BIND_QUEUE, ticket, *names, encode_table(arguments), session)
+    return _command(ChangeKind.BIND_QUEUE, request_id, *names, encode_table(arguments), session)
 
 
 def unbind_queue(
-    ticket: int, vhost: str, queue: str, exchange: str, routing_key: str, arguments: Arguments, session: int
+    request_id: int,
+    vhost: str,
+    queue: str,
+    exchange: str,
+    routing_key: str,
+    arguments: Arguments,
+    session: int,
 ) -> Parts:
     """Reply: None (also if there is no such binding), or 403, 405."""
     names = (vhost, strip_name(queue), strip_name(exchange), routing_key)
-    return _command(ChangeKind.UNBIND_QUEUE, ticket, *names, encode_table(arguments), session)
+    return _command(ChangeKind.UNBIND_QUEUE, request_id, *names, encode_table(arguments), session)
 
 
 def bind_exchange(
-    ticket: int, vhost: str, destination: str, source: str, routing_key: str, arguments: Arguments
+    request_id: int, vhost: str, destination: str, source: str, routing_key: str, arguments: Arguments
 ) -> Parts:
     """Reply: None, or 403, 404, 406 (x-match)."""
     names = (vhost, strip_name(destination), strip_name(source), routing_key)
-    return _command(ChangeKind.BIND_EXCHANGE, ticket, *names, encode_table(arguments))
+    return _command(ChangeKind.BIND_EXCHANGE, request_id, *names, encode_table(arguments))
 
 
 def unbind_exchange(
-    ticket: int, vhost: str, destination: str, source: str, routing_key: str, arguments: Arguments
+    request_id: int, vhost: str, destination: str, source: str, routing_key: str, arguments: Arguments
 ) -> Parts:
     """Reply: None (also if there is no such binding), or 403."""
     names = (vhost, strip_name(destination), strip_name(source), routing_key)
-    return _command(ChangeKind.UNBIND_EXCHANGE, ticket, *names, encode_table(arguments))
+    return _command(ChangeKind.UNBIND_EXCHANGE, request_id, *names, encode_table(arguments))
 
 
 def declare_queue(
-    ticket: int,
+    request_id: int,
     vhost: str,
     name: str,
     *,
@@ -180,106 +192,110 @@ def declare_queue(
     """
     flags = (durable, exclusive, auto_delete, server_named)
     fields = (vhost, strip_name(name), *flags, encode_table(arguments), group, session)
-    return _command(ChangeKind.DECLARE_QUEUE, ticket, *fields)
+    return _command(ChangeKind.DECLARE_QUEUE, request_id, *fields)
 
 
-def delete_queue(ticket: int, uid: int) -> Parts:
+def delete_queue(request_id: int, uid: int) -> Parts:
     """Reply: None (also if there is no such queue). Delete the queue in its shard first, which checks if-unused."""
-    return _command(ChangeKind.DELETE_QUEUE, ticket, uid)
+    return _command(ChangeKind.DELETE_QUEUE, request_id, uid)
 
 
-def close_session(ticket: int, session: int) -> Parts:
+def close_session(request_id: int, session: int) -> Parts:
     """Delete the exclusive queues of a session of the submitting node. Reply: None."""
-    return _command(ChangeKind.CLOSE_SESSION, ticket, session)
+    return _command(ChangeKind.CLOSE_SESSION, request_id, session)
 
 
-def change_queue(ticket: int, vhost: str, name: str, arguments: Arguments) -> Parts:
+def change_queue(request_id: int, vhost: str, name: str, arguments: Arguments) -> Parts:
     """Change arguments of a queue while it runs. Reply: its QueueRecord, or 404, 405 (the queue is exclusive), 406.
 
     The group of the queue must be told, too (`node.broker.queues.commands.change_queue`). For `arguments`, see `wanted`
     of `changed_online`.
     """
-    return _command(ChangeKind.CHANGE_QUEUE, ticket, vhost, strip_name(name), encode_table(arguments))
+    return _command(ChangeKind.CHANGE_QUEUE, request_id, vhost, strip_name(name), encode_table(arguments))
 
 
-def add_vhost(ticket: int, name: str) -> Parts:
+def add_vhost(request_id: int, name: str) -> Parts:
     """Reply: None (also if the vhost exists already), or 406 for a bad name."""
-    return _command(ChangeKind.ADD_VHOST, ticket, name)
+    return _command(ChangeKind.ADD_VHOST, request_id, name)
 
 
-def delete_vhost(ticket: int, name: str) -> Parts:
+def delete_vhost(request_id: int, name: str) -> Parts:
     """Delete a vhost with its exchanges, queues and permissions. Reply: None, or 404."""
-    return _command(ChangeKind.DELETE_VHOST, ticket, name)
+    return _command(ChangeKind.DELETE_VHOST, request_id, name)
 
 
-def add_user(ticket: int, name: str, salt: bytes, password_hash: bytes, tags: tuple[str, ...] = ()) -> Parts:
+def add_user(
+    request_id: int, name: str, salt: bytes, password_hash: bytes, tags: tuple[str, ...] = ()
+) -> Parts:
     """Add a user, or change the password and tags of a user. Permissions stay. Reply: None, or 406 for a bad name.
 
     Args:
         salt, password_hash: see `passwords.hash_password`. With an empty hash, the user cannot log in.
         tags: for example administrator or monitoring. A tag that is given twice is kept once.
     """
-    return _command(ChangeKind.ADD_USER, ticket, name, salt, password_hash, ",".join(dict.fromkeys(tags)))
+    return _command(ChangeKind.ADD_USER, request_id, name, salt, password_hash, ",".join(dict.fromkeys(tags)))
 
 
-def delete_user(ticket: int, name: str) -> Parts:
+def delete_user(request_id: int, name: str) -> Parts:
     """Delete a user with all permissions. Reply: None, or 404."""
-    return _command(ChangeKind.DELETE_USER, ticket, name)
+    return _command(ChangeKind.DELETE_USER, request_id, name)
 
 
-def set_permissions(ticket: int, user: str, vhost: str, configure: str, write: str, read: str) -> Parts:
+def set_permissions(request_id: int, user: str, vhost: str, configure: str, write: str, read: str) -> Parts:
     """Reply: None, or 404. Raises 406 at once for a pattern that is too long or too complex, or is none."""
     for pattern in (configure, write, read):
         check_pattern(pattern)
-    return _command(ChangeKind.SET_PERMISSIONS, ticket, user, vhost, configure, write, read)
+    return _command(ChangeKind.SET_PERMISSIONS, request_id, user, vhost, configure, write, read)
 
 
-def clear_permissions(ticket: int, user: str, vhost: str) -> Parts:
+def clear_permissions(request_id: int, user: str, vhost: str) -> Parts:
     """Reply: None (also if the user has no permissions there), or 404."""
-    return _command(ChangeKind.CLEAR_PERMISSIONS, ticket, user, vhost)
+    return _command(ChangeKind.CLEAR_PERMISSIONS, request_id, user, vhost)
 
 
-def set_topic_permission(ticket: int, user: str, vhost: str, exchange: str, write: str, read: str) -> Parts:
+def set_topic_permission(
+    request_id: int, user: str, vhost: str, exchange: str, write: str, read: str
+) -> Parts:
     """Bound the routing keys of a user at a topic exchange, which need not be there. Reply: None, or 404.
 
     Args:
         write, read: may contain `{username}` and `{vhost}`. Raises 406 here as `set_permissions` does.
     """
     for pattern in (write, read):
-        check_pattern(filled_in(pattern, user, vhost))
-    return _command(ChangeKind.SET_TOPIC_PERMISSION, ticket, user, vhost, exchange, write, read)
+        check_pattern(expand_variables(pattern, user, vhost))
+    return _command(ChangeKind.SET_TOPIC_PERMISSION, request_id, user, vhost, exchange, write, read)
 
 
-def clear_topic_permissions(ticket: int, user: str, vhost: str, exchange: str = "") -> Parts:
+def clear_topic_permissions(request_id: int, user: str, vhost: str, exchange: str = "") -> Parts:
     """Lift the bounds at one exchange, or (empty) at all of the vhost. Reply: None, or 404."""
-    return _command(ChangeKind.CLEAR_TOPIC_PERMISSIONS, ticket, user, vhost, exchange)
+    return _command(ChangeKind.CLEAR_TOPIC_PERMISSIONS, request_id, user, vhost, exchange)
 
 
-def set_limits(ticket: int, scope: Scope, name: str, limits: Mapping[str, int | None]) -> Parts:
+def set_limits(request_id: int, scope: Scope, name: str, limits: Mapping[str, int | None]) -> Parts:
     """Set limits of a user or a vhost; None lifts one, and the others stay. Reply: None, or 404.
 
     Raises 406 here for a limit that does not exist, or has no whole number for its value.
     """
     check_limits(scope, limits)
-    return _command(ChangeKind.SET_LIMITS, ticket, scope is Scope.USER, name, encode_table(limits))
+    return _command(ChangeKind.SET_LIMITS, request_id, scope is Scope.USER, name, encode_table(limits))
 
 
-def note_vhost(ticket: int, name: str, notes: VhostNotes) -> Parts:
+def set_vhost_metadata(request_id: int, name: str, notes: VhostMetadata) -> Parts:
     """Keep what people write about a vhost. Reply: None, or 404."""
-    return _command(ChangeKind.NOTE_VHOST, ticket, name, notes.description, ",".join(notes.tags))
+    return _command(ChangeKind.NOTE_VHOST, request_id, name, notes.description, ",".join(notes.tags))
 
 
-def enter(ticket: int, session: int, user: str, vhost: str, *, is_in: bool) -> Parts:
+def enter(request_id: int, session: int, user: str, vhost: str, *, is_in: bool) -> Parts:
     """Count a connection of the submitting node until `close_session`. Reply: None, or 530 where a limit is reached.
 
     Args:
         is_in: it is counted in any case, because it was there before the limit.
     """
-    return _command(ChangeKind.ENTER, ticket, session, user, vhost, is_in)
+    return _command(ChangeKind.ENTER, request_id, session, user, vhost, is_in)
 
 
 def set_policy(
-    ticket: int,
+    request_id: int,
     vhost: str,
     name: str,
     *,
@@ -300,27 +316,27 @@ def set_policy(
     automaton = compile_pattern(pattern)
     names = (is_operator, vhost, name)
     values = (pattern, automaton, apply_to, priority + PRIORITY_BIAS, encode_table(definition))
-    return _command(ChangeKind.SET_POLICY, ticket, *names, *values)
+    return _command(ChangeKind.SET_POLICY, request_id, *names, *values)
 
 
-def clear_policy(ticket: int, vhost: str, name: str, *, is_operator: bool = False) -> Parts:
+def clear_policy(request_id: int, vhost: str, name: str, *, is_operator: bool = False) -> Parts:
     """Delete a policy. Reply: PolicyChanged, or 404."""
-    return _command(ChangeKind.CLEAR_POLICY, ticket, is_operator, vhost, name)
+    return _command(ChangeKind.CLEAR_POLICY, request_id, is_operator, vhost, name)
 
 
-def set_parameter(ticket: int, vhost: str, component: str, name: str, value: Any) -> Parts:
+def set_parameter(request_id: int, vhost: str, component: str, name: str, value: Any) -> Parts:
     """Keep a value for others to read. Reply: whether it is new, or 404. Raises 406 here for a value that is too large.
 
     Args:
         vhost: '' for a global parameter, whose component is '', too.
         value: anything that JSON can say.
     """
-    return _command(ChangeKind.SET_PARAMETER, ticket, vhost, component, name, write_value(value))
+    return _command(ChangeKind.SET_PARAMETER, request_id, vhost, component, name, write_value(value))
 
 
-def clear_parameter(ticket: int, vhost: str, component: str, name: str) -> Parts:
+def clear_parameter(request_id: int, vhost: str, component: str, name: str) -> Parts:
     """Reply: None, or 404."""
-    return _command(ChangeKind.CLEAR_PARAMETER, ticket, vhost, component, name)
+    return _command(ChangeKind.CLEAR_PARAMETER, request_id, vhost, component, name)
 
 
 def _command(kind: ChangeKind, *values: Any) -> Parts:
@@ -374,7 +390,7 @@ def decode_commands(data: bytes, offset: int) -> list[tuple[int, list[Any]]]:
     return commands
 
 
-def are_sound(data: bytes, offset: int) -> bool:
+def are_valid(data: bytes, offset: int) -> bool:
     """Whether `data[offset:]` has only commands that the functions above could have encoded."""
     while offset < len(data):
         head = data[offset : offset + _HEAD.size]

@@ -13,12 +13,12 @@ from node.broker.topology.graph import Binding
 from node.broker.topology.policies.parameter import Parameter
 from node.broker.topology.policies.policy import Policy
 from node.broker.topology.records import ExchangeRecord, QueueRecord, Scope, UserRecord
-from node.broker.topology.rows import LimitsRow, NotesRow, PermissionRow, RowChange, RowKind, TopicRow
+from node.broker.topology.rows import LimitsRow, PermissionRow, RowChange, RowKind, TopicRow, VhostMetadataRow
 from node.broker.topology.vhost import PREDECLARED
 from node.broker.values import decode_table
 
 if TYPE_CHECKING:
-    from node.broker.topology.machine import TopologyMachine
+    from node.broker.topology.machine import MetadataMachine
 
 _CREDENTIALS = re.compile(r"@|pass|pwd|secret|token|key|hash|credential", re.IGNORECASE)
 """The value of a parameter that has any of this may hold a credential, such as the password in a URI."""
@@ -26,7 +26,7 @@ _EVERY_VHOST_HAS = (("", "direct"), *PREDECLARED)
 
 
 def events_of(
-    changes: Iterable[RowChange], topology: "TopologyMachine", node_name: str
+    changes: Iterable[RowChange], topology: "MetadataMachine", node_name: str
 ) -> Iterator[Event | None]:
     """The events of changed rows, without their actor. None stands for a step of work that has made no event."""
     for kind, old, new in changes:
@@ -100,7 +100,7 @@ def _vhost(old: str, new: str | None) -> Iterator[Event]:
         yield Event("vhost.created", {"name": new, "tracing": False})
 
 
-def _vhost_notes(old: NotesRow | None, new: NotesRow | None) -> Iterator[Event]:
+def _vhost_notes(old: VhostMetadataRow | None, new: VhostMetadataRow | None) -> Iterator[Event]:
     if new is not None and (any(new.notes) if old is None else new != old):
         headers = {"name": new.vhost, "description": new.notes.description, "tags": list(new.notes.tags)}
         yield Event("vhost.updated", headers)
@@ -181,7 +181,7 @@ def _policy_cleared(policy: Policy) -> Iterator[Event]:
 
 
 def _queue_policies(
-    old: Policy | None, new: Policy | None, topology: "TopologyMachine"
+    old: Policy | None, new: Policy | None, topology: "MetadataMachine"
 ) -> Iterator[Event | None]:
     """The queues that the policy governs now, or has governed until now."""
     policy = new or old
@@ -191,7 +191,7 @@ def _queue_policies(
     for record in topology.queues(policy.vhost):
         current = record.policy
         was_first = old is not None and (current is None or old.rank <= current.rank)
-        was_governed = old is not None and was_first and old.governs(record.type, record.name)
+        was_governed = old is not None and was_first and old.applies_to(record.type, record.name)
         if current is None:
             yield Event("queue.policy.cleared", _queue(record)) if was_governed else None
         elif was_governed or current is new:

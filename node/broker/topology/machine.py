@@ -14,7 +14,7 @@ from dataclasses import replace
 from typing import Any
 
 from cluster.machine import Meta, Row
-from cluster.types import memory_of
+from cluster.types import transient_group_of
 from node.broker.effects import Reply
 from node.broker.events import EVENT_EXCHANGE, EVENT_VHOST, NO_DESTINATION, is_event_exchange
 from node.broker.queue_arguments import settings_of
@@ -30,13 +30,13 @@ from node.broker.topology.arguments import (
     locked,
     queue_title,
 )
-from node.broker.topology.changes import ChangeKind, are_sound, decode_commands
+from node.broker.topology.changes import ChangeKind, are_valid, decode_commands
 from node.broker.topology.exchanges.exchange_type import ExchangeType
 from node.broker.topology.graph import ExchangeNode, QueueNode
 from node.broker.topology.news import ExchangeDeclared, QueueDeclared, QueueEnd, RowsChanged
 from node.broker.topology.passwords import GUEST_HASH, GUEST_SALT
 from node.broker.topology.policies.machine import PoliciesMachine
-from node.broker.topology.policies.rules import Governed
+from node.broker.topology.policies.rules import PolicyLookup
 from node.broker.topology.records import ExchangeRecord, Owner, QueueRecord, Scope
 from node.broker.topology.vhost import Vhost
 from node.broker.values import decode_table, encode_table
@@ -61,7 +61,7 @@ _BINDS = (ChangeKind.BIND_QUEUE, ChangeKind.BIND_EXCHANGE)
 """These may make the first binding of the event exchange, which is an event itself."""
 
 
-class TopologyMachine(PoliciesMachine):
+class MetadataMachine(PoliciesMachine):
     """Group 0 on one node.
 
     Args:
@@ -107,19 +107,19 @@ class TopologyMachine(PoliciesMachine):
 
     # cluster.machine.StateMachine
 
-    def blank(self) -> "TopologyMachine":
+    def blank(self) -> "MetadataMachine":
         """A new machine with the state at formation."""
-        return TopologyMachine(self._local_node)
+        return MetadataMachine(self._local_node)
 
     def understands(self, data: bytes, offset: int) -> bool:
         """Whether all commands in `data[offset:]` are of a known kind and have the fields of their kind."""
-        return are_sound(data, offset)
+        return are_valid(data, offset)
 
     def apply(self, meta: Meta, data: bytes, offset: int) -> list[Any]:
         """Run the commands in `data[offset:]`. Raises UnknownCommand before any of them has run."""
         is_local = meta.origin == self._local_node
         self._effects = []
-        for kind, (ticket, *fields) in decode_commands(data, offset):
+        for kind, (request_id, *fields) in decode_commands(data, offset):
             if is_local and (kind in _BINDS or self.has_event_bindings):
                 self._rows.journal = []
             try:
@@ -127,9 +127,9 @@ class TopologyMachine(PoliciesMachine):
             except AmqpError as error:
                 error.class_id, error.method_id = METHODS.get(kind, (0, 0))
                 value = error.with_traceback(None)
-            self._close_journal(meta, ticket)
-            if ticket and is_local:
-                self._effects.append(Reply(ticket, value))
+            self._close_journal(meta, request_id)
+            if request_id and is_local:
+                self._effects.append(Reply(request_id, value))
         return self._take_effects()
 
     def origin_gone(self, meta: Meta) -> list[Any]:
@@ -175,10 +175,10 @@ class TopologyMachine(PoliciesMachine):
         host = self._vhosts.get(EVENT_VHOST)
         return host is not None and bool(host.exchanges[EVENT_EXCHANGE].outgoing)
 
-    def _close_journal(self, meta: Meta, ticket: int, *, is_everywhere: bool = False) -> None:
+    def _close_journal(self, meta: Meta, request_id: int, *, is_everywhere: bool = False) -> None:
         rows, self._rows.journal = self._rows.journal, None
         if rows and self.has_event_bindings:
-            self._effects.append(RowsChanged(rows, ticket, meta.ts, is_everywhere))
+            self._effects.append(RowsChanged(rows, request_id, meta.ts, is_everywhere))
 
     def _take_effects(self) -> list[Any]:
         effects, self._effects = self._effects, []
@@ -228,7 +228,7 @@ class TopologyMachine(PoliciesMachine):
         _check_not_reserved("exchange", name)
         check_alternate(vhost, name, table)
         kind.check_arguments(table, self.version)
-        record = replace(wanted, uid=self._new_uid(meta), governed=Governed(host.rules, "exchange", name))
+        record = replace(wanted, uid=self._new_uid(meta), governed=PolicyLookup(host.rules, "exchange", name))
         return ExchangeDeclared(host.add_exchange(record).record, created=True)
 
     def _delete_exchange(self, meta: Meta, vhost: str, name: str, if_unused: bool) -> None:
@@ -339,9 +339,9 @@ class TopologyMachine(PoliciesMachine):
         check_queue_arguments(vhost, name, table, durable=durable, exclusive=exclusive, version=self.version)
         if "x-name-prefix" in table:
             arguments = encode_table({key: table[key] for key in table if key != "x-name-prefix"})
-        place = memory_of(meta.origin) if exclusive else group
+        place = transient_group_of(meta.origin) if exclusive else group
         flags = (durable and not exclusive, auto_delete)
-        governed = Governed(host.rules, settings_of(arguments).type, name)
+        governed = PolicyLookup(host.rules, settings_of(arguments).type, name)
         record = QueueRecord(self._new_uid(meta), vhost, name, place, *flags, arguments, owner, governed)
         self._put_queue(record)
         return QueueDeclared(record, created=True)

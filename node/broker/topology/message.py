@@ -6,7 +6,7 @@ from typing import Any, Protocol
 from node.wire.properties import BasicProperties
 
 
-class Message(Protocol):
+class RoutableMessage(Protocol):
     """What exchanges can ask of a message. If none asks, all messages with the same routing key go the same way."""
 
     def headers(self) -> Mapping[str, Any]:
@@ -15,11 +15,11 @@ class Message(Protocol):
     def properties(self) -> BasicProperties:
         """The properties of the message."""
 
-    def chance(self, bound: int) -> int:
+    def random_below(self, bound: int) -> int:
         """Draw a number from 0 to `bound` - 1 for this message."""
 
 
-class Opened:
+class DecodedMessage:
     """A message whose properties are decoded already."""
 
     def __init__(self, properties: BasicProperties, draw: Callable[[int], bytes]) -> None:
@@ -36,7 +36,7 @@ class Opened:
         """The properties of the message."""
         return self._properties
 
-    def chance(self, bound: int) -> int:
+    def random_below(self, bound: int) -> int:
         """Draw a number from 0 to `bound` - 1."""
         self.is_drawn = True
         return drawn(self._draw, bound)

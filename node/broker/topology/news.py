@@ -83,12 +83,12 @@ class RowsChanged(NamedTuple):
     """What a command has changed, while something is bound to the event exchange. It comes before the reply.
 
     Args:
-        ticket: of the command; 0: it has none.
+        request_id: of the command; 0: it has none.
         time_ms: of its log entry.
         is_everywhere: the end of a node has caused the changes, and every node gets this effect.
     """
 
     rows: list[RowChange]
-    ticket: int
+    request_id: int
     time_ms: int
     is_everywhere: bool = False

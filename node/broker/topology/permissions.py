@@ -60,7 +60,7 @@ def read_pattern(pattern: str, *, is_caseless: bool = False) -> Automaton:
     return decode_automaton(table)
 
 
-def filled_in(pattern: str, user: str, vhost: str) -> str:
+def expand_variables(pattern: str, user: str, vhost: str) -> str:
     """A topic pattern with the names in it. They match themselves only, whatever characters they have."""
     return pattern.replace("{username}", re.escape(user)).replace("{vhost}", re.escape(vhost))
 
@@ -70,18 +70,18 @@ def resource_name(kind: str, name: str, vhost: str) -> str:
     return f"{kind} '{name}' in vhost '{vhost}'"
 
 
-def vhost_refusal(vhost: str, user: str) -> NotAllowed:
+def vhost_access_error(vhost: str, user: str) -> NotAllowed:
     """530 for a vhost."""
     return NotAllowed(f"access to vhost '{vhost}' refused for user '{user}'")
 
 
-def refusal(kind: str, name: str, vhost: str, user: str) -> AccessRefused:
+def resource_access_error(kind: str, name: str, vhost: str, user: str) -> AccessRefused:
     """403 for a queue or an exchange."""
     shown = resource_name(kind, name or "amq.default", vhost)
     return AccessRefused(f"access to {shown} refused for user '{user}'")
 
 
-def topic_refusal(routing_key: str, exchange: str, vhost: str, user: str) -> AccessRefused:
+def topic_access_error(routing_key: str, exchange: str, vhost: str, user: str) -> AccessRefused:
     """403 for a routing key at a topic exchange."""
     where = f"in exchange '{exchange}' in vhost '{vhost}'"
     return AccessRefused(f"access to topic '{routing_key}' {where} refused for user '{user}'")

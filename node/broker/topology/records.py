@@ -10,9 +10,9 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from node.broker.queue_arguments import NEVER_REACHED_BYTES, Settings, settings_of
-from node.broker.topology.policies.definition import ALTERNATE, govern
+from node.broker.topology.policies.definition import ALTERNATE, effective_table
 from node.broker.topology.policies.policy import Policy
-from node.broker.topology.policies.rules import Governed
+from node.broker.topology.policies.rules import PolicyLookup
 from node.broker.values import EMPTY, KEPT_MAX, Arguments, decode_table, encode_table
 
 OUTSIDE_METADATA = 1 << 63
@@ -32,7 +32,8 @@ class QueueRecord:
 
     Args:
         uid: its number. Each new queue gets a higher one, also if it has the name of a deleted queue.
-        group: the shard that holds the queue. For an exclusive queue, the memory group of its node (`memory_of`).
+        group: the shard that holds the queue. For an exclusive queue, the memory group of its node
+            (`transient_group_of`).
         durable: False for every exclusive queue.
         table: the declared arguments without x-name-prefix, encoded by values.py.
         owner: None if the queue is not exclusive.
@@ -49,7 +50,7 @@ class QueueRecord:
     auto_delete: bool
     table: bytes
     owner: Owner | None = None
-    governed: Governed | None = field(default=None, compare=False, repr=False)
+    governed: PolicyLookup | None = field(default=None, compare=False, repr=False)
     online: bytes = EMPTY
     changed: int = 0
 
@@ -69,20 +70,20 @@ class QueueRecord:
         return self.governed.policies[1] if self.governed is not None else None
 
     @property
-    def in_force(self) -> bytes:
+    def effective_arguments(self) -> bytes:
         """The arguments that the queue should follow now, encoded. They change with the policies of the vhost."""
         table = self.table if self.online == EMPTY else _changed(self.table, self.online)
         if self.governed is None:
             return table
         policy, operator_policy = self.governed.policies
         if policy is not None or operator_policy is not None:
-            table = govern(table, _table(policy), _table(operator_policy))
-        return _weighed(table) if self.governed.rules.is_weighed else table
+            table = effective_table(table, _table(policy), _table(operator_policy))
+        return _weighed(table) if self.governed.rules.has_storage_quota else table
 
     @property
     def settings(self) -> Settings:
         """What the arguments in force mean for the messages."""
-        return settings_of(self.in_force)
+        return settings_of(self.effective_arguments)
 
     @property
     def type(self) -> str:
@@ -132,7 +133,7 @@ class ExchangeRecord:
     auto_delete: bool = False
     internal: bool = False
     arguments: Arguments = field(default_factory=dict, hash=False)
-    governed: Governed | None = field(default=None, compare=False, repr=False)
+    governed: PolicyLookup | None = field(default=None, compare=False, repr=False)
 
     @property
     def policy(self) -> Policy | None:
@@ -160,7 +161,7 @@ class BindingRecord(NamedTuple):
     arguments: Arguments
 
 
-class Way(NamedTuple):
+class RouteTrace(NamedTuple):
     """What a message would pass.
 
     Args:
@@ -200,7 +201,7 @@ class TopicPermission(NamedTuple):
     read: str
 
 
-class VhostNotes(NamedTuple):
+class VhostMetadata(NamedTuple):
     """What people write about a vhost. It has no influence on what the vhost does."""
 
     description: str = ""

@@ -24,7 +24,7 @@ from node.broker.topology.records import (
     Scope,
     TopicPermission,
     UserRecord,
-    VhostNotes,
+    VhostMetadata,
 )
 from node.broker.values import encode_table
 
@@ -83,15 +83,15 @@ class LimitsRow(NamedTuple):
     limits: Limits
 
 
-class NotesRow(NamedTuple):
+class VhostMetadataRow(NamedTuple):
     """What people wrote about a vhost."""
 
     uid: int
     vhost: str
-    notes: VhostNotes
+    notes: VhostMetadata
 
 
-class EntryRow(NamedTuple):
+class ConnectionRow(NamedTuple):
     """A connection that counts for the limits of its user and its vhost."""
 
     uid: int
@@ -194,7 +194,7 @@ _VALUES: dict[int, Callable[[Any], tuple[Any, ...]]] = {
 }
 
 
-class TopologyRows:
+class MetadataRows:
     """All objects of the topology that are saved, and which of them have changed since the last checkpoint.
 
     `_things` has them in the order of their uids, which is the same on all replicas. `_changed` has the keys of changed

@@ -11,14 +11,14 @@ from typing import Any
 from node.broker.errors import UnknownCommand
 from node.broker.queue_arguments import settings_of
 from node.broker.topology.graph import QueueNode
-from node.broker.topology.policies.rules import Governed
+from node.broker.topology.policies.rules import PolicyLookup
 from node.broker.topology.policies.state import PoliciesState
 from node.broker.topology.records import ExchangeRecord, Owner, QueueRecord
 from node.broker.topology.rows import FORMAT_VERSION, HeaderRow, OnlineRow, RowKind, decode_rows
 from node.broker.values import decode_table
 
 
-class TopologyState(PoliciesState):
+class MetadataState(PoliciesState):
     """What the commands change. Every `_put` and `_drop` expects what machine.py has checked."""
 
     def _restore(self, rows: Iterable[tuple[bytes, bytes]]) -> bool:
@@ -27,7 +27,7 @@ class TopologyState(PoliciesState):
         version = self._version
         PoliciesState.__init__(self)
         self._version = version  # caches outside must not take the old for the new
-        self._version.rise()
+        self._version.increment()
         for table, uid, fields in decoded:
             self._restore_row(table, uid, fields)
         self._rows.settle()
@@ -43,14 +43,14 @@ class TopologyState(PoliciesState):
             case RowKind.EXCHANGE:
                 vhost, name, kind, durable, auto_delete, internal, raw = fields
                 host, table_ = self._vhosts[vhost], decode_table(raw)
-                governed = Governed(host.rules, "exchange", name)
+                governed = PolicyLookup(host.rules, "exchange", name)
                 host.add_exchange(
                     ExchangeRecord(uid, vhost, name, kind, durable, auto_delete, internal, table_, governed)
                 )
             case RowKind.QUEUE:
                 vhost, name, group, durable, auto_delete, arguments, exclusive, node, session = fields
                 owner = Owner(node, session) if exclusive else None
-                governed = Governed(self._vhosts[vhost].rules, settings_of(arguments).type, name)
+                governed = PolicyLookup(self._vhosts[vhost].rules, settings_of(arguments).type, name)
                 self._put_queue(
                     QueueRecord(uid, vhost, name, group, durable, auto_delete, arguments, owner, governed)
                 )

@@ -8,11 +8,11 @@ from collections.abc import Collection, Iterable, Sequence
 
 from node.broker.events import EVENT_EXCHANGE, EVENT_VHOST, is_event_exchange
 from node.broker.topology.graph import IMPLIED, Binding, ExchangeNode, QueueNode
-from node.broker.topology.message import Message
+from node.broker.topology.message import RoutableMessage
 from node.broker.topology.policies.definition import ALTERNATE
-from node.broker.topology.policies.rules import Governed, Rules
+from node.broker.topology.policies.rules import PolicyLookup, VhostPolicies
 from node.broker.topology.records import ExchangeRecord, QueueRecord
-from node.broker.topology.rows import RowKind, TopologyRows
+from node.broker.topology.rows import MetadataRows, RowKind
 from node.broker.values import EMPTY
 
 ROUTES_WEIGHT_MAX = 1 << 18
@@ -35,7 +35,7 @@ class Version:
     def __init__(self) -> None:
         self.value = 0
 
-    def rise(self) -> None:
+    def increment(self) -> None:
         """Note a change: what was read before may be wrong now."""
         self.value += 1
 
@@ -56,12 +56,12 @@ class Vhost:
         "_cached", "_links", "_rows", "_version", "_weight", "exchanges", "name", "queues", "rules", "uid",
     )  # fmt: skip
 
-    def __init__(self, uid: int, name: str, rows: TopologyRows, version: Version) -> None:
+    def __init__(self, uid: int, name: str, rows: MetadataRows, version: Version) -> None:
         self.uid = uid
         self.name = name
         self.queues: dict[str, QueueNode] = {}
         self.exchanges: dict[str, ExchangeNode] = {}
-        self.rules = Rules()
+        self.rules = VhostPolicies()
         self._rows = rows
         self._version = version
         self._cached: dict[ExchangeNode, None] = {}  # exchanges with cached routes
@@ -70,7 +70,7 @@ class Vhost:
         self._links = 0
         self.exchanges[""] = ExchangeNode(ExchangeRecord(0, name, "", "direct"))
         for exchange, kind in PREDECLARED:
-            governed = Governed(self.rules, "exchange", exchange)
+            governed = PolicyLookup(self.rules, "exchange", exchange)
             self.exchanges[exchange] = ExchangeNode(
                 ExchangeRecord(0, name, exchange, kind, governed=governed)
             )
@@ -100,12 +100,12 @@ class Vhost:
     def changed(self) -> None:
         """Something has changed for queues or exchanges, such as a policy: each route is to be found anew."""
         self._forget_all()
-        self._version.rise()
+        self._version.increment()
 
-    def weigh(self, *, is_needed: bool) -> None:
+    def set_storage_quota(self, *, is_needed: bool) -> None:
         """Whether the queues must count their bytes from now on."""
-        if self.rules.is_weighed != is_needed:
-            self.rules.is_weighed = is_needed
+        if self.rules.has_storage_quota != is_needed:
+            self.rules.has_storage_quota = is_needed
             self.changed()
 
     def remove_queue(self, node: QueueNode) -> None:
@@ -164,7 +164,9 @@ class Vhost:
         self._remove_binding(binding)
         self._auto_delete([binding])
 
-    def route(self, exchange: str, routing_key: str, message: Message) -> tuple[QueueRecord, ...] | None:
+    def route(
+        self, exchange: str, routing_key: str, message: RoutableMessage
+    ) -> tuple[QueueRecord, ...] | None:
         """The queues that a message reaches, each once, in the order of their uids. None: there is no such exchange."""
         if not exchange:
             queue = self.queues.get(routing_key)
@@ -182,7 +184,7 @@ class Vhost:
         return route
 
     def route_all(
-        self, exchange: str, routing_keys: Sequence[str], message: Message
+        self, exchange: str, routing_keys: Sequence[str], message: RoutableMessage
     ) -> tuple[QueueRecord, ...] | None:
         """Like `route`, for a message with several routing keys."""
         if not exchange:
@@ -192,7 +194,7 @@ class Vhost:
         return self._walk(node, routing_keys, message)[0] if node is not None else None
 
     def trace(
-        self, exchange: str, routing_keys: Sequence[str], message: Message
+        self, exchange: str, routing_keys: Sequence[str], message: RoutableMessage
     ) -> tuple[tuple[QueueRecord, ...], list[Binding]] | None:
         """Like `route_all`, and also the bindings that the message follows, from exchange to exchange."""
         node = self.exchanges.get(exchange)
@@ -203,7 +205,7 @@ class Vhost:
         return route, list(dict.fromkeys([binding for bindings in visited.values() for binding in bindings]))
 
     def _walk(
-        self, start: ExchangeNode, routing_keys: Sequence[str], message: Message
+        self, start: ExchangeNode, routing_keys: Sequence[str], message: RoutableMessage
     ) -> tuple[tuple[QueueRecord, ...], bool, dict[ExchangeNode, Collection[Binding]]]:
         """Follow the bindings from exchange to exchange. Each exchange is visited once, so a cycle of bindings ends.
 
@@ -229,7 +231,7 @@ class Vhost:
         return tuple(found[uid] for uid in sorted(found)), is_cacheable, visited
 
     def _leaving(
-        self, node: ExchangeNode, routing_keys: Sequence[str], message: Message
+        self, node: ExchangeNode, routing_keys: Sequence[str], message: RoutableMessage
     ) -> Collection[Binding]:
         """The bindings by which a message leaves an exchange."""
         if node.record.name:
@@ -263,7 +265,7 @@ class Vhost:
 
     def _forget(self, node: ExchangeNode | None) -> None:
         """Drop the cached routes that a change of this exchange can alter. None: a name was taken or became free."""
-        self._version.rise()
+        self._version.increment()
         if self._has_links:
             self._forget_all()
         elif node is not None and node.routes:

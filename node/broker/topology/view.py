@@ -9,14 +9,14 @@ from itertools import chain, islice
 
 from node.broker.topology.arguments import exchange_title, locked, queue_title
 from node.broker.topology.graph import IMPLIED, Binding, BindingKey, ExchangeNode, QueueNode
-from node.broker.topology.message import Message
+from node.broker.topology.message import RoutableMessage
 from node.broker.topology.policies.view import PoliciesView
-from node.broker.topology.records import BindingRecord, ExchangeRecord, Owner, QueueRecord, Way
+from node.broker.topology.records import BindingRecord, ExchangeRecord, Owner, QueueRecord, RouteTrace
 from node.broker.values import decode_table
 from node.errors import NotFound, SoftError
 
 
-class TopologyView(PoliciesView):
+class MetadataView(PoliciesView):
     """The state of the topology, and how to read it. Only state.py changes it."""
 
     def __init__(self) -> None:
@@ -84,9 +84,9 @@ class TopologyView(PoliciesView):
         found = self._vhosts.get(vhost)
         names = list(found.queues) if found is not None else []
         implied = (BindingRecord(vhost, "", name, False, name, {}) for name in names)
-        return chain(implied, self.made_bindings(vhost))
+        return chain(implied, self.explicit_bindings(vhost))
 
-    def made_bindings(self, vhost: str, most: int | None = None) -> Iterator[BindingRecord]:
+    def explicit_bindings(self, vhost: str, most: int | None = None) -> Iterator[BindingRecord]:
         """The bindings of a vhost that somebody has made. Args: most: of each exchange."""
         return map(_record, self._made(vhost, most))
 
@@ -142,7 +142,7 @@ class TopologyView(PoliciesView):
         return chain(leaving, (binding for binding in coming if binding.source is not node))
 
     def route(
-        self, vhost: str, exchange: str, routing_key: str, message: Message
+        self, vhost: str, exchange: str, routing_key: str, message: RoutableMessage
     ) -> tuple[QueueRecord, ...] | None:
         """The queues that a message reaches, each once, by uid; () if none.
 
@@ -153,15 +153,21 @@ class TopologyView(PoliciesView):
         return found.route(exchange, routing_key, message) if found is not None else None
 
     def route_all(
-        self, vhost: str, exchange: str, routing_keys: Sequence[str], message: Message
+        self, vhost: str, exchange: str, routing_keys: Sequence[str], message: RoutableMessage
     ) -> tuple[QueueRecord, ...] | None:
         """As `route`, for a message with several routing keys (CC, BCC); not kept."""
         found = self._vhosts.get(vhost)
         return found.route_all(exchange, routing_keys, message) if found is not None else None
 
     def trace(
-        self, vhost: str, exchange: str, routing_keys: Sequence[str], message: Message, *, bindings_max: int
-    ) -> Way | None:
+        self,
+        vhost: str,
+        exchange: str,
+        routing_keys: Sequence[str],
+        message: RoutableMessage,
+        *,
+        bindings_max: int,
+    ) -> RouteTrace | None:
         """As `route_all`, with the first `bindings_max` bindings that the message would follow."""
         found = self._vhosts.get(vhost)
         traced = found.trace(exchange, routing_keys, message) if found is not None else None
@@ -169,7 +175,7 @@ class TopologyView(PoliciesView):
             return None
         queues, followed = traced[0], traced[1][:bindings_max]
         alternates = [binding for binding in followed if binding.uid == IMPLIED and binding.to_exchange]
-        return Way(
+        return RouteTrace(
             queues,
             tuple([_record(binding) for binding in followed if binding not in alternates]),
             tuple([(binding.source.record.name, binding.destination.record.name) for binding in alternates]),

@@ -15,9 +15,9 @@ from node.session.amqp.events import consumer_deleted
 from node.session.amqp.requests import start, subject_of
 from node.session.amqp.settle import settle
 from node.session.bounds.charges import EVENT_BYTES, charged_bytes
-from node.session.delivery.times import Times
+from node.session.delivery.times import DeliveryTimes
 from node.session.publishing.publish import publish
-from node.session.script import InOrder, Script
+from node.session.script import Script, Sequencer
 from node.session.traffic import Traffic
 from node.wire import codec
 from node.wire.methods import BasicCancel, BasicGet, BasicPublish, ChannelOpenOk, QueueDelete
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from node.session.amqp.transaction import Transaction
     from node.session.delivery.consumer import ClientConsumer
     from node.session.delivery.getter import Getter
-    from node.session.delivery.limit import SharedLimit
+    from node.session.delivery.limit import SharedPrefetch
     from node.wire.codec import PublishedRun
     from node.wire.methods import Method
 
@@ -43,7 +43,7 @@ _NEW = b"\x00"  # the bit `redelivered`
 _MESSAGE_COUNT = struct.Struct(">I")
 
 
-class ChannelSession(InOrder[ChannelEvent]):
+class ChannelSession(Sequencer[ChannelEvent]):
     """The broker's side of one channel.
 
     Args:
@@ -52,9 +52,29 @@ class ChannelSession(InOrder[ChannelEvent]):
     """
 
     __slots__ = (
-        "_held_bytes", "_is_leaving", "_notices", "_successor", "amqp", "attaching", "consumers", "getters",
-        "gone", "groups", "holders", "id", "last_queue", "limit", "method", "paid_us", "prefetch",
-        "reply_consumer", "sent_at", "session", "traffic", "transaction", "under_way",
+        "_held_bytes",
+        "_is_leaving",
+        "_notices",
+        "_successor",
+        "amqp",
+        "attaching",
+        "consumers",
+        "getters",
+        "gone",
+        "groups",
+        "holders",
+        "id",
+        "in_flight",
+        "last_queue",
+        "limit",
+        "method",
+        "paid_us",
+        "prefetch",
+        "reply_consumer",
+        "sent_at",
+        "session",
+        "traffic",
+        "transaction",
     )  # fmt: skip
 
     session: "AmqpSession"
@@ -65,10 +85,10 @@ class ChannelSession(InOrder[ChannelEvent]):
         self.id = session.node.next_id()
         self.traffic = Traffic(session.node.now_ms())
         self.gone = False  # True: the client gets no more answers on this channel
-        self.sent_at = Times()
+        self.sent_at = DeliveryTimes()
         self.last_queue = ""
         self.prefetch = 0
-        self.limit: SharedLimit | None = None
+        self.limit: SharedPrefetch | None = None
         self.transaction: Transaction | None = None
         self.reply_consumer: ReplyConsumer | None = None
         self.consumers: dict[str, ClientConsumer] = {}
@@ -76,7 +96,7 @@ class ChannelSession(InOrder[ChannelEvent]):
         self.holders: dict[int, Holder] = {}  # by the id of the consumer or getter that holds messages
         self.getters: dict[int, Getter] = {}  # by the uid of the queue
         self.groups: dict[int, None] = {}  # the groups that know this session
-        self.under_way = 0  # number of answers of groups that are missing for publishes, or for the end
+        self.in_flight = 0  # number of answers of groups that are missing for publishes, or for the end
         self.paid_us = 0
         self._held_bytes = 0  # bytes of the burst that waits for the topology
         self._is_leaving = False  # True: the channel ends when nothing is under way any more
@@ -113,7 +133,7 @@ class ChannelSession(InOrder[ChannelEvent]):
 
     def fail(self, error: AmqpError) -> None:
         """Close the channel with an error, and free all that it holds. A hard error closes the connection."""
-        error.forget_frames()
+        error.drop_traceback()
         if not error.class_id:
             method = self.method or BasicPublish
             error.class_id, error.method_id = method.class_id, method.method_id
@@ -147,7 +167,7 @@ class ChannelSession(InOrder[ChannelEvent]):
         self.session.channel_closed(self)
         self._make_way()
 
-    def forget_holders(self) -> None:
+    def evict_holders(self) -> None:
         """Forget ids of ended consumers. Not while events wait: one of them may be an ack for such a consumer."""
         if self._waiting or self.amqp.unacked_count or (self.transaction and self.transaction.size_bytes):
             return
@@ -155,10 +175,10 @@ class ChannelSession(InOrder[ChannelEvent]):
         kept += [getter.id for getter in self.getters.values()]
         self.holders = {holder: self.holders[holder] for holder in kept}
 
-    def hand_back(self) -> None:
+    def return_read_ahead(self) -> None:
         """Give back the messages ahead of basic.get, because the client may ask how many messages the queue has."""
         for getter in self.getters.values():
-            getter.hand_back()
+            getter.return_read_ahead()
 
     # As a publisher
 
@@ -176,7 +196,7 @@ class ChannelSession(InOrder[ChannelEvent]):
             self.amqp.confirm(ranges, ok=ok)
             self.session.touch()
 
-    def give_back(self, count: int, packed: bytes) -> None:
+    def return_unroutable(self, count: int, packed: bytes) -> None:
         """Send basic.return for messages. In a transaction, wait for its commit."""
         if self.transaction is not None:
             self.transaction.keep_returned(count, packed)
@@ -190,10 +210,10 @@ class ChannelSession(InOrder[ChannelEvent]):
             frames, _ = codec.content_frames(packed, 0, count, number, _RETURN, -1, b"", b"", frame_max)
             self._send_frames(frames)
 
-    def one_done(self) -> None:
+    def answer_received(self) -> None:
         """Count one answer that was under way."""
-        self.under_way -= 1
-        if self._is_leaving and not self.under_way and self.is_busy:
+        self.in_flight -= 1
+        if self._is_leaving and not self.in_flight and self.is_busy:
             self.answered(None)
 
     # As a writer
@@ -235,7 +255,7 @@ class ChannelSession(InOrder[ChannelEvent]):
     def cancelled(self, consumer: "ClientConsumer") -> None:
         """End a consumer whose queue is gone. The client is told if it can understand that."""
         self.forget(consumer)
-        consumer.stock.keep(0)
+        consumer.read_ahead.keep(0)
         if self.session.amqp.capabilities.get("consumer_cancel_notify"):
             self.notify(BasicCancel(consumer_tag=consumer.tag, no_wait=True))
 
@@ -277,8 +297,8 @@ class ChannelSession(InOrder[ChannelEvent]):
     def _send_frames(self, frames: bytes) -> None:
         self.amqp.send_content(frames)
         session = self.session
-        session.room_bytes -= len(frames)
-        session.shared.unread.built_bytes += len(frames)
+        session.budget_bytes -= len(frames)
+        session.shared.output_budget.built_bytes += len(frames)
         session.shared.dirty[session.conn] = session
 
     # Answers
@@ -319,7 +339,7 @@ class ChannelSession(InOrder[ChannelEvent]):
                 settle(self, event)  # type: ignore[arg-type]
             elif kind is Request:
                 if self.getters and type(event.method) is not BasicGet:  # type: ignore[union-attr]
-                    self.hand_back()
+                    self.return_read_ahead()
                 start(self, event.method)  # type: ignore[union-attr]
             elif kind is ChannelClosing:
                 self._leave(event.error)  # type: ignore[union-attr]
@@ -337,7 +357,7 @@ class ChannelSession(InOrder[ChannelEvent]):
         runs = runs[done:]
         self._held_bytes = charged_bytes(runs)
         # There is no deadline: a slow cluster is no reason to drop or to return a message.
-        self.session.node.barrier(self.ask(METADATA_GROUP, has_deadline=False))
+        self.session.node.barrier(self.request(METADATA_GROUP, has_deadline=False))
         yield
         self._held_bytes = 0
         publish(self, runs, first_seq, is_current=True)
@@ -358,7 +378,7 @@ class ChannelSession(InOrder[ChannelEvent]):
         """
         self._is_leaving = True
         self.session.free(self, is_awaited=True)
-        if self.under_way:
+        if self.in_flight:
             yield
         self._finish()
 

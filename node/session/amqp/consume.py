@@ -3,20 +3,20 @@
 import struct
 from typing import TYPE_CHECKING
 
-from cluster.ports import Awaited, LostEntry
-from node.amqp.events import Verdict
-from node.broker.effects import GetResult, Refusal
+from cluster.ports import LostEntry, RepairPending
+from node.amqp.events import Disposition
+from node.broker.effects import GetResult, Rejection
 from node.broker.queues import commands
 from node.broker.topology.permissions import resource_name
 from node.errors import AmqpNotImplemented, NotAllowed, PreconditionFailed, ResourceLocked
 from node.session.amqp import reply_queue
 from node.session.amqp.events import consumer_created
 from node.session.amqp.holder import Holder
-from node.session.amqp.lookup import find_queue, made_name, queue_name, refused
-from node.session.amqp.settle import by_consumer, go_on, let_go
+from node.session.amqp.lookup import find_queue, generate_name, queue_name, rejection_error
+from node.session.amqp.settle import by_consumer, release, resume_deliveries
 from node.session.delivery.consumer import ClientConsumer, window_of
 from node.session.delivery.getter import Getter
-from node.session.delivery.limit import SharedLimit
+from node.session.delivery.limit import SharedPrefetch
 from node.session.direct_reply import QUEUE as REPLY_QUEUE
 from node.session.rules import check_access, ensure
 from node.session.script import Script
@@ -46,7 +46,7 @@ def qos(channel: "ChannelSession", method: methods.BasicQos) -> None:
         channel.prefetch = prefetch
         prefetch = 0
     if channel.limit is None and prefetch:
-        channel.limit = SharedLimit(channel.consumers, channel.session.shared.timers)
+        channel.limit = SharedPrefetch(channel.consumers, channel.session.shared.timers)
     if channel.limit is not None and channel.limit.prefetch != prefetch:
         channel.limit.set(prefetch)
 
@@ -58,19 +58,19 @@ def recover(channel: "ChannelSession", method: methods.BasicRecover | methods.Ba
     submit = channel.session.node.submit
     returned = channel.amqp.take_all()
     for consumer, ranges in by_consumer(returned).items():
-        submit(channel.holders[consumer].group, commands.give_back(consumer, ranges, failed=True))
+        submit(channel.holders[consumer].group, commands.requeue(consumer, ranges, failed=True))
     if isinstance(method, methods.BasicRecover):
         channel.send(methods.BasicRecoverOk())
     # Not before the answer: the client takes all deliveries that come before it for returned messages.
-    let_go(channel, returned, Verdict.REQUEUE)
-    go_on(channel, returned)
+    release(channel, returned, Disposition.REQUEUE)
+    resume_deliveries(channel, returned)
 
 
 def consume(channel: "ChannelSession", method: methods.BasicConsume) -> Script:
     """basic.consume."""
     session = channel.session
     name = queue_name(channel, method.queue)
-    tag = method.consumer_tag or made_name(session, CONSUMER_TAG_PREFIX)
+    tag = method.consumer_tag or generate_name(session, CONSUMER_TAG_PREFIX)
     if tag in channel.consumers:
         raise NotAllowed(f"attempt to reuse consumer tag '{tag}'")
     if name == REPLY_QUEUE:
@@ -83,14 +83,14 @@ def consume(channel: "ChannelSession", method: methods.BasicConsume) -> Script:
         record = yield from find_queue(channel, name)
         is_single_active = record.settings.single_active
         if method.exclusive and is_single_active:
-            raise refused(session, Refusal.EXCLUSIVE_USE, name)
+            raise rejection_error(session, Rejection.EXCLUSIVE_USE, name)
         group, uid = record.group, record.uid
         priority = _checked(channel, method, name, "x-priority")
         timeout_ms = _checked(channel, method, name, "x-consumer-timeout")
     consumer = _consumer(channel, method, tag, group)
     channel.groups[group] = None
     command = commands.attach(
-        channel.ask(group),
+        channel.request(group),
         channel.id,
         consumer.id,
         uid,
@@ -104,8 +104,8 @@ def consume(channel: "ChannelSession", method: methods.BasicConsume) -> Script:
     channel.attaching = consumer
     value = yield
     channel.attaching = None
-    if isinstance(value, Refusal):
-        raise refused(session, value, name)
+    if isinstance(value, Rejection):
+        raise rejection_error(session, value, name)
     # The first delivery comes after the reply of the group. So none of them was missed.
     channel.consumers[tag] = consumer
     of_queue = Traffic(session.node.now_ms()) if name == REPLY_QUEUE else session.shared.ledger.queue(uid)
@@ -128,12 +128,12 @@ def cancel(channel: "ChannelSession", method: methods.BasicCancel) -> Script:
         # Close the window, so that new messages go to other consumers.
         # The window of a single active consumer stays open, because the next consumer is not active yet.
         closing = () if channel.holders[consumer.id].is_single_active else consumer.closing()
-        submit(group, closing + commands.fence(channel.ask(group)))
+        submit(group, closing + commands.fence(channel.request(group)))
         yield
         channel.forget(consumer)
-        submit(group, consumer.detaching(channel.ask(group)))
+        submit(group, consumer.detaching(channel.request(group)))
         yield
-        channel.forget_holders()
+        channel.evict_holders()
     if not method.no_wait:
         channel.send(methods.BasicCancelOk(consumer_tag=method.consumer_tag))
 
@@ -160,10 +160,10 @@ def get(channel: "ChannelSession", method: methods.BasicGet) -> Script:
     while True:
         got = getter.take()
         if got is None:
-            getter.ask(channel.ask(record.group))
+            getter.request(channel.request(record.group))
             value = yield
-            if isinstance(value, Refusal):
-                raise refused(session, value, name)
+            if isinstance(value, Rejection):
+                raise rejection_error(session, value, name)
             if not isinstance(value, GetResult):
                 for counted in channel.holders[getter.id].traffic:
                     counted.get_empty += 1
@@ -183,8 +183,8 @@ def _write_got(channel: "ChannelSession", getter: Getter, got: GetResult, *, no_
     while not channel.gone:
         try:
             channel.write_got(getter.group, getter.id, got, no_ack=no_ack)
-        except Awaited:
-            channel.session.shared.getting.append(channel.ask(getter.group, has_deadline=False))
+        except RepairPending:
+            channel.session.shared.getting.append(channel.request(getter.group, has_deadline=False))
             yield
         else:
             if not channel.gone:  # a write that fails ends the connection

@@ -12,7 +12,7 @@ from collections.abc import Callable, Generator
 from typing import TYPE_CHECKING, Any
 
 from cluster.types import METADATA_GROUP
-from node.broker.effects import QueueState, Refusal
+from node.broker.effects import QueueState, Rejection
 from node.broker.queue_arguments import read_settings
 from node.broker.queues import commands
 from node.broker.topology import changes
@@ -24,11 +24,11 @@ from node.broker.values import encode_table
 from node.errors import AccessRefused, AmqpError, NotFound, ResourceError
 from node.session.amqp import reply_queue
 from node.session.amqp.lookup import (
-    current,
+    await_metadata,
     find_queue,
-    made_name,
+    generate_name,
     queue_name,
-    refused,
+    rejection_error,
     state_of,
 )
 from node.session.direct_reply import QUEUE as REPLY_QUEUE
@@ -64,10 +64,10 @@ def exchange_declare(channel: "ChannelSession", method: methods.ExchangeDeclare)
             check_access(session, "read", "exchange", name)
             check_access(session, "write", "exchange", alternate)
         yield from _check_memory(
-            channel, "exchange", lambda: session.node.topology.exchange(session.vhost, name)
+            channel, "exchange", lambda: session.node.metadata.exchange(session.vhost, name)
         )
         command = changes.declare_exchange(
-            channel.ask(METADATA_GROUP),
+            channel.request(METADATA_GROUP),
             session.vhost,
             name,
             method.type,
@@ -85,8 +85,8 @@ def exchange_delete(channel: "ChannelSession", method: methods.ExchangeDelete) -
     """exchange.delete. If there is no such exchange, the answer is the same."""
     session = channel.session
     check_access(session, "configure", "exchange", strip_name(method.exchange))
-    ticket = channel.ask(METADATA_GROUP)
-    command = changes.delete_exchange(ticket, session.vhost, method.exchange, if_unused=method.if_unused)
+    request_id = channel.request(METADATA_GROUP)
+    command = changes.delete_exchange(request_id, session.vhost, method.exchange, if_unused=method.if_unused)
     yield from _change(channel, command)
     if not method.no_wait:
         channel.send(methods.ExchangeDeleteOk())
@@ -120,18 +120,18 @@ def queue_declare(channel: "ChannelSession", method: methods.QueueDeclare) -> Sc
         name = strip_name(method.queue)
         # Another node may have deleted the queue, and this node has not heard of it yet. It would create the queue
         # again.
-        yield from current(channel)
+        yield from await_metadata(channel)
         record = yield from find_queue(channel, name)
         state = yield from state_of(channel, record.group, record.uid)
         if state is None:
-            raise refused(session, Refusal.NO_QUEUE, name)
+            raise rejection_error(session, Rejection.NO_QUEUE, name)
     else:
         is_server_named = not strip_name(method.queue)
         prefix = method.arguments.get("x-name-prefix", SERVER_NAME_PREFIX)
-        name = made_name(session, str(prefix)) if is_server_named else strip_name(method.queue)
+        name = generate_name(session, str(prefix)) if is_server_named else strip_name(method.queue)
         check_access(session, "configure", "queue", name)
         _check_dead_letters(session, name, method.arguments)
-        yield from _check_memory(channel, "queue", lambda: session.node.topology.queue(session.vhost, name))
+        yield from _check_memory(channel, "queue", lambda: session.node.metadata.queue(session.vhost, name))
         record, state = yield from _declare(channel, method, name, is_server_named=is_server_named)
         session.shared.ledger.churn.queue_declared += 1
     channel.last_queue = record.name
@@ -148,22 +148,25 @@ def queue_delete(channel: "ChannelSession", method: methods.QueueDelete) -> Scri
     try:
         record = yield from find_queue(channel, name)
     except NotFound as error:
-        error.forget_frames()
+        error.drop_traceback()
         record = None
     if record is not None:
         ensure(session.shared, record)
         session.node.submit(
             record.group,
             commands.delete_queue(
-                channel.ask(record.group), record.uid, if_unused=method.if_unused, if_empty=method.if_empty
+                channel.request(record.group),
+                record.uid,
+                if_unused=method.if_unused,
+                if_empty=method.if_empty,
             ),
         )
         value = yield
         if isinstance(value, int):
             count = value
-        elif value is not Refusal.NO_QUEUE:
-            raise refused(session, value, name)
-        yield from _change(channel, changes.delete_queue(channel.ask(METADATA_GROUP), record.uid))
+        elif value is not Rejection.NO_QUEUE:
+            raise rejection_error(session, value, name)
+        yield from _change(channel, changes.delete_queue(channel.request(METADATA_GROUP), record.uid))
     if not method.no_wait:
         channel.send(methods.QueueDeleteOk(message_count=count))
 
@@ -175,10 +178,10 @@ def queue_purge(channel: "ChannelSession", method: methods.QueuePurge) -> Script
     check_access(session, "read", "queue", name)
     record = yield from find_queue(channel, name)
     ensure(session.shared, record)
-    session.node.submit(record.group, commands.purge(channel.ask(record.group), record.uid))
+    session.node.submit(record.group, commands.purge(channel.request(record.group), record.uid))
     value = yield
-    if isinstance(value, Refusal):
-        raise refused(session, value, name)
+    if isinstance(value, Rejection):
+        raise rejection_error(session, value, name)
     if not method.no_wait:
         channel.send(methods.QueuePurgeOk(message_count=value))
 
@@ -210,7 +213,7 @@ def _check_memory(
     """Raise 506 if a node is low on memory and `find` finds nothing. Consumers declare again what exists."""
     if not channel.session.shared.pressure.is_low_on_memory or find():
         return
-    yield from current(channel)  # another node may have made it a moment ago
+    yield from await_metadata(channel)  # another node may have made it a moment ago
     if not find():
         raise ResourceError(
             f"low on memory: no new {kind} until the memory alarm ends; "
@@ -225,9 +228,9 @@ def _declare(
     # Set before the command leaves: even if no answer comes, the end of the session must delete the queue.
     session.may_own = session.may_own or method.exclusive
     while True:
-        ticket = channel.ask(METADATA_GROUP)
+        request_id = channel.request(METADATA_GROUP)
         command = changes.declare_queue(
-            ticket,
+            request_id,
             session.vhost,
             name,
             durable=method.durable,
@@ -258,15 +261,15 @@ def _declare(
             return record, state
         # The queue has ended in its group, and the metadata will soon follow. Delete it here, and try again. The
         # deadline of the tickets limits how long this can go on.
-        yield from _change(channel, changes.delete_queue(channel.ask(METADATA_GROUP), record.uid))
+        yield from _change(channel, changes.delete_queue(channel.request(METADATA_GROUP), record.uid))
 
 
 def _exchange_exists(channel: "ChannelSession", name: str) -> Generator[None, Any, None]:
     session = channel.session
-    found = session.node.topology.find_exchange(session.vhost, name)
+    found = session.node.metadata.find_exchange(session.vhost, name)
     if isinstance(found, AmqpError):
-        yield from current(channel)
-        found = session.node.topology.find_exchange(session.vhost, name)
+        yield from await_metadata(channel)
+        found = session.node.metadata.find_exchange(session.vhost, name)
         if isinstance(found, AmqpError):
             raise found
 
@@ -284,12 +287,12 @@ def _bind_exchange(
         yield from _check_memory(
             channel,
             "binding",
-            lambda: session.node.topology.has_binding(
+            lambda: session.node.metadata.has_binding(
                 session.vhost, source, (True, destination, method.routing_key, encode_table(method.arguments))
             ),
         )
-    ticket = channel.ask(METADATA_GROUP)
-    parts = command(ticket, session.vhost, destination, source, method.routing_key, method.arguments)
+    request_id = channel.request(METADATA_GROUP)
+    parts = command(request_id, session.vhost, destination, source, method.routing_key, method.arguments)
     yield from _change(channel, parts)
 
 
@@ -309,12 +312,12 @@ def _bind_queue(
         yield from _check_memory(
             channel,
             "binding",
-            lambda: session.node.topology.has_binding(
+            lambda: session.node.metadata.has_binding(
                 session.vhost, exchange, (False, queue, routing_key, encode_table(method.arguments))
             ),
         )
-    ticket = channel.ask(METADATA_GROUP)
-    parts = command(ticket, session.vhost, queue, exchange, routing_key, method.arguments, session.id)
+    request_id = channel.request(METADATA_GROUP)
+    parts = command(request_id, session.vhost, queue, exchange, routing_key, method.arguments, session.id)
     yield from _change(channel, parts)
 
 

@@ -94,7 +94,7 @@ def consumer_deleted(channel: "ChannelSession", consumer: "ClientConsumer") -> N
 
 
 def _is_wanted(session: "AmqpSession") -> bool:
-    return session.node.topology.has_event_bindings and not session.is_inner
+    return session.node.metadata.has_event_bindings and not session.is_internal
 
 
 def _publish(session: "AmqpSession", routing_key: str, headers: dict[str, Any]) -> None:

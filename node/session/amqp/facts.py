@@ -51,7 +51,7 @@ def _channels(session: "AmqpSession") -> "Iterator[Row]":
     now_ms = session.node.now_ms()
     for channel in list(session.channels.values()):
         amqp, confirms = channel.amqp, channel.amqp.confirms
-        channel.traffic.look(now_ms)
+        channel.traffic.mark_if_due(now_ms)
         limit = channel.limit.prefetch if channel.limit is not None else 0
         yield {
             "number": amqp.number,

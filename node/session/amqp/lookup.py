@@ -5,7 +5,7 @@ from collections.abc import Generator
 from typing import TYPE_CHECKING, Any
 
 from cluster.types import METADATA_GROUP
-from node.broker.effects import QueueState, Refusal
+from node.broker.effects import QueueState, Rejection
 from node.broker.topology.changes import strip_name
 from node.broker.topology.permissions import resource_name
 from node.broker.topology.records import Owner, QueueRecord
@@ -20,9 +20,9 @@ RANDOM_BYTES = 17
 """Random bytes in a name that the server makes. As URL-safe base64, the first 22 characters hold 132 bits of them."""
 
 
-def made_name(session: "ClientSession", prefix: str) -> str:
+def generate_name(session: "ClientSession", prefix: str) -> str:
     """Make a name that nobody else has: `prefix` and 22 URL-safe characters."""
-    return prefix + urlsafe_b64encode(session.node.draw(RANDOM_BYTES)).decode("ascii")[:22]
+    return prefix + urlsafe_b64encode(session.node.random_bytes(RANDOM_BYTES)).decode("ascii")[:22]
 
 
 def queue_name(channel: "ChannelSession", name: str) -> str:
@@ -39,15 +39,15 @@ def queue_name(channel: "ChannelSession", name: str) -> str:
     return channel.last_queue
 
 
-def current(channel: "ChannelSession") -> Generator[None, Any, None]:
+def await_metadata(channel: "ChannelSession") -> Generator[None, Any, None]:
     """Wait until the metadata of this node knows everything that was committed before now."""
-    channel.session.node.barrier(channel.ask(METADATA_GROUP))
+    channel.session.node.barrier(channel.request(METADATA_GROUP))
     yield
 
 
 def state_of(channel: "ChannelSession", group: int, uid: int) -> Generator[None, Any, QueueState | None]:
     """Ask a group for one of its queues. None: the group does not have it."""
-    channel.session.node.ask_queue(group, uid, channel.ask(group))
+    channel.session.node.query_queue(group, uid, channel.request(group))
     value = yield
     return value if isinstance(value, QueueState) else None
 
@@ -64,27 +64,27 @@ def find_queue(channel: "ChannelSession", name: str) -> Generator[None, Any, Que
     """
     session = channel.session
     owner = Owner(session.node.node_id, session.id)
-    found = session.node.topology.find_queue(session.vhost, name, owner)
+    found = session.node.metadata.find_queue(session.vhost, name, owner)
     if isinstance(found, AmqpError):
-        yield from current(channel)
-        found = session.node.topology.find_queue(session.vhost, name, owner)
+        yield from await_metadata(channel)
+        found = session.node.metadata.find_queue(session.vhost, name, owner)
         if isinstance(found, AmqpError):
             raise found
     ensure(session.shared, found)
     return found
 
 
-def refused(session: "ClientSession", refusal: Refusal, name: str) -> AmqpError:
+def rejection_error(session: "ClientSession", refusal: Rejection, name: str) -> AmqpError:
     """The error that a client gets if the group of a queue refuses a command."""
     queue = resource_name("queue", name, session.vhost)
     match refusal:
-        case Refusal.NO_QUEUE:
+        case Rejection.NO_QUEUE:
             return NotFound(f"no {queue}")
-        case Refusal.EXCLUSIVE_USE:
+        case Rejection.EXCLUSIVE_USE:
             return AccessRefused(f"{queue} in exclusive use")
-        case Refusal.IN_USE:
+        case Rejection.IN_USE:
             return PreconditionFailed(f"{queue} in use")
-        case Refusal.NOT_EMPTY:
+        case Rejection.NOT_EMPTY:
             return PreconditionFailed(f"{queue} not empty")
         case _:
             return InternalError(f"{queue}: {refusal.value}")

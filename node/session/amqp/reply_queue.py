@@ -6,7 +6,7 @@
 from collections.abc import Generator
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from cluster.types import memory_of
+from cluster.types import transient_group_of
 from node.broker.queues import commands
 from node.broker.topology.permissions import resource_name
 from node.broker.topology.records import OUTSIDE_METADATA
@@ -43,8 +43,8 @@ def open_queue(channel: "ChannelSession", method: methods.BasicConsume, tag: str
     if channel.reply_consumer is not None:
         raise PreconditionFailed("reply consumer already set")
     node = channel.session.node
-    group = memory_of(node.node_id)
-    uid = OUTSIDE_METADATA | int.from_bytes(node.draw(UID_BYTES), "big")
+    group = transient_group_of(node.node_id)
+    uid = OUTSIDE_METADATA | int.from_bytes(node.random_bytes(UID_BYTES), "big")
     # With auto-delete, the queue ends with its consumer, however the consumer ends.
     config = commands.QueueConfig(durable=False, exclusive=True, auto_delete=True).encode()
     node.submit(group, commands.create_queue(0, uid, config))

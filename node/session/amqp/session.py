@@ -37,18 +37,18 @@ from node.session.amqp.facts import ROWS
 from node.session.bounds.charges import charged_bytes
 from node.session.client import ClientSession
 from node.session.grant import Identity, is_token
-from node.session.ports import FROM_AFAR, CheckLogin, Fault, LoginRefused
-from node.session.rules import refuse_vhost
+from node.session.ports import NOT_LOOPBACK, CheckLogin, Fault, LoginRefused
+from node.session.rules import vhost_error
 from node.wire.methods import ChannelOpen, ConnectionBlocked, ConnectionOpen, ConnectionUnblocked
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from node.session.client import Kind, Row
-    from node.session.shared import SessionOptions, Shared
+    from node.session.shared import SessionContext, SessionOptions
 
 
-class Freeing:
+class PendingRelease:
     """Waits until a group has freed what it held for a client that closes its connection or a channel.
 
     Args:
@@ -80,7 +80,13 @@ class AmqpSession(ClientSession):
     __slots__ = ("_beginning", "_closing", "amqp", "channels", "is_renewing")
 
     def __init__(
-        self, shared: "Shared", conn: int, *, peer: str, is_loopback: bool, certified_user: str | None = None
+        self,
+        shared: "SessionContext",
+        conn: int,
+        *,
+        peer: str,
+        is_loopback: bool,
+        certified_user: str | None = None,
     ) -> None:
         super().__init__(shared, conn, peer=peer, is_loopback=is_loopback, certified_user=certified_user)
         self.channels: dict[int, ChannelSession] = {}
@@ -101,11 +107,11 @@ class AmqpSession(ClientSession):
 
     def receive(self, data: bytes) -> None:
         """Handle bytes from the client. With b"", go on with bytes that came while the core waited for an answer."""
-        self.came_bytes += len(data)
+        self.received_bytes += len(data)
         events = self.amqp.receive_data(data, self.node.now_ms())
-        begun_bytes = self.amqp.begun_bytes
-        if begun_bytes != self.begun_bytes and not self.ended:
-            self.shared.room.take(self, begun_bytes)
+        partial_bytes = self.amqp.partial_bytes
+        if partial_bytes != self.partial_bytes and not self.ended:
+            self.shared.input_budget.reserve(self, partial_bytes)
         self.handle(events)
 
     def handle(self, events: list[Event]) -> None:
@@ -129,7 +135,7 @@ class AmqpSession(ClientSession):
         if self.conn not in self.shared.dirty and self.amqp.has_output:
             self.touch()
 
-    def look(self, now_ms: int) -> None:
+    def on_timer(self, now_ms: int) -> None:
         """Look at the clock: a heartbeat may be due, or something may have taken too long."""
         self.handle(self.amqp.tick(now_ms))
         self._set_timer()
@@ -145,7 +151,7 @@ class AmqpSession(ClientSession):
         else:
             self.user, self.grant = answer
             if self._is_from_afar():  # a token names its user only now
-                self._refuse(FROM_AFAR)
+                self._refuse(NOT_LOOPBACK)
                 return
             client_events.login_checked(self)
             self.amqp.login_accepted(self.user)
@@ -202,7 +208,7 @@ class AmqpSession(ClientSession):
 
         Args:
             channel: gets no deliveries any more.
-            is_awaited: the channel wants to know when the groups are done. Until then it counts them in `under_way`.
+            is_awaited: the channel wants to know when the groups are done. Until then it counts them in `in_flight`.
         """
         if channel.limit is not None:
             self.shared.timers.drop(channel.limit)
@@ -218,13 +224,15 @@ class AmqpSession(ClientSession):
             if taker is not None:
                 leaving.setdefault(taker.group, []).extend(taker.leaving())
         for group in channel.groups:
-            self.shared.consumers.tell(group)
-            ticket = 0
+            self.shared.consumers.submit_settlements(group)
+            request_id = 0
             if is_awaited:
-                channel.under_way += 1
-                freeing = Freeing(self, channel.one_done)
-                ticket = self.tickets.issue(freeing, group, has_deadline=False)
-            self.node.submit(group, (*leaving.get(group, ()), *commands.close_session(ticket, channel.id)))
+                channel.in_flight += 1
+                freeing = PendingRelease(self, channel.answer_received)
+                request_id = self.requests.issue(freeing, group, has_deadline=False)
+            self.node.submit(
+                group, (*leaving.get(group, ()), *commands.close_session(request_id, channel.id))
+            )
         channel.groups.clear()
 
     def begin(self, channel: ChannelSession) -> None:
@@ -251,7 +259,7 @@ class AmqpSession(ClientSession):
         """What people are shown of the connection, its channels or its consumers."""
         return ROWS[kind](self)
 
-    def tell_shortage(self, reason: str | None) -> bool:
+    def notify_blocked(self, reason: str | None) -> bool:
         """Send connection.blocked or connection.unblocked, if the client knows these methods."""
         if self.amqp.capabilities.get("connection.blocked") is not True:
             return False
@@ -287,7 +295,7 @@ class AmqpSession(ClientSession):
         self._set_timer()
 
     def _open_channel(self, event: ChannelOpened) -> None:
-        limits = self.node.topology.limits(Scope.USER, self.user)
+        limits = self.node.metadata.limits(Scope.USER, self.user)
         if is_reached(limits, CHANNELS, self.shared.channel_counts.get(self.user, 0)):
             error = too_many_channels(self.user, limits[CHANNELS])
             error.class_id, error.method_id = ChannelOpen.class_id, ChannelOpen.method_id
@@ -308,10 +316,10 @@ class AmqpSession(ClientSession):
     def _login(self, mechanism: str, user: str, password: str) -> None:
         self.user = user
         if self._is_from_afar() and not (self.shared.options.takes_tokens and is_token(password)):
-            self._refuse(FROM_AFAR)
+            self._refuse(NOT_LOOPBACK)
             return
         check = CheckLogin(self.conn, mechanism, user, password, self.host)
-        self.shared.catch_up.wait(self, lambda: self.shared.outputs.append(check))
+        self.shared.metadata_sync.wait(self, lambda: self.shared.outputs.append(check))
 
     def _is_from_afar(self) -> bool:
         return self.user in self.shared.options.loopback_users and not self.is_loopback
@@ -324,13 +332,13 @@ class AmqpSession(ClientSession):
         self._set_timer()
 
     def _open(self, vhost: str) -> None:
-        self.shared.catch_up.wait(self, lambda: self.enter(vhost))
+        self.shared.metadata_sync.wait(self, lambda: self.enter(vhost))
 
     def enter(self, vhost: str) -> None:
         """Let the client into a vhost, or close the connection."""
-        topology = self.node.topology
-        error = refuse_vhost(self, vhost)
-        if error is None and not self.is_inner and topology.counts_entries(self.user, vhost):
+        topology = self.node.metadata
+        error = vhost_error(self, vhost)
+        if error is None and not self.is_internal and topology.counts_connections(self.user, vhost):
             entries.count(self, vhost)
         else:
             self.counted(vhost, error)
@@ -340,7 +348,7 @@ class AmqpSession(ClientSession):
         if self.ended:
             return
         if refusal is None:
-            refusal = refuse_vhost(self, vhost)
+            refusal = vhost_error(self, vhost)
         if isinstance(refusal, AmqpError):
             refusal.class_id, refusal.method_id = ConnectionOpen.class_id, ConnectionOpen.method_id
             self.fail(refusal)
@@ -371,12 +379,12 @@ class AmqpSession(ClientSession):
             return
         if self.may_own:
             self.may_own = False
-            ticket = 0
+            request_id = 0
             if not self.ended and self._closing is not None and self._closing.error is None:
-                freeing = Freeing(self, self._finish)
-                ticket = self.tickets.issue(freeing, METADATA_GROUP, has_deadline=False)
-            self.node.submit(METADATA_GROUP, changes.close_session(ticket, self.id))
-            if ticket:
+                freeing = PendingRelease(self, self._finish)
+                request_id = self.requests.issue(freeing, METADATA_GROUP, has_deadline=False)
+            self.node.submit(METADATA_GROUP, changes.close_session(request_id, self.id))
+            if request_id:
                 return
         self._finish()
 

@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING
 
-from node.amqp.events import ACKED, Verdict
+from node.amqp.events import ACKED, Disposition
 from node.broker.queues import commands
 
 if TYPE_CHECKING:
@@ -23,8 +23,8 @@ def settle(channel: "ChannelSession", event: "Settle") -> None:
         for consumer, ranges in by_consumer(event.deliveries).items():
             if (holder := channel.holders.get(consumer)) is not None:
                 channel.session.node.submit(holder.group, command(event.outcome, consumer, ranges))
-        let_go(channel, event.deliveries, event.outcome)
-        go_on(channel, event.deliveries)
+        release(channel, event.deliveries, event.outcome)
+        resume_deliveries(channel, event.deliveries)
 
 
 def _ack(channel: "ChannelSession", deliveries: list[Delivered]) -> None:
@@ -46,48 +46,50 @@ def _ack(channel: "ChannelSession", deliveries: list[Delivered]) -> None:
             consumer.ack(first_id, last_id)
         if limit is not None:
             limit.settled(consumer_id, count)
-        elif consumer is not None and consumer.stock.count:
+        elif consumer is not None and consumer.read_ahead.count:
             consumer.flush()
     if limit is not None:
         limit.flush()
 
 
-def command(outcome: Verdict, consumer: int, ranges: list[tuple[int, int]]) -> commands.Parts:
+def command(outcome: Disposition, consumer: int, ranges: list[tuple[int, int]]) -> commands.Parts:
     """Make the command that tells a group what the client has done with deliveries."""
-    if outcome is Verdict.ACK:
+    if outcome is Disposition.ACK:
         return commands.settle(consumer, ranges)
-    if outcome is Verdict.REJECT:
+    if outcome is Disposition.REJECT:
         return commands.discard(consumer, ranges)
-    return commands.give_back(consumer, ranges, failed=True)
+    return commands.requeue(consumer, ranges, failed=True)
 
 
-def let_go(channel: "ChannelSession", deliveries: list[Delivered], outcome: Verdict) -> None:
-    """Note that the client no longer holds some messages, and that their groups were told so. Call `go_on` next."""
+def release(channel: "ChannelSession", deliveries: list[Delivered], outcome: Disposition) -> None:
+    """Note that the client no longer holds some messages, and that their groups were told so. Call
+    `resume_deliveries` next.
+    """
     consumers = channel.session.shared.consumers
     for consumer_id, first_id, last_id in deliveries:
         count = last_id - first_id + 1
         holder = channel.holders.get(consumer_id)
-        if outcome is Verdict.ACK and holder is not None:
+        if outcome is Disposition.ACK and holder is not None:
             for traffic in holder.traffic:
                 traffic.ack += count
         if channel.limit is not None:
             channel.limit.settled(consumer_id, count)
         if (consumer := consumers.by_id.get(consumer_id)) is not None:
-            consumer.settled(count, is_returned=outcome is Verdict.REQUEUE)
+            consumer.settled(count, is_returned=outcome is Disposition.REQUEUE)
         elif holder is not None and holder.getter is not None:
             holder.getter.unacked -= count
-            if outcome is Verdict.REQUEUE:
-                holder.getter.hand_back()  # the next basic.get finds what was returned
+            if outcome is Disposition.REQUEUE:
+                holder.getter.return_read_ahead()  # the next basic.get finds what was returned
 
 
-def go_on(channel: "ChannelSession", deliveries: list[Delivered]) -> None:
+def resume_deliveries(channel: "ChannelSession", deliveries: list[Delivered]) -> None:
     """Send waiting messages into the room that these deliveries have left."""
     if channel.limit is not None:
         channel.limit.flush()
         return
     for consumer_id, _, _ in deliveries:
         consumer = channel.session.shared.consumers.by_id.get(consumer_id)
-        if consumer is not None and consumer.stock.count:
+        if consumer is not None and consumer.read_ahead.count:
             consumer.flush()
 
 

@@ -7,10 +7,10 @@ several groups: see docs/concepts/transactions.md. The protocol core keeps the d
 
 from typing import TYPE_CHECKING
 
-from node.broker.effects import Refused
+from node.broker.effects import Overflowed
 from node.broker.queues import commands
 from node.errors import ContentTooLarge, PreconditionFailed
-from node.session.amqp.settle import by_consumer, command, go_on, let_go
+from node.session.amqp.settle import by_consumer, command, release, resume_deliveries
 from node.session.script import Script
 from node.wire import methods
 
@@ -76,7 +76,7 @@ class Transaction:
     def forget(self) -> None:
         """Drop all that is kept."""
         self._bundles, self._returned, self._settled = [], [], []
-        self._session.let_go(self.size_bytes)
+        self._session.release_transaction(self.size_bytes)
         self.size_bytes = 0
 
     def commit(self, channel: "ChannelSession") -> "Commit | None":
@@ -96,16 +96,16 @@ class Transaction:
         by_group: dict[int, list[bytes]] = {}
         for bundle in bundles:
             for position, group in enumerate(bundle.plan.groups):
-                by_group.setdefault(group, []).extend(bundle.command(committed.ticket(group), position))
+                by_group.setdefault(group, []).extend(bundle.command(committed.request_id(group), position))
         settled_in = _add_settled(channel, settled, by_group)
         for group, parts in by_group.items():
             if group in settled_in:
-                parts.extend(commands.fence(committed.ticket(group)))
+                parts.extend(commands.fence(committed.request_id(group)))
             session.node.submit(group, tuple(parts))
         for event in settled:
-            let_go(channel, event.deliveries, event.outcome)
+            release(channel, event.deliveries, event.outcome)
         for event in settled:
-            go_on(channel, event.deliveries)
+            resume_deliveries(channel, event.deliveries)
         if not by_group:
             return None
         session.charge(size_bytes)
@@ -113,7 +113,7 @@ class Transaction:
 
     def _keep(self, size_bytes: int) -> None:
         self.size_bytes += size_bytes
-        if not self._session.keep(size_bytes):
+        if not self._session.charge_transaction(size_bytes):
             self._is_too_large = True
 
 
@@ -129,16 +129,16 @@ class Commit:
         self._awaited = 0
         self._is_partial = False
 
-    def ticket(self, group: int) -> int:
+    def request_id(self, group: int) -> int:
         """Make a ticket for one more answer. It has no deadline, because a late commit is still a commit."""
         self._awaited += 1
-        return self.session.tickets.issue(self, group, has_deadline=False)
+        return self.session.requests.issue(self, group, has_deadline=False)
 
     def answered(self, value: object) -> None:
         """Count the answer of a group. After the last one, tell the channel whether queues have refused messages."""
         if not self._awaited:
             return
-        self._is_partial = self._is_partial or isinstance(value, Refused)
+        self._is_partial = self._is_partial or isinstance(value, Overflowed)
         self._awaited -= 1
         if not self._awaited:
             self.session.release(self._size_bytes)

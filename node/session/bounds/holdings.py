@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 from node.broker.queues import commands
 
 if TYPE_CHECKING:
-    from node.session.bounds.pressure import Pressure
+    from node.session.bounds.pressure import BackPressure
     from node.session.delivery.consumer import ClientConsumer, Consumers
 
 SLICES_MAX = 20_000
@@ -23,12 +23,12 @@ NARROW_WINDOW = 10_000
 """How many messages a consumer may hold meanwhile."""
 
 
-class Holdings:
+class UnlimitedWindows:
     """Closes and opens the windows of this node's consumers that have no prefetch."""
 
     __slots__ = ("_consumers", "_narrowed", "_pressure")
 
-    def __init__(self, consumers: "Consumers", pressure: "Pressure") -> None:
+    def __init__(self, consumers: "Consumers", pressure: "BackPressure") -> None:
         self._consumers = consumers
         self._pressure = pressure
         self._narrowed: dict[ClientConsumer, None] = {}
@@ -39,13 +39,13 @@ class Holdings:
         for consumer in list(self._narrowed):
             if not self._is_unlimited(consumer):
                 del self._narrowed[consumer]  # it has ended, or has told its group a window of its own
-            elif not is_low and consumer.stock.slice_count * 2 <= SLICES_MAX:
+            elif not is_low and consumer.read_ahead.slice_count * 2 <= SLICES_MAX:
                 del self._narrowed[consumer]
                 self._resize(consumer, commands.UNLIMITED_WINDOW)
         for consumer in consumers.by_id.values() if is_low else consumers.waiting:
             if consumer.window or consumer in self._narrowed or not self._is_unlimited(consumer):
                 continue
-            if is_low or consumer.stock.slice_count > SLICES_MAX:
+            if is_low or consumer.read_ahead.slice_count > SLICES_MAX:
                 self._narrowed[consumer] = None
                 self._resize(consumer, NARROW_WINDOW)
 

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from node.session.client import ClientSession
 
 
-class Pressure:
+class BackPressure:
     """Counts the bytes that clients have handed in and that are not applied yet.
 
     Args:
@@ -32,8 +32,18 @@ class Pressure:
     """
 
     __slots__ = (
-        "_connection_bytes_max", "_full", "_is_short", "_node_bytes_max", "_outputs", "_told", "_vhosts",
-        "is_low_on_memory", "kept_bytes", "paused", "pending_bytes", "shortage",
+        "_connection_bytes_max",
+        "_full",
+        "_is_short",
+        "_node_bytes_max",
+        "_outputs",
+        "_told",
+        "_vhosts",
+        "is_low_on_memory",
+        "paused",
+        "pending_bytes",
+        "shortage",
+        "transaction_bytes",
     )  # fmt: skip
 
     def __init__(self, connection_bytes_max: int, node_bytes_max: int, outputs: list[Output]) -> None:
@@ -49,12 +59,12 @@ class Pressure:
         self._vhosts: Mapping[str, int] = {}  # those that store as many bytes as they may
         self._is_short = False  # the node or a vhost is
         self.pending_bytes = 0
-        self.kept_bytes = 0
+        self.transaction_bytes = 0
         self.paused: dict[int, ClientSession] = {}
 
     def charge(self, session: "ClientSession", size_bytes: int) -> None:
         """Count `size_bytes` that a client has handed in."""
-        session.handed_bytes += size_bytes
+        session.submitted_bytes += size_bytes
         session.pending_bytes += size_bytes
         self.pending_bytes += size_bytes
         if self.pending_bytes > self._node_bytes_max:
@@ -62,7 +72,7 @@ class Pressure:
         over = self._full or session.pending_bytes > self._connection_bytes_max
         if self._is_short and (reason := self._short_of(session)):
             over = True
-            self.tell(session, reason)
+            self.notify(session, reason)
         if over:
             self.stop(session)
 
@@ -77,20 +87,23 @@ class Pressure:
         elif self.paused:
             self.resume(session)
 
-    def keep(self, session: "ClientSession", size_bytes: int) -> bool:
+    def charge_transaction(self, session: "ClientSession", size_bytes: int) -> bool:
         """Count bytes that wait for a commit. False: the transactions of this connection keep too much.
 
         The node goes on reading the socket. If it stopped, it would never read the commit.
         """
-        is_room = session.kept_bytes <= self._connection_bytes_max and self.kept_bytes <= self._node_bytes_max
-        session.kept_bytes += size_bytes
-        self.kept_bytes += size_bytes
+        is_room = (
+            session.transaction_bytes <= self._connection_bytes_max
+            and self.transaction_bytes <= self._node_bytes_max
+        )
+        session.transaction_bytes += size_bytes
+        self.transaction_bytes += size_bytes
         return is_room
 
-    def let_go(self, session: "ClientSession", size_bytes: int) -> None:
+    def release_transaction(self, session: "ClientSession", size_bytes: int) -> None:
         """Count bytes no longer that have waited for a commit."""
-        session.kept_bytes -= size_bytes
-        self.kept_bytes -= size_bytes
+        session.transaction_bytes -= size_bytes
+        self.transaction_bytes -= size_bytes
 
     def set_shortage(self, reason: str | None) -> None:
         """Note that the node is short of something. None: the shortage is over."""
@@ -111,7 +124,7 @@ class Pressure:
         for session in list(self._told.values()):
             if not self._short_of(session):
                 del self._told[session.conn]
-                session.tell_shortage(None)
+                session.notify_blocked(None)
         for session in list(self.paused.values()):
             self.resume(session)
 
@@ -119,15 +132,15 @@ class Pressure:
         """What the node lacks for messages of this client. "": nothing."""
         if self.shortage is not None:
             return self.shortage
-        limit = None if session.is_inner else self._vhosts.get(session.vhost)
+        limit = None if session.is_internal else self._vhosts.get(session.vhost)
         return "" if limit is None else f"the virtual host stores the {limit} bytes that it may"
 
-    def tell(self, session: "ClientSession", reason: str) -> None:
+    def notify(self, session: "ClientSession", reason: str) -> None:
         """Tell a client why its socket is not read, if the client can understand that."""
-        if session.conn not in self._told and session.tell_shortage(reason):
+        if session.conn not in self._told and session.notify_blocked(reason):
             self._told[session.conn] = session
 
-    def forget(self, session: "ClientSession") -> None:
+    def remove(self, session: "ClientSession") -> None:
         """Forget a connection that has ended. If its socket is still open, read on: the client says goodbye."""
         was_paused = self.paused.pop(session.conn, None) is not None
         self._told.pop(session.conn, None)
@@ -153,7 +166,7 @@ class Pressure:
             session.core.reading_paused = True
             self._outputs.append(PauseReading(session.conn))
 
-    def rest(self, session: "ClientSession") -> "Callable[[], None]":
+    def pause_for_a_while(self, session: "ClientSession") -> "Callable[[], None]":
         """Stop reading the socket of a client, until the returned function is called."""
         session.rests += 1
         self.stop(session)
@@ -166,10 +179,10 @@ class Pressure:
 
     def resume(self, session: "ClientSession") -> None:
         """Read the socket of a client again, unless there is another reason not to."""
-        if self.is_over(session) or session.conn in session.shared.room.waiting:
+        if self.is_over(session) or session.conn in session.shared.input_budget.waiting:
             return
         if self._told.pop(session.conn, None) is not None:
-            session.tell_shortage(None)
+            session.notify_blocked(None)
         if self.paused.get(session.conn) is session:
             del self.paused[session.conn]
             session.core.reading_paused = False

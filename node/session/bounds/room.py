@@ -16,12 +16,12 @@ from node.limits import NEVER_MS
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from node.session.bounds.pressure import Pressure
+    from node.session.bounds.pressure import BackPressure
     from node.session.client import ClientSession
     from node.session.timers import Timers
 
-LOOK_MS: Final = 1_000
-PATIENCE_MS: Final = 5_000
+POLL_MS: Final = 1_000
+STALL_TIMEOUT_MS: Final = 5_000
 """While somebody waits, the node checks after each such time who sends and who does not."""
 SENT_BYTES_MIN: Final = 32 << 10
 """A client with an unfinished message must send at least so many bytes between two checks. Hardly any is slower."""
@@ -29,7 +29,7 @@ LOOKS_MAX: Final = 128
 """It must also be fast enough to finish its message within so many checks, which is some ten minutes."""
 
 
-class Room:
+class InputBudget:
     """See the module.
 
     Args:
@@ -44,55 +44,66 @@ class Room:
     """
 
     __slots__ = (
-        "_bytes_max", "_holders", "_looked_ms", "_pressure", "_sessions", "_timers",
-        "look_ms", "taken_bytes", "waiting",
+        "_bytes_max",
+        "_holders",
+        "_looked_ms",
+        "_pressure",
+        "_sessions",
+        "_timers",
+        "taken_bytes",
+        "timer_due_ms",
+        "waiting",
     )  # fmt: skip
 
     def __init__(
-        self, bytes_max: int, sessions: "Mapping[int, ClientSession]", pressure: "Pressure", timers: "Timers"
+        self,
+        bytes_max: int,
+        sessions: "Mapping[int, ClientSession]",
+        pressure: "BackPressure",
+        timers: "Timers",
     ) -> None:
         self._bytes_max = bytes_max
         self._sessions = sessions
         self._pressure = pressure
         self._timers = timers
         self._holders: dict[int, ClientSession] = {}  # clients with an unfinished message
-        self.look_ms = NEVER_MS
+        self.timer_due_ms = NEVER_MS
         self._looked_ms = 0  # time of the last check; 0: nobody waited then
         self.taken_bytes = 0
         self.waiting: dict[int, ClientSession] = {}
 
-    def take(self, session: "ClientSession", size_bytes: int) -> None:
+    def reserve(self, session: "ClientSession", size_bytes: int) -> None:
         """Give a client room for `size_bytes` in all. That may be more or less than it had before."""
         if session.conn in self.waiting:
             return  # `_let_in` asks how much the client needs, when its turn comes
-        if size_bytes > max(session.begun_bytes, self._share_bytes) and (
+        if size_bytes > max(session.partial_bytes, self._share_bytes) and (
             self.waiting or not self._has_room(session, size_bytes)
         ):
             self.waiting[session.conn] = session
             self._pressure.stop(session)
-            self._timers.after(LOOK_MS, self)
+            self._timers.after(POLL_MS, self)
             return
         self._set(session, size_bytes)
 
-    def leave(self, session: "ClientSession") -> None:
+    def remove(self, session: "ClientSession") -> None:
         """Free the room of a connection that has ended."""
         self.waiting.pop(session.conn, None)
         self._set(session, 0)
 
-    def look(self, now_ms: int) -> None:
+    def on_timer(self, now_ms: int) -> None:
         """Called once a second while clients wait: tell them why, and make sure that they do not wait for ever."""
         if not self.waiting:
             self._looked_ms = 0
             return
-        self._timers.after(LOOK_MS, self)
+        self._timers.after(POLL_MS, self)
         for session in self.waiting.values():
-            self._pressure.tell(session, "low on memory")
+            self._pressure.notify(session, "low on memory")
         is_first = not self._looked_ms
-        if is_first or now_ms - self._looked_ms >= PATIENCE_MS:
+        if is_first or now_ms - self._looked_ms >= STALL_TIMEOUT_MS:
             self._looked_ms = now_ms
             refused = self._idle()
             for session in self._holders.values():
-                session.came_bytes = 0
+                session.received_bytes = 0
             if not is_first:
                 for session in refused:
                     session.fail(self._refusal(session))
@@ -112,25 +123,25 @@ class Room:
         holders = [
             session
             for session in self._holders.values()
-            if session.begun_bytes > share_bytes and not self._pressure.is_over(session)
+            if session.partial_bytes > share_bytes and not self._pressure.is_over(session)
         ]
         going = [session for session in holders if session.conn not in self.waiting]
         if holders and not going:
-            return [max(holders, key=lambda session: session.begun_bytes)]
-        return [s for s in going if s.came_bytes < max(SENT_BYTES_MIN, s.begun_bytes // LOOKS_MAX)]
+            return [max(holders, key=lambda session: session.partial_bytes)]
+        return [s for s in going if s.received_bytes < max(SENT_BYTES_MIN, s.partial_bytes // LOOKS_MAX)]
 
     def _has_room(self, session: "ClientSession", size_bytes: int) -> bool:
-        taken_bytes = self.taken_bytes - session.begun_bytes + size_bytes
+        taken_bytes = self.taken_bytes - session.partial_bytes + size_bytes
         return taken_bytes <= self._bytes_max - self._bytes_max // 4
 
     def _set(self, session: "ClientSession", size_bytes: int) -> None:
-        is_less = size_bytes < session.begun_bytes
-        if not session.begun_bytes:
-            session.came_bytes = (
+        is_less = size_bytes < session.partial_bytes
+        if not session.partial_bytes:
+            session.received_bytes = (
                 size_bytes + SENT_BYTES_MIN
             )  # it has not had the time from one look to the next
-        self.taken_bytes += size_bytes - session.begun_bytes
-        session.begun_bytes = size_bytes
+        self.taken_bytes += size_bytes - session.partial_bytes
+        session.partial_bytes = size_bytes
         if size_bytes:
             self._holders[session.conn] = session
         else:
@@ -142,16 +153,16 @@ class Room:
         """Read clients again for which there is room now, in the order of their turns."""
         while self.waiting:
             session = next(iter(self.waiting.values()))
-            size_bytes = session.core.begun_bytes
+            size_bytes = session.core.partial_bytes
             if size_bytes > self._share_bytes and not self._has_room(session, size_bytes):
                 return
             del self.waiting[session.conn]
-            session.came_bytes = size_bytes + SENT_BYTES_MIN
+            session.received_bytes = size_bytes + SENT_BYTES_MIN
             self._set(session, size_bytes)
             self._pressure.resume(session)
 
     def _refusal(self, session: "ClientSession") -> ResourceError:
         return ResourceError(
             f"unfinished messages fill the {self._bytes_max} bytes that this node has for them (memory_bytes_max "
-            f"sets it), and this connection holds {session.begun_bytes} and does not go on"
+            f"sets it), and this connection holds {session.partial_bytes} and does not go on"
         )

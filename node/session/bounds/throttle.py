@@ -14,7 +14,7 @@ from node.limits import NEVER_MS
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from node.session.bounds.pressure import Pressure
+    from node.session.bounds.pressure import BackPressure
     from node.session.client import ClientSession
     from node.session.ports import NodePort
     from node.session.timers import Timers
@@ -25,7 +25,7 @@ PIECE_BYTES: Final = 8 << 10
 """So much is handled at a time: some 200 of the smallest messages."""
 KEPT_BYTES_MAX: Final = 32 << 20
 """If more than this is kept for all clients together, a client's bytes are handled at once. Then it waits longer."""
-LOOK_MS: Final = 50
+POLL_MS: Final = 50
 
 
 class Rate:
@@ -41,7 +41,7 @@ class Rate:
         """Count messages that were published."""
         self._paid_us = max(self._paid_us, (now_ms - SPARE_MS) * 1000) + self._cost_us(count)
 
-    def has_room(self, now_ms: int, promised: int = 0) -> bool:
+    def has_capacity(self, now_ms: int, promised: int = 0) -> bool:
         """Whether more may be published now. Args: promised: messages that others are about to publish."""
         return self._paid_us + self._cost_us(promised) <= now_ms * 1000
 
@@ -75,7 +75,7 @@ class Throttle:
 
     def is_over(self, now_ms: int) -> bool:
         """Whether the client has published, and must not go on yet."""
-        return self.count > 0 and not all(rate.has_room(now_ms) for rate in self.rates)
+        return self.count > 0 and not all(rate.has_capacity(now_ms) for rate in self.rates)
 
 
 class Throttles:
@@ -88,13 +88,22 @@ class Throttles:
         timers: timers of the node.
     """
 
-    __slots__ = ("_kept_bytes", "_node", "_pressure", "_rates", "_sessions", "_timers", "_waiting", "look_ms")
+    __slots__ = (
+        "_kept_bytes",
+        "_node",
+        "_pressure",
+        "_rates",
+        "_sessions",
+        "_timers",
+        "_waiting",
+        "timer_due_ms",
+    )
 
     def __init__(
         self,
         node: "NodePort",
         sessions: "Mapping[int, ClientSession]",
-        pressure: "Pressure",
+        pressure: "BackPressure",
         timers: "Timers",
     ) -> None:
         self._node = node
@@ -104,11 +113,11 @@ class Throttles:
         self._rates: dict[tuple[Scope, str], Rate] = {}
         self._waiting: dict[int, ClientSession] = {}  # in the order of their turns
         self._kept_bytes = 0
-        self.look_ms = NEVER_MS
+        self.timer_due_ms = NEVER_MS
 
     def follow(self, session: "ClientSession") -> None:
         """Let a client that is in its vhost follow the limits that are in force. They do not hold for HTTP."""
-        if session.is_inner:
+        if session.is_internal:
             return
         owners = ((Scope.USER, session.user), (Scope.VHOST, session.vhost))
         rates = tuple([rate for owner in owners if (rate := self._rate(*owner)) is not None])
@@ -137,28 +146,28 @@ class Throttles:
                 throttle.waits = True
                 self._waiting[session.conn] = session
                 self._pressure.stop(session)
-                self._timers.after(LOOK_MS, self)
+                self._timers.after(POLL_MS, self)
         throttle.rest = data[at:]
         self._kept_bytes += len(throttle.rest)
         if not throttle.rates and not throttle.waits:
             session.throttle = None
 
-    def look(self, now_ms: int) -> None:
+    def on_timer(self, now_ms: int) -> None:
         """Read clients again that may go on, in the order of their turns."""
         promised: dict[Rate, int] = {}
         for conn, session in list(self._waiting.items()):
             throttle = session.throttle
             assert throttle is not None, "a client keeps its throttle while it waits"
-            if all(rate.has_room(now_ms, promised.get(rate, 0)) for rate in throttle.rates):
+            if all(rate.has_capacity(now_ms, promised.get(rate, 0)) for rate in throttle.rates):
                 for rate in throttle.rates:
                     promised[rate] = promised.get(rate, 0) + throttle.count
                 del self._waiting[conn]
                 throttle.waits, throttle.count = False, 0
                 self._pressure.resume(session)
         if self._waiting:
-            self._timers.after(LOOK_MS, self)
+            self._timers.after(POLL_MS, self)
 
-    def forget(self, session: "ClientSession") -> None:
+    def remove(self, session: "ClientSession") -> None:
         """Forget a connection that has ended. What still comes from it is handled at once."""
         self._waiting.pop(session.conn, None)
         if session.throttle is not None:
@@ -169,7 +178,7 @@ class Throttles:
         return not session.ended and self._kept_bytes + size_bytes <= KEPT_BYTES_MAX
 
     def _rate(self, scope: Scope, name: str) -> Rate | None:
-        per_s = self._node.topology.limits(scope, name).get(PUBLISH_RATE, -1)
+        per_s = self._node.metadata.limits(scope, name).get(PUBLISH_RATE, -1)
         if per_s <= 0:
             return None
         if (scope, name) not in self._rates:

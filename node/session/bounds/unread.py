@@ -9,7 +9,7 @@ nothing for ten seconds is then cut off, and its messages go to others.
 from typing import TYPE_CHECKING, Final
 
 from node.limits import NEVER_MS
-from node.session.ports import Cut
+from node.session.ports import Abort
 
 if TYPE_CHECKING:
     from node.session.client import ClientSession
@@ -18,11 +18,11 @@ if TYPE_CHECKING:
 
 AHEAD_BYTES_MAX: Final = 1 << 20
 """A client with more unread bytes than this gets no more deliveries for now."""
-LOOK_MS: Final = 1_000
-PATIENCE_MS: Final = 10_000
+POLL_MS: Final = 1_000
+STALL_TIMEOUT_MS: Final = 10_000
 
 
-class Unread:
+class OutputBudget:
     """See the module.
 
     Args:
@@ -37,7 +37,15 @@ class Unread:
     """
 
     __slots__ = (
-        "_behind", "_bytes_max", "_outputs", "_stalled", "_timers", "_waiting", "built_bytes", "look_ms", "size_bytes",
+        "_behind",
+        "_bytes_max",
+        "_outputs",
+        "_stalled",
+        "_timers",
+        "_waiting",
+        "built_bytes",
+        "size_bytes",
+        "timer_due_ms",
     )  # fmt: skip
 
     def __init__(
@@ -52,7 +60,7 @@ class Unread:
         self._outputs = outputs
         self._timers = timers
         self._behind: dict[int, ClientSession] = {}  # clients with unread output
-        self.look_ms = NEVER_MS
+        self.timer_due_ms = NEVER_MS
         self._waiting: dict[int, ClientSession] = {}
         self.size_bytes = 0
         self.built_bytes = 0
@@ -69,7 +77,7 @@ class Unread:
         else:
             self._behind.pop(session.conn, None)
         if self.size_bytes > self._bytes_max:
-            self._timers.after(LOOK_MS, self)
+            self._timers.after(POLL_MS, self)
         if is_less and self.size_bytes <= 2 * self._bytes_max:
             self._go_on()
 
@@ -79,7 +87,7 @@ class Unread:
         if self._waiting and self.size_bytes <= self._bytes_max:
             self._go_on()
 
-    def leave(self, session: "ClientSession") -> None:
+    def remove(self, session: "ClientSession") -> None:
         """Forget a connection that has ended."""
         self._waiting.pop(session.conn, None)
         self.set(session, 0, 0)
@@ -92,18 +100,18 @@ class Unread:
         self._waiting[session.conn] = session
         return False
 
-    def look(self, now_ms: int) -> None:
+    def on_timer(self, now_ms: int) -> None:
         """Called once a second while there is too much unread output: cut off clients that do not read."""
         if self.size_bytes <= self._bytes_max:
             return
-        self._timers.after(LOOK_MS, self)
+        self._timers.after(POLL_MS, self)
         for session in self._behind.values():
-            if now_ms - session.read_ms >= PATIENCE_MS:
+            if now_ms - session.read_ms >= STALL_TIMEOUT_MS:
                 text = (
                     f"it has {session.unread_bytes} bytes to read and reads none, while all clients together have more "
                     f"than {self._bytes_max} (memory_bytes_max sets it)"
                 )
-                self._outputs.append(Cut(session.conn, text))
+                self._outputs.append(Abort(session.conn, text))
 
     def _go_on(self) -> None:
         """Let all clients try again that had to wait."""

@@ -16,17 +16,17 @@ one. So a consumer can outlive its connection.
 
 from typing import TYPE_CHECKING, Protocol
 
-from cluster.ports import Awaited, LostEntry
+from cluster.ports import LostEntry, RepairPending
 from node.broker.queues import commands
 from node.broker.version import Behaviour
-from node.session.delivery.settling import Settling
-from node.session.delivery.stock import Pace, Stock
+from node.session.delivery.settling import AckBatcher
+from node.session.delivery.stock import AckRate, ReadAheadBuffer
 
 if TYPE_CHECKING:
-    from node.broker.effects import AskedBack, Slice
+    from node.broker.effects import Recall, Slice
     from node.session.client import ClientSession
     from node.session.delivery.getter import Getter
-    from node.session.delivery.limit import SharedLimit
+    from node.session.delivery.limit import SharedPrefetch
     from node.session.ports import NodePort
 
 UNLIMITED = 1 << 62
@@ -58,14 +58,14 @@ class DeliveryWriter(Protocol):
         """The connection of the client."""
 
     @property
-    def limit(self) -> "SharedLimit | None":
+    def limit(self) -> "SharedPrefetch | None":
         """The limit for all consumers of the client together. None: there is none."""
 
     def write(self, consumer: "ClientConsumer", piece: "Slice") -> None:
         """Write the messages of a slice.
 
         Raises:
-            Awaited: the entry must come from another node. Try again after a tick.
+            RepairPending: the entry must come from another node. Try again after a tick.
             LostEntry: no node has the entry.
         """
 
@@ -92,7 +92,7 @@ class Consumers:
     def __init__(self, node: "NodePort") -> None:
         self.node = node
         self.by_id: dict[int, ClientConsumer] = {}
-        self.settling = Settling()
+        self.settling = AckBatcher()
         self.awaiting: dict[int, ClientConsumer] = {}
         self.getters: dict[int, Getter] = {}
         self.waiting: dict[ClientConsumer, None] = {}
@@ -101,27 +101,27 @@ class Consumers:
         """Give back messages ahead of slow clients, tell groups of acks, and try again what could not be read."""
         now_ms = self.node.now_ms()
         for consumer in list(self.waiting):
-            if not consumer.stock.count or consumer.stock.is_stale(now_ms):
-                consumer.hand_back()
+            if not consumer.read_ahead.count or consumer.read_ahead.is_stale(now_ms):
+                consumer.return_read_ahead()
         for getter in list(self.getters.values()):
             getter.tick(now_ms)
         for group in self.settling.groups():
-            self.tell(group, is_patient=False)
+            self.submit_settlements(group, is_deferred=False)
         awaiting, self.awaiting = self.awaiting, {}
         for consumer in awaiting.values():
             consumer.flush()
 
-    def tell(self, group: int, *, is_patient: bool = True) -> None:
+    def submit_settlements(self, group: int, *, is_deferred: bool = True) -> None:
         """Tell a group which messages clients have settled. Do this before a command whose answer depends on it."""
         if settled := self.settling.take(group):
-            self.node.submit(group, settled, is_patient=is_patient)
+            self.node.submit(group, settled, is_deferred=is_deferred)
 
-    def wanted(self, group: int, effect: "AskedBack") -> None:
+    def recall(self, group: int, effect: "Recall") -> None:
         """Give back messages that a consumer was not sent, because other consumers could have them, or nobody may."""
         number, is_asked, is_all = effect
         consumer = self.by_id.get(number) or self.getters.get(number)
         if consumer is not None:
-            consumer.hand_back(is_asked=is_asked, is_all=is_all)
+            consumer.return_read_ahead(is_asked=is_asked, is_all=is_all)
         elif is_asked:  # the consumer has gone, so there is nothing to give back
             self.node.submit(group, commands.unsent(number, []))
 
@@ -147,7 +147,7 @@ class ClientConsumer:
 
     __slots__ = (
         "_ahead", "_consumers", "_low", "_owed", "_pace", "_rewinds", "_settled_count", "group", "head",
-        "id", "no_ack", "prefetch", "stock", "tag", "unacked", "window", "writer",
+        "id", "no_ack", "prefetch", "read_ahead", "tag", "unacked", "window", "writer",
     )  # fmt: skip
 
     def __init__(  # noqa: PLR0917 - what it is, then how it behaves
@@ -173,13 +173,13 @@ class ClientConsumer:
         self.window = window
         self.prefetch = prefetch
         self.unacked = 0
-        self.stock = Stock()
+        self.read_ahead = ReadAheadBuffer()
         self._ahead = 0  # how many messages may lie ahead, as the group was told
         self._low = 0  # when the stock has fallen to so many messages, the group must fill it
         self._owed = 0  # number of acks that the group may not have heard of
         self._rewinds = 0  # number of `commands.rewind` that the group has not carried out yet
         self._settled_count = 0
-        self._pace = Pace(consumers.node.now_ms())
+        self._pace = AckRate(consumers.node.now_ms())
 
     # From the group to the client
 
@@ -192,7 +192,7 @@ class ClientConsumer:
         """
         if self._rewinds:
             return  # the group is about to take these messages back, too
-        stock = self.stock
+        stock = self.read_ahead
         stock.add(slices)
         self.flush()
         self._low = stock.count // 2
@@ -216,23 +216,23 @@ class ClientConsumer:
         if writer is None:
             return False
         session = writer.session
-        if not session.shared.unread.may_send(session):
+        if not session.shared.output_budget.may_send(session):
             session.stalled[self.id] = self
             return False
-        stock, limit = self.stock, writer.limit
+        stock, limit = self.read_ahead, writer.limit
         room = self.prefetch - self.unacked if self.prefetch and not self.no_ack else UNLIMITED
         # Without acks, messages do not count for the shared limit. But as in RabbitMQ, they wait if it is reached.
-        if limit is not None and not (self.no_ack and limit.room > 0):
-            room = min(room, limit.room, count_max)
+        if limit is not None and not (self.no_ack and limit.credit > 0):
+            room = min(room, limit.credit, count_max)
         has_sent = False
-        while room > 0 and stock.count and session.room_bytes > 0 and session.writable:
+        while room > 0 and stock.count and session.budget_bytes > 0 and session.writable:
             piece = stock.take(room)
             try:
                 writer.write(self, piece)
             except LostEntry:  # settle these messages, so that those behind them go on
                 self._consumers.node.submit(self.group, commands.settle(self.id, [piece.ids]))
                 continue
-            except Awaited:
+            except RepairPending:
                 stock.put_back(piece)
                 self._consumers.awaiting[self.id] = self
                 room = 0
@@ -253,22 +253,22 @@ class ClientConsumer:
             session.stalled.pop(self.id, None)
         return has_sent
 
-    def pass_on(self, next_id: int, count: int, packed: bytes) -> bool:
+    def deliver_directly(self, next_id: int, count: int, packed: bytes) -> bool:
         """Write messages that pass their queue by. False: they must wait in the queue.
 
         Args:
             next_id: the next delivery id, as the group knows it. All earlier deliveries must be written first.
         """
         writer = self.writer
-        if writer is None or self.stock.next_id != next_id:
+        if writer is None or self.read_ahead.next_id != next_id:
             return False
         session = writer.session
-        is_full = writer.limit is not None and writer.limit.room <= 0
+        is_full = writer.limit is not None and writer.limit.credit <= 0
         if (
             is_full
-            or session.room_bytes <= 0
+            or session.budget_bytes <= 0
             or not session.writable
-            or not session.shared.unread.may_send(session)
+            or not session.shared.output_budget.may_send(session)
         ):
             return False
         writer.write_packed(self, count, packed)
@@ -287,14 +287,14 @@ class ClientConsumer:
         self.unacked -= count
         self._settled_count += count
         self._owed += count
-        left = self.stock.count - count
+        left = self.read_ahead.count - count
         if left > self._low or not self.window:
             return
-        held = self.stock.count + self.unacked + self._owed  # as the group counts them
+        held = self.read_ahead.count + self.unacked + self._owed  # as the group counts them
         # A client that has run dry has a right to what lies ahead of others, so its window alone counts.
         if held * 2 >= self.window + (self._ahead if left >= 0 else 0):
             self._owed, self._low = 0, max(left, 0) // 2
-            self._consumers.tell(self.group, is_patient=False)
+            self._consumers.submit_settlements(self.group, is_deferred=False)
 
     def settled(self, count: int, *, is_returned: bool) -> None:
         """Note that the client no longer holds `count` messages, and that the group was told so.
@@ -304,7 +304,7 @@ class ClientConsumer:
         """
         self.unacked -= count
         self._settled_count += count
-        if is_returned and (self._ahead or not self.unacked) and self.stock.count <= RETURN_STOCK_MAX:
+        if is_returned and (self._ahead or not self.unacked) and self.read_ahead.count <= RETURN_STOCK_MAX:
             # The next message must be the returned one, and not one that lies ahead.
             self._submit(self._rewind(0))
 
@@ -312,7 +312,7 @@ class ClientConsumer:
         """Count a rewind that the group has carried out. After the last one, assigned messages count again."""
         self._rewinds -= 1
 
-    def hand_back(self, *, is_asked: bool = False, is_all: bool = False) -> None:
+    def return_read_ahead(self, *, is_asked: bool = False, is_all: bool = False) -> None:
         """Give back the messages ahead. Others could have them, or the client needs long for the messages that it has.
 
         Args:
@@ -321,14 +321,14 @@ class ClientConsumer:
         """
         self._consumers.waiting.pop(self, None)
         kept = 0 if is_all else max((self.window or UNLIMITED) - self.unacked, 0)
-        if self.stock.count > kept or is_asked:
+        if self.read_ahead.count > kept or is_asked:
             self._submit(self._rewind(kept))
 
     def _rewind(self, kept: int) -> commands.Parts:
         """Make the command that gives back all but `kept` unsent messages, and all that are on their way here."""
         self._ahead = self._low = 0
         self._rewinds += 1
-        return commands.rewind(self.id, self.stock.keep(kept))
+        return commands.rewind(self.id, self.read_ahead.keep(kept))
 
     def _with_rewind(self, change: commands.Parts, kept: int) -> commands.Parts:
         """Make the commands that change the window and give back all but `kept` unsent messages."""
@@ -339,7 +339,7 @@ class ClientConsumer:
 
     def _submit(self, command: commands.Parts) -> None:
         """Submit a command. The group hears all acks first, so that it knows how much room the client has."""
-        self._consumers.tell(self.group)
+        self._consumers.submit_settlements(self.group)
         self._consumers.node.submit(self.group, command)
 
     # The window
@@ -358,7 +358,9 @@ class ClientConsumer:
     def _tell_window(self, size: int) -> None:
         kept = max(size - self.unacked, 0)
         resize = commands.resize(self.id, size)
-        self._submit(self._with_rewind(resize, kept) if self.stock.count > kept or self._ahead else resize)
+        self._submit(
+            self._with_rewind(resize, kept) if self.read_ahead.count > kept or self._ahead else resize
+        )
 
     def _set_ahead(self, count: int) -> None:
         node = self._consumers.node
@@ -366,10 +368,10 @@ class ClientConsumer:
             return
         if count:
             # A client without a stock needs one soon: its next ack should find a message here.
-            node.submit(self.group, commands.set_ahead(self.id, count), is_patient=self._ahead > 0)
+            node.submit(self.group, commands.set_read_ahead(self.id, count), is_deferred=self._ahead > 0)
             self._ahead = count
         else:
-            self.hand_back(is_asked=True)
+            self.return_read_ahead(is_asked=True)
 
     # The end
 
@@ -394,12 +396,12 @@ class ClientConsumer:
         """
         return () if self._ahead else commands.resize(self.id, 0)
 
-    def detaching(self, ticket: int) -> commands.Parts:
+    def detaching(self, request_id: int) -> commands.Parts:
         """Make the commands that end the consumer and give back its unsent messages, also those on their way here.
 
         The commands must be in one entry. Otherwise a new message could come while no consumer is active.
         """
-        return commands.detach(ticket, self.id) + self._rewind(0)
+        return commands.detach(request_id, self.id) + self._rewind(0)
 
     def leaving(self) -> commands.Parts:
         """Make the commands that precede the end of the session, so that unsent messages do not count as failed."""

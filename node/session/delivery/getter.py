@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from node.broker.effects import GetResult
 from node.broker.queues import commands
 from node.broker.version import Behaviour
-from node.session.delivery.stock import Pace, Stock
+from node.session.delivery.stock import AckRate, ReadAheadBuffer
 
 if TYPE_CHECKING:
     from node.session.delivery.consumer import Consumers
@@ -37,9 +37,9 @@ class Getter:
     def __init__(self, consumers: "Consumers", group: int, uid: int, session: int) -> None:
         self._consumers = consumers
         self._session = session
-        self._stock = Stock()
+        self._stock = ReadAheadBuffer()
         self._remaining = 0  # number of messages in the queue, as the group has last said
-        self._pace = Pace(consumers.node.now_ms())
+        self._pace = AckRate(consumers.node.now_ms())
         self._taken_count = self._taken_at_tick = 0  # messages that the client has taken since the beginning
         self._sent_id = 0  # the delivery id of the last message that was sent to the client
         self.unacked = 0
@@ -51,11 +51,11 @@ class Getter:
         """Return the next message if one lies ahead, else None."""
         return self._next() if self._stock.count else None
 
-    def ask(self, ticket: int) -> None:
+    def request(self, request_id: int) -> None:
         """Ask the group for the next message, and for some ahead if the client is fast."""
         node = self._consumers.node
         more = self._pace.ahead(self._taken_count, node.now_ms(), node.round_ms(self.group))
-        who = (ticket, self._session, self.id, self.uid)
+        who = (request_id, self._session, self.id, self.uid)
         if node.has_version(self.group, Behaviour.AHEAD):
             node.submit(self.group, commands.get_some(*who, more))
         else:
@@ -81,11 +81,11 @@ class Getter:
     def tick(self, now_ms: int) -> None:
         """Give back the messages ahead if the client has stopped asking, or if they have waited for too long."""
         if self._taken_count == self._taken_at_tick or self._stock.is_stale(now_ms):
-            self.hand_back()
+            self.return_read_ahead()
         self._taken_at_tick = self._taken_count
 
-    def hand_back(self, *, is_asked: bool = False, is_all: bool = True) -> None:  # noqa: ARG002 - it is always all
-        """Give back the messages that the client has not taken; see `ClientConsumer.hand_back`."""
+    def return_read_ahead(self, *, is_asked: bool = False, is_all: bool = True) -> None:  # noqa: ARG002 - it is always all
+        """Give back the messages that the client has not taken; see `ClientConsumer.return_read_ahead`."""
         self._consumers.getters.pop(self.id, None)
         count, first_id = self._stock.count, self._stock.keep(0)
         if count or is_asked:

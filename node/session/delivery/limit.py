@@ -14,11 +14,11 @@ if TYPE_CHECKING:
     from node.session.delivery.consumer import ClientConsumer
     from node.session.timers import Timers
 
-LOOK_MS: Final = 1000
+POLL_MS: Final = 1000
 """While a client holds as many messages as it may, its waiting messages are checked after each such time."""
 
 
-class SharedLimit:
+class SharedPrefetch:
     """See the module. It is made when the client sets its first limit.
 
     Messages of consumers without acks do not count. But such a consumer gets nothing either while the limit is reached.
@@ -39,8 +39,8 @@ class SharedLimit:
         "_turn",
         "_unacked",
         "_waited",
-        "look_ms",
         "prefetch",
+        "timer_due_ms",
     )
 
     def __init__(self, consumers: "Mapping[str, ClientConsumer]", timers: "Timers") -> None:
@@ -52,10 +52,10 @@ class SharedLimit:
         self._waited: dict[int, int] = {}  # consumer -> what was next in its stock when it was last looked at
         self._parked: list[ClientConsumer] = []  # they get no messages while there is no room
         self.prefetch = 0
-        self.look_ms = NEVER_MS
+        self.timer_due_ms = NEVER_MS
 
     @property
-    def room(self) -> int:
+    def credit(self) -> int:
         """How many more messages the client may hold."""
         return self.prefetch - self._unacked if self.prefetch else UNLIMITED
 
@@ -63,7 +63,7 @@ class SharedLimit:
         """Count messages that were sent to the client."""
         self._held[consumer] = self._held.get(consumer, 0) + count
         self._unacked += count
-        if self.room <= 0:
+        if self.credit <= 0:
             self._set_timer()
 
     def settled(self, consumer: int, count: int) -> None:
@@ -85,50 +85,50 @@ class SharedLimit:
             if not consumer.no_ack:
                 self._resize(consumer)
         self.flush()
-        if self.room <= 0:
+        if self.credit <= 0:
             self._set_timer()
 
     def flush(self) -> None:
         """Share the room among the consumers that wait for it. They take turns."""
-        if self._parked and self.room > 0:
+        if self._parked and self.credit > 0:
             parked, self._parked = self._parked, []
             for consumer in parked:
                 self._resize(consumer)
         consumers = list(self._consumers.values())
         start = self._turn % len(consumers) if consumers else 0
         order = [*range(start, len(consumers)), *range(start)]
-        waiting = [number for number in order if consumers[number].stock.count]
-        while waiting and self.room > 0:
-            share = -(-self.room // len(waiting))
+        waiting = [number for number in order if consumers[number].read_ahead.count]
+        while waiting and self.credit > 0:
+            share = -(-self.credit // len(waiting))
             served = []
             for number in waiting:
                 consumer = consumers[number]
                 if consumer.flush(share):
                     self._turn = number + 1
-                    if consumer.stock.count:
+                    if consumer.read_ahead.count:
                         served.append(number)
             waiting = served
 
-    def look(self, _now_ms: int) -> None:
+    def on_timer(self, _now_ms: int) -> None:
         """Called once a second while there is no room: give back messages that have waited since the last call.
 
         The client is busy for long, and others may take these messages.
         """
         waited, self._waited = self._waited, {}
-        if self.room > 0:
+        if self.credit > 0:
             return
         for consumer in self._consumers.values():
-            if not consumer.stock.count or consumer.no_ack:
+            if not consumer.read_ahead.count or consumer.no_ack:
                 continue
-            if waited.get(consumer.id) == consumer.stock.next_id:
+            if waited.get(consumer.id) == consumer.read_ahead.next_id:
                 consumer.park()
                 self._parked.append(consumer)
             else:
-                self._waited[consumer.id] = consumer.stock.next_id
+                self._waited[consumer.id] = consumer.read_ahead.next_id
         self._set_timer()
 
     def _resize(self, consumer: "ClientConsumer") -> None:
         consumer.resize(window_of(consumer.prefetch, self.prefetch))
 
     def _set_timer(self) -> None:
-        self._timers.after(LOOK_MS, self)
+        self._timers.after(POLL_MS, self)

@@ -6,7 +6,7 @@ next slice of the run usually begins there.
 
 from typing import TYPE_CHECKING
 
-from cluster.ports import Awaited
+from cluster.ports import RepairPending
 from node.broker.queues import commands_read
 from node.wire import codec
 from node.wire.primitives import Long
@@ -60,11 +60,11 @@ class Locator:
             frame_max: the largest frame that the client takes.
 
         Raises:
-            Awaited: the group is fenced, or the entry must come from another node. Try again after a tick.
+            RepairPending: the group is fenced, or the entry must come from another node. Try again after a tick.
             KeyError: the entry is gone.
         """
         if group in self.fenced:
-            raise Awaited
+            raise RepairPending
         index, command_offset, record, count, _, redelivered, attempts = piece
         flags = _FLAG[redelivered]
         read_group, read_index, data = self._entry

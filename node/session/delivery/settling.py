@@ -7,7 +7,7 @@ out of messages, when a client asks the group something, or with the next tick.
 from node.broker.queues import commands
 
 
-class Settling:
+class AckBatcher:
     """See the module. A node has one object of this class."""
 
     __slots__ = ("_by_group",)

@@ -10,10 +10,10 @@ from collections import deque
 from typing import Final
 
 from node.broker.effects import Slice
-from node.broker.queues.ahead import AHEAD_MAX
+from node.broker.queues.ahead import READ_AHEAD_MAX
 
-AHEAD_MS_MIN: Final = 100
-AHEAD_MS_MAX: Final = 500
+READ_AHEAD_MS_MIN: Final = 100
+READ_AHEAD_MS_MAX: Final = 500
 """A stock holds work for AHEAD_MS_MIN to AHEAD_MS_MAX. So the client uses it up before AGE_MS_MAX."""
 ROUNDS: Final = 4
 """A stock holds work for so many rounds. The node asks for more when half is left, and that can take two rounds."""
@@ -31,7 +31,7 @@ AGE_MS_MAX = 700
 _new: Final = tuple.__new__  # makes a named tuple in a third of the time
 
 
-class Pace:
+class AckRate:
     """Measures how fast a client settles messages."""
 
     __slots__ = ("_count", "_passed_ms", "_settled", "_since_ms")
@@ -59,12 +59,12 @@ class Pace:
         self.begin(count, now_ms)
         if self._passed_ms > self._settled * SLOW_MS:
             return 0
-        ahead_ms = min(max(ROUNDS * round_ms, AHEAD_MS_MIN), AHEAD_MS_MAX)
+        ahead_ms = min(max(ROUNDS * round_ms, READ_AHEAD_MS_MIN), READ_AHEAD_MS_MAX)
         needed = self._settled * ahead_ms // max(self._passed_ms, 1) + SPARE
-        return min(needed, self._settled * TRUST, AHEAD_MAX)
+        return min(needed, self._settled * TRUST, READ_AHEAD_MAX)
 
 
-class Stock:
+class ReadAheadBuffer:
     """The messages that are assigned to one consumer or getter and not sent yet, in the order of their delivery ids.
 
     Attributes:

@@ -11,7 +11,7 @@ NOTES_MAX: Final = 64
 """When there are more notes, some are forgotten."""
 
 
-class Times:
+class DeliveryTimes:
     """See the module.
 
     Attributes:

@@ -27,7 +27,7 @@ from node.wire.primitives import (
     encode_value,
     type_name,
 )
-from node.wire.properties import AskingProperties, decode_asking, decode_header, encode_header
+from node.wire.properties import DirectiveProperties, decode_directives, decode_header, encode_header
 
 if TYPE_CHECKING:
     from node.session.client import ClientSession
@@ -55,7 +55,7 @@ _ESCAPES = {
 _INTEGER = re.compile(r"([+-]?[0-9]+)(.*)", re.DOTALL)
 
 
-class Asked(NamedTuple):
+class Directives(NamedTuple):
     """What one message asks.
 
     Args:
@@ -75,10 +75,10 @@ class Asked(NamedTuple):
     fault: str = ""
 
 
-NOTHING = Asked()
+NOTHING = Directives()
 
 
-def asked_by(session: "ClientSession", header: bytes) -> Asked:
+def directives_of(session: "ClientSession", header: bytes) -> Directives:
     """What a message asks, by its content header.
 
     Raises:
@@ -130,7 +130,7 @@ def with_negated_delay(header: bytes, delay_ms: int) -> bytes:
     return encode_header(size_bytes, properties)
 
 
-def further_keys(headers: "Table") -> tuple[str, ...]:
+def cc_routing_keys(headers: "Table") -> tuple[str, ...]:
     """The routing keys that a message has beside its own, in CC and BCC. Raises 406 for no list, or a long one."""
     return _routing_keys(headers, "CC") + _routing_keys(headers, "BCC")
 
@@ -142,19 +142,19 @@ def _check_impersonator(session: "ClientSession", claimed: str) -> None:
         )
 
 
-def _read(properties: bytes) -> Asked:
+def _read(properties: bytes) -> Directives:
     """Read encoded properties; a fault is kept rather than raised, because a wrong user id comes before it."""
-    decoded = decode_asking(properties)
+    decoded = decode_directives(properties)
     try:
         return _meaning(decoded)
     except PreconditionFailed as error:
-        return Asked(user_id=decoded.user_id, fault=error.text)
+        return Directives(user_id=decoded.user_id, fault=error.text)
 
 
 _read_kept = lru_cache(KEPT_MAX)(_read)
 
 
-def _meaning(properties: AskingProperties) -> Asked:
+def _meaning(properties: DirectiveProperties) -> Directives:
     ttl_ms = -1 if properties.expiration is None else _expiration(properties.expiration)
     headers = properties.headers or {}
     cc, bcc = _routing_keys(headers, "CC"), _routing_keys(headers, "BCC")
@@ -166,7 +166,7 @@ def _meaning(properties: AskingProperties) -> Asked:
         bcc=pack_keys(bcc) if bcc else b"",
     )
     is_rewritten = "BCC" in headers or properties.reply_to == direct_reply.QUEUE
-    return Asked(options, _dedup_id(headers), cc + bcc, properties.user_id, is_rewritten)
+    return Directives(options, _dedup_id(headers), cc + bcc, properties.user_id, is_rewritten)
 
 
 def _expiration(text: str) -> int:

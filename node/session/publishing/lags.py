@@ -96,12 +96,26 @@ class Lag:
     """
 
     __slots__ = (
-        "_aim_ms", "_capped", "_gap_ms", "_has_helped", "_hold_count", "_holds", "_is_lagging", "_own",
-        "_passed_ms", "_remainder", "_settled", "_trial_ms", "_waiting", "level", "seen_ms", "wait_ms",
+        "_aim_ms",
+        "_capped",
+        "_gap_ms",
+        "_has_helped",
+        "_hold_count",
+        "_holds",
+        "_is_lagging",
+        "_own",
+        "_passed_ms",
+        "_remainder",
+        "_settled",
+        "_trial_ms",
+        "_waiting",
+        "seen_ms",
+        "target_depth",
+        "wait_ms",
     )  # fmt: skip
 
     def __init__(self, waiting: int, now_ms: int) -> None:
-        self.wait_ms = self.level = 0
+        self.wait_ms = self.target_depth = 0
         self.seen_ms = now_ms
         self._waiting = waiting  # as in the last flow, plus what the publishers of this node have sent since
         self._is_lagging = False
@@ -118,7 +132,7 @@ class Lag:
     def learn(self, flow: QueueFlow) -> None:
         """Lower the level, because consumers have settled messages. Let publishers go on while the queue has room."""
         self._waiting = flow.waiting
-        if not self.level:
+        if not self.target_depth:
             return
         if self._holds and flow.is_dry:
             self._aim_ms = min(self._aim_ms + AIM_STEP_MS, AIM_MS_MAX)
@@ -129,8 +143,8 @@ class Lag:
         # wait long for a burst of others.
         highest, lowest = flow.waiting + flow.settled + aim, flow.waiting - self._settled_in(HOLD_MS_MAX)
         fall, self._remainder = divmod(self._remainder + flow.settled, FALL_RATIO)
-        self.level = max(min(self.level - fall, highest), lowest, aim)
-        room = self.level - flow.waiting
+        self.target_depth = max(min(self.target_depth - fall, highest), lowest, aim)
+        room = self.target_depth - flow.waiting
         while self._holds and room > 0:
             hold = heappop(self._holds)
             room -= hold.message_count
@@ -147,9 +161,9 @@ class Lag:
             self.seen_ms, self._has_helped = now_ms, False
             self._is_lagging = self._is_lagging or self.wait_ms > LONG_MS
         if self._is_lagging and self._own and self._is_worth_waiting(now_ms):
-            self.level = self.level or self._waiting
+            self.target_depth = self.target_depth or self._waiting
         else:
-            self.level = 0
+            self.target_depth = 0
         self._own = _faded(self._own)
         self._aim_ms = max(self._aim_ms - 1, AIM_MS_MIN)
 
@@ -161,7 +175,7 @@ class Lag:
         """
         self._waiting += count
         self._own += count
-        if not 0 < self.level < self._waiting:
+        if not 0 < self.target_depth < self._waiting:
             return 0
         now_ms = publisher.session.node.now_ms()
         paid_us = max(publisher.paid_us, (now_ms - BURST_MS) * 1000) + count * 1_000_000 // free_per_s
@@ -209,17 +223,17 @@ class Streak:
     def add(self, session: "ClientSession", uid: int, count: int, size_bytes: int) -> bool:
         """Add new messages to the streak. Returns whether the streak is steady."""
         now_ms = session.node.now_ms()
-        goes_on = uid == self._uid and self._handed_bytes + size_bytes == session.handed_bytes
+        goes_on = uid == self._uid and self._handed_bytes + size_bytes == session.submitted_bytes
         passed_ms = now_ms - self._since_ms
         if passed_ms >= STREAK_MS or not goes_on:
             self._is_steady = goes_on and self._count * STREAK_MS >= STREAK_COUNT * passed_ms
             self._since_ms, self._count = now_ms, 0
-        self._uid, self._handed_bytes = uid, session.handed_bytes
+        self._uid, self._handed_bytes = uid, session.submitted_bytes
         self._count += count
         return self._is_steady
 
 
-class Lags:
+class LagControl:
     """See the module. A node has one object of this class.
 
     Attributes:
@@ -254,7 +268,7 @@ class Lags:
         for uid, flow in flows.items():
             if flow.waiting * WATCHED_RATIO > flow.settled and uid not in self._by_uid:
                 self._by_uid[uid] = Lag(flow.waiting, now_ms)
-        self.levelled = [uid for uid, lag in self._by_uid.items() if lag.level]
+        self.levelled = [uid for uid, lag in self._by_uid.items() if lag.target_depth]
 
     def confirm_in_time(
         self, publisher: "Publisher", uid: int, count: int, confirm: Callable[[], None]
@@ -267,7 +281,7 @@ class Lags:
         else:
             confirm()
 
-    def make_way(self, publisher: "Publisher", uid: int, count: int, size_bytes: int) -> bool:
+    def apply_backpressure(self, publisher: "Publisher", uid: int, count: int, size_bytes: int) -> bool:
         """Read a publisher without confirms later if its queue is long. Returns whether its messages are patient."""
         session = publisher.session
         streak = session.streak = session.streak or Streak()
@@ -278,13 +292,13 @@ class Lags:
         due_ms = lag.due_ms(publisher, count, FLOOD_PER_S)
         if due_ms and not session.consumes:  # acks on the same socket would have to wait, too
             session.slowed_until_ms = due_ms + SHOWN_MS
-            lag.hold(due_ms, count, session.shared.pressure.rest(session))
+            lag.hold(due_ms, count, session.shared.pressure.pause_for_a_while(session))
             return False
         if session.pending_bytes > PATIENT_BYTES_MAX:
             return False
         # The consumers must not run out of messages before the next tick.
         if is_steady and lag.wait_ms > LONG_MS and not session.consumes:
-            lag.hold(session.node.now_ms(), count, session.shared.pressure.rest(session))
+            lag.hold(session.node.now_ms(), count, session.shared.pressure.pause_for_a_while(session))
         return lag.wait_ms > PATIENT_MS
 
     def release_all(self) -> None:

@@ -76,7 +76,7 @@ class Messages:
         self.asked = True
         return decode_header(self.header())[1]
 
-    def chance(self, bound: int) -> int:
+    def random_below(self, bound: int) -> int:
         """A number below `bound`."""
         self.asked = True
         return drawn(self._draw, bound)

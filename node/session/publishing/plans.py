@@ -29,10 +29,10 @@ BCC_BYTES_MAX = 512
 NO_OPTIONS = commands.MessageOptions()
 
 
-class Plan:
+class RoutePlan:
     """Where messages go, and what they ask of their queues.
 
-    Compared by identity: two plans of one `Plans` and version hardly ever mean the same.
+    Compared by identity: two plans of one `PlanCache` and version hardly ever mean the same.
 
     Attributes:
         groups: each once. Empty: no queue takes the message.
@@ -61,11 +61,11 @@ class Plan:
         priorities = [queue.priority_max for queue in settings]
         self.priority_max = max(priorities, default=0)
         self._is_by_priority = 0 < min(priorities, default=0) == self.priority_max
-        self._asking: dict[tuple[commands.MessageOptions, bool], Plan] = {}
+        self._asking: dict[tuple[commands.MessageOptions, bool], RoutePlan] = {}
         self.options: commands.MessageOptions | None = None
         self.lane: object = self._lane(NO_OPTIONS, has_dedup_ids=False)
 
-    def asking(self, options: commands.MessageOptions, *, has_dedup_ids: bool) -> "Plan":
+    def asking(self, options: commands.MessageOptions, *, has_dedup_ids: bool) -> "RoutePlan":
         """The plan for messages that go the same way and ask this."""
         if len(options.bcc) > BCC_BYTES_MAX:
             return self._made(options, has_dedup_ids=has_dedup_ids)
@@ -76,7 +76,7 @@ class Plan:
             plan = self._asking[options, has_dedup_ids] = self._made(options, has_dedup_ids=has_dedup_ids)
         return plan
 
-    def _made(self, options: commands.MessageOptions, *, has_dedup_ids: bool) -> "Plan":
+    def _made(self, options: commands.MessageOptions, *, has_dedup_ids: bool) -> "RoutePlan":
         if options.priority > self.priority_max:
             # What the queues cannot tell apart goes together.
             return self.asking(options._replace(priority=self.priority_max), has_dedup_ids=has_dedup_ids)
@@ -94,11 +94,11 @@ class Plan:
         return (self.groups, self.targets, options._replace(priority=0), has_dedup_ids)
 
 
-BACK = Plan(())
+BACK = RoutePlan(())
 """No queue takes the messages, and their publisher wants to know."""
 
 
-class ReplyPlan(Plan):
+class ReplyPlan(RoutePlan):
     """The way to a client that waits for a reply. Such ways are too many to be kept, and soon lead nowhere."""
 
     __slots__ = ()
@@ -113,7 +113,7 @@ class Use:
 
     __slots__ = ("count", "exchange", "plan")
 
-    def __init__(self, exchange: str, plan: Plan) -> None:
+    def __init__(self, exchange: str, plan: RoutePlan) -> None:
         self.exchange = exchange
         self.plan = plan
         self.count = 0
@@ -123,7 +123,7 @@ Account = Callable[[str, frozenset[int], int], None]
 """Takes an exchange, the uids of queues, and how many messages went that way."""
 
 
-class Plans:
+class PlanCache:
     """The plans of one user in one vhost. Args: account: hears what was published by them."""
 
     __slots__ = ("_account", "_by_key", "_by_way", "_version")
@@ -132,7 +132,7 @@ class Plans:
         self._account = account
         self._version = -1
         self._by_key: dict[Hashable, Use] = {}
-        self._by_way: dict[Way, Plan] = {}
+        self._by_way: dict[Way, RoutePlan] = {}
 
     def known(self, version: int) -> dict[Hashable, Use]:
         """The plans made under this version of the routes. Whoever sends messages by one counts them there.
@@ -140,11 +140,11 @@ class Plans:
         Those of plain messages are found by the arguments of basic.publish as they came.
         """
         if version != self._version:
-            self.forget()
+            self.clear()
             self._version = version
         return self._by_key
 
-    def forget(self) -> None:
+    def clear(self) -> None:
         """Find every way anew."""
         self.account()
         self._by_key.clear()
@@ -157,11 +157,11 @@ class Plans:
                 self._account(use.exchange, use.plan.uids, use.count)
                 use.count = 0
 
-    def sent(self, exchange: str, plan: Plan, count: int) -> None:
+    def sent(self, exchange: str, plan: RoutePlan, count: int) -> None:
         """Account for messages that went by a plan which was not known."""
         self._account(exchange, frozenset() if isinstance(plan, ReplyPlan) else plan.uids, count)
 
-    def keep(self, key: Hashable, exchange: str, plan: Plan) -> None:
+    def keep(self, key: Hashable, exchange: str, plan: RoutePlan) -> None:
         """Remember a plan until the routes change."""
         if isinstance(plan, ReplyPlan):
             return
@@ -170,7 +170,7 @@ class Plans:
             self._by_key.clear()
         self._by_key[key] = Use(exchange, plan)
 
-    def to(self, records: "Sequence[QueueRecord]") -> Plan:
+    def to(self, records: "Sequence[QueueRecord]") -> RoutePlan:
         """The plan that leads to these queues."""
         by_group: dict[int, list[int]] = {}
         for record in records:
@@ -179,12 +179,12 @@ class Plans:
         plan = self._by_way.get(way)
         if plan is None:
             if len(self._by_way) >= PLANS_MAX:
-                self.forget()
-            plan = self._by_way[way] = Plan(way, records)
+                self.clear()
+            plan = self._by_way[way] = RoutePlan(way, records)
         return plan
 
 
-class EndingPlans(Plans):
+class ExpiringPlanCache(PlanCache):
     """The plans of a client with a token. When it has expired, each message is checked, and refused.
 
     Args:
@@ -202,5 +202,5 @@ class EndingPlans(Plans):
     def known(self, version: int) -> dict[Hashable, Use]:
         """As for others, but nothing is known any more when the token has expired."""
         if self._now_ms() >= self._ends_ms:
-            self.forget()
+            self.clear()
         return super().known(version)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from node.amqp.content import exchange_of
 from node.session.bounds.charges import RUN_BYTES, charged_bytes
 from node.session.publishing.routing import route
-from node.session.publishing.sorter import Sorter
+from node.session.publishing.sorter import Bundler
 
 if TYPE_CHECKING:
     from node.session.publishing.publisher import Publisher
@@ -36,10 +36,10 @@ def publish(
         PreconditionFailed: 406, a property of a message is wrong. All before that message is on its way.
     """
     session = publisher.session
-    known = session.plans.known(session.node.topology.routes_version)
-    sorter = Sorter(publisher, first_seq)
+    known = session.plans.known(session.node.metadata.routes_version)
+    sorter = Bundler(publisher, first_seq)
     add_size = session.shared.ledger.sizes.add
-    done = begun_bytes = published = 0
+    done = partial_bytes = published = 0
     try:
         for run in runs:
             args, count, packed = run
@@ -56,7 +56,7 @@ def publish(
                     else:
                         sorter.drop(part)
                 if fault is not None:
-                    begun_bytes = sum([part.size_bytes for part in parts])
+                    partial_bytes = sum([part.size_bytes for part in parts])
                     raise fault
                 if not parts:
                     break
@@ -64,7 +64,7 @@ def publish(
             add_size(len(packed) / count, count)
             done += 1
     except Exception:
-        session.release(charged_bytes(runs[done:]) - begun_bytes)
+        session.release(charged_bytes(runs[done:]) - partial_bytes)
         raise
     finally:
         if published:

@@ -19,12 +19,12 @@ class Publisher(Protocol):
     """Hands in messages, and is told what became of them.
 
     Attributes:
-        under_way: how often a group still has to answer for its messages.
+        in_flight: how often a group still has to answer for its messages.
         paid_us: until when it has used up its free rate for queues that lag; see `lags`.
         traffic: counts its messages.
     """
 
-    under_way: int
+    in_flight: int
     paid_us: int
     traffic: "Traffic"
 
@@ -43,8 +43,8 @@ class Publisher(Protocol):
     def confirm(self, ranges: list[tuple[int, int]], *, ok: bool = True) -> None:
         """All queues have the messages with these numbers, or (not `ok`) one of them has refused them."""
 
-    def give_back(self, count: int, packed: bytes) -> None:
+    def return_unroutable(self, count: int, packed: bytes) -> None:
         """No queue takes these messages, and the publisher wants to know."""
 
-    def one_done(self) -> None:
-        """One answer that was `under_way` has come."""
+    def answer_received(self) -> None:
+        """One answer that was `in_flight` has come."""

@@ -3,10 +3,10 @@
 from collections import deque
 from typing import TYPE_CHECKING
 
-from node.broker.effects import Refused
+from node.broker.effects import Overflowed
 
 if TYPE_CHECKING:
-    from node.session.publishing.plans import Plan
+    from node.session.publishing.plans import RoutePlan
     from node.session.publishing.publisher import Publisher
     from node.session.publishing.sorter import Bundle
 
@@ -36,7 +36,7 @@ class Receipt:
         "size_bytes",
     )
 
-    def __init__(self, publisher: "Publisher", plan: "Plan") -> None:
+    def __init__(self, publisher: "Publisher", plan: "RoutePlan") -> None:
         self.publisher = publisher
         self.session = publisher.session
         self.groups = plan.groups
@@ -55,26 +55,28 @@ class Receipt:
             session.release(self.size_bytes)
             publisher.transaction.keep(bundles, self.size_bytes)
             return
-        publisher.under_way += 1
+        publisher.in_flight += 1
         for bundle in bundles:
             self._count += bundle.count
             if bundle.plan.only != self._only:
                 self._only = 0
-        is_patient = not self.ranges and session.shared.lags.make_way(
+        is_deferred = not self.ranges and session.shared.lags.apply_backpressure(
             publisher, self._only, self._count, self.size_bytes
         )
         submit, last = session.node.submit, bundles[-1]
         for position, group in enumerate(self.groups):
             # A group applies in order, so the answer to the last command is the answer to all.
-            ticket = session.tickets.issue(self, group, has_deadline=False)
+            request_id = session.requests.issue(self, group, has_deadline=False)
             for bundle in bundles:
                 submit(
-                    group, bundle.command(ticket if bundle is last else 0, position), is_patient=is_patient
+                    group,
+                    bundle.command(request_id if bundle is last else 0, position),
+                    is_deferred=is_deferred,
                 )
 
     def answered(self, value: object) -> None:
         """One group has them (or has deleted the queue, with what would have been in it), or has refused some."""
-        if value and isinstance(value, Refused):
+        if value and isinstance(value, Overflowed):
             self._note(value)
         self._awaited -= 1
         if self._awaited == 0:
@@ -98,9 +100,9 @@ class Receipt:
 
     def _finish(self) -> None:
         self._confirm()
-        self.publisher.one_done()
+        self.publisher.answer_received()
 
-    def _note(self, _refused: Refused) -> None:
+    def _note(self, _refused: Overflowed) -> None:
         """A queue refuses messages, and this node has not heard yet that it may: nobody can say which ones.
 
         The publisher is told that all of them were refused. Some may be there twice when it has sent them again, but
@@ -123,11 +125,11 @@ class RefusableReceipt(Receipt):
 
     __slots__ = ("_refused",)
 
-    def __init__(self, publisher: "Publisher", plan: "Plan") -> None:
+    def __init__(self, publisher: "Publisher", plan: "RoutePlan") -> None:
         super().__init__(publisher, plan)
         self._refused: list[tuple[int, int]] = []
 
-    def _note(self, refused: Refused) -> None:
+    def _note(self, refused: Overflowed) -> None:
         self._refused += refused.ranges
 
     def _confirm(self) -> None:

@@ -10,14 +10,14 @@ from node.broker.topology.permissions import resource_name
 from node.errors import AccessRefused, AmqpError, NotFound, PreconditionFailed
 from node.session import direct_reply
 from node.session.bounds.charges import RUN_BYTES
-from node.session.publishing.asked import asked_by, kept_header, with_negated_delay
+from node.session.publishing.asked import directives_of, kept_header, with_negated_delay
 from node.session.publishing.messages import Messages
 from node.session.publishing.plans import BACK, ReplyPlan
-from node.session.rules import check_access, check_topic, ensure, options_for, refuse_topic
+from node.session.rules import check_access, check_topic, ensure, options_for, topic_error
 
 if TYPE_CHECKING:
     from node.session.client import ClientSession
-    from node.session.publishing.plans import Plan
+    from node.session.publishing.plans import RoutePlan
     from node.session.publishing.publisher import Publisher
     from node.wire.codec import PublishedRun
 
@@ -26,7 +26,7 @@ KEPT_KEYS_SIZE_MAX = 512
 
 
 class Part(NamedTuple):
-    """Messages that follow each other and have one plan: what `Sorter.add` takes.
+    """Messages that follow each other and have one plan: what `Bundler.add` takes.
 
     Args:
         plan: where they go, perhaps nowhere.
@@ -36,7 +36,7 @@ class Part(NamedTuple):
         dedup_ids: of each message, or empty.
     """
 
-    plan: "Plan"
+    plan: "RoutePlan"
     count: int  # type: ignore[assignment]  # as in a run; tuple.count is not used
     packed: bytes
     size_bytes: int
@@ -57,7 +57,7 @@ def route(
         NotFound: 404, there is no such exchange.
     """
     session = publisher.session
-    messages = Messages(run, session.node.draw)
+    messages = Messages(run, session.node.random_bytes)
     try:
         _check(session, messages.to.exchange, messages.to.routing_key)
     except NotFound:
@@ -102,12 +102,12 @@ def _parts(
 def _special(publisher: "Publisher", messages: Messages) -> tuple[list[Part], AmqpError | None]:
     """Each message is a part: whoever sorts the parts joins those of one plan."""
     session = publisher.session
-    known = session.plans.known(session.node.topology.routes_version)
+    known = session.plans.known(session.node.metadata.routes_version)
     parts: list[Part] = []
     while messages.left:
         header = messages.header()
         try:
-            asked = asked_by(session, header)
+            asked = directives_of(session, header)
             header = kept_header(publisher, header) if asked.is_rewritten else b""
         except PreconditionFailed as fault:
             return parts, fault
@@ -116,7 +116,7 @@ def _special(publisher: "Publisher", messages: Messages) -> tuple[list[Part], Am
             plan = known[key].plan
         else:
             to = messages.to.exchange
-            refused = refuse_topic(session, "write", to, asked.keys)
+            refused = topic_error(session, "write", to, asked.keys)
             if refused is not None:
                 return parts, refused
             messages.asked = False
@@ -140,7 +140,7 @@ def _are_short(keys: tuple[str, ...]) -> bool:
 
 def _check(session: "ClientSession", name: str, routing_key: str) -> None:
     check_access(session, "write", "exchange", name)
-    exchange = session.node.topology.exchange(session.vhost, name)
+    exchange = session.node.metadata.exchange(session.vhost, name)
     if exchange is None:
         raise NotFound(f"no {resource_name('exchange', name, session.vhost)}")
     if exchange.internal:
@@ -149,10 +149,10 @@ def _check(session: "ClientSession", name: str, routing_key: str) -> None:
     check_topic(session, "write", name, routing_key)
 
 
-def _find(session: "ClientSession", messages: Messages, more_keys: tuple[str, ...]) -> "Plan":
+def _find(session: "ClientSession", messages: Messages, more_keys: tuple[str, ...]) -> "RoutePlan":
     """Ask the topology where the first message goes."""
     exchange, routing_key, is_mandatory = messages.to
-    topology = session.node.topology
+    topology = session.node.metadata
     if not exchange and (reply := direct_reply.target(session.node, routing_key)):
         group, uid = reply
         return ReplyPlan(((group, (uid,)),))

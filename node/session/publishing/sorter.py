@@ -16,12 +16,12 @@ from node.session.publishing.plans import BACK
 from node.session.publishing.receipt import Receipt, RefusableReceipt
 
 if TYPE_CHECKING:
-    from node.session.publishing.plans import Plan
+    from node.session.publishing.plans import RoutePlan
     from node.session.publishing.publisher import Publisher
     from node.session.publishing.routing import Part
 
 
-class Sorter:
+class Bundler:
     """Sorts the messages of a burst into bundles.
 
     Args:
@@ -34,14 +34,14 @@ class Sorter:
     def __init__(self, publisher: "Publisher", first_seq: int) -> None:
         self._publisher = publisher
         self._next_seq = first_seq
-        self._bundles: dict[Plan, Bundle] = {}
+        self._bundles: dict[RoutePlan, Bundle] = {}
         self._receipts: list[Receipt] = []
         self._shared: dict[tuple[int, ...], Receipt] = {}  # by groups, those that any bundle may join
         self._uids: set[int] = set()  # of all bundles, once there are two
         self._lanes: dict[object, None] = {}  # of the plans between which no order need be kept
 
     def add(
-        self, plan: "Plan", count: int, packed: bytes, size_bytes: int, dedup_ids: tuple[bytes, ...] = ()
+        self, plan: "RoutePlan", count: int, packed: bytes, size_bytes: int, dedup_ids: tuple[bytes, ...] = ()
     ) -> None:
         """Add the next messages of the burst to the bundle of their plan.
 
@@ -82,7 +82,7 @@ class Sorter:
             else:
                 traffic.drop_unroutable += part.count
         if part.plan is BACK:
-            publisher.give_back(part.count, part.packed)
+            publisher.return_unroutable(part.count, part.packed)
         self._done(part.count, part.size_bytes)
 
     def submit(self) -> None:
@@ -90,7 +90,7 @@ class Sorter:
         for receipt in self._receipts:
             receipt.submit()
 
-    def _passes(self, plan: "Plan", count: int, packed: bytes) -> bool:
+    def _passes(self, plan: "RoutePlan", count: int, packed: bytes) -> bool:
         """Write messages straight to their consumer, if their queue would do nothing else. Returns whether it did."""
         publisher = self._publisher
         shared = publisher.session.shared
@@ -101,7 +101,7 @@ class Sorter:
             return False
         consumer_id, next_id = idle
         consumer = shared.consumers.by_id.get(consumer_id)
-        return consumer is not None and consumer.pass_on(next_id, count, packed)
+        return consumer is not None and consumer.deliver_directly(next_id, count, packed)
 
     def _done(self, count: int, size_bytes: int) -> None:
         """Confirm the next messages of the burst, which no group has to store."""
@@ -110,7 +110,7 @@ class Sorter:
             self._next_seq += count
         self._publisher.session.release(size_bytes)
 
-    def _begin(self, plan: "Plan") -> "Bundle":
+    def _begin(self, plan: "RoutePlan") -> "Bundle":
         if plan.lane is not None:
             if plan.lane not in self._lanes:
                 self._make_way(plan)
@@ -121,7 +121,7 @@ class Sorter:
         bundle.receipt.bundles.append(bundle)
         return bundle
 
-    def _receipt(self, plan: "Plan") -> Receipt:
+    def _receipt(self, plan: "RoutePlan") -> Receipt:
         """The receipt of all that go to the same groups; a new one where an answer counts the messages of a bundle."""
         if plan.may_refuse and self._next_seq:
             receipt: Receipt = RefusableReceipt(self._publisher, plan)
@@ -132,7 +132,7 @@ class Sorter:
         self._receipts.append(receipt)
         return receipt
 
-    def _make_way(self, plan: "Plan") -> None:
+    def _make_way(self, plan: "RoutePlan") -> None:
         """Submit what there is if another bundle has a queue of this plan: its messages came before."""
         if not self._uids:
             self._uids.update(*[known.plan.uids for known in self._bundles.values()])
@@ -151,7 +151,7 @@ class Bundle:
 
     __slots__ = ("count", "dedup_ids", "packed", "packed_bytes", "plan", "receipt")
 
-    def __init__(self, plan: "Plan", receipt: Receipt) -> None:
+    def __init__(self, plan: "RoutePlan", receipt: Receipt) -> None:
         self.plan = plan
         self.receipt = receipt
         self.dedup_ids: list[bytes] = []
@@ -159,10 +159,10 @@ class Bundle:
         self.packed: list[bytes] = []
         self.packed_bytes = 0
 
-    def command(self, ticket: int, position: int) -> commands.Parts:
+    def command(self, request_id: int, position: int) -> commands.Parts:
         """What puts it into its queues in the group at this position of the plan."""
         target, options = self.plan.targets[position], self.plan.options
         if options is None:
-            return commands.enqueue(ticket, target, self.count, self.packed)
+            return commands.enqueue(request_id, target, self.count, self.packed)
         options = options._replace(dedup_ids=tuple(self.dedup_ids))
-        return commands.enqueue_with(ticket, target, self.count, self.packed, options)
+        return commands.enqueue_with(request_id, target, self.count, self.packed, options)

@@ -20,10 +20,10 @@ from node.administration import Administration
 from node.broker.topology import changes
 from node.broker.version import NEWEST
 from node.config import load
-from node.facts.everywhere import Everywhere
-from node.facts.here import Here
-from node.facts.process import Process
-from node.recent_lines import RecentLines
+from node.facts.everywhere import ClusterStats
+from node.facts.here import LocalStats
+from node.facts.process import ProcessStats
+from node.recent_lines import LogBuffer
 from node.server.listener import Listener
 from node.session.amqp.session import AmqpSession
 from node.session.grant import Identity
@@ -98,7 +98,7 @@ class Asking:
         self.alone = Serving()
         self.core = self.alone.core
         administration = Administration(self.core, self.alone.turn)
-        process = Process(
+        process = ProcessStats(
             "n1",
             self.core,
             sockets_max=10,
@@ -106,8 +106,8 @@ class Asking:
             disk_bytes_min=7,
             disk_free_bytes=lambda: 8,
         )
-        self.lines = RecentLines()
-        self.here = Here(
+        self.lines = LogBuffer()
+        self.here = LocalStats(
             "n1",
             self.core,
             socket_of=self._socket_of,
@@ -116,7 +116,7 @@ class Asking:
             describe=process.row,
             lines=self.lines,
         )
-        facts = Everywhere(self.here, dict(enumerate(silent, start=2)), _no_answer)
+        facts = ClusterStats(self.here, dict(enumerate(silent, start=2)), _no_answer)
         self.node = ManagedNode(
             self.core,
             MadeUp(),

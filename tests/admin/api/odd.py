@@ -15,15 +15,15 @@ def nested(depth: int, inner: Any = 1) -> Any:
 
 def stored(ask: Asking) -> dict[str, Any]:
     """What a node has stored, with every table as its bytes. This does not use the export, which is under test."""
-    topology = ask.core.topology
+    topology = ask.core.metadata
     vhosts = sorted(topology.vhosts())
     return {
-        "vhosts": {vhost: topology.vhost_notes(vhost) for vhost in vhosts},
+        "vhosts": {vhost: topology.vhost_metadata(vhost) for vhost in vhosts},
         "users": {user.name: (user.password_hash, sorted(user.tags)) for user in topology.users()},
         "permissions": sorted(topology.permissions()),
         "topic permissions": sorted(topology.topic_permissions()),
         "queues": {
-            (each.vhost, each.name): (each.durable, each.auto_delete, each.table, each.in_force)
+            (each.vhost, each.name): (each.durable, each.auto_delete, each.table, each.effective_arguments)
             for each in topology.queues()
             if not each.exclusive
         },
@@ -35,7 +35,7 @@ def stored(ask: Asking) -> dict[str, Any]:
         "bindings": sorted(
             (vhost, each.source, each.destination, each.routing_key, encode_table(each.arguments))
             for vhost in vhosts
-            for each in topology.made_bindings(vhost)
+            for each in topology.explicit_bindings(vhost)
         ),
         "policies": {
             (vhost, is_operator, each.name): (each.pattern, each.apply_to, each.priority, each.table)

@@ -1,6 +1,6 @@
 """A client disconnects too early, or sends invalid HTTP. The node must free the request, and must log no traceback.
 
-`node.errors.forget_frames` says how an error can keep a request in memory.
+`node.errors.drop_traceback` says how an error can keep a request in memory.
 """
 
 import asyncio

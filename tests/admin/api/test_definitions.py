@@ -98,16 +98,16 @@ def test_export_is_what_was_imported(ask: Asking) -> None:
 def test_users_keep_their_passwords(ask: Asking) -> None:
     """Hashes of RabbitMQ are taken as they are. A plain password that is right already changes nothing."""
     ask("POST", "definitions", DEFINITIONS)
-    assert verify_password(ask.core.topology.user("anna"), "test12")
+    assert verify_password(ask.core.metadata.user("anna"), "test12")
     plain = {"users": [{"name": "anna", "tags": "management", "password": "test12"}]}
     assert ask("POST", "definitions?dry_run=true", plain).json["changes"] == []
     plain["users"][0]["password"] = "other"
     assert ask("POST", "definitions", plain).status == 204
-    assert verify_password(ask.core.topology.user("anna"), "other")
+    assert verify_password(ask.core.metadata.user("anna"), "other")
     assert ask("POST", "definitions", {"users": [{"name": "anna", "tags": ["monitoring"]}]}).status == 204
-    assert ask.core.topology.user("anna").tags == ("monitoring",)
-    assert verify_password(ask.core.topology.user("anna"), "other")
-    assert ask.core.topology.limits(Scope.USER, "anna") == {"max-channels": 5}
+    assert ask.core.metadata.user("anna").tags == ("monitoring",)
+    assert verify_password(ask.core.metadata.user("anna"), "other")
+    assert ask.core.metadata.limits(Scope.USER, "anna") == {"max-channels": 5}
 
 
 def test_definitions_of_rabbitmq_are_imported(ask: Asking) -> None:
@@ -117,7 +117,7 @@ def test_definitions_of_rabbitmq_are_imported(ask: Asking) -> None:
     plan = ask("POST", "definitions?dry_run=true", wanted).json
     assert plan["changes"] == []
     assert {each["name"] for each in plan["left_out"]} == {"q stream"}
-    topology = ask.core.topology
+    topology = ask.core.metadata
     for user, password in (
         ("anna", "old secret"),
         ("cy", "pä$$ wörd"),
@@ -131,7 +131,7 @@ def test_the_length_of_a_hash_tells_its_algorithm(ask: Asking) -> None:
     """RabbitMQ's files need not name it."""
     stored = b64encode(b"salt" + sha512(b"salt" + b"secret").digest()).decode()
     ask("POST", "definitions", {"users": [{"name": "di", "tags": "", "password_hash": stored}]})
-    assert verify_password(ask.core.topology.user("di"), "secret")
+    assert verify_password(ask.core.metadata.user("di"), "secret")
     ask("DELETE", "users/di")
 
 
@@ -150,7 +150,7 @@ def test_export_says_whose_password_rabbitmq_cannot_check(ask: Asking) -> None:
     assert exported["notes"] == [f"{FOR_RABBITMQ} bo"]
     ask("DELETE", "users/bo")
     assert ask("POST", "definitions", exported).status == 204
-    assert verify_password(ask.core.topology.user("bo"), "b")
+    assert verify_password(ask.core.metadata.user("bo"), "b")
     assert ask("POST", "definitions?dry_run=true", exported).json["changes"] == []
 
 

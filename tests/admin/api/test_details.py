@@ -10,7 +10,7 @@ import pytest
 
 from node.admin.api import details
 from node.admin.api.listing import pick
-from node.facts.everywhere import Everywhere, answer_peer
+from node.facts.everywhere import ClusterStats, answer_peer
 from node.facts.sampling import sample
 from node.wire import methods as m
 from tests.admin.api.asking import Asking
@@ -101,7 +101,7 @@ def test_counters_of_all_nodes_are_added_and_replicas_count_once(ask: Asking) ->
     async def ask_other(_node: int, question: bytes) -> list[bytes]:
         return [part async for part in answer_peer(other.here, question)]
 
-    asking.node = replace(asking.node, facts=Everywhere(asking.here, {2: "n2"}, ask_other))
+    asking.node = replace(asking.node, facts=ClusterStats(asking.here, {2: "n2"}, ask_other))
     queue = asking("GET", f"queues/%2F/jobs?{RANGES}").json
     assert (values(queue, "message_stats.publish"), values(queue, "messages")) == ([60, 20, 0], [31, 30, 10])
 

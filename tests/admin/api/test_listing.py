@@ -9,7 +9,7 @@ import pytest
 
 from node.admin.api.encoding import encode_json
 from node.admin.api.listing import Listing
-from node.admin.api.refusals import RequestRefused
+from node.admin.api.refusals import ApiError
 
 ROWS = [
     {"vhost": "/", "name": f"Jobs{number}", "messages": number, "stats": {"publish": -number}, "kind": kind}
@@ -83,6 +83,6 @@ def test_page_comes_with_its_counts() -> None:
 )
 def test_senseless_page_is_refused(query: str, error: str) -> None:
     """A pattern that could take for ever is refused, too."""
-    with pytest.raises(RequestRefused) as refused:
+    with pytest.raises(ApiError) as refused:
         answer(query)
     assert (refused.value.status, refused.value.error) == (400, error)

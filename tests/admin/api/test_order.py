@@ -5,7 +5,7 @@ from random import Random
 
 import pytest
 
-from node.admin.api.order import RUN, in_order
+from node.admin.api.order import RUN, sorted_cooperatively
 from tests.admin.api.asking import Asking
 
 
@@ -16,7 +16,7 @@ def test_order_is_that_of_sorted(count: int, kinds: int, wanted: slice) -> None:
     """Rows that are equal stay as they were. Only a part may be wanted."""
     random = Random(count)
     rows = [(random.randrange(kinds), number) for number in range(count)]
-    found = asyncio.run(in_order(rows, lambda row: row[0], wanted))
+    found = asyncio.run(sorted_cooperatively(rows, lambda row: row[0], wanted))
     assert found == sorted(rows, key=lambda row: row[0])[wanted]
 
 

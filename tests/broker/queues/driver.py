@@ -12,7 +12,7 @@ from node.broker.values import encode_table
 
 HEADER_BYTES = 18
 NODES = (1, 2)
-TICKET = 9
+REQUEST_ID = 9
 CONFIG = QueueConfig().encode()
 
 
@@ -22,11 +22,11 @@ def packed(count: int, size: int = 0) -> bytes:
 
 
 def enqueue(
-    uids: Sequence[int], count: int, records: bytes | None = None, *, ticket: int = TICKET
+    uids: Sequence[int], count: int, records: bytes | None = None, *, request_id: int = REQUEST_ID
 ) -> commands.Parts:
     """Return the command that puts a run into queues."""
     return commands.enqueue(
-        ticket, commands.targets(uids), count, [packed(count) if records is None else records]
+        request_id, commands.targets(uids), count, [packed(count) if records is None else records]
     )
 
 
@@ -37,12 +37,17 @@ def config(**arguments: Any) -> bytes:
 
 
 def enqueue_with(
-    uids: Sequence[int], count: int, records: bytes | None = None, *, ticket: int = TICKET, **options: Any
+    uids: Sequence[int],
+    count: int,
+    records: bytes | None = None,
+    *,
+    request_id: int = REQUEST_ID,
+    **options: Any,
 ) -> commands.Parts:
     """Return the command that puts a run with options into queues."""
     packed_records = packed(count) if records is None else records
     return commands.enqueue_with(
-        ticket, commands.targets(uids), count, [packed_records], MessageOptions(**options)
+        request_id, commands.targets(uids), count, [packed_records], MessageOptions(**options)
     )
 
 
@@ -121,17 +126,17 @@ class Driver:
 
     def read(self, uid: int, entries_max: int) -> Parts:
         """Return the command that tells what entries say of messages of a queue with changed settings."""
-        wanted = self.machine.to_review(uid, entries_max)
+        wanted = self.machine.to_backfill(uid, entries_max)
         facts = []
         for index, offset in wanted.commands:
             meta, data = self.log[index - 1]
             assert data is not None
-            facts.append(commands_read.read_facts(data, index, offset, meta.ts, has_sizes=wanted.has_sizes))
-        return commands.review(uid, wanted.revision, wanted.last, facts)
+            facts.append(commands_read.read_traits(data, index, offset, meta.ts, has_sizes=wanted.has_sizes))
+        return commands.backfill(uid, wanted.revision, wanted.last, facts)
 
     def queue(self, uid: int = 7, config: bytes = CONFIG) -> None:
         """Create a queue."""
-        self.run(commands.create_queue(TICKET, uid, config))
+        self.run(commands.create_queue(REQUEST_ID, uid, config))
 
     def publish(self, count: int, *uids: int) -> list[QueueEffect]:
         """Enqueue one run as one entry (to queue 7 unless told otherwise)."""
@@ -151,7 +156,7 @@ class Driver:
     ) -> list[QueueEffect]:
         """Attach a consumer in a session of its own (with the same number), unless one is given."""
         command = commands.attach(
-            TICKET,
+            REQUEST_ID,
             session or consumer,
             consumer,
             uid,

@@ -61,15 +61,15 @@ class Replicas:
     def read_again(self, uid: int) -> Effects:
         """Tell all replicas what the entries of a queue with other settings say of its messages, as a leader does."""
         effects: Effects = []
-        while uid in self.machine.unreviewed:
-            wanted = self.machine.to_review(uid, ENTRIES_MAX)
+        while uid in self.machine.backfill_pending:
+            wanted = self.machine.to_backfill(uid, ENTRIES_MAX)
             facts = [
-                commands_read.read_facts(
+                commands_read.read_traits(
                     self._log[index], index, offset, self._times[index], has_sizes=wanted.has_sizes
                 )
                 for index, offset in wanted.commands
             ]
-            effects += self.submit(commands.review(uid, wanted.revision, wanted.last, facts))
+            effects += self.submit(commands.backfill(uid, wanted.revision, wanted.last, facts))
         return effects
 
     def bodies(self, run: Run | Slice) -> Iterator[bytes]:
@@ -94,7 +94,7 @@ class Replicas:
         assert again == here
         assert restarted.state_bytes() == other.state_bytes() == machine.state_bytes()
         assert restarted.live() == other.live() == machine.live()
-        assert restarted.duties() == other.duties() == machine.duties()
+        assert restarted.leader_tasks() == other.leader_tasks() == machine.leader_tasks()
         for key, value in machine.checkpoint(full=False):
             if value is None:
                 del self._store[key]

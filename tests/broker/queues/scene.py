@@ -5,26 +5,26 @@ from itertools import groupby
 from typing import Any
 
 from node.broker.effects import (
-    AskedBack,
     Cancelled,
     Deliver,
     GetResult,
+    Overflowed,
     QueueEffect,
-    Refusal,
-    Refused,
+    Recall,
+    Rejection,
     Reply,
     Slice,
 )
 from node.broker.queues import commands
-from node.broker.queues.ahead import lying_ahead
+from node.broker.queues.ahead import read_ahead_count
 from node.broker.queues.commands import MessageOptions, Parts, QueueConfig
-from node.broker.queues.looking import START, State, spot_after
+from node.broker.queues.looking import START, MessageState, cursor_after
 from node.broker.queues.pausing import pause_queue
 from node.broker.queues.runs import Run
 from node.broker.values import encode_table
 from tests.broker.queues.replicas import Effects, Replicas
 
-TICKET = 9
+REQUEST_ID = 9
 OPTIONS = {
     "expiration": "ttl_ms",
     "priority": "priority",
@@ -73,7 +73,7 @@ class Scene:
             case [name, "polls", queue, *rest]:
                 node, number, session = self._meet(name, _options(rest))
                 more = int(_options(rest).get("more", 0))
-                made = commands.get_some(TICKET, session, number, self._queues[queue], more)
+                made = commands.get_some(REQUEST_ID, session, number, self._queues[queue], more)
                 self._asker = name
                 return self._tell(self._replicas.submit(made, node))
             case [name, "consumes", queue, *rest]:
@@ -89,24 +89,24 @@ class Scene:
         match words:
             case ["declare", queue, *arguments]:
                 uid = self._queues.setdefault(queue, len(self._queues) + 1)
-                return commands.create_queue(TICKET, uid, _config(arguments))
+                return commands.create_queue(REQUEST_ID, uid, _config(arguments))
             case ["pick", queue, deed, *rest]:
-                return self._pick(self._queues[queue], commands.Deed[deed.upper()], rest)
+                return self._pick(self._queues[queue], commands.MessageAction[deed.upper()], rest)
             case ["pause" | "continue" as what, queue]:
-                return pause_queue(TICKET, self._queues[queue], is_paused=what == "pause", by="eve")
+                return pause_queue(REQUEST_ID, self._queues[queue], is_paused=what == "pause", by="eve")
             case ["purge", queue]:
-                return commands.purge(TICKET, self._queues[queue])
+                return commands.purge(REQUEST_ID, self._queues[queue])
             case ["delete", queue, *rest]:
                 conditions = {"if_unused": "if-unused" in rest, "if_empty": "if-empty" in rest}
-                return commands.delete_queue(TICKET, self._queues[queue], **conditions)
+                return commands.delete_queue(REQUEST_ID, self._queues[queue], **conditions)
             case ["letters", "of", queue, "are", "taken", "up", "to", message]:
                 uid = self._queues[queue]
                 numbers = {
                     name: number
-                    for first, letter in self._replicas.machine.letters(uid)
+                    for first, letter in self._replicas.machine.dead_letters(uid)
                     for number, name in enumerate(self._names(letter.run), first)
                 }
-                return commands.letters_done(uid, numbers[message])
+                return commands.dead_letters_done(uid, numbers[message])
         raise ValueError(f"transcripts/README.md has no such command: {' '.join(words)}")
 
     def _made_by_consumer(self, name: str, words: list[str]) -> Parts:
@@ -117,17 +117,17 @@ class Scene:
             case ["rejects", *messages]:
                 return commands.discard(number, self._ranges(name, messages))
             case ["requeues", *messages]:
-                return commands.give_back(number, self._ranges(name, messages), failed=True)
+                return commands.requeue(number, self._ranges(name, messages), failed=True)
             case ["has", "no", "room", "for", *messages]:
                 return commands.unsent(number, self._ranges(name, messages))
             case ["may", "have", count, "ahead"]:
-                return commands.set_ahead(number, int(count))
+                return commands.set_read_ahead(number, int(count))
             case ["prefetches", count]:
                 return commands.resize(number, int(count) or commands.UNLIMITED_WINDOW)
             case ["cancels"]:
-                return commands.detach(TICKET, number)
+                return commands.detach(REQUEST_ID, number)
             case ["disconnects"]:
-                return commands.close_session(TICKET, number)
+                return commands.close_session(REQUEST_ID, number)
         raise ValueError(f"transcripts/README.md has no such command: {name} {' '.join(words)}")
 
     def _publish(self, queues: list[str], rest: list[str]) -> Iterator[str]:
@@ -144,37 +144,37 @@ class Scene:
     def _change(self, uid: int, arguments: list[str]) -> Iterator[str]:
         """Have a queue follow these arguments alone, whatever it followed before."""
         self._revision += 1
-        made = commands.change_queue(TICKET, uid, self._revision, _table(arguments))
+        made = commands.change_queue(REQUEST_ID, uid, self._revision, _table(arguments))
         yield from self._tell(self._replicas.submit(made))
         yield from self._tell(self._replicas.read_again(uid))
 
-    def _pick(self, uid: int, deed: commands.Deed, words: list[str]) -> Parts:
+    def _pick(self, uid: int, deed: commands.MessageAction, words: list[str]) -> Parts:
         """Pick messages wherever they are; what the deed needs stands before them."""
         value = 0
-        if deed == commands.Deed.DELAY:
+        if deed == commands.MessageAction.DELAY:
             value = self._replicas.now_ms + int(words.pop(0))
-        elif deed != commands.Deed.DELETE:
+        elif deed != commands.MessageAction.DELETE:
             value = self._queues[words.pop(0)]
         places = {}
-        for state in State:
-            for step in self._replicas.machine.look(uid, state, START):
+        for state in MessageState:
+            for step in self._replicas.machine.browse(uid, state, START):
                 for seen in step:
                     for at in range(seen.messages):
-                        index, offset, record = spot_after(seen, at)[3:]
-                        due = seen.spot[0] if state == State.DELAYED else 0
+                        index, offset, record = cursor_after(seen, at)[3:]
+                        due = seen.position[0] if state == MessageState.DELAYED else 0
                         one = Slice(index, offset, record, 1, 0, 0)
-                        places[self._names(one)[0]] = commands.Pick(index, offset, record, 1, due)
-        return commands.pick(TICKET, uid, deed, value, [places[name] for name in words])
+                        places[self._names(one)[0]] = commands.MessageRange(index, offset, record, 1, due)
+        return commands.message_op(REQUEST_ID, uid, deed, value, [places[name] for name in words])
 
     def _send_letters(self, uid: int, other: int) -> Iterator[str]:
         """Send all dead letters, as each new leader does: it does not know which of them have come."""
-        letters = list(self._replicas.machine.letters(uid))
+        letters = list(self._replicas.machine.dead_letters(uid))
         for first, letter in letters:
             options = MessageOptions(source_uid=uid, source_low=letters[0][0], source_seq=first)
             yield from self._enqueue([other], list(self._names(letter.run)), options)
 
     def _enqueue(self, uids: list[int], names: list[str], options: MessageOptions | None) -> Iterator[str]:
-        run = (TICKET, commands.targets(uids), len(names), [_record(name) for name in names])
+        run = (REQUEST_ID, commands.targets(uids), len(names), [_record(name) for name in names])
         made = commands.enqueue(*run) if options is None else commands.enqueue_with(*run, options)
         return self._tell(self._replicas.submit(made), published=names)
 
@@ -197,9 +197,9 @@ class Scene:
 
     def _tell_one(self, node: int, effect: QueueEffect, published: list[str]) -> Iterator[str]:
         match effect:
-            case Reply(_, Refusal() as refusal):
+            case Reply(_, Rejection() as refusal):
                 yield f"refused: {refusal.value}"
-            case Reply(_, Refused() as refused):
+            case Reply(_, Overflowed() as refused):
                 names = [name for first, last in refused.ranges for name in published[first : last + 1]]
                 yield f"refused: {' '.join(names)}"
             case Reply(_, GetResult(slice_, remaining, ahead)):
@@ -211,9 +211,9 @@ class Scene:
                 self._asker = ""
             case Deliver(number, slices):
                 yield from self._tell_deliveries(self._name_of(node, number), slices)
-            case AskedBack(number, _, True):
+            case Recall(number, _, True):
                 yield f"{self._name_of(node, number)} gets no more for now"
-            case AskedBack(number):
+            case Recall(number):
                 yield f"others want what lies ahead of {self._name_of(node, number)}"
             case Cancelled(number):
                 yield f"{self._name_of(node, number)} is cancelled"
@@ -232,18 +232,18 @@ class Scene:
         """Where the messages of a queue are, and which consumer is the active one if others wait."""
         machine = self._replicas.machine
         if not machine.has_queue(uid):
-            return "expired" if uid in machine.duties().expired else "deleted"
+            return "expired" if uid in machine.leader_tasks().expired else "deleted"
         queue = machine._queues[uid]
         ready = [run for lane in queue.in_order for run in (*lane.returned[::-1], *lane.runs())]
         places = {"ready": self._listed(ready)}
         for key, consumer in sorted(queue.consumers.items()):
             held = self._listed([run for _, chunk in sorted(consumer.chunks.items()) for _, run in chunk])
-            sent = len(held) - (lying_ahead([consumer]) if key in queue.loaded else 0)
+            sent = len(held) - (read_ahead_count([consumer]) if key in queue.loaded else 0)
             places[f"{self._name_of(*key)} has"] = held[:sent]
             places[f"ahead of {self._name_of(*key)}"] = held[sent:]
         places["delayed"] = self._listed([run for _, run in sorted(queue.delayed)])
         parts = [f"{place} {' '.join(names)}" for place, names in places.items() if names]
-        letters = groupby(queue.letters, lambda numbered: numbered[1].reason.name.lower())
+        letters = groupby(queue.outbox, lambda numbered: numbered[1].reason.name.lower())
         parts += [
             f"letters {' '.join(self._listed(one.run for _, one in same))} ({why})" for why, same in letters
         ]
@@ -283,7 +283,7 @@ def _table(arguments: list[str]) -> bytes:
 
 def _attach(session: int, number: int, uid: int, options: dict[str, str]) -> Parts:
     return commands.attach(
-        TICKET,
+        REQUEST_ID,
         session,
         number,
         uid,

@@ -20,8 +20,8 @@ from node.broker.queues import (
     queue,
     saving,
 )
-from node.broker.queues.commands import Deed, Parts, Pick, QueueConfig
-from node.broker.queues.looking import START, State
+from node.broker.queues.commands import MessageAction, MessageRange, Parts, QueueConfig
+from node.broker.queues.looking import START, MessageState
 from node.broker.queues.machine import QueueMachine
 from node.broker.version import Behaviour
 from tests.broker.queues.driver import HEADER_BYTES, Driver, config, enqueue, enqueue_with, packed
@@ -48,8 +48,8 @@ def use_tiny_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(looking, "DELAYED_AT_ONCE", 4)
 
 
-def seen(machine: QueueMachine, state: State) -> list[looking.Seen]:
-    return [one for step in machine.look(Q, state, START) for one in step]
+def seen(machine: QueueMachine, state: MessageState) -> list[looking.BrowsedRun]:
+    return [one for step in machine.browse(Q, state, START) for one in step]
 
 
 def draw_commands(draw: random.Random, driver: Driver) -> Iterator[Parts]:
@@ -64,17 +64,19 @@ def draw_commands(draw: random.Random, driver: Driver) -> Iterator[Parts]:
             delay_ms=draw.choice((0, draw.randint(1, 600))),
         )
     found = [
-        (one, one.spot[0] * (state == State.DELAYED))
-        for state in (State.READY, State.DELAYED)
+        (one, one.position[0] * (state == MessageState.DELAYED))
+        for state in (MessageState.READY, MessageState.DELAYED)
         for one in seen(driver.machine, state)
     ]
-    picks = [Pick(*one.spot[3:], 1, due) for one, due in draw.sample(found, min(len(found), 3))]
-    deed, value = draw.choice([(Deed.DELETE, 0), (Deed.DELAY, driver.ts + 90), (Deed.MOVE, 8)])
+    picks = [MessageRange(*one.position[3:], 1, due) for one, due in draw.sample(found, min(len(found), 3))]
+    deed, value = draw.choice(
+        [(MessageAction.DELETE, 0), (MessageAction.DELAY, driver.ts + 90), (MessageAction.MOVE, 8)]
+    )
     others = {
-        commands.pick(1, Q, deed, value, picks) if picks else commands.tick(): 4,
-        commands.letters_done(Q, draw.randint(1, driver.index + 1)): 4,
+        commands.message_op(1, Q, deed, value, picks) if picks else commands.tick(): 4,
+        commands.dead_letters_done(Q, draw.randint(1, driver.index + 1)): 4,
         commands.get_one(1, 1, 1, Q): 4,
-        commands.give_back(1, [(1, driver.index)], failed=False): 2,
+        commands.requeue(1, [(1, driver.index)], failed=False): 2,
         commands.change_queue(1, Q, driver.index, QueueConfig.decode(draw.choice(CONFIGS)).arguments): 2,
         commands.purge(1, Q): 0.3,
     }
@@ -89,8 +91,8 @@ def view(machine: QueueMachine) -> object:
         machine.stored_bytes(Q),
         machine.counts(Q),
         machine.waiting(Q),
-        seen(machine, State.READY),
-        seen(machine, State.DELAYED),
+        seen(machine, MessageState.READY),
+        seen(machine, MessageState.DELAYED),
     )
 
 
@@ -102,7 +104,7 @@ def random_history(seed: int) -> Driver:
     for step in range(70):
         driver.ts += draw.choice((0, 0, 5, 20, 20, 300))
         driver.run(*draw_commands(draw, driver))
-        if Q in driver.machine.unreviewed:
+        if Q in driver.machine.backfill_pending:
             driver.run(driver.read(Q, entries_max=3))
         if step == seed * 5 % 40:
             version = driver.machine.version = Behaviour.BLOCKS
@@ -132,10 +134,12 @@ def test_replicas_agree_however_their_runs_are_packed(seed: int, monkeypatch: py
 
 MANY = 4096
 KINDS = {
-    "delay": lambda number: enqueue_with([Q], 1, ticket=0, delay_ms=3_600_000 + number * 7919 % 86_400_000),
-    "ttl": lambda number: enqueue_with([Q], 1, ticket=0, ttl_ms=3_600_000 + number * 7919 % 86_400_000),
-    "priority": lambda number: enqueue_with([Q], 1, ticket=0, priority=number % 2),
-    "plain": lambda _: enqueue([Q], 1, ticket=0),
+    "delay": lambda number: enqueue_with(
+        [Q], 1, request_id=0, delay_ms=3_600_000 + number * 7919 % 86_400_000
+    ),
+    "ttl": lambda number: enqueue_with([Q], 1, request_id=0, ttl_ms=3_600_000 + number * 7919 % 86_400_000),
+    "priority": lambda number: enqueue_with([Q], 1, request_id=0, priority=number % 2),
+    "plain": lambda _: enqueue([Q], 1, request_id=0),
 }
 
 
@@ -224,7 +228,7 @@ def test_due_retries_stay_packed_while_many_are_ready(monkeypatch: pytest.Monkey
     driver.queue(Q, config(x_delayed_retry_type="all", x_delayed_retry_min=40))
     for _ in range(5):
         driver.run(enqueue([Q], 1), commands.get_one(1, 1, 1, Q))
-    driver.run(commands.give_back(1, [(1, 5)], failed=True))
+    driver.run(commands.requeue(1, [(1, 5)], failed=True))
     driver.wait(100)
     driver.wait(100)
     assert (driver.machine.counts(Q)[0], driver.machine.waiting(Q)[0]) == (3, 2)

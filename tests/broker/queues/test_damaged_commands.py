@@ -8,13 +8,19 @@ from hypothesis import given, settings
 
 from node.broker.errors import UnknownCommand
 from node.broker.queues import commands, commands_read
-from node.broker.queues.commands import CommandKind, Deed, Facts, MalformedCommand, Pick
+from node.broker.queues.commands import (
+    CommandKind,
+    EntryTraits,
+    MalformedCommand,
+    MessageAction,
+    MessageRange,
+)
 from node.broker.queues.pausing import pause_queue
 from node.broker.values import encode_table
 from tests.broker.queues.driver import (
     HEADER_BYTES,
     NODES,
-    TICKET,
+    REQUEST_ID,
     Driver,
     config,
     enqueue,
@@ -23,33 +29,39 @@ from tests.broker.queues.driver import (
 )
 
 VALID = [
-    commands.create_queue(TICKET, 8, b"\1\4args"),
-    commands.delete_queue(TICKET, 8, if_unused=True, if_empty=True),
-    commands.purge(TICKET, 8),
-    commands.attach(TICKET, 1, 2, 7, prefetch=3, no_ack=True, exclusive=True, priority=-5),
-    commands.detach(TICKET, 1),
+    commands.create_queue(REQUEST_ID, 8, b"\1\4args"),
+    commands.delete_queue(REQUEST_ID, 8, if_unused=True, if_empty=True),
+    commands.purge(REQUEST_ID, 8),
+    commands.attach(REQUEST_ID, 1, 2, 7, prefetch=3, no_ack=True, exclusive=True, priority=-5),
+    commands.detach(REQUEST_ID, 1),
     commands.settle(1, [(1, 2), (4, 9)]),
-    commands.give_back(1, [(1, 2)], failed=True),
+    commands.requeue(1, [(1, 2)], failed=True),
     commands.discard(1, [(3, 3)]),
-    commands.get_one(TICKET, 1, 9, 7),
-    commands.close_session(TICKET, 1),
+    commands.get_one(REQUEST_ID, 1, 9, 7),
+    commands.close_session(REQUEST_ID, 1),
     commands.tick(),
     enqueue([7, 8], 3, packed(3, 2)),
     enqueue_with(
         [7, 8], 2, packed(2, 2), priority=3, ttl_ms=5, delay_ms=9, source_uid=4, source_low=1, source_seq=3
     ),
-    commands.fence(TICKET),
-    commands.letters_done(7, 2),
+    commands.fence(REQUEST_ID),
+    commands.dead_letters_done(7, 2),
     commands.forget_source(4),
     commands.resize(1, 4),
-    commands.probe(TICKET, 7),
-    commands.answer(TICKET, 1),
-    commands.change_queue(TICKET, 7, 3, encode_table({"x-max-length": 2, "x-message-ttl": 9})),
-    commands.review(7, 0, 3, [Facts(2, HEADER_BYTES, 5, 7, (1, 2)), Facts(2, 9, 5, -1, ())]),
-    commands.get_some(TICKET, 1, 9, 7, 3),
-    commands.set_ahead(1, 3),
-    commands.pick(TICKET, 7, Deed.DELETE, 0, [Pick(2, HEADER_BYTES, 0, 2), Pick(2, HEADER_BYTES, 1, 9, 5)]),
-    pause_queue(TICKET, 7, is_paused=True, by="ann"),
+    commands.probe(REQUEST_ID, 7),
+    commands.answer(REQUEST_ID, 1),
+    commands.change_queue(REQUEST_ID, 7, 3, encode_table({"x-max-length": 2, "x-message-ttl": 9})),
+    commands.backfill(7, 0, 3, [EntryTraits(2, HEADER_BYTES, 5, 7, (1, 2)), EntryTraits(2, 9, 5, -1, ())]),
+    commands.get_some(REQUEST_ID, 1, 9, 7, 3),
+    commands.set_read_ahead(1, 3),
+    commands.message_op(
+        REQUEST_ID,
+        7,
+        MessageAction.DELETE,
+        0,
+        [MessageRange(2, HEADER_BYTES, 0, 2), MessageRange(2, HEADER_BYTES, 1, 9, 5)],
+    ),
+    pause_queue(REQUEST_ID, 7, is_paused=True, by="ann"),
 ]
 INTEGERS = [0, 1, 2, 7, 8, 9, 0xFFFF, 1 << 31, (1 << 32) - 1, 1 << 63, (1 << 64) - 1]
 

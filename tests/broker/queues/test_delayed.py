@@ -3,7 +3,7 @@
 import hypothesis.strategies as st
 from hypothesis import given
 
-from node.broker.queues.delayed import Delayed
+from node.broker.queues.delayed import DelayedRuns
 from node.broker.queues.runs import PLAIN, Run
 
 
@@ -18,7 +18,7 @@ TIMES = st.integers(0, 300_000)
 @given(st.lists(st.tuples(st.sampled_from(["add", "add", "pack", "take"]), TIMES), max_size=60))
 def test_delayed_agrees_with_a_sorted_list(steps: list[tuple[str, int]]) -> None:
     """Whatever is added and taken in between; time goes forward."""
-    delayed, model, now = Delayed(), [], 0
+    delayed, model, now = DelayedRuns(), [], 0
     for index, (step, time) in enumerate(steps):
         if step == "add":
             delayed.add(time, run(index))

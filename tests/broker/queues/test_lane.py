@@ -41,8 +41,8 @@ def test_packed_runs_are_as_others(chunks: list[list[int]], data: st.DataObject)
                 assert lazy.take(limit) == eager.take(limit)
             case "give back" if not eager.is_empty:
                 taken = [lane.take(2) for lane in (lazy, eager)]
-                lazy.give_back(taken[:1])
-                eager.give_back(taken[1:])
+                lazy.requeue(taken[:1])
+                eager.requeue(taken[1:])
             case "look":
                 assert lazy.next_run() == eager.next_run()
                 ready = list(eager.runs())

@@ -5,7 +5,7 @@ from itertools import chain
 import pytest
 
 from node.broker.queues import commands
-from node.broker.queues.looking import START, Seen, Spot, State, spot_after
+from node.broker.queues.looking import START, BrowsedRun, MessageState, Position, cursor_after
 from node.broker.queues.machine import QueueMachine
 from tests.broker.queues.driver import Driver, config, enqueue_with
 
@@ -13,17 +13,17 @@ Message = tuple[int, int]
 """Log index and record."""
 
 
-def look(machine: QueueMachine, state: State, start: Spot = START) -> list[Seen]:
-    return list(chain.from_iterable(machine.look(7, state, start)))
+def look(machine: QueueMachine, state: MessageState, start: Position = START) -> list[BrowsedRun]:
+    return list(chain.from_iterable(machine.browse(7, state, start)))
 
 
-def messages(seen: list[Seen]) -> list[Message]:
-    return [(each.spot[3], each.spot[5] + at) for each in seen for at in range(each.messages)]
+def messages(seen: list[BrowsedRun]) -> list[Message]:
+    return [(each.position[3], each.position[5] + at) for each in seen for at in range(each.messages)]
 
 
-def spots(seen: list[Seen]) -> list[Spot]:
+def spots(seen: list[BrowsedRun]) -> list[Position]:
     """Of each message."""
-    return [spot_after(each, at) for each in seen for at in range(each.messages)]
+    return [cursor_after(each, at) for each in seen for at in range(each.messages)]
 
 
 @pytest.fixture
@@ -34,21 +34,21 @@ def driver() -> Driver:
     for priority in (0, 3, 0):
         driver.run(enqueue_with([7], 4, priority=priority))
     driver.attach(1, prefetch=7)
-    driver.run(commands.detach(9, 1), commands.give_back(1, [(2, 3), (5, 6)], failed=False))
+    driver.run(commands.detach(9, 1), commands.requeue(1, [(2, 3), (5, 6)], failed=False))
     return driver
 
 
 def test_look_finds_ready_messages_as_consumers_will_get_them(driver: Driver) -> None:
     """The higher priority first; of one priority, what came back first. Indexes: 2 and 4 have priority 0, 3 has 3."""
-    assert messages(look(driver.machine, State.READY)) == [
+    assert messages(look(driver.machine, MessageState.READY)) == [
         *((3, 1), (3, 2)),
         *((2, 0), (2, 1), (2, 3)),
         *((4, 0), (4, 1), (4, 2), (4, 3)),
     ]
 
 
-@pytest.mark.parametrize("state", [State.HELD, State.READY, State.DELAYED])
-def test_look_goes_on_at_any_message(driver: Driver, state: State) -> None:
+@pytest.mark.parametrize("state", [MessageState.HELD, MessageState.READY, MessageState.DELAYED])
+def test_look_goes_on_at_any_message(driver: Driver, state: MessageState) -> None:
     """Also where packed runs are read, after a restart."""
     for delay_ms in (200_000, 5, 200_000):
         driver.run(enqueue_with([7], 3, delay_ms=delay_ms))
@@ -74,7 +74,7 @@ def test_oldest_waiting_message_may_lie_ahead() -> None:
     driver = Driver()
     driver.queue()
     driver.attach(1, prefetch=2)
-    driver.run(commands.set_ahead(1, 3))
+    driver.run(commands.set_read_ahead(1, 3))
     first = driver.index + 1
     for _ in range(4):
         driver.publish(1)
@@ -89,11 +89,15 @@ def test_look_goes_on_where_it_was_when_messages_are_removed(first: int, place: 
     driver.queue()
     for _ in range(300):
         driver.publish(1)
-    before = spots(look(driver.machine, State.READY))
+    before = spots(look(driver.machine, MessageState.READY))
     gone = before[first : first + 40]
-    driver.run(commands.pick(9, 7, commands.Deed.DELETE, 0, [commands.Pick(*spot[3:], 1) for spot in gone]))
+    driver.run(
+        commands.message_op(
+            9, 7, commands.MessageAction.DELETE, 0, [commands.MessageRange(*spot[3:], 1) for spot in gone]
+        )
+    )
     left = [(spot[3], spot[5]) for spot in before[place:] if spot not in gone]
-    assert messages(look(driver.machine, State.READY, before[place])) == left
+    assert messages(look(driver.machine, MessageState.READY, before[place])) == left
 
 
 def test_look_ends_where_a_delayed_message_came_late() -> None:
@@ -103,7 +107,7 @@ def test_look_ends_where_a_delayed_message_came_late() -> None:
     driver.run(enqueue_with([7], 1, delay_ms=50))
     driver.publish(2)
     driver.wait(60)
-    assert messages(look(driver.machine, State.READY)) == [(3, 0), (3, 1), (2, 0)]
+    assert messages(look(driver.machine, MessageState.READY)) == [(3, 0), (3, 1), (2, 0)]
 
 
 def test_look_tells_since_when_a_consumer_has_a_message(driver: Driver) -> None:
@@ -111,8 +115,13 @@ def test_look_tells_since_when_a_consumer_has_a_message(driver: Driver) -> None:
     driver.queue(7, config(x_consumer_timeout=60_000))
     driver.attach(1)
     driver.publish(2)
-    (seen,) = look(driver.machine, State.HELD)
-    assert (seen.spot[:3], seen.state, seen.messages, seen.since_ms) == ((1, 1, 1), State.HELD, 2, driver.ts)
+    (seen,) = look(driver.machine, MessageState.HELD)
+    assert (seen.position[:3], seen.state, seen.messages, seen.since_ms) == (
+        (1, 1, 1),
+        MessageState.HELD,
+        2,
+        driver.ts,
+    )
 
 
 def test_look_tells_what_lies_ahead_of_a_consumer() -> None:
@@ -120,10 +129,10 @@ def test_look_tells_what_lies_ahead_of_a_consumer() -> None:
     driver = Driver()
     driver.queue()
     driver.attach(1, prefetch=2)
-    driver.run(commands.set_ahead(1, 3))
+    driver.run(commands.set_read_ahead(1, 3))
     driver.publish(9)
-    seen = look(driver.machine, State.HELD)
-    assert [(each.state, each.messages) for each in seen] == [(State.HELD, 2), (State.AHEAD, 3)]
+    seen = look(driver.machine, MessageState.HELD)
+    assert [(each.state, each.messages) for each in seen] == [(MessageState.HELD, 2), (MessageState.AHEAD, 3)]
 
 
 def test_delayed_messages_are_found_in_the_order_of_their_time() -> None:
@@ -131,4 +140,4 @@ def test_delayed_messages_are_found_in_the_order_of_their_time() -> None:
     driver.queue()
     for delay_ms in (500_000, 20, 900_000, 400):
         driver.run(enqueue_with([7], 1, delay_ms=delay_ms))
-    assert [index for index, _ in messages(look(driver.machine, State.DELAYED))] == [3, 5, 2, 4]
+    assert [index for index, _ in messages(look(driver.machine, MessageState.DELAYED))] == [3, 5, 2, 4]

@@ -4,7 +4,7 @@ from functools import partial
 
 import pytest
 
-from node.broker.effects import Deliver, Refusal, Reply, Slice
+from node.broker.effects import Deliver, Rejection, Reply, Slice
 from node.broker.errors import UnknownCommand
 from node.broker.queues import base, commands, commands_read
 from node.broker.queues.commands import NO_ACK_WINDOW, QueueConfig
@@ -15,7 +15,7 @@ from node.wire.records import pack_record
 from tests.broker.queues.driver import (
     CONFIG,
     HEADER_BYTES,
-    TICKET,
+    REQUEST_ID,
     Driver,
     config,
     enqueue,
@@ -37,7 +37,7 @@ def driver() -> Driver:
 
 def test_enqueue_replies_zero_when_all_queues_took_the_run(driver: Driver) -> None:
     """The confirm follows from the local apply of the enqueue."""
-    assert driver.publish(3) == [Reply(TICKET, 0)]
+    assert driver.publish(3) == [Reply(REQUEST_ID, 0)]
     assert driver.machine.counts(7) == (3, 0, 0)
 
 
@@ -52,7 +52,7 @@ def test_effects_go_to_the_origin_only(driver: Driver) -> None:
     driver.attach(1, origin=2)
     data = bytes(HEADER_BYTES) + b"".join(enqueue([7], 1))
     effects = driver.run_everywhere(data, origin=1)
-    assert effects[1] == [Reply(TICKET, 0)]
+    assert effects[1] == [Reply(REQUEST_ID, 0)]
     assert [type(effect) for effect in effects[2]] == [Deliver]
     assert driver.machines[1].state_bytes() == driver.machines[2].state_bytes()
 
@@ -79,7 +79,7 @@ def test_slice_names_the_records_in_the_entry(driver: Driver) -> None:
 def test_attach_replies_before_it_delivers(driver: Driver) -> None:
     """consume-ok must reach the client before the first delivery."""
     driver.publish(2)
-    assert driver.attach(1) == [Reply(TICKET, None), Deliver(1, [Slice(2, HEADER_BYTES, 0, 2, 1, False)])]
+    assert driver.attach(1) == [Reply(REQUEST_ID, None), Deliver(1, [Slice(2, HEADER_BYTES, 0, 2, 1, False)])]
 
 
 def test_no_ack_consumer_has_a_fixed_window(driver: Driver) -> None:
@@ -111,14 +111,14 @@ def test_entry_is_dead_when_its_last_message_is_settled(driver: Driver) -> None:
     driver.attach(1, 7)
     driver.run(commands.settle(1, [(1, 2)]))
     assert (dict(driver.machine.live()), driver.machine.take_dead()) == ({3: 2}, [])
-    driver.run(commands.purge(TICKET, 8))
+    driver.run(commands.purge(REQUEST_ID, 8))
     assert (dict(driver.machine.live()), driver.machine.take_dead()) == ({}, [3])
     assert driver.machine.take_dead() == []
 
 
 def test_entry_that_comes_back_to_life_is_not_dead(driver: Driver) -> None:
     """Enqueue, purge, enqueue in one entry: the second run still needs the data."""
-    run = enqueue([7], 1, ticket=0)
+    run = enqueue([7], 1, request_id=0)
     driver.run(run, commands.purge(0, 7), run)
     assert driver.machine.take_dead() == []
 
@@ -129,7 +129,7 @@ def test_return_of_pieces_costs_one_run_again(driver: Driver) -> None:
     driver.attach(1)
     driver.run(commands.detach(0, 1))
     for number in (*range(40, 65), *range(1, 40)):
-        driver.run(commands.give_back(1, [(number, number)], failed=False))
+        driver.run(commands.requeue(1, [(number, number)], failed=False))
     assert [(s.first_record, s.count) for s in slices_of(driver.attach(2), 2)] == [(0, 64)]
 
 
@@ -139,20 +139,20 @@ def test_get_refuses_the_id_of_a_consumer(driver: Driver) -> None:
     driver.publish(2, 8)
     driver.attach(1)
     driver.run(commands.get_one(0, 1, 50, 8))
-    assert replies(driver.run(commands.get_one(TICKET, 1, 1, 7))) == [Refusal.DUPLICATE]
-    assert replies(driver.run(commands.get_one(TICKET, 1, 50, 7))) == [Refusal.DUPLICATE]
-    assert replies(driver.attach(50)) == [Refusal.DUPLICATE]
+    assert replies(driver.run(commands.get_one(REQUEST_ID, 1, 1, 7))) == [Rejection.DUPLICATE]
+    assert replies(driver.run(commands.get_one(REQUEST_ID, 1, 50, 7))) == [Rejection.DUPLICATE]
+    assert replies(driver.attach(50)) == [Rejection.DUPLICATE]
 
 
 def test_commands_on_a_missing_queue_are_refused(driver: Driver) -> None:
     """Expected outcomes are values."""
     missing = [
-        commands.get_one(TICKET, 1, 1, 99),
-        commands.purge(TICKET, 99),
-        commands.delete_queue(TICKET, 99, if_unused=False, if_empty=False),
-        commands.attach(TICKET, 1, 1, 99, prefetch=0, no_ack=False, exclusive=False, priority=0),
+        commands.get_one(REQUEST_ID, 1, 1, 99),
+        commands.purge(REQUEST_ID, 99),
+        commands.delete_queue(REQUEST_ID, 99, if_unused=False, if_empty=False),
+        commands.attach(REQUEST_ID, 1, 1, 99, prefetch=0, no_ack=False, exclusive=False, priority=0),
     ]
-    assert replies(driver.run(*missing)) == [Refusal.NO_QUEUE] * 4
+    assert replies(driver.run(*missing)) == [Rejection.NO_QUEUE] * 4
 
 
 def test_long_assignment_goes_on_in_later_entries(driver: Driver, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -161,10 +161,10 @@ def test_long_assignment_goes_on_in_later_entries(driver: Driver, monkeypatch: p
     for _ in range(10):
         driver.publish(1)
     assert len(slices_of(driver.attach(1), 1)) == 4
-    assert driver.machine.duties().unfinished
+    assert driver.machine.leader_tasks().unfinished
     assert len(slices_of(driver.run(commands.tick()), 1)) == 4
     assert len(slices_of(driver.run(commands.tick()), 1)) == 2
-    assert not driver.machine.duties().unfinished
+    assert not driver.machine.leader_tasks().unfinished
 
 
 def test_timers_of_a_moving_queue_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -174,10 +174,10 @@ def test_timers_of_a_moving_queue_are_bounded(monkeypatch: pytest.MonkeyPatch) -
     driver.queue(7, settings)
     for uid in range(100, 130):
         driver.publish(1)
-        driver.run(commands.get_one(TICKET, 1, 50, 7))
+        driver.run(commands.get_one(REQUEST_ID, 1, 50, 7))
         driver.run(commands.settle(50, [(1, 1)]))
         driver.queue(uid, settings)
-        driver.run(commands.delete_queue(TICKET, uid, if_unused=False, if_empty=False))
+        driver.run(commands.delete_queue(REQUEST_ID, uid, if_unused=False, if_empty=False))
     assert len(driver.machine._timers) <= 8
     driver.wait(3_600_000)
     assert not driver.machine.has_queue(7)
@@ -186,7 +186,7 @@ def test_timers_of_a_moving_queue_are_bounded(monkeypatch: pytest.MonkeyPatch) -
 def test_unknown_kind_stops_the_group_before_anything_changed(driver: Driver) -> None:
     """raft.md trap 34: never skipped, never answered ok."""
     state = driver.machine.state_bytes()
-    run = b"".join(enqueue([7], 1, ticket=0))
+    run = b"".join(enqueue([7], 1, request_id=0))
     with pytest.raises(UnknownCommand):
         driver.run((run + b"\xff\0\0\0\0",))
     assert driver.machine.state_bytes() == state

@@ -9,14 +9,14 @@ import hypothesis.strategies as st
 from hypothesis import settings
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 
-from node.broker.effects import Cancelled, Deliver, GetResult, Refusal, Reply
+from node.broker.effects import Cancelled, Deliver, GetResult, Rejection, Reply
 from node.broker.queues import base, commands, consumer, lane, saving
-from node.broker.queues.ahead import lying_ahead
+from node.broker.queues.ahead import read_ahead_count
 from node.broker.queues.commands import Parts, QueueConfig
-from node.broker.queues.looking import START, State, spot_after
+from node.broker.queues.looking import START, MessageState, cursor_after
 from node.broker.queues.pausing import pause_queue
 from node.broker.values import encode_table
-from tests.broker.queues.driver import HEADER_BYTES, NODES, TICKET, Driver, enqueue
+from tests.broker.queues.driver import HEADER_BYTES, NODES, REQUEST_ID, Driver, enqueue
 
 Message = tuple[int, int, int]  # log index, command offset, record
 UIDS = (1, 2, 3)
@@ -26,7 +26,7 @@ SENT, UNSENT = 1, 2
 
 
 @dataclass
-class Taker:
+class Handler:
     """A consumer or a holder of basic.get."""
 
     uid: int
@@ -44,18 +44,18 @@ class Model:
     def __init__(self) -> None:
         self.ready: dict[int, list[Message]] = {}
         self.returned: dict[tuple[int, Message], int] = {}
-        self.takers: dict[tuple[int, int], Taker] = {}
+        self.handlers: dict[tuple[int, int], Handler] = {}
         self.expired: set[int] = set()
         self.paused: set[int] = set()
 
     def in_turn(self, uid: int) -> list[Message]:
         return sorted(self.ready[uid], key=lambda message: ((uid, message) not in self.returned, message))
 
-    def attached(self, uid: int) -> list[Taker]:
-        return [taker for taker in self.takers.values() if taker.uid == uid and taker.attached]
+    def attached(self, uid: int) -> list[Handler]:
+        return [taker for taker in self.handlers.values() if taker.uid == uid and taker.attached]
 
     def deliver(self, key: tuple[int, int], first_id: int, messages: list[Message], redelivered: int) -> None:
-        taker = self.takers[key]
+        taker = self.handlers[key]
         assert first_id == taker.next_id
         for message in messages:
             self.ready[taker.uid].remove(message)  # no loss, no duplicate: it must have been ready
@@ -65,7 +65,7 @@ class Model:
 
     def release(self, key: tuple[int, int], ids: list[int], *, back: int) -> None:
         """Args: back: SENT or UNSENT; 0: the messages do not come back."""
-        taker = self.takers.get(key)
+        taker = self.handlers.get(key)
         for number in ids:
             message = taker.held.pop(number, None) if taker else None
             if taker and message and back:
@@ -75,14 +75,14 @@ class Model:
         self.forget(key)
 
     def forget(self, key: tuple[int, int]) -> None:
-        taker = self.takers.get(key)
+        taker = self.handlers.get(key)
         if taker and not taker.attached and not taker.held:
-            del self.takers[key]
+            del self.handlers[key]
 
     def end(self, keys: list[tuple[int, int]], auto_delete: set[int]) -> None:
         for key in keys:
-            self.takers[key].attached = False
-            self.release(key, list(self.takers[key].held), back=SENT)
+            self.handlers[key].attached = False
+            self.release(key, list(self.handlers[key].held), back=SENT)
             self.forget(key)
         for uid in auto_delete:
             if uid in self.ready and not self.attached(uid):
@@ -92,12 +92,12 @@ class Model:
     def drop(self, uid: int) -> None:
         del self.ready[uid]
         self.paused.discard(uid)
-        for key in [key for key, taker in self.takers.items() if taker.uid == uid]:
-            del self.takers[key]
+        for key in [key for key, taker in self.handlers.items() if taker.uid == uid]:
+            del self.handlers[key]
 
     def live(self) -> Counter[int]:
         count: Counter[int] = Counter()
-        for messages in [*self.ready.values(), *(taker.held.values() for taker in self.takers.values())]:
+        for messages in [*self.ready.values(), *(taker.held.values() for taker in self.handlers.values())]:
             count.update(message[0] for message in messages)
         return count
 
@@ -131,7 +131,7 @@ class QueueRules(RuleBasedStateMachine):
         if new:
             self.model.ready[uid] = []
             self.auto_delete = self.auto_delete - {uid} | ({uid} if auto_delete else set())
-        self.send(commands.create_queue(TICKET, uid, QueueConfig(auto_delete=auto_delete).encode()))
+        self.send(commands.create_queue(REQUEST_ID, uid, QueueConfig(auto_delete=auto_delete).encode()))
 
     @rule(
         uids=st.lists(st.sampled_from(UIDS), min_size=1, unique=True),
@@ -172,18 +172,18 @@ class QueueRules(RuleBasedStateMachine):
         there = self.model.attached(uid)
         expected = None
         if uid not in self.model.ready:
-            expected = Refusal.NO_QUEUE
-        elif (origin, consumer) in self.model.takers:
-            expected = Refusal.DUPLICATE
+            expected = Rejection.NO_QUEUE
+        elif (origin, consumer) in self.model.handlers:
+            expected = Rejection.DUPLICATE
         elif (exclusive and there) or any(taker.exclusive for taker in there):
-            expected = Refusal.EXCLUSIVE_USE
+            expected = Rejection.EXCLUSIVE_USE
         else:
             window = prefetch or float("inf")
-            self.model.takers[origin, consumer] = Taker(
+            self.model.handlers[origin, consumer] = Handler(
                 uid, session, window, attached=True, exclusive=exclusive
             )
         command = commands.attach(
-            TICKET,
+            REQUEST_ID,
             session,
             consumer,
             uid,
@@ -197,12 +197,12 @@ class QueueRules(RuleBasedStateMachine):
     @rule(origin=st.sampled_from(NODES), consumer=st.sampled_from(CONSUMERS))
     def detach(self, origin: int, consumer: int) -> None:
         self.drain()
-        taker = self.model.takers.get((origin, consumer))
+        taker = self.model.handlers.get((origin, consumer))
         if taker and taker.attached:
             taker.attached = False
             self.model.forget((origin, consumer))
             self.model.end([], self.auto_delete & {taker.uid})
-        self.send(commands.detach(TICKET, consumer), origin=origin)
+        self.send(commands.detach(REQUEST_ID, consumer), origin=origin)
 
     @rule(
         origin=st.sampled_from(NODES),
@@ -215,15 +215,15 @@ class QueueRules(RuleBasedStateMachine):
         self, origin: int, consumer: int, ranges: list[tuple[int, int]], kind: str, data: Any
     ) -> None:
         self.drain()
-        taker = self.model.takers.get((origin, consumer))
+        taker = self.model.handlers.get((origin, consumer))
         base = data.draw(st.sampled_from(sorted(taker.held))) if taker and taker.held else 0
         pairs = [(max(base + first - 10, 0), base + first - 10 + size) for first, size in ranges]
         pairs = [(first, last) for first, last in pairs if last >= 0]
         command = {
             "settle": lambda: commands.settle(consumer, pairs),
             "discard": lambda: commands.discard(consumer, pairs),
-            "give_back": lambda: commands.give_back(consumer, pairs, failed=False),
-            "failed": lambda: commands.give_back(consumer, pairs, failed=True),
+            "give_back": lambda: commands.requeue(consumer, pairs, failed=False),
+            "failed": lambda: commands.requeue(consumer, pairs, failed=True),
             "unsent": lambda: commands.unsent(consumer, pairs),
         }[kind]()
         ids = [number for first, last in pairs for number in range(first, last + 1)]
@@ -239,20 +239,22 @@ class QueueRules(RuleBasedStateMachine):
     )
     def get(self, origin: int, consumer: int, session: int, uid: int) -> None:
         key = (origin, consumer)
-        taker = self.model.takers.get(key)
+        taker = self.model.handlers.get(key)
         self.drain()
         if uid in self.model.ready and not self.model.ready[uid] and self.ahead(uid):
             return  # the answer would wait until a consumer gives back what lies ahead of it
-        (value,) = self.send(commands.get_one(TICKET, session, consumer, uid), origin=origin, getting=True)
+        (value,) = self.send(
+            commands.get_one(REQUEST_ID, session, consumer, uid), origin=origin, getting=True
+        )
         if uid not in self.model.ready:
-            assert value is Refusal.NO_QUEUE
+            assert value is Rejection.NO_QUEUE
         elif taker and (taker.attached or taker.uid != uid):
-            assert value is Refusal.DUPLICATE
+            assert value is Rejection.DUPLICATE
         elif not self.model.ready[uid] or uid in self.model.paused:
             assert value is None
         else:
             assert isinstance(value, GetResult)
-            self.model.takers.setdefault(key, Taker(uid, session, 0, attached=False))
+            self.model.handlers.setdefault(key, Handler(uid, session, 0, attached=False))
             slice_ = value.slice
             message = (slice_.index, slice_.command_offset, slice_.first_record)
             assert message == self.model.in_turn(uid)[0]
@@ -261,9 +263,9 @@ class QueueRules(RuleBasedStateMachine):
         self.judge_work()
 
     @rule(origin=st.sampled_from(NODES), consumer=st.sampled_from(CONSUMERS), count=st.integers(0, 4))
-    def set_ahead(self, origin: int, consumer: int, count: int) -> None:
+    def set_read_ahead(self, origin: int, consumer: int, count: int) -> None:
         """Messages that no client has room for lie ahead of it."""
-        self.send(commands.set_ahead(consumer, count), origin=origin)
+        self.send(commands.set_read_ahead(consumer, count), origin=origin)
 
     @rule(uid=st.sampled_from(UIDS), is_paused=st.booleans())
     def pause(self, uid: int, is_paused: bool) -> None:
@@ -271,16 +273,16 @@ class QueueRules(RuleBasedStateMachine):
         self.drain()
         if uid in self.model.ready:
             self.model.paused = self.model.paused - {uid} | ({uid} if is_paused else set())
-        command = pause_queue(TICKET, uid, is_paused=is_paused, by="ann")
-        assert self.send(command) == [None if uid in self.model.ready else Refusal.NO_QUEUE]
+        command = pause_queue(REQUEST_ID, uid, is_paused=is_paused, by="ann")
+        assert self.send(command) == [None if uid in self.model.ready else Rejection.NO_QUEUE]
 
     @rule(uid=st.sampled_from(UIDS))
     def purge(self, uid: int) -> None:
-        expected: int | Refusal = Refusal.NO_QUEUE
+        expected: int | Rejection = Rejection.NO_QUEUE
         self.drain()
         if uid in self.model.ready:
             expected, self.model.ready[uid] = self.waiting(uid), []
-        assert self.send(commands.purge(TICKET, uid)) == [expected]
+        assert self.send(commands.purge(REQUEST_ID, uid)) == [expected]
 
     @rule(uid=st.sampled_from(UIDS), data=st.data())
     def pick(self, uid: int, data: Any) -> None:
@@ -288,50 +290,52 @@ class QueueRules(RuleBasedStateMachine):
         self.drain()
         ready = sorted(self.model.ready.get(uid, ()))
         picked = data.draw(st.lists(st.sampled_from(ready), unique=True, max_size=6)) if ready else []
-        picks = [commands.Pick(*message, 1) for message in [*picked, (1, HEADER_BYTES, 0)]]
-        expected = len(picked) if uid in self.model.ready else Refusal.NO_QUEUE
+        picks = [commands.MessageRange(*message, 1) for message in [*picked, (1, HEADER_BYTES, 0)]]
+        expected = len(picked) if uid in self.model.ready else Rejection.NO_QUEUE
         for message in picked:
             self.model.ready[uid].remove(message)
-        assert self.send(commands.pick(TICKET, uid, commands.Deed.DELETE, 0, picks)) == [expected]
+        assert self.send(commands.message_op(REQUEST_ID, uid, commands.MessageAction.DELETE, 0, picks)) == [
+            expected
+        ]
 
     @rule(uid=st.sampled_from(UIDS), counts_bytes=st.booleans(), entries_max=st.integers(1, 9))
     def change(self, uid: int, counts_bytes: bool, entries_max: int) -> None:
         """Limits that are never reached: all messages are judged anew, some of them now, and none may move."""
         arguments = {"x-max-length-bytes": 1 << 40} if counts_bytes else {"x-message-ttl": 10**9}
-        command = commands.change_queue(TICKET, uid, self.driver.index + 1, encode_table(arguments))
-        assert self.send(command) == [None if uid in self.model.ready else Refusal.NO_QUEUE]
-        if uid in self.driver.machine.unreviewed:
+        command = commands.change_queue(REQUEST_ID, uid, self.driver.index + 1, encode_table(arguments))
+        assert self.send(command) == [None if uid in self.model.ready else Rejection.NO_QUEUE]
+        if uid in self.driver.machine.backfill_pending:
             self.send(self.driver.read(uid, entries_max))
 
     @rule(uid=st.sampled_from(UIDS), if_unused=st.booleans(), if_empty=st.booleans())
     def delete(self, uid: int, if_unused: bool, if_empty: bool) -> None:
         self.drain()
-        expected: int | Refusal = 0
+        expected: int | Rejection = 0
         if uid in self.model.expired:
             self.model.expired.remove(uid)
         elif uid not in self.model.ready:
-            expected = Refusal.NO_QUEUE
+            expected = Rejection.NO_QUEUE
         elif if_unused and self.model.attached(uid):
-            expected = Refusal.IN_USE
+            expected = Rejection.IN_USE
         elif if_empty and self.waiting(uid):
-            expected = Refusal.NOT_EMPTY
+            expected = Rejection.NOT_EMPTY
         else:
             expected = self.waiting(uid)
             self.model.drop(uid)
-        assert self.send(commands.delete_queue(TICKET, uid, if_unused=if_unused, if_empty=if_empty)) == [
+        assert self.send(commands.delete_queue(REQUEST_ID, uid, if_unused=if_unused, if_empty=if_empty)) == [
             expected
         ]
 
     @rule(origin=st.sampled_from(NODES), session=st.integers(0, 2))
     def end(self, origin: int, session: int) -> None:
         """Session 0: the whole node."""
-        takers = self.model.takers
+        handlers = self.model.handlers
         self.drain()
-        keys = [key for key in takers if key[0] == origin and session in (0, takers[key].session)]
-        lost = {takers[key].uid for key in keys if takers[key].attached}
+        keys = [key for key in handlers if key[0] == origin and session in (0, handlers[key].session)]
+        lost = {handlers[key].uid for key in keys if handlers[key].attached}
         self.model.end(keys, self.auto_delete & lost)
         if session:
-            assert self.send(commands.close_session(TICKET, session), origin=origin) == [None]
+            assert self.send(commands.close_session(REQUEST_ID, session), origin=origin) == [None]
         else:
             self.judge(self.driver.origin_gone(origin))
 
@@ -345,7 +349,7 @@ class QueueRules(RuleBasedStateMachine):
     @rule(uid=st.sampled_from(UIDS))
     def detach_all(self, uid: int) -> None:
         """What is returned then stays in the queue."""
-        for key, taker in list(self.model.takers.items()):
+        for key, taker in list(self.model.handlers.items()):
             if taker.uid == uid and taker.attached:
                 self.detach(*key)
 
@@ -354,7 +358,7 @@ class QueueRules(RuleBasedStateMachine):
         restored = self.driver.restored()
         assert restored.state_bytes() == self.driver.machine.state_bytes()
         assert restored.live() == self.driver.machine.live()
-        assert restored.duties() == self.driver.machine.duties()
+        assert restored.leader_tasks() == self.driver.machine.leader_tasks()
         assert restored.checkpoint(full=True) == sorted(self.driver.store.items())
 
     @rule()
@@ -364,7 +368,7 @@ class QueueRules(RuleBasedStateMachine):
 
     def ahead(self, uid: int) -> int:
         """Messages that lie ahead of consumers. The model has them there, and the machine counts them as ready."""
-        return lying_ahead(self.driver.machine._queues[uid].loaded.values())
+        return read_ahead_count(self.driver.machine._queues[uid].loaded.values())
 
     def waiting(self, uid: int) -> int:
         """Messages that no client has."""
@@ -372,7 +376,7 @@ class QueueRules(RuleBasedStateMachine):
 
     def drain(self) -> None:
         """Finish put-off assignments, so that the model knows what is ready before the next command."""
-        while self.driver.machine.duties().unfinished:
+        while self.driver.machine.leader_tasks().unfinished:
             self.send(commands.tick())
 
     def send(self, *batch: Parts, origin: int = 1, getting: bool = False) -> list[Any]:
@@ -387,7 +391,7 @@ class QueueRules(RuleBasedStateMachine):
         for node in NODES:
             for effect in effects[node]:
                 if isinstance(effect, Deliver):
-                    taker = self.model.takers[node, effect.consumer]
+                    taker = self.model.handlers[node, effect.consumer]
                     assert taker.uid not in self.model.paused
                     order = []
                     for index, offset, first, count, first_id, redelivered, _ in effect.slices:
@@ -401,14 +405,14 @@ class QueueRules(RuleBasedStateMachine):
                     assert len(taker.held) <= taker.window + known.ahead
                     taken[taker.uid] += len(order)
                 elif isinstance(effect, Cancelled):
-                    assert (node, effect.consumer) not in self.model.takers
+                    assert (node, effect.consumer) not in self.model.handlers
         for uid, turn in turns.items():  # what went is what was first
             assert self.model.in_turn(uid) == turn[taken[uid] :]
         if working:
             self.judge_work()
 
     def judge_work(self) -> None:
-        if not self.driver.machine.duties().unfinished:
+        if not self.driver.machine.leader_tasks().unfinished:
             for uid, ready in self.model.ready.items():
                 assert (
                     not ready
@@ -425,14 +429,14 @@ class QueueRules(RuleBasedStateMachine):
             self.checkpoint()
         machine, model = self.driver.machine, self.model
         assert sorted(machine.queue_uids()) == sorted(model.ready)
-        assert machine.duties().expired == sorted(model.expired)
+        assert machine.leader_tasks().expired == sorted(model.expired)
         assert dict(machine.live()) == dict(model.live())
         for uid, ready in model.ready.items():
-            held = sum(len(taker.held) for taker in model.takers.values() if taker.uid == uid)
+            held = sum(len(taker.held) for taker in model.handlers.values() if taker.uid == uid)
             ahead = self.ahead(uid)
             assert machine.counts(uid) == (len(ready) + ahead, held - ahead, len(model.attached(uid)))
-            seen = [each for step in machine.look(uid, State.READY, START) for each in step]
-            found = [spot_after(each, at)[3:] for each in seen for at in range(each.messages)]
+            seen = [each for step in machine.browse(uid, MessageState.READY, START) for each in step]
+            found = [cursor_after(each, at)[3:] for each in seen for at in range(each.messages)]
             assert found == model.in_turn(uid)
         assert machine.state_bytes() == self.driver.machines[2].state_bytes()
 

@@ -4,14 +4,14 @@ from typing import Any
 
 import pytest
 
-from node.broker.effects import Refusal, Refused
+from node.broker.effects import Overflowed, Rejection
 from node.broker.queues import commands
-from node.broker.queues.commands import Facts
+from node.broker.queues.commands import EntryTraits
 from node.broker.queues.machine import QueueMachine
 from node.broker.values import encode_table
 from tests.broker.queues.driver import (
     HEADER_BYTES,
-    TICKET,
+    REQUEST_ID,
     Driver,
     config,
     enqueue,
@@ -33,12 +33,12 @@ def driver() -> Driver:
 def change(driver: Driver, revision: int = 1, **arguments: Any) -> object:
     """Have the queue follow these arguments alone; returns the reply."""
     table = encode_table({name.replace("_", "-"): value for name, value in arguments.items()})
-    return replies(driver.run(commands.change_queue(TICKET, Q, revision, table)))[0]
+    return replies(driver.run(commands.change_queue(REQUEST_ID, Q, revision, table)))[0]
 
 
 def review(driver: Driver, entries_max: int = ENTRIES_MAX) -> None:
     """Carry on as the leader does until nothing is unreviewed."""
-    while driver.machine.unreviewed:
+    while driver.machine.backfill_pending:
         driver.run(driver.read(Q, entries_max))
 
 
@@ -69,12 +69,12 @@ def test_change_to_the_same_arguments_is_no_use_of_the_queue(driver: Driver) -> 
     driver.wait(800)
     change(driver, x_expires=1000)
     driver.wait(800)
-    assert driver.machine.duties().expired == [Q]
+    assert driver.machine.leader_tasks().expired == [Q]
 
 
 def test_change_of_no_queue_is_refused(driver: Driver) -> None:
     """Its group may not know it yet."""
-    assert change(driver, x_max_length=3) is Refusal.NO_QUEUE
+    assert change(driver, x_max_length=3) is Rejection.NO_QUEUE
 
 
 @pytest.mark.parametrize("entries_max", [1, 2, 3])
@@ -86,7 +86,7 @@ def test_review_in_pieces_comes_to_the_same(driver: Driver, entries_max: int) ->
     change(driver, x_max_length_bytes=300, x_message_ttl=10_000)
     driver.run(driver.read(Q, entries_max))
     check(driver)
-    assert driver.restored().unreviewed == driver.machine.unreviewed != {}
+    assert driver.restored().backfill_pending == driver.machine.backfill_pending != {}
     review(driver, entries_max)
     assert counts(driver) == (7, 0)
     check(driver)
@@ -129,9 +129,9 @@ def test_each_change_has_the_leader_begin_again(driver: Driver) -> None:
     driver.queue()
     driver.publish(1)
     change(driver, x_message_ttl=10_000)
-    before = dict(driver.machine.unreviewed)
+    before = dict(driver.machine.backfill_pending)
     change(driver, 2, x_message_ttl=10_000, x_max_length=5)
-    assert before != driver.machine.unreviewed != {}
+    assert before != driver.machine.backfill_pending != {}
 
 
 def test_review_that_makes_no_sense_changes_nothing(driver: Driver) -> None:
@@ -140,8 +140,8 @@ def test_review_that_makes_no_sense_changes_nothing(driver: Driver) -> None:
     driver.run(enqueue([Q], 3, packed(3, 10)))
     change(driver, x_message_ttl=10_000, x_max_length_bytes=100)
     most = (1 << 63) - 1
-    facts = [Facts(2, HEADER_BYTES, most, most, (10,)), Facts(99, 1, 1, 1, ())]
-    driver.run(commands.review(Q, 1, driver.index, facts), commands.review(8, 1, 1, []))
+    facts = [EntryTraits(2, HEADER_BYTES, most, most, (10,)), EntryTraits(99, 1, 1, 1, ())]
+    driver.run(commands.backfill(Q, 1, driver.index, facts), commands.backfill(8, 1, 1, []))
     assert counts(driver) == (3, 0)
     check(driver)
 
@@ -151,9 +151,9 @@ def test_refusal_is_told_with_the_next_reply_where_none_was_asked_for(driver: Dr
     driver.queue()
     change(driver, x_max_length=1, x_overflow="reject-publish")
     driver.publish(1)
-    assert replies(driver.run(enqueue([Q], 2, ticket=0))) == []
+    assert replies(driver.run(enqueue([Q], 2, request_id=0))) == []
     driver.queue(8)
-    assert replies(driver.run(enqueue([8], 1))) == [Refused(())]
+    assert replies(driver.run(enqueue([8], 1))) == [Overflowed(())]
     assert replies(driver.run(enqueue([8], 1))) == [0]
 
 

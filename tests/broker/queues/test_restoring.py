@@ -24,9 +24,9 @@ def consumer() -> Consumer:
 def test_give_back_counts_returns_and_failures_of_each_piece() -> None:
     """A run is one again only where its pieces have the same history."""
     queue = Queue(7, QueueConfig())
-    queue.give_back([run(1, 0, 2), run(1, 2, 2)], failed=False, now=0)
-    queue.give_back([run(1, 4, 2)], failed=True, now=0)
-    queue.give_back([run(1, 6, 2, 1)], failed=False, now=0)
+    queue.requeue([run(1, 0, 2), run(1, 2, 2)], failed=False, now=0)
+    queue.requeue([run(1, 4, 2)], failed=True, now=0)
+    queue.requeue([run(1, 6, 2, 1)], failed=False, now=0)
     assert queue.lanes[0].returned == [run(1, 6, 2, 2), run(1, 4, 2, 1, 1), run(1, 0, 4, 1)]
     assert queue.ready_count == 8
 
@@ -34,8 +34,8 @@ def test_give_back_counts_returns_and_failures_of_each_piece() -> None:
 def test_give_back_merges_in_old_order() -> None:
     """Whatever the order in which pieces come back, the oldest is taken first."""
     queue = Queue(7, QueueConfig())
-    queue.give_back([run(5, 0, 1), run(2, 0, 1), run(9, 0, 1)], failed=False, now=0)
-    queue.give_back([run(6, 0, 1), run(1, 0, 1)], failed=False, now=0)
+    queue.requeue([run(5, 0, 1), run(2, 0, 1), run(9, 0, 1)], failed=False, now=0)
+    queue.requeue([run(6, 0, 1), run(1, 0, 1)], failed=False, now=0)
     queue.put(run(10, 0, 3))
     assert [queue.take(2)[0] for _ in range(7)] == [1, 2, 5, 6, 9, 10, 10]
     assert queue.ready_count == 0
@@ -44,7 +44,7 @@ def test_give_back_merges_in_old_order() -> None:
 def test_attempts_stop_counting_at_their_bound() -> None:
     """A message that is returned for ever still fits its row."""
     queue = Queue(7, QueueConfig())
-    queue.give_back([run(1, 0, 1, ATTEMPTS_MAX, ATTEMPTS_MAX)], failed=True, now=0)
+    queue.requeue([run(1, 0, 1, ATTEMPTS_MAX, ATTEMPTS_MAX)], failed=True, now=0)
     assert queue.lanes[0].returned == [run(1, 0, 1, ATTEMPTS_MAX, ATTEMPTS_MAX)]
 
 
@@ -80,7 +80,7 @@ def test_a_timer_without_work_changes_nothing(monkeypatch: pytest.MonkeyPatch) -
     for _ in range(3):
         replicas.submit(enqueue([7], 1))
     replicas.submit(commands.attach(0, 1, 1, 7, prefetch=1, no_ack=False, exclusive=False, priority=0))
-    replicas.submit(commands.set_ahead(1, 3))
+    replicas.submit(commands.set_read_ahead(1, 3))
     replicas.now_ms += 5_000
     replicas.submit(commands.tick())
     assert replicas.machine.counts(7) == (3, 1, 1)

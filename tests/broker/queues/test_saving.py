@@ -10,7 +10,7 @@ import pytest
 from node.broker.queues import commands
 from node.broker.queues.commands import QueueConfig
 from node.broker.queues.machine import QueueMachine
-from tests.broker.queues.driver import TICKET, Driver, config, enqueue, enqueue_with, packed
+from tests.broker.queues.driver import REQUEST_ID, Driver, config, enqueue, enqueue_with, packed
 
 CONFIGS = (
     config(x_max_priority=3, x_message_ttl=60, x_dead_letter_exchange="dead"),
@@ -40,7 +40,7 @@ def random_log(driver: Driver, seed: int, steps: int = 400) -> None:
         sizes = [draw.randint(0, 2) for _ in range(count)]
         driver.ts += draw.choice((0, 0, 1, 30))
         batch = [
-            enqueue([uid, uid % 4 + 1], count, ticket=step),
+            enqueue([uid, uid % 4 + 1], count, request_id=step),
             commands.attach(
                 *(step, number, number, uid),
                 prefetch=20,
@@ -59,10 +59,10 @@ def random_log(driver: Driver, seed: int, steps: int = 400) -> None:
                 dedup_ids=tuple(bytes((draw.randint(0, 200),)) for _ in range(count)) if step % 3 else (),
             ),
             enqueue_with([uid], count, source_uid=9, source_low=max(step - 9, 1), source_seq=step + 1),
-            commands.letters_done(uid, draw.randint(1, 3 * step + 1)),
+            commands.dead_letters_done(uid, draw.randint(1, 3 * step + 1)),
             commands.create_queue(0, uid, CONFIGS[uid - 1]),
             commands.settle(number, ranges),
-            commands.give_back(number, ranges, failed=step % 2 == 0),
+            commands.requeue(number, ranges, failed=step % 2 == 0),
             commands.get_one(step, number, number + 20, uid),
             commands.discard(number + 20, [(1, 1)]),
             commands.detach(step, number),
@@ -71,7 +71,7 @@ def random_log(driver: Driver, seed: int, steps: int = 400) -> None:
             commands.change_queue(step, uid, step + 1, QueueConfig.decode(draw.choice(CONFIGS)).arguments),
         ]
         driver.run(*draw.choices(batch, [15, 9, 3, 2, 2, 9, 20, 6, 4, 3, 1, 1, 1, 2], k=3), origin=origin)
-        if uid in driver.machine.unreviewed:
+        if uid in driver.machine.backfill_pending:
             driver.run(driver.read(uid, entries_max=9))
         if step % 97 == 96:
             driver.origin_gone(origin)
@@ -114,10 +114,10 @@ def test_deleted_queue_leaves_no_rows() -> None:
     for _ in range(600):
         driver.publish(1, 8)
     driver.attach(1, 8, prefetch=900)
-    driver.run(commands.give_back(1, [(1, 500)], failed=False))
+    driver.run(commands.requeue(1, [(1, 500)], failed=False))
     driver.checkpoint()
     assert len(driver.store) > len(before) + 4
-    driver.run(commands.delete_queue(TICKET, 8, if_unused=False, if_empty=False))
+    driver.run(commands.delete_queue(REQUEST_ID, 8, if_unused=False, if_empty=False))
     driver.checkpoint()
     assert driver.store == before
 
@@ -134,11 +134,11 @@ def test_deleted_queue_takes_delayed_messages_and_letters_along() -> None:
     driver.checkpoint()
     driver.wait(10)
     driver.run(enqueue_with([7], 1, delay_ms=2000))
-    driver.run(commands.delete_queue(TICKET, 7, if_unused=False, if_empty=False))
+    driver.run(commands.delete_queue(REQUEST_ID, 7, if_unused=False, if_empty=False))
     driver.checkpoint()
     assert driver.store == before
     assert not driver.machine.live()
-    assert not driver.machine.has_duties
+    assert not driver.machine.has_leader_tasks
 
 
 def test_replay_from_a_checkpoint_equals_replay_from_the_start() -> None:

@@ -4,7 +4,7 @@ import pytest
 
 from node.broker.effects import Reply
 from node.broker.queues import commands
-from tests.broker.queues.driver import TICKET, Driver, records_of
+from tests.broker.queues.driver import REQUEST_ID, Driver, records_of
 
 
 def _attached(prefetch: int) -> Driver:
@@ -17,8 +17,8 @@ def _attached(prefetch: int) -> Driver:
 
 def test_fence_is_answered_after_what_came_before_it() -> None:
     driver = _attached(9)
-    effects = driver.run(commands.settle(1, [(1, 9)]), commands.fence(TICKET))
-    assert effects == [Reply(TICKET, None)]
+    effects = driver.run(commands.settle(1, [(1, 9)]), commands.fence(REQUEST_ID))
+    assert effects == [Reply(REQUEST_ID, None)]
     assert driver.machine.counts(7) == (0, 0, 1)
 
 

@@ -6,9 +6,9 @@ from typing import Any
 from cluster.machine import Meta
 from node.broker.effects import Reply
 from node.broker.topology import changes as commands
-from node.broker.topology.machine import TopologyMachine
-from node.broker.topology.message import Opened
-from node.broker.topology.records import ExchangeRecord, Owner, QueueRecord, Way
+from node.broker.topology.machine import MetadataMachine
+from node.broker.topology.message import DecodedMessage
+from node.broker.topology.records import ExchangeRecord, Owner, QueueRecord, RouteTrace
 from node.errors import AmqpError
 from node.wire.properties import BasicProperties
 
@@ -17,16 +17,16 @@ SESSION = 7
 HEADER = b"origin header, 18b"
 
 
-def message(headers: dict[str, Any] | None = None, **properties: Any) -> Opened:
+def message(headers: dict[str, Any] | None = None, **properties: Any) -> DecodedMessage:
     """A message with these headers and properties; chance gives the same each time."""
-    return Opened(BasicProperties(headers=headers, **properties), bytes)
+    return DecodedMessage(BasicProperties(headers=headers, **properties), bytes)
 
 
 class Topology:
     """A machine with the position of its log; `run` returns the values of the replies."""
 
     def __init__(self) -> None:
-        self.machine = TopologyMachine(NODE)
+        self.machine = MetadataMachine(NODE)
         self.index = 0
         self.effects: list[Any] = []
 
@@ -73,7 +73,7 @@ class Topology:
         records = self.machine.route("/", exchange, key, message(headers))
         return None if records is None else [record.name for record in records]
 
-    def trace(self, exchange: str, *keys: str, headers: dict[str, Any] | None = None) -> Way:
+    def trace(self, exchange: str, *keys: str, headers: dict[str, Any] | None = None) -> RouteTrace:
         way = self.machine.trace("/", exchange, keys, message(headers), bindings_max=100)
         assert way is not None
         return way

@@ -5,11 +5,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cluster.machine import Meta
-from cluster.types import MEMORY_GROUP
+from cluster.types import TRANSIENT_GROUP
 from node.broker.effects import Reply
 from node.broker.errors import UnknownCommand
 from node.broker.topology import changes as commands
-from node.broker.topology.machine import TopologyMachine
+from node.broker.topology.machine import MetadataMachine
 from node.broker.topology.news import QueueDeleted, QueueEnd, VhostDeleted
 from tests.broker.topology.driver import NODE, SESSION, Topology, exchange, message, names, owner, queue
 
@@ -199,7 +199,7 @@ def test_exclusive_queue_lives_with_its_session() -> None:
     """It is in the memory of its node, not durable, and only its own session binds it."""
     topology = Topology()
     record = topology.queue("q", exclusive=True)
-    assert (record.group, record.durable, record.owner) == (MEMORY_GROUP + NODE, False, owner())
+    assert (record.group, record.durable, record.owner) == (TRANSIENT_GROUP + NODE, False, owner())
     foreign = commands.bind_queue(1, "/", "q", "amq.fanout", "", {}, 8)
     assert topology.refusal(foreign).startswith("405 cannot obtain exclusive access to locked queue 'q'")
     own = commands.bind_queue(1, "/", "q", "amq.fanout", "", {}, SESSION)
@@ -311,6 +311,6 @@ def test_apply_is_total(  # noqa: PLR0917 - hypothesis gives them by position
         commands.delete_user(1, one),
         commands.delete_vhost(1, vhost),
     )
-    copy = TopologyMachine(NODE)
+    copy = MetadataMachine(NODE)
     copy.restore([(k, v) for k, v in topology.machine.checkpoint(full=True) if v is not None])
     assert copy.checkpoint(full=True) == topology.machine.checkpoint(full=True)

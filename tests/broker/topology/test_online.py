@@ -5,12 +5,12 @@ from typing import Any
 import pytest
 
 from node.broker.topology import changes
-from node.broker.topology.machine import TopologyMachine
+from node.broker.topology.machine import MetadataMachine
 from node.broker.topology.records import QueueRecord
 from tests.broker.topology.driver import NODE, Topology, queue
 
 Q = "queue 'q' in vhost '/'"
-TICKET = 1
+REQUEST_ID = 1
 
 
 def change(topology: Topology, **arguments: Any) -> QueueRecord:
@@ -23,7 +23,7 @@ def change(topology: Topology, **arguments: Any) -> QueueRecord:
 def ask(name: str = "q", **arguments: Any) -> tuple[bytes, ...]:
     """The command for it."""
     table = {key.replace("_", "-"): value for key, value in arguments.items()}
-    return changes.change_queue(TICKET, "/", name, table)
+    return changes.change_queue(REQUEST_ID, "/", name, table)
 
 
 def test_change_is_in_force_and_the_declaration_stays() -> None:
@@ -111,9 +111,9 @@ def test_changed_arguments_are_saved_and_go_with_their_queue() -> None:
         store.update(topology.machine.checkpoint(full=False))
     rows = [(key, value) for key, value in store.items() if value is not None]
     assert len(rows) == before + 1
-    copy = TopologyMachine(NODE)
+    copy = MetadataMachine(NODE)
     copy.restore(rows)
     assert copy.queue("/", "q") == record
     assert copy.checksums(0, 100) == topology.machine.checksums(0, 100)
-    topology.run(changes.delete_queue(TICKET, record.uid))
+    topology.run(changes.delete_queue(REQUEST_ID, record.uid))
     assert len(topology.machine.checkpoint(full=True)) == before - 1

@@ -5,7 +5,7 @@ import pytest
 from node.broker.topology import changes as commands
 from node.broker.topology.news import UserChanged
 from node.broker.topology.passwords import hash_password, verify_password
-from node.broker.topology.permissions import allows, check_sizes, filled_in, needs_new_syntax
+from node.broker.topology.permissions import allows, check_sizes, expand_variables, needs_new_syntax
 from node.broker.version import Behaviour
 from node.errors import PreconditionFailed
 from tests.broker.topology.driver import Topology
@@ -137,7 +137,7 @@ def test_pattern_that_cannot_be_read_allows_nothing() -> None:
 
 def test_name_in_a_topic_pattern_stands_for_itself() -> None:
     """A user cannot choose a name that opens other routing keys."""
-    pattern = filled_in("^{username}[.]{vhost}$", "a.*|b-c", "/")
+    pattern = expand_variables("^{username}[.]{vhost}$", "a.*|b-c", "/")
     assert [allows(pattern, key) for key in ("a.*|b-c./", "axx./", "b-c./")] == [True, False, False]
 
 

@@ -119,7 +119,7 @@ def test_bindings_of_one_thing_are_those_in_both_directions() -> None:
     assert keys("x", is_exchange=True) == ["1", "2", "3"]
     assert keys("q", is_exchange=False) == ["1", "4"]
     assert keys("none", is_exchange=False) == []
-    assert [one.routing_key for one in topology.machine.made_bindings("/")] == ["1", "4", "2", "3"]
+    assert [one.routing_key for one in topology.machine.explicit_bindings("/")] == ["1", "4", "2", "3"]
 
 
 def test_headers_are_only_decoded_where_needed() -> None:

@@ -13,7 +13,7 @@ from cluster.machine import Meta
 from node.broker.errors import UnknownCommand
 from node.broker.topology import changes as commands
 from node.broker.topology.changes import pack_fields
-from node.broker.topology.machine import TopologyMachine
+from node.broker.topology.machine import MetadataMachine
 from tests.broker.topology.driver import NODE, Topology, exchange, queue
 
 Commands = list[tuple[bytes, ...]]
@@ -42,17 +42,17 @@ def sample() -> list[Commands]:
     ]
 
 
-def as_rows(machine: TopologyMachine) -> list[tuple[bytes, bytes]]:
+def as_rows(machine: MetadataMachine) -> list[tuple[bytes, bytes]]:
     return [(key, value) for key, value in machine.checkpoint(full=True) if value is not None]
 
 
-def restored(rows: list[tuple[bytes, bytes]], node: int = NODE) -> TopologyMachine:
-    machine = TopologyMachine(node)
+def restored(rows: list[tuple[bytes, bytes]], node: int = NODE) -> MetadataMachine:
+    machine = MetadataMachine(node)
     machine.restore(rows)
     return machine
 
 
-def everything(machine: TopologyMachine) -> list[Any]:
+def everything(machine: MetadataMachine) -> list[Any]:
     """What can be read, in the order in which it is read."""
     seen: list[Any] = [machine.vhosts(), list(machine.users()), list(machine.queues())]
     for vhost in machine.vhosts():
@@ -66,7 +66,7 @@ def everything(machine: TopologyMachine) -> list[Any]:
 
 def test_restored_state_is_the_original() -> None:
     """It reads the same, saves the same, has nothing new to save, and goes on the same."""
-    topology, copy = Topology(), TopologyMachine(NODE)
+    topology, copy = Topology(), MetadataMachine(NODE)
     for entry in sample():
         topology.run(*entry)
         copy = restored(as_rows(topology.machine), node=2)
@@ -100,8 +100,8 @@ def test_changes_add_up_to_the_whole(order: list[int], saves: list[bool]) -> Non
 
 def test_formation_state_is_saved_and_is_what_no_rows_mean() -> None:
     """The first checkpoint has it; a group that has no rows yet begins with it."""
-    machine = TopologyMachine(NODE)
-    assert machine.checkpoint(full=False) == as_rows(TopologyMachine(2))
+    machine = MetadataMachine(NODE)
+    assert machine.checkpoint(full=False) == as_rows(MetadataMachine(2))
     assert machine.checkpoint(full=False) == []
     assert as_rows(restored([])) == as_rows(machine)
 

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 
 from cluster.raft.membership import is_voter
-from cluster.raft.progress import Flow
+from cluster.raft.progress import ProgressState
 from cluster.raft.ready import Role
 from cluster.raft.rpc import RaftMessage, VoteReply
 from cluster.types import Configuration, Entry
@@ -157,7 +157,7 @@ class Invariants:
         for progress in raft.progress.values():
             assert progress.match_index < progress.next_index
             assert progress.inflight_bytes == sum(size for _, size in progress.inflights)
-            assert progress.flow is Flow.REPLICATE or not progress.inflights
+            assert progress.flow is ProgressState.REPLICATE or not progress.inflights
             peer = self.group[progress.id]
             if progress.match_index > peer.disk.durable.saved.meta.index and not peer.forgotten:
                 known = (

@@ -241,11 +241,11 @@ def _trusting(patch: Patch, module: Any, name: str) -> None:
     original = getattr(module, name)
 
     def trust(raft: Any, *args: Any, **kwargs: Any) -> Any:
-        before, raft.in_doubt = raft.in_doubt, False
+        before, raft.recovering = raft.recovering, False
         try:
             return original(raft, *args, **kwargs)
         finally:
-            raft.in_doubt = before
+            raft.recovering = before
 
     patch.setattr(module, name, trust)
     for steps in core.STEPS.values():
@@ -255,7 +255,7 @@ def _trusting(patch: Patch, module: Any, name: str) -> None:
 
 
 def lost_disk_goes_unnoticed(patch: Patch) -> None:
-    after(patch, core.Raft, "__init__", lambda raft, *_: setattr(raft, "in_doubt", False))
+    after(patch, core.Raft, "__init__", lambda raft, *_: setattr(raft, "recovering", False))
 
 
 def member_in_doubt_votes(patch: Patch) -> None:
@@ -275,11 +275,11 @@ def member_in_doubt_confirms_reads(patch: Patch) -> None:
 
 
 def doubt_ends_with_whatever_is_applied(patch: Patch) -> None:
-    after(patch, core.Raft, "on_applied", lambda raft, _: doubt.end(raft))
+    after(patch, core.Raft, "on_applied", lambda raft, _: doubt.finish(raft))
 
 
 def doubt_ends_with_a_leader(patch: Patch) -> None:
-    after(patch, core.Raft, "hear", lambda raft, _: doubt.end(raft))
+    after(patch, core.Raft, "on_leader_message", lambda raft, _: doubt.finish(raft))
 
 
 MUTANTS: list[tuple[Mutant, int]] = [

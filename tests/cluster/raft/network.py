@@ -54,7 +54,7 @@ class Member:
         saved = self.disk.shown.saved
         self.raft = Raft(self.options, self.disk, self.draw, applied=saved.meta.index, clock=Clock())
         self.state, self.state_index = saved.state, saved.meta.index
-        self.under_way: list[Ready] = []
+        self.in_flight: list[Ready] = []
         self.backlog: list[Entry] = []
         self.applied: list[Entry] = []
         self.reads: list[ReadState] = []
@@ -70,13 +70,13 @@ class Member:
         self.forgotten.append(self.disk.durable)
         if found is None:
             found = Disk(self.first_configuration).durable
-        found.hard_state = found.hard_state._replace(in_doubt=True)
+        found.hard_state = found.hard_state._replace(recovering=True)
         self.disk.durable, self.disk.shown = found, found.copy()
 
     @property
-    def in_doubt(self) -> bool:
+    def recovering(self) -> bool:
         """Whether it may have forgotten what it acknowledged."""
-        return self.disk.shown.hard_state.in_doubt
+        return self.disk.shown.hard_state.recovering
 
     def crash(self, kept: int = 0) -> None:
         """End the process; of the writes under way the first `kept` reached the disk."""
@@ -104,7 +104,7 @@ class Member:
                 self.state, self.state_index = staged.state, staged.meta.index
                 self.backlog = []
             self.disk.write(ready.number, ready, staged)
-        self.under_way.append(ready)
+        self.in_flight.append(ready)
         self.outbox += ready.messages
         self.backlog += ready.committed
         self.reads += ready.read_states
@@ -129,15 +129,15 @@ class Member:
             if entry.kind == EntryKind.MEMBERSHIP:
                 self.raft.apply_membership(entry)
             if entry.data == self.greeting:
-                doubt.end(self.raft)
+                doubt.finish(self.raft)
                 self.forgotten.clear()
         if batch:
             self.raft.on_applied(batch[-1].index)
 
     def persist(self, count: int | None = None) -> None:
         """Finish some or all of the writes under way, in order."""
-        for _ in range(len(self.under_way) if count is None else count):
-            ready = self.under_way.pop(0)
+        for _ in range(len(self.in_flight) if count is None else count):
+            ready = self.in_flight.pop(0)
             self.disk.sync(ready.number)
             self.outbox += ready.messages_after_persist
             self.raft.on_persisted(ready.number)
@@ -150,7 +150,7 @@ class Member:
         entry = self.disk.shown.entries[index]
         meta = meta._replace(index=index, term=entry.term, ts=entry.ts, configuration=self.raft.configuration)
         self.disk.write(self.raft.number, Saved(meta, self.state))
-        if not self.under_way:
+        if not self.in_flight:
             self.disk.sync(self.raft.number)
         self.raft.log_compacted()
 
@@ -248,7 +248,7 @@ class Network:
             if self.ships:
                 self.ship()
             up = [member for member in self.members.values() if member.is_up]
-            if not self.deliver() and not any(member.raft.has_ready() or member.under_way for member in up):
+            if not self.deliver() and not any(member.raft.has_ready() or member.in_flight for member in up):
                 return
         raise AssertionError("the group never comes to rest")
 

@@ -20,7 +20,7 @@ class Simulation:
     """A group of up to five members and what can happen to it, weighted by the seed."""
 
     def __init__(self, seed: int) -> None:
-        self.chance = chance = random.Random(seed)
+        self.random_below = chance = random.Random(seed)
         voters = chance.choice([1, 2, 3, 3, 3, 4, 5])
         learners = [node for node in range(voters + 1, NODES + 1) if chance.random() < 0.4]
         others = [node for node in range(voters + 1, NODES + 1) if node not in learners]
@@ -75,8 +75,8 @@ class Simulation:
 
     def run(self, events: int) -> None:
         """Let that many things happen."""
-        for event in self.chance.choices(self.events, self.weights, k=events):
-            if self.bad_disks_max and len(self.group.leaders) > 1 and self.chance.random() < 0.05:
+        for event in self.random_below.choices(self.events, self.weights, k=events):
+            if self.bad_disks_max and len(self.group.leaders) > 1 and self.random_below.random() < 0.05:
                 # The worst moment: who elected the newer leader may forget it, and meet the older one.
                 event = self._lose_disk
             if event == self._boot:
@@ -84,7 +84,7 @@ class Simulation:
             elif event == self._ready:
                 member = self._one_of(lambda member: member.is_up and member.raft.has_ready())
             elif event == self._persist:
-                member = self._one_of(lambda member: member.is_up and bool(member.under_way))
+                member = self._one_of(lambda member: member.is_up and bool(member.in_flight))
             elif event == self._apply:
                 member = self._one_of(lambda member: member.is_up and bool(member.backlog))
             elif event in (self._propose, self._change, self._transfer):
@@ -98,12 +98,12 @@ class Simulation:
                 event = self._deliver if self.group.wire else self._tick
                 member = self._one_of(lambda member: member.is_up)
             if member is not None:
-                member.raft.clock.ts = self.chance.randint(0, 1000)
+                member.raft.clock.ts = self.random_below.randint(0, 1000)
                 event(member)
 
     def _one_of(self, is_fit: Callable[[Member], bool]) -> Member | None:
         fit = [member for member in self.group.members.values() if is_fit(member)]
-        return self.chance.choice(fit) if fit else None
+        return self.random_below.choice(fit) if fit else None
 
     def calm(self, rounds: int = 400) -> None:
         """End all faults: a leader must be found, commit, and bring all members along."""
@@ -130,7 +130,7 @@ class Simulation:
                 behind = [
                     node
                     for node in (*configuration.voters, *configuration.learners)
-                    if index is None or group[node].state_index < index or group[node].in_doubt
+                    if index is None or group[node].state_index < index or group[node].recovering
                 ]
                 if not behind and not configuration.outgoing:
                     return
@@ -148,10 +148,10 @@ class Simulation:
         wire = self.group.wire
         if not wire:
             return
-        position = self.chance.randrange(len(wire)) if self.chance.random() < self.disorder else 0
-        message = wire[position] if self.chance.random() < self.repetition else wire.pop(position)
+        position = self.random_below.randrange(len(wire)) if self.random_below.random() < self.disorder else 0
+        message = wire[position] if self.random_below.random() < self.repetition else wire.pop(position)
         target = self.group[message.target]
-        if self.chance.random() < self.loss or self._is_cut(message) or not target.is_up:
+        if self.random_below.random() < self.loss or self._is_cut(message) or not target.is_up:
             return
         target.raft.step(message)
         self._after(target)
@@ -169,13 +169,13 @@ class Simulation:
             self._after(member)
 
     def _persist(self, member: Member) -> None:
-        if member.under_way and not self._is_slow(member):
-            member.persist(self.chance.randint(1, len(member.under_way)))
+        if member.in_flight and not self._is_slow(member):
+            member.persist(self.random_below.randint(1, len(member.in_flight)))
             self._after(member)
 
     def _apply(self, member: Member) -> None:
         if member.backlog:
-            member.apply(self.chance.randint(1, len(member.backlog)))
+            member.apply(self.random_below.randint(1, len(member.backlog)))
             self._after(member)
 
     def _tick(self, member: Member) -> None:
@@ -186,13 +186,13 @@ class Simulation:
 
     def _propose(self, member: Member) -> None:
         self.count += 1
-        member.propose(*[b"%d.%d" % (self.count, i) for i in range(self.chance.choice([1, 1, 2, 5]))])
+        member.propose(*[b"%d.%d" % (self.count, i) for i in range(self.random_below.choice([1, 1, 2, 5]))])
         self._after(member)
 
     def _crash(self, member: Member) -> None:
-        member.crash(self.chance.randint(0, len(member.disk.pending)))
+        member.crash(self.random_below.randint(0, len(member.disk.pending)))
         self.invariants.crashed(member)
-        if self.chance.random() < 0.5:
+        if self.random_below.random() < 0.5:
             self._boot(member)
 
     def _boot(self, member: Member) -> None:
@@ -204,11 +204,11 @@ class Simulation:
         self.copies[member.id] = member.disk.durable.copy()
 
     def _lose_disk(self, member: Member) -> None:
-        bad = [other for other in self.group.members.values() if other.in_doubt and other is not member]
+        bad = [other for other in self.group.members.values() if other.recovering and other is not member]
         if len(bad) < self.bad_disks_max:
-            member.lose_disk(self.chance.choice([None, self.copies.pop(member.id, None)]))
+            member.lose_disk(self.random_below.choice([None, self.copies.pop(member.id, None)]))
             self.invariants.forgot(member)
-            if self.chance.random() < 0.5:
+            if self.random_below.random() < 0.5:
                 # It comes back into the worst company: whoever knows least, or a leader that was voted out.
                 others = [other for other in self.group.members.values() if other.is_up]
                 if others:
@@ -221,19 +221,19 @@ class Simulation:
     def _greet(self) -> None:
         """Members in doubt have a first entry of their new process proposed, as every process of a node does."""
         for member in self.group.members.values():
-            if member.is_up and member.in_doubt and self.group.leaders:
-                self.group[self.chance.choice(self.group.leaders)].propose(member.greeting)
+            if member.is_up and member.recovering and self.group.leaders:
+                self.group[self.random_below.choice(self.group.leaders)].propose(member.greeting)
 
     def _change(self, member: Member) -> None:
         operations = [
-            (self.chance.choice(list(Operation)), self.chance.randint(1, NODES))
-            for _ in range(self.chance.choice([1, 1, 2, 3]))
+            (self.random_below.choice(list(Operation)), self.random_below.randint(1, NODES))
+            for _ in range(self.random_below.choice([1, 1, 2, 3]))
         ]
         member.change(*operations)
         self._after(member)
 
     def _transfer(self, member: Member) -> None:
-        member.raft.transfer_leader(self.chance.randint(1, NODES))
+        member.raft.transfer_leader(self.random_below.randint(1, NODES))
         self._after(member)
 
     def _read(self, member: Member) -> None:
@@ -251,8 +251,8 @@ class Simulation:
         self._after(member)
 
     def _ship(self, member: Member) -> None:
-        if self.snapshots and self.chance.random() < 0.5:
-            message = self.snapshots[self.chance.randrange(len(self.snapshots))]
+        if self.snapshots and self.random_below.random() < 0.5:
+            message = self.snapshots[self.random_below.randrange(len(self.snapshots))]
             target = self.group[message.target]
             if target.is_up and (message.meta.index, message.meta.term) in target.staged:
                 target.raft.step(message)
@@ -260,7 +260,7 @@ class Simulation:
             return
         while member.wanted:
             peer = member.wanted.pop()
-            ok = self.chance.random() < 0.7
+            ok = self.random_below.random() < 0.7
             if ok and member.raft.is_leader:
                 self.snapshots.append(self.group.snapshot_for(member, peer))
             member.raft.report_snapshot(peer, ok=ok)
@@ -272,23 +272,23 @@ class Simulation:
 
     def _is_slow(self, member: Member) -> bool:
         """One member of a cluster may have a slow clock and a slow disk."""
-        return member.id == self.slow and self.chance.random() < 0.9
+        return member.id == self.slow and self.random_below.random() < 0.9
 
     def _doze(self, member: Member) -> None:
         member.raft.is_lazy = not member.raft.is_lazy
 
     def _cut(self, _: Member) -> None:
-        size = self.chance.choice([0, 0, 1, 2])
-        self.partition = tuple(self.chance.sample(sorted(self.group.members), size))
+        size = self.random_below.choice([0, 0, 1, 2])
+        self.partition = tuple(self.random_below.sample(sorted(self.group.members), size))
         leaders = self.group.leaders
-        if leaders and self.chance.random() < 0.5:
+        if leaders and self.random_below.random() < 0.5:
             # A leader that does not know yet that it is none any more is worth as much as all other cuts.
-            self.slow = self.chance.choice(leaders)
+            self.slow = self.random_below.choice(leaders)
             self.partition = (self.slow,)
 
     def _lose_peer(self, member: Member) -> None:
-        peer = self.chance.randint(1, NODES)
+        peer = self.random_below.randint(1, NODES)
         if peer != member.id:
-            report = self.chance.choice([member.raft.peer_lost, member.raft.report_unreachable])
+            report = self.random_below.choice([member.raft.peer_lost, member.raft.report_unreachable])
             report(peer)
             self._after(member)

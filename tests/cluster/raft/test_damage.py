@@ -8,7 +8,7 @@ def _after_step_down(size: int) -> Network:
     """Member 1 has stepped down, and was asked at once to campaign, as a preferred leader is."""
     group = Network(size)
     raft = group.elect(1).raft
-    damage.stand_aside(raft)
+    damage.step_down(raft)
     raft.campaign()
     group.settle()
     return group
@@ -21,7 +21,7 @@ def test_member_that_stands_aside_does_not_campaign() -> None:
 def test_member_that_stood_aside_leads_again_if_no_other_does() -> None:
     group = _after_step_down(1)
     assert group.leaders == []
-    group.tick((damage.ASIDE_TIMEOUTS + 2) * group[1].raft.options.election_ticks)
+    group.tick((damage.NO_CAMPAIGN_TIMEOUTS + 2) * group[1].raft.options.election_ticks)
     assert group.leaders == [1]
 
 

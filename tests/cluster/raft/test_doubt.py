@@ -31,7 +31,7 @@ def test_member_in_doubt_gives_no_vote_until_it_is_whole() -> None:
     group[leader].propose(group[3].greeting)
     group.tick(5)
     assert group[2].data[:1] == group[3].data[:1] == [b"confirmed"]
-    assert not group[3].in_doubt
+    assert not group[3].recovering
 
 
 def test_member_in_doubt_is_not_counted_by_a_leader_that_was_voted_out() -> None:
@@ -66,7 +66,7 @@ def test_answers_of_a_member_in_doubt_say_so() -> None:
     group.tick(5)
     appends = [message for message in said if isinstance(message, AppendReply)]
     beats = [message for message in said if isinstance(message, HeartbeatReply)]
-    assert appends and all(message.in_doubt for message in appends)
+    assert appends and all(message.recovering for message in appends)
     assert beats and not any(message.token for message in beats)
     assert not any(message.granted for message in said if isinstance(message, VoteReply))
 
@@ -92,10 +92,10 @@ def test_doubt_outlives_a_restart_and_a_lost_disk_twice() -> None:
         group.tick(3)
         assert group[3].data == [b"a", b"b", b"c"]
     group[3].restart()
-    assert group[3].raft.in_doubt
+    assert group[3].raft.recovering
     group[1].propose(group[3].greeting)
     group.tick(5)
-    assert not group[3].in_doubt and not group[1].raft.progress[3].in_doubt
+    assert not group[3].recovering and not group[1].raft.progress[3].recovering
 
 
 def test_what_was_acknowledged_in_doubt_counts_once_the_doubt_has_ended() -> None:

@@ -11,7 +11,7 @@ from cluster.raft.membership import (
     decode_change,
     encode_change,
 )
-from cluster.raft.progress import Flow
+from cluster.raft.progress import ProgressState
 from cluster.raft.ready import Role
 from cluster.raft.rpc import AppendReply, HeartbeatReply, InstallSnapshot, TimeoutNow
 from cluster.types import Configuration, EntryKind, SnapshotMeta
@@ -227,7 +227,7 @@ def test_lagging_member_gets_the_saved_state() -> None:
     group, leader = lagging()
     group.tick(2)
     assert group[3].raft.log.first_index == leader.raft.log.first_index == 5
-    assert group[3].state == leader.state and leader.raft.progress[3].flow is Flow.REPLICATE
+    assert group[3].state == leader.state and leader.raft.progress[3].flow is ProgressState.REPLICATE
     leader.propose(b"d")
     group.settle()
     assert group[3].data == [b"d"]
@@ -237,9 +237,9 @@ def test_snapshot_is_asked_for_once_and_nothing_is_sent_meanwhile() -> None:
     """In SNAPSHOT the peer gets heartbeats only; it goes on after the report, whether good or bad."""
     group, leader = lagging(ships=False)
     group.tick(3)
-    assert leader.wanted == [3] and leader.raft.progress[3].flow is Flow.SNAPSHOT
+    assert leader.wanted == [3] and leader.raft.progress[3].flow is ProgressState.SNAPSHOT
     leader.raft.report_snapshot(3, ok=False)
-    assert (leader.raft.progress[3].flow, leader.raft.progress[3].is_paused) == (Flow.PROBE, True)
+    assert (leader.raft.progress[3].flow, leader.raft.progress[3].is_paused) == (ProgressState.PROBE, True)
     group.tick(1)
     assert leader.wanted == [3, 3]
     leader.raft.report_snapshot(3, ok=True)
@@ -262,7 +262,7 @@ def test_any_snapshot_that_joins_the_logs_is_good_enough() -> None:
     group, leader = lagging(ships=False)
     group.tick(2)
     leader.raft.step(AppendReply(3, 1, 1, 4))
-    assert leader.raft.progress[3].flow is Flow.REPLICATE
+    assert leader.raft.progress[3].flow is ProgressState.REPLICATE
 
 
 def test_snapshot_below_the_commit_index_is_ignored() -> None:

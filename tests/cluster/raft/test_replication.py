@@ -6,7 +6,7 @@ import pytest
 
 from cluster.ports import Compacted, Unavailable
 from cluster.raft.log import RaftLog
-from cluster.raft.progress import Flow, Progress
+from cluster.raft.progress import Progress, ProgressState
 from cluster.raft.rpc import AppendEntries, AppendReply, Heartbeat, HeartbeatReply
 from cluster.types import Configuration, EntryKind, HardState
 from tests.cluster.raft.disk import Disk
@@ -257,7 +257,7 @@ def test_lost_appends_are_found_by_the_next_heartbeat() -> None:
     group.persist()
     group.tick(2)
     assert [member.data for member in group.members.values()] == [[b"x"]] * 3
-    assert {progress.flow for progress in leader.raft.progress.values()} == {Flow.REPLICATE}
+    assert {progress.flow for progress in leader.raft.progress.values()} == {ProgressState.REPLICATE}
 
 
 def test_probe_sends_one_message_until_it_is_answered() -> None:
@@ -323,7 +323,7 @@ def test_late_rejections_are_ignored() -> None:
     assert progress.rejected(9, 4) and progress.next_index == 4
     progress.accepted(6)
     progress.become_replicate()
-    assert not progress.rejected(6, 1) and progress.flow is Flow.REPLICATE
+    assert not progress.rejected(6, 1) and progress.flow is ProgressState.REPLICATE
 
 
 def test_window_is_emptied_with_its_bytes() -> None:
@@ -365,7 +365,7 @@ def test_stale_write_does_not_vouch_for_overwritten_entries() -> None:
     member.pump()
     raft.step(append(2, (1, 1), entry(2, 2), entry(3, 2), source=3))
     member.pump()
-    assert [ready.truncate_from for ready in member.under_way] == [None, 2]
+    assert [ready.truncate_from for ready in member.in_flight] == [None, 2]
     member.persist(1)
     assert log.persisted == 1
     member.persist(1)

@@ -4,7 +4,7 @@ import pytest
 
 from cluster.raft.membership import Operation
 from cluster.raft.rpc import AppendEntries, RaftMessage
-from cluster.raft.spares import BEHIND_BYTES_MAX, COMMIT_MS_MAX, SPARE_BYTES_MAX
+from cluster.raft.spares import BEHIND_BYTES_MAX, COMMIT_MS_MAX, LAZY_BYTES_MAX
 from tests.cluster.raft.network import Network
 
 HEARTBEAT_TICKS = 4
@@ -76,7 +76,7 @@ def test_learner_alone_is_spared() -> None:
 
 def test_spare_member_is_fed_once_it_lacks_enough() -> None:
     group = group_with_lazy(2, 3)
-    piece = bytes(SPARE_BYTES_MAX // 4)
+    piece = bytes(LAZY_BYTES_MAX // 4)
     for _ in range(4):
         group[1].propose(piece)
         group.settle()
@@ -157,17 +157,17 @@ def test_spare_member_stands_in_for_one_that_is_silent(*, is_busy: bool) -> None
     if is_busy:
         leader.propose(b"z")
     else:
-        assert leader.raft.ask_all_if_late()
+        assert leader.raft.broadcast_if_stalled()
     group.settle()
     assert leader.raft.commit < leader.raft.last_index, "it is not late yet"
     leader.raft.clock.now_ms += 1
     if is_busy:
         leader.propose(b"z")
     else:
-        assert leader.raft.ask_all_if_late()
+        assert leader.raft.broadcast_if_stalled()
     group.settle()
     assert leader.raft.commit == leader.raft.last_index
-    assert not leader.raft.ask_all_if_late()
+    assert not leader.raft.broadcast_if_stalled()
     assert has_newest(group) == [1, spare]
 
 

@@ -4,9 +4,9 @@ import random
 
 import pytest
 
-from cluster.envelope import Anew, Envelope
+from cluster.envelope import Envelope, ResyncVote
 from cluster.peer import Peer
-from cluster.replicas.anew import Consent
+from cluster.replicas.anew import ResyncLock
 
 
 class Nodes:
@@ -19,18 +19,18 @@ class Nodes:
         self.peers = {
             node: {other: Peer(boot=1, up=True) for other in self.ids if other != node} for node in self.ids
         }
-        self.under_way: list[tuple[int, Envelope]] = []  # receiver, envelope
+        self.in_flight: list[tuple[int, Envelope]] = []  # receiver, envelope
         self.consents = {node: self._consent(node) for node in self.ids}
         self.away: dict[int, int] = {}  # node: steps until it is whole again
         self.begun: list[int] = []
 
-    def _consent(self, node: int) -> Consent:
+    def _consent(self, node: int) -> ResyncLock:
         def envelope(peer: int) -> Envelope:
             made = Envelope(node, self.boots[node], self.peers[node][peer].boot)
-            self.under_way.append((peer, made))
+            self.in_flight.append((peer, made))
             return made
 
-        return Consent(node, self.peers[node], envelope)
+        return ResyncLock(node, self.peers[node], envelope)
 
     def step(self) -> None:
         """Something happens to an envelope, to a node that asks, or to one that was away."""
@@ -40,9 +40,9 @@ class Nodes:
                 self._return(node)
         node = self.draw.choice(self.ids)
         if node not in self.away:
-            self.consents[node].ask()
-        for _ in range(min(len(self.under_way), self.draw.randint(0, 4))):
-            target, envelope = self.under_way.pop(self.draw.randrange(len(self.under_way)))
+            self.consents[node].request()
+        for _ in range(min(len(self.in_flight), self.draw.randint(0, 4))):
+            target, envelope = self.in_flight.pop(self.draw.randrange(len(self.in_flight)))
             if self.draw.random() < 0.7:
                 self._receive(target, envelope)
 
@@ -91,13 +91,13 @@ def test_nodes_begin_anew_one_at_a_time(seed: int) -> None:
 def test_a_node_waits_for_the_consent_of_all() -> None:
     """With another one down it stays: the two together may have been the majority for something."""
     peers = {2: Peer(boot=1, up=True), 3: Peer(boot=1, up=False)}
-    consent = Consent(1, peers, lambda peer: Envelope(1, 1, peers[peer].boot))
+    consent = ResyncLock(1, peers, lambda peer: Envelope(1, 1, peers[peer].boot))
     consent.reason = "it is wrong"
-    consent.ask()
-    consent.receive(2, Anew(is_consent=True), is_whole=True)
+    consent.request()
+    consent.receive(2, ResyncVote(is_consent=True), is_whole=True)
     assert not consent.is_complete
     peers[3].up = True
-    consent.receive(3, Anew(is_consent=True), is_whole=True)
+    consent.receive(3, ResyncVote(is_consent=True), is_whole=True)
     assert consent.is_complete
     peers[2].boot = 2  # a process that knows nothing of what was agreed
     assert not consent.is_complete
@@ -111,8 +111,8 @@ def test_a_node_that_is_not_whole_does_not_agree() -> None:
         told.append(Envelope(1, 1, 1))
         return told[-1]
 
-    consent = Consent(1, {2: Peer(boot=1, up=True)}, envelope)
-    consent.receive(2, Anew(is_consent=False), is_whole=False)
+    consent = ResyncLock(1, {2: Peer(boot=1, up=True)}, envelope)
+    consent.receive(2, ResyncVote(is_consent=False), is_whole=False)
     assert told == []
-    consent.receive(2, Anew(is_consent=False), is_whole=True)
-    assert [made.rare for made in told] == [[Anew(is_consent=True)]]
+    consent.receive(2, ResyncVote(is_consent=False), is_whole=True)
+    assert [made.rare for made in told] == [[ResyncVote(is_consent=True)]]

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from cluster.sums import Disagreement
+from cluster.sums import Divergence
 from tests.cluster.test_host import Cluster
 from tests.sim.world import SimNode
 
@@ -24,17 +24,17 @@ class Compared(Cluster):
 
     def __init__(self) -> None:
         super().__init__(seed=1)
-        self.found: dict[int, list[Disagreement]] = {node: [] for node in self.world.nodes}
+        self.found: dict[int, list[Divergence]] = {node: [] for node in self.world.nodes}
         self.begins: list[int] = []
         self.doomed = 0  # this node's process ends when a disagreement is found
         self.world.on_turn.append(self._note)
         self.run(4_000)
 
     def _note(self, sim: SimNode, turn: Any) -> None:
-        self.found[sim.id] += turn.disagreements
-        if turn.disagreements and self.doomed:
+        self.found[sim.id] += turn.divergences
+        if turn.divergences and self.doomed:
             self.world.crash(self.doomed)
-        if turn.begin_anew:
+        if turn.resync:
             self.begins.append(sim.id)
             self.world.crash(sim.id)
 
@@ -77,7 +77,7 @@ def test_replica_against_a_majority_is_wrong_and_begins_anew(wrong: int) -> None
     hosts.drift(wrong)
     hosts.compare()
     for found in hosts.found.values():
-        assert [(one.wrong, one.things) for one in found] == [((wrong,), (8,))]
+        assert [(one.wrong, one.entities) for one in found] == [((wrong,), (8,))]
     assert hosts.begins == [wrong]
 
 
@@ -129,19 +129,19 @@ def test_a_disagreement_is_over_when_a_later_comparison_finds_none() -> None:
     hosts = Compared()
     hosts.drift(1, 2, 3)
     hosts.compare()
-    assert len(list(hosts.hosts[1].comparison.disagreements)) == 1
+    assert len(list(hosts.hosts[1].consistency_check.divergences)) == 1
     for node in hosts.world.nodes:
         del hosts.machines[node][GROUP].checksums  # type: ignore[attr-defined]
     hosts.compare()
     hosts.compare()
     hosts.compare()
-    assert list(hosts.hosts[1].comparison.disagreements) == []
+    assert list(hosts.hosts[1].consistency_check.divergences) == []
 
 
 def test_logs_that_differ_are_found_though_the_states_are_the_same() -> None:
     """A state machine never sees the bodies of messages."""
     hosts = Compared()
-    hosts.hosts[2].groups[GROUP].trail.value ^= 1
+    hosts.hosts[2].groups[GROUP].rolling_hash.value ^= 1
     hosts.compare()
     assert hosts.found[1][0].wrong == (2,)
 
@@ -149,8 +149,8 @@ def test_logs_that_differ_are_found_though_the_states_are_the_same() -> None:
 def test_a_log_of_unknown_history_is_compared_from_now_on() -> None:
     """As it is with a data directory of a version that kept no checksum of the log."""
     hosts = Compared()
-    hosts.hosts[2].groups[GROUP].trail.value = 0
+    hosts.hosts[2].groups[GROUP].rolling_hash.value = 0
     hosts.compare()
     hosts.compare()
     assert not any(hosts.found.values())
-    assert len({host.groups[GROUP].trail.value for host in hosts.hosts.values()} - {0}) == 1
+    assert len({host.groups[GROUP].rolling_hash.value for host in hosts.hosts.values()} - {0}) == 1

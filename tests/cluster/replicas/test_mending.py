@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 import pytest
 
-from cluster.ports import Awaited, LostEntry
+from cluster.ports import LostEntry, RepairPending
 from tests.cluster.test_host import Cluster, ListMachine
 
 GROUP = 1
@@ -57,7 +57,7 @@ def test_reader_of_a_damaged_entry_gets_it_when_it_is_back(monkeypatch: pytest.M
     cluster = Damaged(monkeypatch)
     whole = cluster.hosts[1].entry_data(GROUP, cluster.index)
     cluster.damage(1)
-    with pytest.raises(Awaited):
+    with pytest.raises(RepairPending):
         cluster.hosts[1].entry_data(GROUP, cluster.index)
     cluster.run(1_500)
     assert cluster.hosts[1].entry_data(GROUP, cluster.index) == whole
@@ -70,15 +70,15 @@ def test_entry_that_no_member_can_give_back_is_overdue_for_those_that_are_away(
     cluster = Damaged(monkeypatch)
     cluster.damage(1, 2)
     for _ in range(5):
-        with pytest.raises(Awaited):
+        with pytest.raises(RepairPending):
             cluster.hosts[1].entry_data(GROUP, cluster.index)
         cluster.run(1_000)
-    (overdue,) = cluster.hosts[1].mending.overdue()
+    (overdue,) = cluster.hosts[1].repair.overdue()
     assert (overdue.group, overdue.index, overdue.away) == (GROUP, cluster.index, (3,))
     cluster.world.start(3)
     cluster.run(3_000)
     assert cluster.hosts[1].entry_data(GROUP, cluster.index)
-    assert list(cluster.hosts[1].mending.overdue()) == []
+    assert list(cluster.hosts[1].repair.overdue()) == []
 
 
 def test_store_is_given_up_when_raft_needs_an_entry_that_no_member_has(
@@ -108,7 +108,7 @@ def test_reader_gives_up_an_entry_that_nobody_needs_any_more(monkeypatch: pytest
     """The queue with the message may be deleted while the reader waits: no fault of this node."""
     cluster = Damaged(monkeypatch)
     cluster.damage(1)
-    with pytest.raises(Awaited):
+    with pytest.raises(RepairPending):
         cluster.hosts[1].entry_data(GROUP, cluster.index)
     monkeypatch.setattr(KeepingMachine, "live", ListMachine.live)
     with pytest.raises(LostEntry):
@@ -125,12 +125,12 @@ def test_entry_is_given_up_when_no_member_has_it(monkeypatch: pytest.MonkeyPatch
     cluster.damage(1, 2, 3)
     said: list[type] = []
     for _ in range(15):
-        with pytest.raises((Awaited, LostEntry)) as caught:
+        with pytest.raises((RepairPending, LostEntry)) as caught:
             cluster.hosts[1].entry_data(GROUP, cluster.index)
         said.append(caught.type)
         cluster.run(1_000)
-    assert said[:10] == [Awaited] * 10
-    assert said[-1] is (Awaited if is_away else LostEntry)
+    assert said[:10] == [RepairPending] * 10
+    assert said[-1] is (RepairPending if is_away else LostEntry)
 
 
 def test_a_leader_steps_down_when_a_saved_state_needs_an_entry_out_of_its_reach(

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from cluster.ports import Awaited, GroupWrite
+from cluster.ports import GroupWrite, RepairPending
 from cluster.replicas.snapshot import SnapshotReceiver, SnapshotSender
 from cluster.types import Entry, HardState, SnapshotMeta
 from tests.store.conftest import FIRST, Harness, entries
@@ -54,7 +54,7 @@ def test_a_transfer_waits_for_a_live_row_that_is_missing(harness: Harness) -> No
 
     def read(group: int, index: int) -> Entry:
         if index in missing:
-            raise Awaited
+            raise RepairPending
         return harness.store.entry(group, index)
 
     sender = SnapshotSender(1, 2, 1, META, 7, 0)

@@ -29,7 +29,7 @@ def test_peer_answers_in_parts() -> None:
     async def run() -> None:
         async with pair(answers=_answers) as (one, two):
             await until(lambda: bool(one.ups) and bool(two.ups))
-            asked = [one.network.ask(2, b"a"), one.network.ask(2, b"b"), two.network.ask(1, b"c")]
+            asked = [one.network.query(2, b"a"), one.network.query(2, b"b"), two.network.query(1, b"c")]
             found = await asyncio.gather(*asked)
             assert found == [[b"a0", b"a1", b"a2"], [b"b0", b"b1", b"b2"], [b"c0", b"c1", b"c2"]]
 
@@ -43,14 +43,14 @@ def test_no_answer_is_none(monkeypatch: pytest.MonkeyPatch) -> None:
         async with pair(answers=_answers) as (one, two):
             await until(lambda: bool(one.ups))
             monkeypatch.setattr(asking, "ASK_S_MAX", 0.05)
-            assert await one.network.ask(2, b"slow") is None
+            assert await one.network.query(2, b"slow") is None
             monkeypatch.setattr(asking, "ASK_S_MAX", HELD_S)
-            assert await one.network.ask(2, b"broken") is None
+            assert await one.network.query(2, b"broken") is None
             monkeypatch.setattr(asking, "ANSWER_BYTES_MAX", 5)
-            assert await one.network.ask(2, b"long") is None
+            assert await one.network.query(2, b"long") is None
             await two.network.close()
             await until(lambda: bool(one.downs))
-            assert await one.network.ask(2, b"a") is None
+            assert await one.network.query(2, b"a") is None
 
     asyncio.run(run())
 
@@ -91,7 +91,7 @@ def test_peer_that_dies_in_the_middle_of_a_question_does_not_answer(
 
     async def run() -> list[bytes] | None:
         async with asyncio.timeout(HELD_S / 10):
-            return await asking.ask(_DyingChannel(call), b"a")  # type: ignore[arg-type]
+            return await asking.query(_DyingChannel(call), b"a")  # type: ignore[arg-type]
 
     assert asyncio.run(run()) is None
 
@@ -103,7 +103,7 @@ def test_stranger_is_not_answered() -> None:
         async with pair(answers=_answers) as (one, two):
             await until(lambda: bool(one.ups))
             async with grpc.aio.insecure_channel(f"127.0.0.1:{two.network.port}") as channel:
-                assert await asking.ask(channel, b"a") is None
+                assert await asking.query(channel, b"a") is None
                 call = channel.stream_stream(
                     f"/{SERVICE}/{ASK_METHOD}", request_serializer=pb.Question.SerializeToString
                 )()

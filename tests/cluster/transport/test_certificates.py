@@ -10,7 +10,7 @@ from cluster.transport.certificate import PeerCertificate
 from cluster.transport.hello import PeerIdentity
 from cluster.transport.link import LinkEvents
 from cluster.transport.network import Network
-from node.tls.authority import Authority
+from node.tls.authority import CertificateAuthority
 from tests.cluster.transport.caller import SECRET
 from tests.cluster.transport.test_network import free_ports, until
 
@@ -53,23 +53,23 @@ class Pair:
             await network.close()
 
 
-def make(authority: Authority, name: str, host: str = HOST) -> PeerCertificate:
+def make(authority: CertificateAuthority, name: str, host: str = HOST) -> PeerCertificate:
     return PeerCertificate(*contents(authority, name, host))
 
 
-def contents(authority: Authority, name: str, host: str = HOST) -> list[bytes]:
+def contents(authority: CertificateAuthority, name: str, host: str = HOST) -> list[bytes]:
     return [file.read_bytes() for file in (*authority.make(name, [host]), authority.file)]
 
 
 def test_nodes_of_one_authority_find_each_other(tmp_path: Path) -> None:
     """Also after both have got certificates of another authority: the first one goes on all the time."""
-    authority = Authority(tmp_path)
+    authority = CertificateAuthority(tmp_path)
     one, two = make(authority, "n1"), make(authority, "n2")
 
     async def run() -> None:
         async with Pair(one, two) as pair:
             await until(lambda: sorted(pair.up) == [1, 2])
-            other = Authority(tmp_path / "other")
+            other = CertificateAuthority(tmp_path / "other")
             one.replace(*contents(other, "n1"))
             two.replace(*contents(other, "n2"))
             await pair.restart_second()
@@ -83,10 +83,10 @@ def test_node_that_cannot_prove_who_it_is_stays_out(
     tmp_path: Path, wrong: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     """Whatever is wrong with it, the log of a node says so."""
-    authority = Authority(tmp_path)
+    authority = CertificateAuthority(tmp_path)
     one = make(authority, "n1")
     two = {
-        "authority": lambda: make(Authority(tmp_path / "other"), "n2"),
+        "authority": lambda: make(CertificateAuthority(tmp_path / "other"), "n2"),
         "host": lambda: make(authority, "n2", "n2.example.com"),
         "plain": lambda: None,
     }[wrong]()

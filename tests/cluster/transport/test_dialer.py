@@ -11,10 +11,10 @@ from dataclasses import replace
 
 import pytest
 
-from cluster.founding import Standing
+from cluster.founding import DiscoveryReply
 from cluster.transport import dialer, link, resolver
 from cluster.transport.hints import decode_hints, encode_hints
-from cluster.transport.meeting import Meeting
+from cluster.transport.meeting import Discovery
 from tests.cluster.transport.caller import SECRET
 from tests.cluster.transport.test_meeting import identity
 from tests.cluster.transport.test_network import End, free_ports, until
@@ -100,7 +100,7 @@ def test_silent_address_hides_neither_the_peer_nor_its_end(dns: Dns, addresses: 
         one, two = one_way(port)
         async with running(two, one):
             await until(lambda: one.ups == [(2, 22)])
-            assert isinstance((await Meeting(identity(1), {2: ("n2", port)}).ask())[2], Standing)
+            assert isinstance((await Discovery(identity(1), {2: ("n2", port)}).query())[2], DiscoveryReply)
             await two.network.close()
             await until(lambda: (2, True) in one.downs)
 
@@ -149,7 +149,7 @@ def test_link_goes_to_the_caller_when_another_node_has_its_old_address(dns: Dns)
 
     async def run() -> None:
         one, two = End(1, {2: ("n2", port)}, own, 11, "c"), End(2, {1: (HERE, own)}, port, 22, "c")
-        three = Meeting(identity(3), {})
+        three = Discovery(identity(3), {})
         await three.listen(OTHER, port)
         await one.network.start()
         await until(lambda: "is node 3" in one.network.refusals().get(2, ""))
@@ -168,13 +168,13 @@ def test_address_of_a_caller_counts_again_when_the_peer_calls_again() -> None:
     own, port = free_ports(2)
 
     async def run() -> None:
-        one = Meeting(identity(1), {2: ("n2", port)})
+        one = Discovery(identity(1), {2: ("n2", port)})
         await one.listen(HERE, own)
         for secret in (SECRET, b"wrong", SECRET):
-            two = Meeting(replace(identity(2), secret=secret), {1: (HERE, own)})
+            two = Discovery(replace(identity(2), secret=secret), {1: (HERE, own)})
             await two.listen(HERE, port)
-            await two.ask()
-            assert isinstance((await one.ask())[2], Standing) == (secret == SECRET)
+            await two.query()
+            assert isinstance((await one.query())[2], DiscoveryReply) == (secret == SECRET)
             await two.close()
         await one.close()
 
@@ -207,13 +207,13 @@ def test_meeting_asks_at_the_address_of_who_has_asked() -> None:
     own, port = free_ports(2)
 
     async def run() -> None:
-        one = Meeting(identity(1, founding=None), {2: ("n2", port)})
-        two = Meeting(identity(2, founding=None), {1: (HERE, own)})
+        one = Discovery(identity(1, founding=None), {2: ("n2", port)})
+        two = Discovery(identity(2, founding=None), {1: (HERE, own)})
         await one.listen(HERE, own)
         await two.listen(HERE, port)
-        assert await one.ask() == {2: "does not answer"}
-        await two.ask()
-        assert await one.ask() == {2: Standing("s2", None, 0, 5)}
+        assert await one.query() == {2: "does not answer"}
+        await two.query()
+        assert await one.query() == {2: DiscoveryReply("s2", None, 0, 5)}
         await one.close()
         await two.close()
 

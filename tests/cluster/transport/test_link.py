@@ -10,7 +10,7 @@ from cluster.raft.rpc import AppendEntries, Heartbeat
 from cluster.transport import translate
 from cluster.transport.hello import EXCHANGE, SERVICE, PeerIdentity
 from cluster.transport.link import Link, LinkEvents
-from cluster.transport.proof import ANSWER_KEY, CHALLENGE_KEY, CLAIM_KEY, PROOF_KEY, Gate
+from cluster.transport.proof import ANSWER_KEY, CHALLENGE_KEY, CLAIM_KEY, PROOF_KEY, PeerAuthenticator
 from cluster.types import Entry
 from cluster.wire import peer_pb2 as pb
 from tests.cluster.transport.caller import SECRET
@@ -23,7 +23,7 @@ class Peer:
     def __init__(self, status: grpc.StatusCode | None) -> None:
         self.status = status
         self.streams = 0
-        self.gate = Gate(SECRET, 2)
+        self.gate = PeerAuthenticator(SECRET, 2)
 
     async def exchange(self, _requests: object, context: grpc.aio.ServicerContext[bytes, pb.Answer]) -> None:
         headers = dict(context.invocation_metadata() or ())

@@ -7,24 +7,24 @@ import grpc
 import pytest
 
 from cluster.envelope import Envelope
-from cluster.founding import Founding, Standing
+from cluster.founding import BootstrapRecord, DiscoveryReply
 from cluster.transport.calling import OLDER_RELEASE
 from cluster.transport.hello import EXCHANGE, SERVICE, PeerIdentity
 from cluster.transport.link import LinkEvents
-from cluster.transport.meeting import Meeting
+from cluster.transport.meeting import Discovery
 from cluster.transport.network import Network
 from cluster.version import FIRST
 from tests.cluster.transport.caller import SECRET
 from tests.cluster.transport.test_network import free_ports, until
 
-FOUNDING = Founding("c1", ("s1", "s2"))
+FOUNDING = BootstrapRecord("c1", ("s1", "s2"))
 QUIET = LinkEvents(lambda _node, _boot, _version: None, lambda _node, _refused: None)
 
 
 def identity(
-    node: int, *, mark: int = 0, remembers: int = 0, founding: Founding | None = FOUNDING
+    node: int, *, mark: int = 0, remembers: int = 0, founding: BootstrapRecord | None = FOUNDING
 ) -> PeerIdentity:
-    standing = Standing(f"s{node}", founding, remembers, 5)
+    standing = DiscoveryReply(f"s{node}", founding, remembers, 5)
     return PeerIdentity("c", node, 10 + node, lambda: mark, lambda _: standing, secret=SECRET)
 
 
@@ -34,10 +34,10 @@ def test_node_that_asks_hears_what_its_peers_know() -> None:
     async def run() -> None:
         here, there, nowhere = [("127.0.0.1", port) for port in free_ports(3)]
         member = Network(identity(2, remembers=77), there, {1: here}, lambda _: None, QUIET)
-        meeting = Meeting(identity(1, founding=None), {2: there, 3: nowhere})
+        meeting = Discovery(identity(1, founding=None), {2: there, 3: nowhere})
         await member.start()
         try:
-            assert await meeting.ask() == {2: Standing("s2", FOUNDING, 77, 5), 3: "does not answer"}
+            assert await meeting.query() == {2: DiscoveryReply("s2", FOUNDING, 77, 5), 3: "does not answer"}
         finally:
             await member.close()
 
@@ -50,14 +50,14 @@ def test_nodes_with_empty_stores_hear_of_each_other() -> None:
     async def run() -> None:
         here, there = [("127.0.0.1", port) for port in free_ports(2)]
         one, two = (
-            Meeting(identity(1, founding=None), {2: there}),
-            Meeting(identity(2, founding=None), {1: here}),
+            Discovery(identity(1, founding=None), {2: there}),
+            Discovery(identity(2, founding=None), {1: here}),
         )
         await one.listen(*here)
         await two.listen(*there)
         try:
-            assert await one.ask() == {2: Standing("s2", None, 0, 5)}
-            assert await two.ask() == {1: Standing("s1", None, 0, 5)}
+            assert await one.query() == {2: DiscoveryReply("s2", None, 0, 5)}
+            assert await two.query() == {1: DiscoveryReply("s1", None, 0, 5)}
         finally:
             await one.close()
             await two.close()
@@ -97,7 +97,9 @@ def test_members_of_two_clusters_of_one_name_refuse_each_other() -> None:
         refusals: list[tuple[int, int]] = []
         events = LinkEvents(QUIET.up, QUIET.down, lambda node, mark: refusals.append((node, mark)))
         one = Network(identity(1), here, {2: there}, lambda _: None, QUIET)
-        two = Network(identity(2, founding=Founding("c2", ())), there, {1: here}, lambda _: None, events)
+        two = Network(
+            identity(2, founding=BootstrapRecord("c2", ())), there, {1: here}, lambda _: None, events
+        )
         await one.start()
         await two.start()
         try:
@@ -150,7 +152,7 @@ def test_release_without_a_secret_is_named_with_what_to_do(caplog: pytest.LogCap
         member = Network(identity(1), here, {2: there}, lambda _: None, QUIET)
         await member.start()
         try:
-            assert await Meeting(identity(1, founding=None), {2: there}).ask() == {2: OLDER_RELEASE}
+            assert await Discovery(identity(1, founding=None), {2: there}).query() == {2: OLDER_RELEASE}
             await until(lambda: member.refusals() == {2: OLDER_RELEASE})
         finally:
             await member.close()

@@ -10,7 +10,7 @@ from cluster.transport.certificate import PeerCertificate
 from cluster.transport.hello import PeerIdentity
 from cluster.transport.link import LinkEvents
 from cluster.transport.network import Network
-from node.tls.authority import Authority
+from node.tls.authority import CertificateAuthority
 from tests.cluster.transport.caller import SECRET
 from tests.cluster.transport.test_certificates import make
 from tests.cluster.transport.test_network import free_ports, until
@@ -89,7 +89,7 @@ def test_peer_is_reached_where_it_calls_from(tmp_path: Path, encrypted: bool) ->
     old_host = "127.0.0.2"  # nobody listens there
 
     def certificate(name: str, host: str) -> PeerCertificate | None:
-        return make(Authority(tmp_path), name, host) if encrypted else None
+        return make(CertificateAuthority(tmp_path), name, host) if encrypted else None
 
     async def run() -> None:
         here, there = [("127.0.0.1", port) for port in free_ports(2)]

@@ -11,7 +11,7 @@ from types import ModuleType
 import grpc
 import pytest
 
-from cluster.envelope import Envelope, Senseless
+from cluster.envelope import Envelope, PeerProtocolError
 from cluster.transport import link, server, servicer
 from cluster.transport.hello import BULK, CONTROL, PeerIdentity, hello_frame
 from cluster.transport.link import LinkEvents
@@ -223,7 +223,7 @@ def test_a_peer_that_talks_nonsense_is_cut_off_and_tries_again_later(
 
     def receive(_envelope: Envelope) -> None:
         times.append(time.monotonic())
-        raise Senseless("there is no group 9")
+        raise PeerProtocolError("there is no group 9")
 
     async def run() -> None:
         ports = free_ports(2)

@@ -4,22 +4,22 @@ from dataclasses import fields
 from typing import get_args
 
 from cluster.envelope import (
-    Anew,
     Batch,
     Envelope,
     Expect,
-    Found,
     Health,
+    HealthReport,
     Rare,
-    Report,
+    RepairReply,
+    RepairRequest,
+    ResyncVote,
     SnapshotAccept,
     SnapshotOffer,
     SnapshotPart,
     SnapshotPartReply,
-    Wanted,
 )
 from cluster.raft import rpc
-from cluster.sums import Sum
+from cluster.sums import ChecksumReport
 from cluster.transport.lane import merge, part
 from cluster.transport.translate import from_bytes, to_bytes
 from cluster.types import Configuration, Entry, SnapshotMeta
@@ -29,7 +29,7 @@ ENTRIES = (Entry(5, 3, 1, 1 << 41, b"\x00" * 1000), Entry(6, 3, 0, (1 << 41) + 1
 MESSAGES: list[rpc.RaftMessage] = [
     rpc.AppendEntries(1, 2, 3, 4, 2, 1, ENTRIES, quiet=True),
     rpc.AppendEntries(1, 2, 3, 0, 0, 0),
-    rpc.AppendReply(1, 2, 3, 4, rejected=True, hint_index=2, hint_term=1, lazy=True, in_doubt=True),
+    rpc.AppendReply(1, 2, 3, 4, rejected=True, hint_index=2, hint_term=1, lazy=True, recovering=True),
     rpc.Heartbeat(1, 2, 3, 4, 5),
     rpc.HeartbeatReply(1, 2, 3, 5),
     rpc.RequestVote(1, 2, 3, 4, 5, pre=True, transfer=True, commit=6, commit_term=7),
@@ -44,14 +44,14 @@ RARE: list[Rare] = [
     SnapshotOffer(4, 5, META, 8),
     SnapshotAccept(4, 5, 6, 7),
     SnapshotPartReply(4, 5, 6, 7, ok=True, transfer=8),
-    Sum(4, 5, 6, 7, 8, (1 << 64) - 1, b"state"),
-    Wanted(4, 5),
-    Anew(is_consent=True),
-    Anew(is_consent=False),
+    ChecksumReport(4, 5, 6, 7, 8, (1 << 64) - 1, b"state"),
+    RepairRequest(4, 5),
+    ResyncVote(is_consent=True),
+    ResyncVote(is_consent=False),
     SnapshotPart(4, 5, 6, 7, ENTRIES, ((b"k", b"v"), (b"", b"")), last=True, transfer=8),
-    Found(4, 5, ENTRIES[:1]),
-    Found(4, 6, (), is_applied=False),
-    Report(1 << 41, (2, 3), Health.LEASED | Health.LOW_ON_DISK, ((3, Health.LOW_ON_MEMORY),)),
+    RepairReply(4, 5, ENTRIES[:1]),
+    RepairReply(4, 6, (), is_applied=False),
+    HealthReport(1 << 41, (2, 3), Health.LEASED | Health.LOW_ON_DISK, ((3, Health.LOW_ON_MEMORY),)),
 ]
 
 

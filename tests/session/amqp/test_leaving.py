@@ -30,7 +30,7 @@ def _held(broker: Loopback, client: Client, data: bytes, *groups: int) -> list[m
 
 
 def _is_forgotten(broker: Loopback) -> bool:
-    return not broker.frontend.open_tickets and not broker.frontend.pending_bytes
+    return not broker.frontend.open_requests and not broker.frontend.pending_bytes
 
 
 def test_methods_are_answered_before_close_ok() -> None:

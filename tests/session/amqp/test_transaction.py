@@ -2,7 +2,7 @@
 
 import pytest
 
-from node.broker.effects import Refused, Reply
+from node.broker.effects import Overflowed, Reply
 from node.broker.queues import commands
 from node.session.amqp.transaction import SETTLEMENT_BYTES
 from node.wire import methods as m
@@ -25,7 +25,7 @@ def _selected(broker: Loopback, *queues: str) -> Client:
 
 def _count(broker: Loopback, queue: str) -> tuple[int, int]:
     """Ready and unacked messages."""
-    record = broker.topology.find_queue("/", queue, None)
+    record = broker.metadata.find_queue("/", queue, None)
     assert not isinstance(record, Exception)
     return broker.machines[record.group].counts(record.uid)[:2]
 
@@ -208,8 +208,8 @@ def test_refused_messages_fail_the_commit() -> None:
     broker.held[group] = None
     client.publish("q", b"1")
     client.send(1, m.TxCommit())
-    ticket = commands.tickets(broker.waiting(group)[-1])[0]
-    broker.frontend.on_effects(group, [Reply(ticket, Refused(((0, 0),)))])
+    request_id = commands.request_ids(broker.waiting(group)[-1])[0]
+    broker.frontend.on_effects(group, [Reply(request_id, Overflowed(((0, 0),)))])
     broker.run()
     (closed,) = client.take_methods()
     assert closed.reply_text == "PRECONDITION_FAILED - partial tx completion"

@@ -2,7 +2,7 @@
 
 import struct
 
-from node.session.bounds.room import PATIENCE_MS
+from node.session.bounds.room import STALL_TIMEOUT_MS
 from node.wire import methods as m
 from node.wire.methods import method_frame
 from node.wire.properties import BasicProperties, encode_header
@@ -46,7 +46,7 @@ def _closes(client: Client) -> list[m.ConnectionClose]:
 
 
 def test_publisher_waits_for_room_until_another_has_finished() -> None:
-    broker = Loopback(room_bytes_max=ROOM)
+    broker = Loopback(budget_bytes_max=ROOM)
     first, second, third = ready(broker), ready(broker), ready(broker)
     for client in (first, second, third):
         _begin(client)
@@ -56,12 +56,12 @@ def test_publisher_waits_for_room_until_another_has_finished() -> None:
     _finish(second)
     _finish(third)
     assert ready_count(watched(broker)) == 3
-    assert broker.frontend.begun_bytes == 0
+    assert broker.frontend.partial_bytes == 0
 
 
 def test_publisher_that_was_let_in_is_not_stopped_again_when_others_wait() -> None:
     """Its frames come in pieces that end anywhere."""
-    broker = Loopback(room_bytes_max=ROOM)
+    broker = Loopback(budget_bytes_max=ROOM)
     first, second = ready(broker), ready(broker)
     _begin(first)
     _begin(second)
@@ -72,7 +72,7 @@ def test_publisher_that_was_let_in_is_not_stopped_again_when_others_wait() -> No
 
 
 def test_small_messages_and_consumers_go_on_when_there_is_no_room() -> None:
-    broker = Loopback(room_bytes_max=ROOM)
+    broker = Loopback(budget_bytes_max=ROOM)
     for _ in range(3):
         _begin(ready(broker))
     client = ready(broker)
@@ -85,11 +85,11 @@ def test_small_messages_and_consumers_go_on_when_there_is_no_room() -> None:
 
 def test_silent_client_is_refused_when_others_wait_for_its_room() -> None:
     """The text names the setting, for the client did nothing that was wrong yesterday."""
-    broker = Loopback(room_bytes_max=ROOM)
+    broker = Loopback(budget_bytes_max=ROOM)
     silent, other = ready(broker), ready(broker)
     _begin(silent)
     _begin(other)
-    _pass_time(broker, PATIENCE_MS + 2000)
+    _pass_time(broker, STALL_TIMEOUT_MS + 2000)
     (close,) = _closes(silent)
     assert (close.reply_code, "memory_bytes_max" in close.reply_text) == (506, True)
     assert (other.paused, _closes(other)) == (False, [])
@@ -99,7 +99,7 @@ def test_silent_client_is_refused_when_others_wait_for_its_room() -> None:
 
 def test_client_that_goes_on_is_not_refused() -> None:
     """However long it takes, and though another one waits."""
-    broker = Loopback(room_bytes_max=10 * ROOM)
+    broker = Loopback(budget_bytes_max=10 * ROOM)
     slow, other = ready(broker), ready(broker)
     _begin(slow, size=6 * ROOM)
     _begin(other, size=6 * ROOM)
@@ -110,11 +110,11 @@ def test_client_that_goes_on_is_not_refused() -> None:
 
 
 def test_half_a_message_may_rest_when_nobody_waits() -> None:
-    broker = Loopback(room_bytes_max=ROOM)
+    broker = Loopback(budget_bytes_max=ROOM)
     client = ready(broker)
     _begin(client)
     for _ in range(5):
-        _pass_time(broker, PATIENCE_MS)
+        _pass_time(broker, STALL_TIMEOUT_MS)
         client.write(_frame(8, 0, b""))
     _finish(client)
     assert ready_count(watched(broker)) == 1
@@ -122,7 +122,7 @@ def test_half_a_message_may_rest_when_nobody_waits() -> None:
 
 def test_clients_that_wait_for_each_other_are_parted() -> None:
     """Each has begun a message on one channel, and finds no room for that on another."""
-    broker = Loopback(room_bytes_max=ROOM)
+    broker = Loopback(budget_bytes_max=ROOM)
     one, other = ready(broker), ready(broker)
     for client in (one, other):
         client.open(2)
@@ -130,13 +130,13 @@ def test_clients_that_wait_for_each_other_are_parted() -> None:
     for client in (one, other):
         _begin(client, channel=2, size=300_000 + client.conn)
     assert (one.paused, other.paused) == (True, True)
-    _pass_time(broker, PATIENCE_MS + 2000)
+    _pass_time(broker, STALL_TIMEOUT_MS + 2000)
     assert [len(_closes(client)) for client in (one, other)] == [1, 0]
     assert not other.paused
 
 
 def test_waiting_publisher_is_told_why_and_when_it_is_over() -> None:
-    broker = Loopback(room_bytes_max=ROOM)
+    broker = Loopback(budget_bytes_max=ROOM)
     first, second = ready(broker), ready(broker, "connection.blocked")
     _begin(first)
     _begin(second)
@@ -147,11 +147,11 @@ def test_waiting_publisher_is_told_why_and_when_it_is_over() -> None:
 
 
 def test_room_is_free_again_when_those_who_held_it_are_gone() -> None:
-    broker = Loopback(room_bytes_max=ROOM)
+    broker = Loopback(budget_bytes_max=ROOM)
     clients = [ready(broker) for _ in range(10)]
     for client in clients:
         _begin(client)
-    assert broker.frontend.begun_bytes <= ROOM
+    assert broker.frontend.partial_bytes <= ROOM
     for client in clients:
         broker.lose(client)
-    assert (broker.frontend.begun_bytes, broker.frontend.waiting_count) == (0, 0)
+    assert (broker.frontend.partial_bytes, broker.frontend.waiting_count) == (0, 0)

@@ -30,10 +30,10 @@ def _flood(broker: Loopback, client: Client, times: int = 10) -> None:
 
 def _published_in(broker: Loopback, time_ms: int, *clients: Client) -> int:
     before = ready_count(watched(broker))
-    for _ in range(0, time_ms, throttle.LOOK_MS):
+    for _ in range(0, time_ms, throttle.POLL_MS):
         for client in clients:
             _flood(broker, client)
-        broker.tick(throttle.LOOK_MS)
+        broker.tick(throttle.POLL_MS)
     return ready_count(watched(broker)) - before
 
 
@@ -56,7 +56,7 @@ def test_clients_of_a_user_take_turns() -> None:
         for client, queue in ((first, "q"), (second, "p")):
             if not client.paused:
                 client.publish(queue, *BATCH)
-        broker.tick(throttle.LOOK_MS)
+        broker.tick(throttle.POLL_MS)
     counts = [
         watched(broker).call(m.QueueDeclare(queue=queue, passive=True), m.QueueDeclareOk, 9).message_count
         for queue in ("q", "p")
@@ -79,7 +79,7 @@ def test_limit_of_an_open_connection_changes_at_once() -> None:
     client.publish("q", *numbers)
     assert client.paused
     limit(broker, Scope.USER, "u", max_publish_rate=None)
-    broker.tick(throttle.LOOK_MS)
+    broker.tick(throttle.POLL_MS)
     assert not client.paused
     client.publish("q", b"last")
     looking = broker.connect().login().open()

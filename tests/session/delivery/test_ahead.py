@@ -2,7 +2,7 @@
 
 import pytest
 
-from node.broker.queues.ahead import lying_ahead
+from node.broker.queues.ahead import read_ahead_count
 from node.broker.queues.commands import CommandKind
 from node.session.delivery.stock import AGE_MS_MAX
 from node.wire import methods as m
@@ -31,7 +31,7 @@ def _fast(broker: Loopback, published: int) -> Client:
 
 def ahead_count(broker: Loopback) -> int:
     queues = [queue for machine in broker.machines.values() for queue in machine._queues.values()]
-    return sum(lying_ahead(queue.loaded.values()) for queue in queues)
+    return sum(read_ahead_count(queue.loaded.values()) for queue in queues)
 
 
 def test_what_lies_ahead_never_passes_the_prefetch() -> None:

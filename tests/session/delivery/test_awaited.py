@@ -1,6 +1,6 @@
 """Messages that this node's disk has damaged: who wants them waits until another node has given them back."""
 
-from cluster.ports import Awaited, LostEntry
+from cluster.ports import LostEntry, RepairPending
 from node.wire import methods as m
 from tests.session.client import Client
 from tests.session.loopback import Loopback
@@ -9,9 +9,9 @@ from tests.session.ready import ready
 
 def damaged(broker: Loopback, client: Client) -> int:
     """The group of q, whose entries cannot be read from now on."""
-    record = broker.topology.queue("/", "q")
+    record = broker.metadata.queue("/", "q")
     assert record is not None
-    broker.damaged[record.group] = Awaited
+    broker.damaged[record.group] = RepairPending
     client.take()
     return record.group
 
@@ -70,9 +70,9 @@ def test_dead_letter_goes_on_when_the_damaged_message_is_back() -> None:
     client.publish("dying", b"1")
     client.send(1, m.BasicGet(queue="dying"))
     client.take()
-    record = broker.topology.queue("/", "dying")
+    record = broker.metadata.queue("/", "dying")
     assert record is not None
-    broker.damaged[record.group] = Awaited
+    broker.damaged[record.group] = RepairPending
     client.send(1, m.BasicReject(1, requeue=False))
     assert client.call(m.QueueDeclare(queue="q", passive=True), m.QueueDeclareOk).message_count == 0
     del broker.damaged[record.group]
@@ -128,7 +128,7 @@ def test_lost_dead_letter_holds_up_no_other() -> None:
     arguments = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "q"}
     client.call(m.QueueDeclare(queue="dying", durable=True, arguments=arguments), m.QueueDeclareOk)
     client.publish("dying", b"1", b"2")
-    record = broker.topology.queue("/", "dying")
+    record = broker.metadata.queue("/", "dying")
     assert record is not None
     for is_lost in (True, False):
         client.send(1, m.BasicGet(queue="dying"))
@@ -143,6 +143,6 @@ def test_lost_dead_letter_holds_up_no_other() -> None:
 
 def uid_of(broker: Loopback) -> int:
     """Of the queue q."""
-    record = broker.topology.queue("/", "q")
+    record = broker.metadata.queue("/", "q")
     assert record is not None
     return record.uid

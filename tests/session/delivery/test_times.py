@@ -1,11 +1,11 @@
 """The times at which deliveries were sent."""
 
-from node.session.delivery.times import NOTES_MAX, STEP_MS, Times
+from node.session.delivery.times import NOTES_MAX, STEP_MS, DeliveryTimes
 
 
 def test_time_of_the_oldest_delivery_is_exact_however_long_it_is_held() -> None:
     """The notes stay few, whatever else the client takes and acknowledges."""
-    times = Times()
+    times = DeliveryTimes()
     for step in range(NOTES_MAX * 20):
         times.note(step * 10, step * STEP_MS, oldest_tag=min(step * 10, 55))
         assert times.of(min(step * 10, 55)) == min(step, 5) * STEP_MS
@@ -13,7 +13,7 @@ def test_time_of_the_oldest_delivery_is_exact_however_long_it_is_held() -> None:
 
 
 def test_time_of_another_delivery_is_not_later_than_it_was_sent() -> None:
-    times = Times()
+    times = DeliveryTimes()
     for step in range(NOTES_MAX * 3):
         times.note(step, step * STEP_MS, oldest_tag=0)
     assert all(times.of(tag) <= tag * STEP_MS for tag in range(NOTES_MAX * 3))

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster.ports import Awaited
+from cluster.ports import RepairPending
 from node.wire import methods as m
 from tests.session.client import Client
 from tests.session.loopback import Loopback
@@ -96,7 +96,7 @@ def test_message_stays_unmarked_if_the_connection_ends_while_its_entry_is_fetche
     broker = Loopback()
     client = ready(broker)
     client.publish("q", b"unsent")
-    broker.damaged[broker.place("/", "q")] = Awaited
+    broker.damaged[broker.place("/", "q")] = RepairPending
     client.send(1, m.BasicGet(queue="q"))
     broker.frontend.close(client.conn, "closed by an operator")
     broker.damaged.clear()

@@ -145,10 +145,10 @@ def _lag_with_level() -> lags.Lag:
 
 def test_level_falls_with_acks_that_come_one_by_one() -> None:
     lag = _lag_with_level()
-    before = lag.level
+    before = lag.target_depth
     for waiting in range(999, 959, -1):
         lag.learn(QueueFlow(1, waiting, is_dry=False))
-    assert before - lag.level == 40 // lags.FALL_RATIO
+    assert before - lag.target_depth == 40 // lags.FALL_RATIO
 
 
 def test_queue_lags_on_while_it_is_short_only_because_publishers_wait() -> None:

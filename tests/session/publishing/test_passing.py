@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from cluster.types import memory_of
+from cluster.types import transient_group_of
 from node.broker.queues import pausing
 from node.wire import methods as m
 from tests.session.client import Client, content
@@ -50,7 +50,7 @@ def _heard(broker: Loopback, seed: int) -> list[Any]:
     """What the owner of a queue is sent after each of many steps that are drawn by chance."""
     chance = random.Random(seed)
     owner, sender = _clients(broker)
-    record: Any = broker.topology.queue("/", "q")
+    record: Any = broker.metadata.queue("/", "q")
     tags, heard = {"a"}, []
     for number in range(80):
         match chance.randrange(12):
@@ -63,7 +63,7 @@ def _heard(broker: Loopback, seed: int) -> list[Any]:
                 tags ^= {tag}
             case 2:  # not applied before the next message comes
                 broker.submit(
-                    memory_of(NODE),
+                    transient_group_of(NODE),
                     pausing.pause_queue(0, record.uid, is_paused=chance.random() < 0.3, by=""),
                 )
             case 3:

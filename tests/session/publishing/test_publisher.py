@@ -19,7 +19,7 @@ class Notes:
 
     def __init__(self, session: Any) -> None:
         self.session = session
-        self.under_way = 0
+        self.in_flight = 0
         self.traffic = Traffic(0)
         self.confirmed: list[tuple[int, int]] = []
         self.returned = 0
@@ -28,11 +28,11 @@ class Notes:
         assert ok
         self.confirmed += ranges
 
-    def give_back(self, count: int, packed: bytes) -> None:
+    def return_unroutable(self, count: int, packed: bytes) -> None:
         self.returned += count
 
-    def one_done(self) -> None:
-        self.under_way -= 1
+    def answer_received(self) -> None:
+        self.in_flight -= 1
 
 
 def _runs(*keys: str, mandatory: bool = False) -> Any:
@@ -56,10 +56,10 @@ def test_publisher_is_charged_until_it_is_confirmed() -> None:
     ready(broker)
     publisher = _publisher(broker)
     assert _publish(publisher, _runs("q", "q")) == 1
-    assert (publisher.under_way, publisher.confirmed) == (1, [])
+    assert (publisher.in_flight, publisher.confirmed) == (1, [])
     assert broker.frontend.pending_bytes > 0
     broker.run()
-    assert (publisher.under_way, publisher.confirmed) == (0, [(1, 2)])
+    assert (publisher.in_flight, publisher.confirmed) == (0, [(1, 2)])
     assert broker.frontend.pending_bytes == 0
     assert ready_count(watched(broker)) == 2
 

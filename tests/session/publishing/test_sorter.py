@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node.broker.effects import Refused, Reply
+from node.broker.effects import Overflowed, Reply
 from node.broker.queues import commands_read
 from node.broker.queues.commands import CommandKind
 from node.session.publishing.receipt import _told_apart
@@ -25,15 +25,15 @@ def _held_up(broker: Loopback, client: Client, frames: bytes) -> dict[int, list[
     tickets: dict[int, list[int]] = {}
     for group, data in broker.commands:
         if data[0] in (CommandKind.ENQUEUE, CommandKind.ENQUEUE_WITH):
-            ticket, _, _ = commands_read.decode_enqueue(data, 5, len(data))
-            tickets.setdefault(group, []).append(ticket)
+            request_id, _, _ = commands_read.decode_enqueue(data, 5, len(data))
+            tickets.setdefault(group, []).append(request_id)
     for group in (1, 2):
         broker.drop_held(group)
     return tickets
 
 
-def _answer(broker: Loopback, group: int, ticket: int, value: object) -> None:
-    broker.frontend.on_effects(group, [Reply(ticket, value)])
+def _answer(broker: Loopback, group: int, request_id: int, value: object) -> None:
+    broker.frontend.on_effects(group, [Reply(request_id, value)])
     broker.run()
 
 
@@ -42,8 +42,8 @@ def test_refused_messages_are_nacked_and_the_others_confirmed() -> None:
     client = publisher(broker)
     declare(broker, "full", LIMITED)
     tickets = _held_up(broker, client, b"".join(content(1, "full", b"x", mandatory=True) for _ in range(6)))
-    ((group, (ticket,)),) = tickets.items()
-    _answer(broker, group, ticket, Refused(((1, 2), (4, 5))))
+    ((group, (request_id,)),) = tickets.items()
+    _answer(broker, group, request_id, Overflowed(((1, 2), (4, 5))))
     assert client.take_methods() == [
         m.BasicAck(2, multiple=False),
         m.BasicNack(4, multiple=True),
@@ -61,7 +61,7 @@ def test_refusals_count_within_the_messages_of_the_full_queue() -> None:
     keys = ("q", "small", "q", "small", "small", "q")
     tickets = _held_up(broker, client, b"".join(content(1, key, b"x") for key in keys))
     ((group, (plain, full)),) = tickets.items()
-    _answer(broker, group, full, Refused(((0, 1),)))
+    _answer(broker, group, full, Overflowed(((0, 1),)))
     assert client.take_methods() == [
         m.BasicNack(3, multiple=False),
         m.BasicNack(5, multiple=False),
@@ -82,9 +82,9 @@ def test_message_that_one_of_its_queues_refused_is_nacked_once_all_have_answered
         broker, client, b"".join(content(1, "", b"x", exchange="amq.fanout") for _ in range(4))
     )
     (one, (first,)), (other, (second,)) = tickets.items()
-    _answer(broker, one, first, Refused(((1, 1),)))
+    _answer(broker, one, first, Overflowed(((1, 1),)))
     assert client.take() == []
-    _answer(broker, other, second, Refused(((0, 1),)))
+    _answer(broker, other, second, Overflowed(((0, 1),)))
     assert client.take_methods() == [m.BasicNack(3, multiple=True), m.BasicAck(5, multiple=True)]
 
 
@@ -96,7 +96,7 @@ def test_all_are_nacked_where_nobody_knew_that_a_queue_refuses() -> None:
     tickets = _held_up(broker, client, b"".join(content(1, key, b"x") for key in ("q", "small")))
     ((group, (first, last)),) = tickets.items()
     assert first == 0
-    _answer(broker, group, last, Refused(()))
+    _answer(broker, group, last, Overflowed(()))
     assert client.take_methods() == [m.BasicNack(3, multiple=True)]
     assert broker.frontend.pending_bytes == 0
 
@@ -105,8 +105,8 @@ def test_refusal_without_confirms_tells_nobody() -> None:
     broker = Loopback()
     declare(broker, "full", LIMITED)
     client = broker.connect().login().open()
-    ((group, (ticket,)),) = _held_up(broker, client, content(1, "full", b"x", mandatory=True)).items()
-    _answer(broker, group, ticket, Refused(((0, 0),)))
+    ((group, (request_id,)),) = _held_up(broker, client, content(1, "full", b"x", mandatory=True)).items()
+    _answer(broker, group, request_id, Overflowed(((0, 0),)))
     assert client.take() == []
     assert broker.frontend.pending_bytes == 0
 

@@ -52,7 +52,7 @@ class Feature:
         if not self.reasons:
             return {self.name: arguments}
         self.run.history.letters_to[self.name] = self.letters
-        self.run.history.letters_of[self.letters] = self.name
+        self.run.history.dead_letters_of[self.letters] = self.name
         arguments |= {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": self.letters}
         return {self.name: arguments, self.letters: {}}
 

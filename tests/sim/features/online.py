@@ -42,20 +42,20 @@ class Online(Plain):
         self.changed = 0
 
     def clients(self) -> list[Actor]:
-        takers = [Consumer(self.run, f"consumer{number}-online", self.name) for number in "12"]
-        return [FeaturePublisher(self), Administrator(self), *takers]
+        handlers = [Consumer(self.run, f"consumer{number}-online", self.name) for number in "12"]
+        return [FeaturePublisher(self), Administrator(self), *handlers]
 
     def check(self) -> None:
         """Whoever made the last change may have died: the leader has told the queue's group."""
 
         def is_followed() -> bool:
             cores = self.run.cluster.cores.values()
-            records = [core.topology.queue("/", self.name) for core in cores]
+            records = [core.metadata.queue("/", self.name) for core in cores]
             return all(
                 record is not None
                 and (followed := core.shards[GroupId(record.group)].followed(record.uid)) is not None
-                and followed[0] == record.in_force
-                and not core.shards[GroupId(record.group)].unreviewed
+                and followed[0] == record.effective_arguments
+                and not core.shards[GroupId(record.group)].backfill_pending
                 for core, record in zip(cores, records, strict=True)
             )
 
@@ -82,7 +82,9 @@ class Administrator(Actor):
             Asked(self, core, METADATA_GROUP).ask(
                 self.govern(argument, value)
                 if is_policy
-                else lambda ticket: changes.change_queue(ticket, "/", self.feature.name, {argument: value})
+                else lambda request_id: changes.change_queue(
+                    request_id, "/", self.feature.name, {argument: value}
+                )
             )
         self.look(core)
 
@@ -91,23 +93,23 @@ class Administrator(Actor):
         name, priority = self.rng.choice("pq"), self.rng.choice((0, 1))
         pattern = f"^{self.feature.name}$" if value is not None else "^none$"
         definition = {argument.removeprefix("x-"): value or 0}
-        return lambda ticket: changes.set_policy(
-            ticket, "/", name, pattern=pattern, definition=definition, priority=priority
+        return lambda request_id: changes.set_policy(
+            request_id, "/", name, pattern=pattern, definition=definition, priority=priority
         )
 
     def look(self, core: NodeCore) -> None:
         """Each message has the traits that its entry and the present settings give it."""
-        record = core.topology.queue("/", self.feature.name)
+        record = core.metadata.queue("/", self.feature.name)
         queue = core.shards[GroupId(record.group)]._queues.get(record.uid) if record is not None else None
-        if queue is None or record is None or queue.unreviewed[1]:
+        if queue is None or record is None or queue.backfill_pending[1]:
             return
         unpacked = [run for block in queue.blocks(has_letters=False) for run in packed.unpack(block)]
         for run in unpacked[:10] + queue.loose_runs(has_letters=False)[:10]:
             try:
-                entry = core.host.mending.entry(record.group, run[0])
+                entry = core.host.repair.entry(record.group, run[0])
             except Exception:  # its row is damaged, and comes from another node
                 continue
-            said = commands_read.read_facts(
+            said = commands_read.read_traits(
                 entry.data, run[0], run[1], entry.ts, has_sizes=queue.counts_bytes
             )
             judged = online._judged(queue, run, said)
@@ -126,7 +128,7 @@ class Asked:
 
     def ask(self, command: Command) -> None:
         """Submit a command. Args: command: makes it with its ticket."""
-        self.core.frontend.ask(self, self.group, command)
+        self.core.frontend.submit_request(self, self.group, command)
         self.actor.run.world.wake(self.actor.run.world.nodes[self.core.node_id])
 
     def answered(self, value: object) -> None:
@@ -134,10 +136,10 @@ class Asked:
             self.actor.run.violate("change refused", value.text)
         if isinstance(value, QueueRecord | PolicyChanged):
             self.actor.feature.changed += 1
-            record = self.core.topology.queue("/", self.actor.feature.name)
+            record = self.core.metadata.queue("/", self.actor.feature.name)
             if record is not None and self.actor.rng.random() < 0.8:  # else who asked has died in between
                 Asked(self.actor, self.core, record.group).ask(
-                    lambda ticket: follow(self.core.topology, record.uid, ticket)
+                    lambda request_id: follow(self.core.metadata, record.uid, request_id)
                 )
 
     def expired(self) -> None:

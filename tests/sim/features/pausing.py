@@ -9,7 +9,7 @@ from node.core import NodeCore
 from tests.sim.actors import Actor, Consumer
 from tests.sim.features.base import FeaturePublisher, Plain
 
-LOOK_MS = 100
+POLL_MS = 100
 
 
 class Pausing(Plain):
@@ -20,11 +20,11 @@ class Pausing(Plain):
     def clients(self) -> list[Actor]:
         # Nobody takes messages without acks: what is on its way to a client that dies would be lost.
         modes = ("ack", "ack", "ack", "get")
-        takers = [
+        handlers = [
             Consumer(self.run, f"consumer{number}-paused", self.name, mode=mode)
             for number, mode in enumerate(modes)
         ]
-        return [FeaturePublisher(self), Pauser(self), *takers]
+        return [FeaturePublisher(self), Pauser(self), *handlers]
 
 
 class Pauser(Actor):
@@ -41,14 +41,14 @@ class Pauser(Actor):
 
     def ask(self, core: NodeCore, *, is_paused: bool) -> None:
         """Have the group carry it out."""
-        record = core.topology.queue("/", self.feature.name)
+        record = core.metadata.queue("/", self.feature.name)
         if record is None or not core.has_version(record.group, Behaviour.PAUSED):
             return
         self.run.world.note(f"n{core.node_id}", "pauses" if is_paused else "continues", record.name)
-        core.frontend.ask(
+        core.frontend.submit_request(
             Heedless(),
             record.group,
-            lambda ticket: pause_queue(ticket, record.uid, is_paused=is_paused, by="pauser"),
+            lambda request_id: pause_queue(request_id, record.uid, is_paused=is_paused, by="pauser"),
         )
         self.run.world.wake(self.run.world.nodes[core.node_id])
 
@@ -59,11 +59,11 @@ class Pauser(Actor):
     def _end_pause(self) -> None:
         """A pause that was asked for earlier may still come. So look again later."""
         for core in self.run.cluster.cores.values():
-            record = core.topology.queue("/", self.feature.name)
+            record = core.metadata.queue("/", self.feature.name)
             if record is not None and core.shards[GroupId(record.group)].pause(record.uid) is not None:
                 self.ask(core, is_paused=False)
                 break
-        self.run.world.after(LOOK_MS, self._end_pause)
+        self.run.world.after(POLL_MS, self._end_pause)
 
 
 class Heedless:

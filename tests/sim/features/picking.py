@@ -5,8 +5,8 @@ from typing import TYPE_CHECKING, Any
 
 from cluster.types import GroupId
 from node.broker.queues import commands, commands_read
-from node.broker.queues.commands import Deed, Pick
-from node.broker.queues.looking import START, State, spot_after
+from node.broker.queues.commands import MessageAction, MessageRange
+from node.broker.queues.looking import START, MessageState, cursor_after
 from node.broker.version import Behaviour
 from node.core import NodeCore
 from node.wire import codec
@@ -31,9 +31,9 @@ class Picking(Plain):
 
     def __init__(self, run: "Run", rng: random.Random) -> None:
         super().__init__(run, rng)
-        self.deeds = [Deed.DELETE, Deed.MOVE]
+        self.deeds = [MessageAction.DELETE, MessageAction.MOVE]
         if rng.random() < 0.5:
-            self.deeds.append(Deed.DELAY)
+            self.deeds.append(MessageAction.DELAY)
             run.history.unordered[self.name] = None
 
     def clients(self) -> list[Actor]:
@@ -58,40 +58,48 @@ class Operator(Actor):
         assert self.client is not None
         core = self.run.cluster.cores[self.client.node]
         group = GroupId(self.run.groups[self.feature.name])
-        target = core.topology.queue("/", self.feature.letters)
-        record = core.topology.queue("/", self.feature.name)
+        target = core.metadata.queue("/", self.feature.letters)
+        record = core.metadata.queue("/", self.feature.name)
         if self.run.world.nodes[self.client.node].paused or record is None or target is None:
             return
         if not core.has_version(group, Behaviour.PICKED):
             return
-        deed, state = self.rng.choice(self.feature.deeds), self.rng.choice((State.READY, State.DELAYED))
-        steps = core.shards[group].look(record.uid, state, START)
+        deed, state = (
+            self.rng.choice(self.feature.deeds),
+            self.rng.choice((MessageState.READY, MessageState.DELAYED)),
+        )
+        steps = core.shards[group].browse(record.uid, state, START)
         runs = [seen for step in steps for seen in step][:50]
         if not runs:
             return
         seen = self.rng.choice(runs)
         first = self.rng.randrange(seen.messages)
         count = min(seen.messages - first, self.rng.randint(1, PICKED_MAX))
-        pick = Pick(*spot_after(seen, first)[3:], count, seen.spot[0] if state == State.DELAYED else 0)
-        value = {Deed.MOVE: target.uid, Deed.DELAY: core.host.log_time(group) + self.rng.choice(DELAYS_MS)}
-        deleted = self._read(core, group, pick) if deed == Deed.DELETE else []
+        pick = MessageRange(
+            *cursor_after(seen, first)[3:], count, seen.position[0] if state == MessageState.DELAYED else 0
+        )
+        value = {
+            MessageAction.MOVE: target.uid,
+            MessageAction.DELAY: core.host.log_time(group) + self.rng.choice(DELAYS_MS),
+        }
+        deleted = self._read(core, group, pick) if deed == MessageAction.DELETE else []
         if deleted is None:
             return
         for message in deleted:
             self.run.history.acked[self.feature.name, message] = None
         self.run.world.note(f"n{core.node_id}", deed.name.lower(), *pick)
-        core.frontend.ask(
+        core.frontend.submit_request(
             Awaiting(self, deleted),
             group,
-            lambda ticket: commands.pick(ticket, record.uid, deed, value.get(deed, 0), [pick]),
+            lambda request_id: commands.message_op(request_id, record.uid, deed, value.get(deed, 0), [pick]),
         )
         self.run.world.wake(self.run.world.nodes[core.node_id])
 
     @staticmethod
-    def _read(core: NodeCore, group: GroupId, pick: Pick) -> list[Message] | None:
+    def _read(core: NodeCore, group: GroupId, pick: MessageRange) -> list[Message] | None:
         """Which messages these are. None: this node cannot read them now."""
         try:
-            data = core.host.mending.entry(group, pick.index).data
+            data = core.host.repair.entry(group, pick.index).data
         except Exception:  # the row is damaged, or the last message has gone
             return None
         start, _ = commands_read.enqueue_layout(data, pick.command_offset)

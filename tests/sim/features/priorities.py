@@ -42,7 +42,7 @@ class Priorities(Feature):
         return {"x-max-priority": self.priority_max}
 
     def clients(self) -> list[Actor]:
-        self.taker = Taker(self)
+        self.taker = Handler(self)
         return [FeaturePublisher(self), FeaturePublisher(self, "publisher2-prio"), self.taker]
 
     def properties(self, message: Message) -> BasicProperties:
@@ -72,7 +72,7 @@ class Priorities(Feature):
         return -self.priorities[message], self.arrival(message).place
 
 
-class Taker(Consumer):
+class Handler(Consumer):
     """The only client that takes messages."""
 
     def __init__(self, feature: Priorities) -> None:

@@ -8,7 +8,7 @@ from urllib.parse import quote, quote_plus
 from zlib import crc32
 
 from node.admin.api import refusals
-from node.admin.api.call import Call
+from node.admin.api.call import ApiRequest
 from node.admin.api.described import OBJECT, TEXT, takes
 from node.admin.api.listing import Listing
 from node.admin.api.resource import Created, Resource
@@ -18,68 +18,70 @@ from node.broker.events import EVENT_EXCHANGE
 from node.broker.topology.records import BindingRecord
 from node.broker.values import encode_table
 from node.errors import AccessRefused
-from node.pace import those
+from node.pace import filter_cooperatively
 from node.wire.methods import ExchangeBind, ExchangeUnbind, QueueBind, QueueUnbind
 
 
 class AllBindings(Resource, path="bindings"):
     """The bindings of all virtual hosts that the caller may enter."""
 
-    async def get(self, call: Call) -> Listing[Any]:
+    async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
-        topology = call.node.core.topology
+        topology = call.node.core.metadata
         return list_bindings(chain.from_iterable(map(topology.bindings, call.open_vhosts())))
 
 
 class BindingsOfVhost(Resource, path="bindings/{vhost}"):
     """The bindings of a virtual host."""
 
-    async def get(self, call: Call) -> Listing[Any]:
+    async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
-        return list_bindings(call.node.core.topology.bindings(call.vhost))
+        return list_bindings(call.node.core.metadata.bindings(call.vhost))
 
 
 class BindingsOfQueue(Resource, path="queues/{vhost}/{queue}/bindings"):
     """The bindings that lead to a queue."""
 
-    async def get(self, call: Call) -> Listing[Any]:
+    async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
         vhost, name = call.vhost, find_queue(call).name
-        made = call.node.core.topology.bindings_at(vhost, name, is_exchange=False)
+        made = call.node.core.metadata.bindings_at(vhost, name, is_exchange=False)
         return list_bindings(chain([_implied(vhost, name)], made))
 
 
 class BindingsFromExchange(Resource, path="exchanges/{vhost}/{exchange}/bindings/source"):
     """The bindings that begin at an exchange."""
 
-    async def get(self, call: Call) -> Listing[Any]:
+    async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
-        vhost, name, topology = call.vhost, find_exchange(call).name, call.node.core.topology
+        vhost, name, topology = call.vhost, find_exchange(call).name, call.node.core.metadata
         if not name:
             return list_bindings(_implied(vhost, queue.name) for queue in topology.queues(vhost))
         found = topology.bindings_at(vhost, name, is_exchange=True)
-        return list_bindings(await those(lambda one: one.source == name, found))
+        return list_bindings(await filter_cooperatively(lambda one: one.source == name, found))
 
 
 class BindingsToExchange(Resource, path="exchanges/{vhost}/{exchange}/bindings/destination"):
     """The bindings that lead to an exchange."""
 
-    async def get(self, call: Call) -> Listing[Any]:
+    async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
         name = find_exchange(call).name
-        found = call.node.core.topology.bindings_at(call.vhost, name, is_exchange=True)
-        return list_bindings(await those(lambda one: one.to_exchange and one.destination == name, found))
+        found = call.node.core.metadata.bindings_at(call.vhost, name, is_exchange=True)
+        return list_bindings(
+            await filter_cooperatively(lambda one: one.to_exchange and one.destination == name, found)
+        )
 
 
 class BindingsBetween(Resource, path="bindings/{vhost}/e/{exchange}/{kind}/{destination}"):
     """The bindings from an exchange to a queue (kind `q`) or to an exchange (kind `e`)."""
 
-    async def get(self, call: Call) -> Listing[Any]:
+    async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
         return list_bindings(await _between(call))
 
     @takes(optional={"routing_key": TEXT, "arguments": OBJECT})
-    async def post(self, call: Call) -> Created:
+    async def post(self, call: ApiRequest) -> Created:
         """Bind. Who binds the same again is told the same."""
         to_exchange = _leads_to_exchange(call)
         routing_key, arguments = call.body().get("routing_key", ""), call.arguments()
@@ -93,7 +95,7 @@ class BindingsBetween(Resource, path="bindings/{vhost}/e/{exchange}/{kind}/{dest
         )
         try:
             async with call.amqp(call.vhost) as client:
-                await client.ask(bind)
+                await client.request(bind)
         except AccessRefused as error:
             # The user may have all permissions and still be refused here, so the cause is needed.
             if EVENT_EXCHANGE in (source, target):
@@ -106,11 +108,11 @@ class BindingsBetween(Resource, path="bindings/{vhost}/e/{exchange}/{kind}/{dest
 class OneBinding(Resource, path="bindings/{vhost}/e/{exchange}/{kind}/{destination}/{properties_key}"):
     """One binding."""
 
-    async def get(self, call: Call) -> dict[str, Any]:
+    async def get(self, call: ApiRequest) -> dict[str, Any]:
         """The same as in the lists."""
         return show_binding(await self._find(call))
 
-    async def delete(self, call: Call) -> None:
+    async def delete(self, call: ApiRequest) -> None:
         """Unbind."""
         found = await self._find(call)
         source, target = found.source, found.destination
@@ -121,29 +123,29 @@ class OneBinding(Resource, path="bindings/{vhost}/e/{exchange}/{kind}/{destinati
             else QueueUnbind(queue=target, exchange=source, routing_key=key, arguments=arguments)
         )
         async with call.amqp(call.vhost) as client:
-            await client.ask(unbind)
+            await client.request(unbind)
 
-    async def _find(self, call: Call) -> BindingRecord:
+    async def _find(self, call: ApiRequest) -> BindingRecord:
         for binding in await _between(call):
             if properties_key(binding.routing_key, binding.arguments) == call["properties_key"]:
                 return binding
-        raise refusals.absent()
+        raise refusals.not_found()
 
 
-def _leads_to_exchange(call: Call) -> bool:
+def _leads_to_exchange(call: ApiRequest) -> bool:
     if call["kind"] not in ("e", "q"):
-        raise refusals.absent()
+        raise refusals.not_found()
     return call["kind"] == "e"
 
 
-async def _between(call: Call) -> list[BindingRecord]:
-    vhost, topology, to_exchange = call.vhost, call.node.core.topology, _leads_to_exchange(call)
+async def _between(call: ApiRequest) -> list[BindingRecord]:
+    vhost, topology, to_exchange = call.vhost, call.node.core.metadata, _leads_to_exchange(call)
     source, target = exchange_name(call), call["destination"]
     if not source:
         is_there = not to_exchange and topology.queue(vhost, target) is not None
         return [_implied(vhost, target)] if is_there else []
     found = topology.bindings_at(vhost, target, is_exchange=to_exchange)
-    return await those(lambda one: (one.source, one.destination) == (source, target), found)
+    return await filter_cooperatively(lambda one: (one.source, one.destination) == (source, target), found)
 
 
 def _implied(vhost: str, queue: str) -> BindingRecord:

@@ -3,11 +3,11 @@
 from typing import Any
 
 from node.admin.api import refusals
-from node.admin.api.call import Call, ManagedNode, Tag
+from node.admin.api.call import ApiRequest, ManagedNode, Tag
 from node.admin.api.described import TEXT, takes
 from node.admin.api.listing import Listing
 from node.admin.api.resource import Resource
-from node.admin.api.values import texts_of
+from node.admin.api.values import required_strings
 from node.broker.topology import changes
 from node.broker.version import Behaviour
 
@@ -29,24 +29,24 @@ NAME = "cluster_name"
 class ClusterName(Resource, path="cluster-name", changes=Tag.ADMINISTRATOR):
     """The name of the cluster."""
 
-    async def get(self, call: Call) -> dict[str, Any]:
+    async def get(self, call: ApiRequest) -> dict[str, Any]:
         """The name."""
         return {"name": shown_name(call.node)}
 
     @takes({"name": TEXT})
-    async def put(self, call: Call) -> None:
+    async def put(self, call: ApiRequest) -> None:
         """Change what people are shown. The nodes know their cluster by the setting `cluster_name`, which stays."""
         await call.require(Behaviour.GOVERNED)
-        (name,) = texts_of(call, "name")
+        (name,) = required_strings(call, "name")
         await call.change(
             f"cluster name: {name!r}",
-            lambda ticket: changes.set_parameter(ticket, "", "", NAME, name),
+            lambda request_id: changes.set_parameter(request_id, "", "", NAME, name),
         )
 
 
 def shown_name(node: ManagedNode) -> str:
     """The name that people have given to the cluster, or else its setting."""
-    parameter = node.core.topology.parameter("", "", NAME)
+    parameter = node.core.metadata.parameter("", "", NAME)
     given = parameter.value if parameter is not None else None
     return given if isinstance(given, str) else node.status.status().cluster
 
@@ -54,7 +54,7 @@ def shown_name(node: ManagedNode) -> str:
 class Extensions(Resource, path="extensions"):
     """Plugins of RabbitMQ's management page."""
 
-    async def get(self, call: Call) -> list[Any]:  # noqa: ARG002  # the same for everybody
+    async def get(self, call: ApiRequest) -> list[Any]:  # noqa: ARG002  # the same for everybody
         """None."""
         return []
 
@@ -62,7 +62,7 @@ class Extensions(Resource, path="extensions"):
 class FeatureFlags(Resource, path="feature-flags", sees=Tag.ADMINISTRATOR):
     """Features that RabbitMQ can turn on."""
 
-    async def get(self, call: Call) -> Listing[Any]:  # noqa: ARG002  # the same for everybody
+    async def get(self, call: ApiRequest) -> Listing[Any]:  # noqa: ARG002  # the same for everybody
         """A list; all are on."""
         return Listing(
             [
@@ -82,7 +82,7 @@ class FeatureFlags(Resource, path="feature-flags", sees=Tag.ADMINISTRATOR):
 class EnableFeature(Resource, path="feature-flags/{name}/enable", changes=Tag.ADMINISTRATOR):
     """One feature."""
 
-    async def put(self, call: Call) -> None:
+    async def put(self, call: ApiRequest) -> None:
         """It is on already."""
         if call["name"] not in FEATURES:
             raise refusals.bad_request("unsupported")
@@ -91,14 +91,14 @@ class EnableFeature(Resource, path="feature-flags/{name}/enable", changes=Tag.AD
 class Rebalance(Resource, path="rebalance/queues", changes=Tag.ADMINISTRATOR):
     """Which node leads which queue."""
 
-    async def post(self, call: Call) -> None:
+    async def post(self, call: ApiRequest) -> None:
         """Nothing to do: the nodes share the leadership by themselves."""
 
 
 class Shovels(Resource, path="shovels", sees=Tag.MONITORING):
     """Ways of messages between clusters."""
 
-    async def get(self, call: Call) -> list[Any]:  # noqa: ARG002  # the same for everybody
+    async def get(self, call: ApiRequest) -> list[Any]:  # noqa: ARG002  # the same for everybody
         """None. Tools ask all the time, and would log a 404."""
         return []
 

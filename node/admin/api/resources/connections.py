@@ -3,12 +3,12 @@
 from typing import Any
 
 from node.admin.api import refusals
-from node.admin.api.call import Call, Tag
+from node.admin.api.call import ApiRequest, Tag
 from node.admin.api.listing import Listing
 from node.admin.api.resource import Resource
 from node.broker.topology.records import QueueRecord
 from node.facts.stats import message_stats
-from node.pace import those
+from node.pace import filter_cooperatively
 from node.session.client import Kind, Row
 
 NO_ACCESS = "User not authorised to access object"
@@ -17,7 +17,7 @@ NO_ACCESS = "User not authorised to access object"
 class AllConnections(Resource, path="connections"):
     """All connections that the caller may see."""
 
-    async def get(self, call: Call) -> Listing[Any]:
+    async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
         return Listing(await _rows(call, "connections"))
 
@@ -25,12 +25,14 @@ class AllConnections(Resource, path="connections"):
 class ConnectionsOfUser(Resource, path="connections/username/{user}"):
     """The connections of one user."""
 
-    async def get(self, call: Call) -> Listing[Any]:
+    async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list; empty if nobody has this name."""
         user = call["user"]
-        return Listing(await those(lambda row: row["user"] == user, await _rows(call, "connections")))
+        return Listing(
+            await filter_cooperatively(lambda row: row["user"] == user, await _rows(call, "connections"))
+        )
 
-    async def delete(self, call: Call) -> None:
+    async def delete(self, call: ApiRequest) -> None:
         """Close them all."""
         for row in await _rows(call, "connections", is_change=True):
             if row["user"] == call["user"]:
@@ -40,45 +42,48 @@ class ConnectionsOfUser(Resource, path="connections/username/{user}"):
 class OneConnection(Resource, path="connections/{connection}"):
     """One connection, by its name."""
 
-    async def get(self, call: Call) -> dict[str, Any]:
+    async def get(self, call: ApiRequest) -> dict[str, Any]:
         """The same as in the list."""
         return await _connection(call)
 
-    async def delete(self, call: Call) -> None:
+    async def delete(self, call: ApiRequest) -> None:
         """Close it. The client is told 320, with the text of the header X-Reason."""
         await _connection(call, is_change=True)
         if not await _close(call, call["connection"]):
-            raise refusals.absent()
+            raise refusals.not_found()
 
 
 class ChannelsOfConnection(Resource, path="connections/{connection}/channels"):
     """The channels of one connection."""
 
-    async def get(self, call: Call) -> Listing[Any]:
+    async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
         await _connection(call)
         name = call["connection"]
         rows = await _rows(call, "channels", connection=name)
-        return Listing(await those(lambda row: row["connection_details"]["name"] == name, rows), _shown)
+        return Listing(
+            await filter_cooperatively(lambda row: row["connection_details"]["name"] == name, rows), _shown
+        )
 
 
 class ConsumersOfConnection(Resource, path="connections/{connection}/consumers"):
     """The consumers of one connection."""
 
-    async def get(self, call: Call) -> Listing[Any]:
+    async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list. `held_since_ms` is the time when a consumer got the oldest message that it has not acknowledged."""
         await _connection(call)
         name = call["connection"]
         rows = await _rows(call, "consumers", connection=name)
         return _consumers(
-            call, await those(lambda row: row["channel_details"]["connection_name"] == name, rows)
+            call,
+            await filter_cooperatively(lambda row: row["channel_details"]["connection_name"] == name, rows),
         )
 
 
 class ConnectionsOfVhost(Resource, path="vhosts/{vhost}/connections"):
     """The connections to one virtual host."""
 
-    async def get(self, call: Call) -> Listing[Any]:
+    async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
         return Listing(await _rows_in_vhost(call, "connections"))
 
@@ -86,7 +91,7 @@ class ConnectionsOfVhost(Resource, path="vhosts/{vhost}/connections"):
 class AllChannels(Resource, path="channels"):
     """All channels that the caller may see."""
 
-    async def get(self, call: Call) -> Listing[Any]:
+    async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
         return Listing(await _rows(call, "channels"), _shown)
 
@@ -94,19 +99,19 @@ class AllChannels(Resource, path="channels"):
 class OneChannel(Resource, path="channels/{channel}"):
     """One channel, by its name."""
 
-    async def get(self, call: Call) -> dict[str, Any]:
+    async def get(self, call: ApiRequest) -> dict[str, Any]:
         """The same as in the list, with its consumers."""
         name = call["channel"]
         channel = await _one(call, "channels", name)
         rows = await _rows(call, "consumers", connection=channel["connection_details"]["name"])
-        consumers = await those(lambda row: row["channel_details"]["name"] == name, rows)
+        consumers = await filter_cooperatively(lambda row: row["channel_details"]["name"] == name, rows)
         return {**channel, "consumer_details": await _consumers(call, consumers).answer({})}
 
 
 class ChannelsOfVhost(Resource, path="vhosts/{vhost}/channels"):
     """The channels in one virtual host."""
 
-    async def get(self, call: Call) -> Listing[Any]:
+    async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
         return Listing(await _rows_in_vhost(call, "channels"), _shown)
 
@@ -114,33 +119,37 @@ class ChannelsOfVhost(Resource, path="vhosts/{vhost}/channels"):
 class AllConsumers(Resource, path="consumers"):
     """All consumers that the caller may see."""
 
-    async def get(self, call: Call) -> Listing[Any]:
+    async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
         rows = await _rows(call, "consumers")
-        return _consumers(call, await those(lambda row: call.may_enter(_vhost_of(row)), rows))
+        return _consumers(call, await filter_cooperatively(lambda row: call.may_enter(_vhost_of(row)), rows))
 
 
 class ConsumersOfVhost(Resource, path="consumers/{vhost}"):
     """The consumers in one virtual host."""
 
-    async def get(self, call: Call) -> Listing[Any]:
+    async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
         vhost = call.vhost
         return _consumers(
-            call, await those(lambda row: _vhost_of(row) == vhost, await _rows(call, "consumers"))
+            call,
+            await filter_cooperatively(lambda row: _vhost_of(row) == vhost, await _rows(call, "consumers")),
         )
 
 
-async def consumers_of(call: Call, queue: QueueRecord) -> Listing[Row]:
+async def consumers_of(call: ApiRequest, queue: QueueRecord) -> Listing[Row]:
     """The consumers of a queue that the caller may see. It costs the nodes less than a list of all consumers."""
     name = {"vhost": queue.vhost, "name": queue.name}
-    rows = (await call.node.facts.consumers(queue.vhost, queue.name)).rows
+    rows = (await call.node.stats.consumers(queue.vhost, queue.name)).rows
     return _consumers(
-        call, await those(lambda row: row["queue"] == name and _is_open(call, row, is_change=False), rows)
+        call,
+        await filter_cooperatively(
+            lambda row: row["queue"] == name and _is_open(call, row, is_change=False), rows
+        ),
     )
 
 
-async def consumers_seen(call: Call) -> dict[tuple[str, int], Row]:
+async def consumers_seen(call: ApiRequest) -> dict[tuple[str, int], Row]:
     """What the caller may know of consumers: tag and channel, by the name of the node and the id of the consumer."""
     return {
         (row["channel_details"]["node"], row["consumer_id"]): {
@@ -153,7 +162,7 @@ async def consumers_seen(call: Call) -> dict[tuple[str, int], Row]:
     }
 
 
-def _consumers(call: Call, rows: list[Row]) -> Listing[Row]:
+def _consumers(call: ApiRequest, rows: list[Row]) -> Listing[Row]:
     return Listing(
         rows,
         lambda row: {**row, "consumer_timeout": _timeout_ms(call, row)},
@@ -161,9 +170,9 @@ def _consumers(call: Call, rows: list[Row]) -> Listing[Row]:
     )
 
 
-def _timeout_ms(call: Call, consumer: Row) -> int:
+def _timeout_ms(call: ApiRequest, consumer: Row) -> int:
     """How long it may hold a message, as it has asked, or else as its queue says; 0: as long as it likes."""
-    queue = call.node.core.topology.queue(_vhost_of(consumer), consumer["queue"]["name"])
+    queue = call.node.core.metadata.queue(_vhost_of(consumer), consumer["queue"]["name"])
     if queue is None:  # it has gone, or its messages are direct replies
         return 0
     timeout_ms: int = consumer["arguments"].get("x-consumer-timeout") or queue.settings.consumer_timeout_ms
@@ -175,41 +184,41 @@ def _vhost_of(consumer: Row) -> str:
     return vhost
 
 
-async def _rows_in_vhost(call: Call, kind: Kind) -> list[Row]:
+async def _rows_in_vhost(call: ApiRequest, kind: Kind) -> list[Row]:
     vhost = call.vhost
-    return await those(lambda row: row["vhost"] == vhost, await _rows(call, kind))
+    return await filter_cooperatively(lambda row: row["vhost"] == vhost, await _rows(call, kind))
 
 
 async def _rows(
-    call: Call, kind: Kind, *, connection: str | None = None, is_change: bool = False
+    call: ApiRequest, kind: Kind, *, connection: str | None = None, is_change: bool = False
 ) -> list[Row]:
     """The rows that the caller may see, or may change. Nodes that do not answer are left out."""
-    answer = await call.node.facts.clients(kind, connection)
-    return await those(lambda row: _is_open(call, row, is_change=is_change), answer.rows)
+    answer = await call.node.stats.clients(kind, connection)
+    return await filter_cooperatively(lambda row: _is_open(call, row, is_change=is_change), answer.rows)
 
 
-async def _connection(call: Call, *, is_change: bool = False) -> Row:
+async def _connection(call: ApiRequest, *, is_change: bool = False) -> Row:
     """The connection of the path. Raises as `_one`."""
     name = call["connection"]
     return await _one(call, "connections", name, connection=name, is_change=is_change)
 
 
 async def _one(
-    call: Call, kind: Kind, name: str, *, connection: str | None = None, is_change: bool = False
+    call: ApiRequest, kind: Kind, name: str, *, connection: str | None = None, is_change: bool = False
 ) -> Row:
     """The row of this name. Raises 404, or 401 if it is closed to the caller."""
-    for row in (await call.node.facts.clients(kind, connection)).rows:
+    for row in (await call.node.stats.clients(kind, connection)).rows:
         if row["name"] == name:
             if not _is_open(call, row, is_change=is_change):
                 raise refusals.not_allowed(NO_ACCESS)
             return _shown(row)
-    raise refusals.absent()
+    raise refusals.not_found()
 
 
-def _is_open(call: Call, row: Row, *, is_change: bool) -> bool:
+def _is_open(call: ApiRequest, row: Row, *, is_change: bool) -> bool:
     """Everybody sees what is their own. Who watches the node sees all, and may still close nothing."""
     user = row["user"] if "user" in row else row["channel_details"]["user"]
-    return user == call.caller.name or call.has(Tag.ADMINISTRATOR if is_change else Tag.MONITORING)
+    return user == call.caller.name or call.has_tag(Tag.ADMINISTRATOR if is_change else Tag.MONITORING)
 
 
 def _shown(row: Row) -> Row:
@@ -219,5 +228,5 @@ def _shown(row: Row) -> Row:
     return {**told, "message_stats": message_stats(row["traffic"])}
 
 
-async def _close(call: Call, name: str) -> bool:
-    return await call.node.facts.close(name, call.headers.get("X-Reason", ""), call.caller.name)
+async def _close(call: ApiRequest, name: str) -> bool:
+    return await call.node.stats.close(name, call.headers.get("X-Reason", ""), call.caller.name)

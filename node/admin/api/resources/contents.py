@@ -8,17 +8,17 @@ from typing import Any
 
 from node.admin.api import refusals
 from node.admin.api.browsing import Cursor, Filters, FoundMessage, Search
-from node.admin.api.call import Call
+from node.admin.api.call import ApiRequest
 from node.admin.api.described import COUNT, TEXT, one_of, takes
 from node.admin.api.resource import Payload, Resource
 from node.admin.api.resources.connections import consumers_seen
-from node.admin.api.values import shown_properties, whole
-from node.broker.queues.looking import State
+from node.admin.api.values import non_negative_int, shown_properties
+from node.broker.queues.looking import MessageState
 from node.broker.topology.records import QueueRecord
 from node.errors import ResourceLocked
 from node.session.amqp.facts import shown
 from node.session.grant import Identity
-from node.session.rules import refuse_access
+from node.session.rules import access_error
 
 COUNT_USUAL = 50
 COUNT_MAX = 500
@@ -36,12 +36,12 @@ class QueueMessages(Resource, path="queues/{vhost}/{queue}/messages"):
     """The messages of a queue, wherever they are: ready, delayed, or with a consumer."""
 
     @takes(query=SEARCH | {"ids": TEXT, "count": COUNT, "truncate": COUNT})
-    async def get(self, call: Call) -> dict[str, Any]:
+    async def get(self, call: ApiRequest) -> dict[str, Any]:
         """A page of messages, and where the next one begins."""
         record = await open_queue(call)
         search = search_in(call, record, call.query)
-        count = min(whole("count", call.query.get("count", COUNT_USUAL)), COUNT_MAX)
-        truncate = whole("truncate", call.query.get("truncate", PAGE_BYTES_MAX))
+        count = min(non_negative_int("count", call.query.get("count", COUNT_USUAL)), COUNT_MAX)
+        truncate = non_negative_int("truncate", call.query.get("truncate", PAGE_BYTES_MAX))
         now_ms = call.node.core.host.log_time(record.group)
         messages: list[dict[str, Any]] = []
         left_bytes = PAGE_BYTES_MAX
@@ -60,16 +60,16 @@ class QueueMessages(Resource, path="queues/{vhost}/{queue}/messages"):
 class MessagePayload(Resource, path="queues/{vhost}/{queue}/messages/{id}/payload", is_long=True):
     """The bytes of one message, however many they are."""
 
-    async def get(self, call: Call) -> Payload:
+    async def get(self, call: ApiRequest) -> Payload:
         """All of them. The id is that of the lists."""
         record = await open_queue(call)
         async with aclosing(search_in(call, record, {"ids": call["id"]}).found()) as found:
             async for each in found:
                 return Payload(each.record.body)
-        raise refusals.absent()
+        raise refusals.not_found()
 
 
-async def open_queue(call: Call, *, action: str = "read", name: str | None = None) -> QueueRecord:
+async def open_queue(call: ApiRequest, *, action: str = "read", name: str | None = None) -> QueueRecord:
     """The queue of the path, or another one of its virtual host, if the caller may do that with it.
 
     This node then knows what was done with the queue so far.
@@ -78,10 +78,10 @@ async def open_queue(call: Call, *, action: str = "read", name: str | None = Non
         AccessRefused: the caller has no such permission.
         ResourceLocked: the queue is exclusive. Only the node of its client has its messages.
     """
-    vhost, topology = call.vhost, call.node.core.topology
+    vhost, topology = call.vhost, call.node.core.metadata
     name = call["queue"] if name is None else name
     who = Identity(call.caller.name, call.caller.grant)
-    error = refuse_access(call.node.core, who, vhost, action, kind="queue", name=name)
+    error = access_error(call.node.core, who, vhost, action, kind="queue", name=name)
     if error is not None:
         raise error
     record = topology.queue(vhost, name)
@@ -89,15 +89,18 @@ async def open_queue(call: Call, *, action: str = "read", name: str | None = Non
         await call.node.changes.catch_up()
         record = topology.queue(vhost, name)
     if record is None:
-        raise refusals.absent()
+        raise refusals.not_found()
     if record.exclusive:
         raise ResourceLocked(f"queue '{name}' is exclusive: only its own connection can use its messages")
-    await call.node.changes.ask_queue(record)
+    await call.node.changes.query_queue(record)
     return record
 
 
 def search_in(
-    call: Call, record: QueueRecord, given: Mapping[str, Any], states: tuple[State, ...] = tuple(State)
+    call: ApiRequest,
+    record: QueueRecord,
+    given: Mapping[str, Any],
+    states: tuple[MessageState, ...] = tuple(MessageState),
 ) -> Search:
     """The search that somebody asks for, among messages in some states. Raises 400."""
     place = given.get("from")
@@ -128,13 +131,13 @@ def _show(found: FoundMessage, now_ms: int, size_max: int) -> dict[str, Any]:
         "payload_bytes": len(message.body),
         **_payload(message.body, size_max),
     }
-    if seen.state == State.READY:
+    if seen.state == MessageState.READY:
         shown_message["position"] = found.place.number
-    if seen.state == State.DELAYED:
+    if seen.state == MessageState.DELAYED:
         shown_message["deliver_at_ms"] = found.place.spot[0]
     if seen.expires_ms:
         shown_message["expires_at_ms"] = seen.expires_ms
-    if seen.state <= State.AHEAD:
+    if seen.state <= MessageState.AHEAD:
         shown_message["holder"] = found.place.spot[:2]
         shown_message["held_since_ms"] = seen.since_ms or None
     return shown_message
@@ -152,7 +155,7 @@ def _payload(body: bytes, size_max: int) -> dict[str, str]:
     return {"payload": text, "payload_encoding": "string"}
 
 
-async def _name_holders(call: Call, messages: list[dict[str, Any]]) -> None:
+async def _name_holders(call: ApiRequest, messages: list[dict[str, Any]]) -> None:
     """Say which consumer has a message, as far as the caller may know."""
     held = [message for message in messages if "holder" in message]
     consumers = await consumers_seen(call) if held else {}

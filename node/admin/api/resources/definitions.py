@@ -3,17 +3,17 @@
 from typing import Any
 
 from node.admin.api import refusals
-from node.admin.api.call import Call, Tag
+from node.admin.api.call import ApiRequest, Tag
 from node.admin.api.content import NOT_JSON
 from node.admin.api.described import FLAG, OBJECTS, takes
 from node.admin.api.resource import Resource
 from node.broker.version import Behaviour
 from node.definitions.definitions import Definitions
-from node.definitions.importing import carry_out
+from node.definitions.importing import run_import
 from node.definitions.plan import ImportPlan, Remark
-from node.definitions.section import WrongDefinitions
+from node.definitions.section import InvalidDefinitions
 from node.errors import ResourceError
-from node.pace import drop
+from node.pace import clear_cooperatively
 
 ONLY = Tag.ADMINISTRATOR
 GROWING = ("queues", "exchanges", "bindings")
@@ -33,12 +33,12 @@ SECTIONS = dict.fromkeys(
 class AllDefinitions(Resource, path="definitions", sees=ONLY, changes=ONLY, is_bulk=True):
     """The definitions of the cluster."""
 
-    async def get(self, call: Call) -> dict[str, Any]:
+    async def get(self, call: ApiRequest) -> dict[str, Any]:
         """Export."""
         return await Definitions(call.node.core).export()
 
     @takes(optional=SECTIONS, query=DRY_RUN, is_body_needed=True)
-    async def post(self, call: Call) -> dict[str, Any] | None:
+    async def post(self, call: ApiRequest) -> dict[str, Any] | None:
         """Import. The answer is 204, or 200 with what is `left_out` or has `no_effect`.
 
         With `dry_run=true` nothing changes, and the answer also says what would.
@@ -49,17 +49,17 @@ class AllDefinitions(Resource, path="definitions", sees=ONLY, changes=ONLY, is_b
 class DefinitionsOfVhost(Resource, path="definitions/{vhost}", sees=ONLY, changes=ONLY, is_bulk=True):
     """The definitions of a virtual host."""
 
-    async def get(self, call: Call) -> dict[str, Any]:
+    async def get(self, call: ApiRequest) -> dict[str, Any]:
         """Export."""
         return await Definitions(call.node.core).export(call.vhost)
 
     @takes(optional=SECTIONS, query=DRY_RUN, is_body_needed=True)
-    async def post(self, call: Call) -> dict[str, Any] | None:
+    async def post(self, call: ApiRequest) -> dict[str, Any] | None:
         """Import into this virtual host, as above."""
         return await _import(call, call.vhost)
 
 
-async def _import(call: Call, vhost: str | None) -> dict[str, Any] | None:
+async def _import(call: ApiRequest, vhost: str | None) -> dict[str, Any] | None:
     await call.require(Behaviour.WEIGHED)
     await call.node.changes.catch_up()
     if not isinstance(call.content, dict):
@@ -68,26 +68,26 @@ async def _import(call: Call, vhost: str | None) -> dict[str, Any] | None:
     owner = call.caller.name if call.caller.grant is None else None  # else only the token gives permissions
     try:
         plan = await Definitions(call.node.core).plan(call.content, vhost, owner)
-    except WrongDefinitions as error:
+    except InvalidDefinitions as error:
         raise refusals.bad_request(str(error)) from None
-    if call.asks_for("dry_run"):
+    if call.query_flag("dry_run"):
         return plan.show()
     if call.node.core.frontend.is_low_on_memory and any(step.section.name in GROWING for step in plan.steps):
         raise ResourceError("low on memory: no new queues, exchanges or bindings until the memory alarm ends")
     await call.require(await plan.version())
     text = f"definitions: {len(plan.steps)} things"
-    refused = await carry_out(
+    refused = await run_import(
         plan, lambda wanted: call.node.changes.change_all(call.caller, text, wanted), LOGGED_MAX
     )
     for things in (plan.steps, *call.content.values()):
         if isinstance(things, list):
-            await drop(things)
+            await clear_cooperatively(things)
     if refused:
         raise _refusal(refused, plan)
     return plan.show_remarks() if plan.left_out or plan.no_effect else None
 
 
-def _refusal(refused: list[Remark], plan: ImportPlan) -> refusals.RequestRefused:
+def _refusal(refused: list[Remark], plan: ImportPlan) -> refusals.ApiError:
     """For what only the cluster can judge, such as the limit of queues. The fields have all remarks."""
     fields: dict[str, str] = {}
     for each in (*refused, *plan.left_out, *plan.no_effect):

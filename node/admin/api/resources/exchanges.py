@@ -5,7 +5,7 @@ from itertools import chain
 from typing import Any
 
 from node.admin.api import refusals
-from node.admin.api.call import Call
+from node.admin.api.call import ApiRequest
 from node.admin.api.described import FLAG, OBJECT, TEXT, takes
 from node.admin.api.details import SampleRange, range_query
 from node.admin.api.listing import Listing
@@ -22,9 +22,9 @@ class AllExchanges(Resource, path="exchanges"):
     """The exchanges of all virtual hosts that the caller may enter."""
 
     @takes(query=range_query("msg_rates"))
-    async def get(self, call: Call) -> Listing[Any]:
+    async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
-        topology = call.node.core.topology
+        topology = call.node.core.metadata
         return await _list(
             call, chain.from_iterable([topology.exchanges(vhost) for vhost in call.open_vhosts()])
         )
@@ -34,19 +34,19 @@ class ExchangesOfVhost(Resource, path="exchanges/{vhost}"):
     """The exchanges of a virtual host."""
 
     @takes(query=range_query("msg_rates"))
-    async def get(self, call: Call) -> Listing[Any]:
+    async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
-        return await _list(call, call.node.core.topology.exchanges(call.vhost))
+        return await _list(call, call.node.core.metadata.exchanges(call.vhost))
 
 
 class OneExchange(Resource, path="exchanges/{vhost}/{exchange}"):
     """One exchange."""
 
     @takes(query=range_query("msg_rates"))
-    async def get(self, call: Call) -> dict[str, Any]:
+    async def get(self, call: ApiRequest) -> dict[str, Any]:
         """The same as in the lists."""
         record = find_exchange(call)
-        shown = show_exchange(record, await call.node.facts.traffic([]))
+        shown = show_exchange(record, await call.node.stats.traffic([]))
         await SampleRange(call, "msg_rates").fill(shown["message_stats"], [_key(record)])
         return shown
 
@@ -59,12 +59,12 @@ class OneExchange(Resource, path="exchanges/{vhost}/{exchange}"):
             "arguments": OBJECT,
         }
     )
-    async def put(self, call: Call) -> Created | None:
+    async def put(self, call: ApiRequest) -> Created | None:
         """Declare the exchange. Without a type it is a direct one."""
         kind = call.body().get("type", "direct")
         if not isinstance(kind, str):
             raise refusals.bad_request("type must be a string")
-        is_new = call.node.core.topology.exchange(call.vhost, exchange_name(call)) is None
+        is_new = call.node.core.metadata.exchange(call.vhost, exchange_name(call)) is None
         declare = ExchangeDeclare(
             exchange=exchange_name(call),
             type=kind,
@@ -74,33 +74,33 @@ class OneExchange(Resource, path="exchanges/{vhost}/{exchange}"):
             arguments=call.arguments(),
         )
         async with call.amqp(call.vhost) as client:
-            await client.ask(declare)
+            await client.request(declare)
         return Created() if is_new else None
 
     @takes(query={"if-unused": FLAG})
-    async def delete(self, call: Call) -> None:
+    async def delete(self, call: ApiRequest) -> None:
         """Delete the exchange, or only `if-unused`."""
         find_exchange(call)
-        delete = ExchangeDelete(exchange=exchange_name(call), if_unused=call.asks_for("if-unused"))
+        delete = ExchangeDelete(exchange=exchange_name(call), if_unused=call.query_flag("if-unused"))
         async with call.amqp(call.vhost) as client:
-            await client.ask(delete)
+            await client.request(delete)
 
 
-def exchange_name(call: Call) -> str:
+def exchange_name(call: ApiRequest) -> str:
     """The exchange of the path, as AMQP calls it."""
     return "" if call["exchange"] == "amq.default" else call["exchange"]
 
 
-def find_exchange(call: Call) -> ExchangeRecord:
+def find_exchange(call: ApiRequest) -> ExchangeRecord:
     """The exchange of the path. Raises 404 if there is none."""
-    record = call.node.core.topology.exchange(call.vhost, exchange_name(call))
+    record = call.node.core.metadata.exchange(call.vhost, exchange_name(call))
     if record is None:
-        raise refusals.absent()
+        raise refusals.not_found()
     return record
 
 
-async def _list(call: Call, records: Iterable[ExchangeRecord]) -> Listing[ExchangeRecord]:
-    traffic = await call.node.facts.traffic([])
+async def _list(call: ApiRequest, records: Iterable[ExchangeRecord]) -> Listing[ExchangeRecord]:
+    traffic = await call.node.stats.traffic([])
     counters = SampleRange(call, "msg_rates")
 
     async def prepare(rows: Sequence[ExchangeRecord]) -> None:

@@ -8,10 +8,10 @@ from typing import Any
 from cluster.envelope import Health
 from cluster.types import METADATA_GROUP
 from node.admin.api import refusals
-from node.admin.api.call import Call
+from node.admin.api.call import ApiRequest
 from node.admin.api.resource import Failed, Resource
 from node.broker.topology.permissions import read_pattern
-from node.pace import those
+from node.pace import filter_cooperatively
 from node.wire.methods import BasicGet, BasicPublish, ConfirmSelect, QueueDeclare
 from node.wire.properties import BasicProperties
 
@@ -31,12 +31,12 @@ def _failed(reason: str, **details: Any) -> Failed:
 class ClusterAlarms(Resource, path="health/checks/alarms"):
     """Whether publishers have to wait."""
 
-    async def get(self, call: Call) -> dict[str, Any] | Failed:
+    async def get(self, call: ApiRequest) -> dict[str, Any] | Failed:
         """Well if no node has an alarm that stops publishers."""
         core = call.node.core
         alarms = _own_alarms(call) + [
             {"node": core.names[node], "resource": name}
-            for node, shortage in core.host.connectivity.shortages().items()
+            for node, shortage in core.host.failure_detector.shortages().items()
             for name, resource in SHORTAGES.items()
             if resource in shortage
         ]
@@ -46,13 +46,13 @@ class ClusterAlarms(Resource, path="health/checks/alarms"):
 class LocalAlarms(Resource, path="health/checks/local-alarms"):
     """Whether publishers have to wait for this node."""
 
-    async def get(self, call: Call) -> dict[str, Any] | Failed:
+    async def get(self, call: ApiRequest) -> dict[str, Any] | Failed:
         """Well if this node has no alarm that stops publishers."""
         alarms = _own_alarms(call)
         return _failed("There are alarms in effect on the node", alarms=alarms) if alarms else WELL
 
 
-def _own_alarms(call: Call) -> list[dict[str, str]]:
+def _own_alarms(call: ApiRequest) -> list[dict[str, str]]:
     status = call.node.status.status()
     return [{"node": status.node, "resource": each.name} for each in status.alarms if each.name in SHORTAGES]
 
@@ -60,7 +60,7 @@ def _own_alarms(call: Call) -> list[dict[str, str]]:
 class InService(Resource, path="health/checks/is-in-service"):
     """Whether this node serves clients."""
 
-    async def get(self, call: Call) -> dict[str, Any] | Failed:
+    async def get(self, call: ApiRequest) -> dict[str, Any] | Failed:
         """As `/health/ready`."""
         reason = call.node.status.unready_reason()
         return _failed(f"this node {reason}") if reason is not None else WELL
@@ -73,7 +73,7 @@ class ReadyToServe(InService, path="health/checks/ready-to-serve-clients"):
 class VirtualHosts(Resource, path="health/checks/virtual-hosts"):
     """Whether all virtual hosts run."""
 
-    async def get(self, call: Call) -> dict[str, Any] | Failed:
+    async def get(self, call: ApiRequest) -> dict[str, Any] | Failed:
         """They have no life of their own: they run if the metadata can change."""
         raft = call.node.core.host.groups[METADATA_GROUP].raft
         return WELL if raft.leader else _failed("No majority of the nodes answers")
@@ -82,7 +82,7 @@ class VirtualHosts(Resource, path="health/checks/virtual-hosts"):
 class MetadataStore(Resource, path="health/checks/metadata-store/initialized"):
     """Whether this node has the metadata."""
 
-    async def get(self, call: Call) -> dict[str, Any]:  # noqa: ARG002  # the same for everybody
+    async def get(self, call: ApiRequest) -> dict[str, Any]:  # noqa: ARG002  # the same for everybody
         """Always well: until it has them, all of the API answers 503."""
         return WELL
 
@@ -94,9 +94,9 @@ class MetadataStoreWithData(MetadataStore, path="health/checks/metadata-store/in
 class ConnectionLimit(Resource, path="health/checks/below-node-connection-limit"):
     """Whether this node takes more clients."""
 
-    async def get(self, call: Call) -> dict[str, Any] | Failed:
+    async def get(self, call: ApiRequest) -> dict[str, Any] | Failed:
         """Well if it has fewer than it may."""
-        row = call.node.facts.here.describe()
+        row = call.node.stats.local.describe()
         count, limit = row["sockets_used"], row["sockets_total"]
         return (
             WELL
@@ -108,14 +108,16 @@ class ConnectionLimit(Resource, path="health/checks/below-node-connection-limit"
 class Leaderless(Resource, path="health/checks/quorum-queues-without-elected-leaders/all-vhosts"):
     """Whether all replicated queues that the caller may see have a leader."""
 
-    async def get(self, call: Call) -> dict[str, Any] | Failed:
+    async def get(self, call: ApiRequest) -> dict[str, Any] | Failed:
         """Well if this node knows a leader of each."""
         core = call.node.core
         vhosts = [call.vhost] if "vhost" in call.path else call.open_vhosts()
         pattern = await asyncio.to_thread(read_pattern, call.path.get("pattern", ""))
         groups = {gid for gid in core.shards if not core.host.groups[gid].raft.leader}
-        records = chain.from_iterable([core.topology.queues(vhost) for vhost in vhosts]) if groups else ()
-        queues = await those(lambda record: record.group in groups and pattern.matches(record.name), records)
+        records = chain.from_iterable([core.metadata.queues(vhost) for vhost in vhosts]) if groups else ()
+        queues = await filter_cooperatively(
+            lambda record: record.group in groups and pattern.matches(record.name), records
+        )
         if not queues:
             return WELL
         named = [{"name": record.name, "virtual_host": record.vhost} for record in queues[:NAMED_MAX]]
@@ -141,7 +143,7 @@ class LeaderlessInVhostByPattern(
 class QuorumCritical(Resource, path="health/checks/node-is-quorum-critical"):
     """Whether this node may be stopped."""
 
-    async def get(self, call: Call) -> dict[str, Any] | Failed:
+    async def get(self, call: ApiRequest) -> dict[str, Any] | Failed:
         """Well if each group has a majority without this node. A node that is alone never has one."""
         core = call.node.core
         if not core.host.peers:
@@ -150,7 +152,7 @@ class QuorumCritical(Resource, path="health/checks/node-is-quorum-critical"):
             int(gid)
             for gid, group in core.host.groups.items()
             if core.node_id in (voters := group.raft.configuration.voters)
-            and not core.host.connectivity.has_quorum(voters, without=(core.node_id,))
+            and not core.host.failure_detector.has_quorum(voters, without=(core.node_id,))
         ]
         if not groups:
             return WELL
@@ -160,7 +162,7 @@ class QuorumCritical(Resource, path="health/checks/node-is-quorum-critical"):
 class MirrorSyncCritical(Resource, path="health/checks/node-is-mirror-sync-critical"):
     """Whether mirrors would be lost with this node."""
 
-    async def get(self, call: Call) -> dict[str, Any]:  # noqa: ARG002  # there are no such mirrors
+    async def get(self, call: ApiRequest) -> dict[str, Any]:  # noqa: ARG002  # there are no such mirrors
         """Always well: only quorums count."""
         return WELL
 
@@ -168,7 +170,7 @@ class MirrorSyncCritical(Resource, path="health/checks/node-is-mirror-sync-criti
 class PortListener(Resource, path="health/checks/port-listener/{port}"):
     """Whether this node listens on a port."""
 
-    async def get(self, call: Call) -> dict[str, Any] | Failed:
+    async def get(self, call: ApiRequest) -> dict[str, Any] | Failed:
         """Well if it does."""
         port = call["port"]
         if not (port.isascii() and port.isdigit() and len(port) < 6):
@@ -182,7 +184,7 @@ class PortListener(Resource, path="health/checks/port-listener/{port}"):
 class ProtocolListener(Resource, path="health/checks/protocol-listener/{protocol}"):
     """Whether this node speaks a protocol with clients."""
 
-    async def get(self, call: Call) -> dict[str, Any] | Failed:
+    async def get(self, call: ApiRequest) -> dict[str, Any] | Failed:
         """Well if it does. Several protocols are separated by commas."""
         wanted = {"amqp091": "amqp", "amqp0.9.1": "amqp", "amqps": "amqp/ssl"}
         asked = [wanted.get(name, name) for name in call["protocol"].lower().split(",")]
@@ -198,7 +200,7 @@ class ProtocolListener(Resource, path="health/checks/protocol-listener/{protocol
 class CertificateExpiration(Resource, path="health/checks/certificate-expiration/{within}/{unit}"):
     """Whether a certificate of this node expires soon."""
 
-    async def get(self, call: Call) -> dict[str, Any] | Failed:
+    async def get(self, call: ApiRequest) -> dict[str, Any] | Failed:
         """Well if all are valid for so many days, weeks, months or years."""
         within, days = call["within"], UNIT_DAYS.get(call["unit"])
         if days is None or not (within.isascii() and within.isdigit() and len(within) < 5):
@@ -216,14 +218,14 @@ class CertificateExpiration(Resource, path="health/checks/certificate-expiration
 class AlivenessTest(Resource, path="aliveness-test/{vhost}"):
     """Whether messages go in and out."""
 
-    async def get(self, call: Call) -> dict[str, Any] | Failed:
+    async def get(self, call: ApiRequest) -> dict[str, Any] | Failed:
         """Publish a message to a queue of its own and take it out again."""
         async with call.amqp(call.vhost) as client:
-            await client.ask(QueueDeclare(queue=ALIVENESS_QUEUE))
-            await client.ask(ConfirmSelect())
+            await client.request(QueueDeclare(queue=ALIVENESS_QUEUE))
+            await client.request(ConfirmSelect())
             publish = BasicPublish(routing_key=ALIVENESS_QUEUE)
             client.publish(publish, BasicProperties(), b"test_message")
-            await client.hear()
-            told = await client.ask(BasicGet(queue=ALIVENESS_QUEUE, no_ack=True))
+            await client.receive()
+            told = await client.request(BasicGet(queue=ALIVENESS_QUEUE, no_ack=True))
         # Another test of the same moment may have taken the message, and left its own to us.
         return WELL if told.header else _failed("the message did not come back")

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from node.admin.api.call import Call, Tag
+from node.admin.api.call import ApiRequest, Tag
 from node.admin.api.resource import Resource
 from node.facts.totals import COLUMNS
 
@@ -10,7 +10,7 @@ from node.facts.totals import COLUMNS
 class ClusterHistory(Resource, path="history", sees=Tag.MONITORING):
     """What went on in the whole cluster, as far as its nodes remember."""
 
-    async def get(self, call: Call) -> dict[str, Any]:
+    async def get(self, call: ApiRequest) -> dict[str, Any]:
         """Rows with a time in seconds since 1970 and the values of the columns. Older rows are means."""
-        rows = call.node.facts.here.history.rows()
+        rows = call.node.stats.local.history.rows()
         return {"columns": list(COLUMNS), "rows": [[at_s, *values] for at_s, values in rows]}

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from node.admin.api import refusals
-from node.admin.api.call import Call, Tag
+from node.admin.api.call import ApiRequest, Tag
 from node.admin.api.described import WHOLE, takes
 from node.admin.api.listing import Listing
 from node.admin.api.resource import Resource
@@ -20,18 +20,18 @@ ONLY = Tag.ADMINISTRATOR
 class UserLimits(Resource, path="user-limits", sees=ONLY):
     """The limits of all users that have some."""
 
-    async def get(self, call: Call) -> Listing[Any]:
+    async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
-        return _list(Scope.USER, call.node.core.topology.all_limits(Scope.USER))
+        return _list(Scope.USER, call.node.core.metadata.all_limits(Scope.USER))
 
 
 class LimitsOfUser(Resource, path="user-limits/{user}"):
     """The limits of a user, whom they concern."""
 
-    async def get(self, call: Call) -> Listing[Any]:
+    async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list of one item, or of none."""
         if call["user"] != call.caller.name:
-            call.must_be(ONLY)
+            call.require_tag(ONLY)
         return _one(call, Scope.USER, find_user(call).name)
 
 
@@ -39,11 +39,11 @@ class OneUserLimit(Resource, path="user-limits/{user}/{limit}", changes=ONLY):
     """`max-connections`, `max-channels` or `max-publish-rate` of a user."""
 
     @takes({"value": WHOLE})
-    async def put(self, call: Call) -> None:
+    async def put(self, call: ApiRequest) -> None:
         """Set it to the `value` of the body; a negative value is no limit."""
         await _set(call, Scope.USER, find_user(call).name, _value(call))
 
-    async def delete(self, call: Call) -> None:
+    async def delete(self, call: ApiRequest) -> None:
         """Lift it."""
         await _set(call, Scope.USER, find_user(call).name, None)
 
@@ -51,15 +51,15 @@ class OneUserLimit(Resource, path="user-limits/{user}/{limit}", changes=ONLY):
 class VhostLimits(Resource, path="vhost-limits", sees=ONLY):
     """The limits of all virtual hosts that have some."""
 
-    async def get(self, call: Call) -> Listing[Any]:
+    async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
-        return _list(Scope.VHOST, call.node.core.topology.all_limits(Scope.VHOST))
+        return _list(Scope.VHOST, call.node.core.metadata.all_limits(Scope.VHOST))
 
 
 class LimitsOfVhost(Resource, path="vhost-limits/{vhost}"):
     """The limits of a virtual host, for all who may enter it."""
 
-    async def get(self, call: Call) -> Listing[Any]:
+    async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list of one item, or of none."""
         return _one(call, Scope.VHOST, call.vhost)
 
@@ -68,16 +68,16 @@ class OneVhostLimit(Resource, path="vhost-limits/{vhost}/{limit}", changes=ONLY)
     """`max-connections`, `max-queues`, `max-publish-rate` or `max-stored-bytes` of a virtual host."""
 
     @takes({"value": WHOLE})
-    async def put(self, call: Call) -> None:
+    async def put(self, call: ApiRequest) -> None:
         """Set it to the `value` of the body; a negative value is no limit."""
         await _set(call, Scope.VHOST, call.vhost, _value(call))
 
-    async def delete(self, call: Call) -> None:
+    async def delete(self, call: ApiRequest) -> None:
         """Lift it."""
         await _set(call, Scope.VHOST, call.vhost, None)
 
 
-def _value(call: Call) -> int:
+def _value(call: ApiRequest) -> int:
     body = call.body()
     if "value" not in body:
         raise refusals.bad_request("[{key_missing,value}]")
@@ -87,17 +87,17 @@ def _value(call: Call) -> int:
     return value
 
 
-async def _set(call: Call, scope: Scope, name: str, value: int | None) -> None:
+async def _set(call: ApiRequest, scope: Scope, name: str, value: int | None) -> None:
     await call.require(Behaviour.WEIGHED if call["limit"] == STORED_BYTES else Behaviour.GOVERNED)
     limits = {call["limit"]: value}
     await call.change(
         f"{scope.value} {name!r}: limits {limits}",
-        lambda ticket: changes.set_limits(ticket, scope, name, limits),
+        lambda request_id: changes.set_limits(request_id, scope, name, limits),
     )
 
 
-def _one(call: Call, scope: Scope, name: str) -> Listing[Any]:
-    limits = call.node.core.topology.limits(scope, name)
+def _one(call: ApiRequest, scope: Scope, name: str) -> Listing[Any]:
+    limits = call.node.core.metadata.limits(scope, name)
     return _list(scope, {name: limits} if limits else {})
 
 

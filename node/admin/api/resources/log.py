@@ -3,12 +3,12 @@
 from typing import Any, Final
 
 from node.admin.api import refusals
-from node.admin.api.call import Call, Tag
+from node.admin.api.call import ApiRequest, Tag
 from node.admin.api.described import COUNT, TEXT, one_of, takes
 from node.admin.api.resource import Resource
-from node.admin.api.values import whole
+from node.admin.api.values import non_negative_int
 from node.logs import AREAS, LEVELS
-from node.recent_lines import LineSearch
+from node.recent_lines import LogQuery
 
 LINES_MAX: Final = 1000
 LINES_USUAL: Final = 200
@@ -26,15 +26,15 @@ class Log(Resource, path="log", sees=Tag.MONITORING):
             "node": TEXT,
         }
     )
-    async def get(self, call: Call) -> dict[str, Any]:
+    async def get(self, call: ApiRequest) -> dict[str, Any]:
         """The newest lines, the newest first. Each node remembers some; `silent` names those that do not answer."""
         query = call.query
         node = query.get("node", "")
         level = query.get("level") or LEVELS[0]
         if level not in LEVELS:
             raise refusals.bad_request(f"level must be one of {', '.join(LEVELS)}")
-        count = min(whole("count", query.get("count", LINES_USUAL)), LINES_MAX)
-        wanted = LineSearch(count, level, query.get("area", ""), query.get("text", ""))
-        answer = await call.node.facts.ask({"about": "log", "node": node, "wanted": [*wanted]})
+        count = min(non_negative_int("count", query.get("count", LINES_USUAL)), LINES_MAX)
+        wanted = LogQuery(count, level, query.get("area", ""), query.get("text", ""))
+        answer = await call.node.stats.query({"about": "log", "node": node, "wanted": [*wanted]})
         newest = sorted(answer.rows, key=lambda line: line["at_ms"], reverse=True)
         return {"lines": newest[:count], "silent": [name for name in answer.silent if node in ("", name)]}

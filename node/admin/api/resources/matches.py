@@ -5,14 +5,14 @@ from collections.abc import Callable, Iterable
 from typing import Any
 
 from node.admin.api import refusals
-from node.admin.api.call import Call
+from node.admin.api.call import ApiRequest
 from node.admin.api.described import TEXT, one_of, takes
-from node.admin.api.order import in_order
+from node.admin.api.order import sorted_cooperatively
 from node.admin.api.resource import Resource
-from node.broker.topology.permissions import allows, filled_in, read_pattern
+from node.broker.topology.permissions import allows, expand_variables, read_pattern
 from node.broker.topology.policies.automaton import Automaton
 from node.broker.topology.policies.policy import APPLY_TO
-from node.pace import each, those
+from node.pace import filter_cooperatively, map_cooperatively
 
 NAMED_MAX = 10
 """So many names are shown of each kind."""
@@ -25,13 +25,13 @@ class Matches(Resource, path="matches/{vhost}"):
     """What a pattern finds in a virtual host."""
 
     @takes(query={"pattern": TEXT, "apply-to": one_of(*APPLY_TO)})
-    async def get(self, call: Call) -> dict[str, Any]:
+    async def get(self, call: ApiRequest) -> dict[str, Any]:
         """How many queues and exchanges, and the first names. Without `apply-to`, the pattern is a permission's."""
         vhost, pattern, apply_to = call.vhost, call.query.get("pattern", ""), call.query.get("apply-to")
         if apply_to is not None and apply_to not in APPLY_TO:
             raise refusals.bad_request(f"apply-to must be one of {', '.join(APPLY_TO)}")
         table = await _read(pattern)
-        topology = call.node.core.topology
+        topology = call.node.core.metadata
         queues = ((record.type, record.name) for record in topology.queues(vhost))
         records = (each for each in topology.exchanges(vhost) if apply_to is None or each.governed)
         exchanges = (("exchange", record.name) for record in records)
@@ -49,12 +49,12 @@ class MatchingKeys(Resource, path="matches/{vhost}/{exchange}"):
     """What a topic permission finds at an exchange."""
 
     @takes(query={"pattern": TEXT, "user": TEXT})
-    async def get(self, call: Call) -> dict[str, Any]:
+    async def get(self, call: ApiRequest) -> dict[str, Any]:
         """How many routing keys of the bindings, and the first ones. `user` stands for `{username}`."""
         vhost, exchange = call.vhost, call["exchange"]
-        pattern = filled_in(call.query.get("pattern", ""), call.query.get("user", ""), vhost)
+        pattern = expand_variables(call.query.get("pattern", ""), call.query.get("user", ""), vhost)
         await _read(pattern)
-        bindings = call.node.core.topology.bindings_at(vhost, exchange, is_exchange=True)
+        bindings = call.node.core.metadata.bindings_at(vhost, exchange, is_exchange=True)
         keys = ((each.source, each.routing_key) for each in bindings)
         found = await _found(keys, lambda each: each[0] == exchange and allows(pattern, each[1]))
         return {"routing_keys": found}
@@ -67,5 +67,7 @@ async def _read(pattern: str) -> Automaton:
 
 async def _found(things: Iterable[Named], finds: Callable[[Named], bool]) -> dict[str, Any]:
     names: dict[str, None] = {}
-    await each(lambda found: names.setdefault(found[1]), await those(finds, things))
-    return {"count": len(names), "names": await in_order(list(names), str, slice(NAMED_MAX))}
+    await map_cooperatively(
+        lambda found: names.setdefault(found[1]), await filter_cooperatively(finds, things)
+    )
+    return {"count": len(names), "names": await sorted_cooperatively(list(names), str, slice(NAMED_MAX))}

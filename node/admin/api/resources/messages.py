@@ -4,15 +4,15 @@ from base64 import b64decode, b64encode
 from typing import Any
 
 from node.admin.api import refusals
-from node.admin.api.call import Call
+from node.admin.api.call import ApiRequest
 from node.admin.api.described import COUNT, OBJECT, TEXT, one_of, takes
 from node.admin.api.encoding import taken
-from node.admin.api.inner import Told
+from node.admin.api.inner import Received
 from node.admin.api.resource import LargeRows, Resource
 from node.admin.api.resources.exchanges import exchange_name
 from node.admin.api.resources.queues import find_queue
-from node.admin.api.resources.ways import BINDINGS_MAX, way_of
-from node.admin.api.values import properties_of, shown_properties, whole
+from node.admin.api.resources.ways import BINDINGS_MAX, trace_route
+from node.admin.api.values import non_negative_int, properties_of, shown_properties
 from node.errors import AccessRefused, SoftError
 from node.wire.methods import BasicAck, BasicGet, BasicNack, BasicPublish, BasicReturn, ConfirmSelect
 from node.wire.properties import decode_header
@@ -29,21 +29,24 @@ class QueueGet(Resource, path="queues/{vhost}/{queue}/get", is_long=True):
         {"count": COUNT, "ackmode": one_of(*ACK_MODES), "encoding": one_of("auto", "base64")},
         {"truncate": COUNT},
     )
-    async def post(self, call: Call) -> LargeRows:
+    async def post(self, call: ApiRequest) -> LargeRows:
         """Take messages, and give them back to the queue unless `ackmode` says otherwise."""
-        count, mode, encoding = call.needed("count", "ackmode", "encoding")
+        count, mode, encoding = call.required("count", "ackmode", "encoding")
         truncate = call.body().get("truncate")
         if mode not in ACK_MODES:
             raise refusals.bad_request(f"ackmode is one of {', '.join(ACK_MODES)}")
         if encoding not in ("auto", "base64"):
             raise refusals.bad_request("encoding is auto or base64")
-        count, truncate = whole("count", count), None if truncate is None else whole("truncate", truncate)
+        count, truncate = (
+            non_negative_int("count", count),
+            None if truncate is None else non_negative_int("truncate", truncate),
+        )
         find_queue(call)
-        got: list[Told] = []
+        got: list[Received] = []
         size_bytes = 0
         async with call.amqp(call.vhost) as client:
             while len(got) < count and size_bytes < GET_BYTES_MAX:
-                told = await client.ask(BasicGet(queue=call["queue"]))
+                told = await client.request(BasicGet(queue=call["queue"]))
                 if not told.header:
                     break
                 got.append(told)
@@ -52,7 +55,7 @@ class QueueGet(Resource, path="queues/{vhost}/{queue}/get", is_long=True):
                 last = got[-1].method.delivery_tag
                 is_kept = mode.endswith("true")
                 is_acked = mode == "ack_requeue_false"
-                client.tell(BasicAck(last, True) if is_acked else BasicNack(last, True, is_kept))
+                client.send(BasicAck(last, True) if is_acked else BasicNack(last, True, is_kept))
         return LargeRows(_show(told, encoding, truncate) for told in taken(got))
 
 
@@ -67,9 +70,9 @@ class ExchangePublish(Resource, path="exchanges/{vhost}/{exchange}/publish"):
             "payload_encoding": one_of("string", "base64"),
         }
     )
-    async def post(self, call: Call) -> dict[str, Any]:
+    async def post(self, call: ApiRequest) -> dict[str, Any]:
         """Publish a message, and say which queues it has reached. Those that were chosen by chance are not named."""
-        given, routing_key, payload, encoding = call.needed(
+        given, routing_key, payload, encoding = call.required(
             "properties", "routing_key", "payload", "payload_encoding"
         )
         body = _read_payload(payload, encoding)
@@ -79,14 +82,14 @@ class ExchangePublish(Resource, path="exchanges/{vhost}/{exchange}/publish"):
         publish = BasicPublish(exchange=exchange_name(call), routing_key=routing_key, mandatory=True)
         try:
             async with call.amqp(call.vhost) as client:
-                await client.ask(ConfirmSelect())
+                await client.request(ConfirmSelect())
                 # Nothing can change between these two lines.
-                way, is_by_chance = way_of(call, routing_key, properties)
+                way, is_by_chance = trace_route(call, routing_key, properties)
                 client.publish(publish, properties, body)
-                told = await client.hear()
+                told = await client.receive()
                 is_routed = not isinstance(told.method, BasicReturn)
                 if not is_routed:
-                    told = await client.hear()
+                    told = await client.receive()
                 if isinstance(told.method, BasicNack):
                     raise refusals.bad_request("a queue is full and refuses the message")
         except AccessRefused:
@@ -100,7 +103,7 @@ class ExchangePublish(Resource, path="exchanges/{vhost}/{exchange}/publish"):
         return {"routed": is_routed, "queues": [queue.name for queue in way.queues[:BINDINGS_MAX]]}
 
 
-def _show(told: Told, encoding: str, truncate: int | None) -> dict[str, Any]:
+def _show(told: Received, encoding: str, truncate: int | None) -> dict[str, Any]:
     payload = told.body[:truncate]
     text = _as_text(payload) if encoding == "auto" else None
     return {

@@ -3,9 +3,9 @@
 import json
 
 from node.admin.api import refusals
-from node.admin.api.call import Call
+from node.admin.api.call import ApiRequest
 from node.admin.api.described import TEXT, takes
-from node.admin.api.resource import News, Resource
+from node.admin.api.resource import EventStream, Resource
 
 QUESTIONS_MAX = 20
 
@@ -14,7 +14,7 @@ class LiveNews(Resource, path="news"):
     """The answers to several questions, again and again."""
 
     @takes(query={"ask": TEXT | {"description": 'A list in JSON of paths below `/api`, like `["nodes"]`.'}})
-    async def get(self, call: Call) -> News:
+    async def get(self, call: ApiRequest) -> EventStream:
         """Send events: `answer` for each answer that has changed, and `round` when all questions were asked again.
 
         The data of `answer` has the number of the question, the status, and the body. The stream ends after some 25
@@ -27,4 +27,4 @@ class LiveNews(Resource, path="news"):
         is_list = isinstance(questions, list) and all(isinstance(each, str) for each in questions)
         if not is_list or len(questions) > QUESTIONS_MAX:
             raise refusals.bad_request(f"ask is a list in JSON of at most {QUESTIONS_MAX} paths")
-        return News(questions)
+        return EventStream(questions)

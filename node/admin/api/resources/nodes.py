@@ -3,7 +3,7 @@
 from typing import Any
 
 from node.admin.api import refusals
-from node.admin.api.call import Call, Tag
+from node.admin.api.call import ApiRequest, Tag
 from node.admin.api.described import takes
 from node.admin.api.details import SampleRange, range_query
 from node.admin.api.listing import Listing
@@ -28,7 +28,7 @@ class AllNodes(Resource, path="nodes", sees=Tag.MONITORING):
     """All nodes, also those that are down."""
 
     @takes(query=range_query("node_stats"))
-    async def get(self, call: Call) -> Listing[Any]:
+    async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
         return Listing(await _nodes(call))
 
@@ -37,7 +37,7 @@ class OneNode(Resource, path="nodes/{node}", sees=Tag.MONITORING):
     """One node."""
 
     @takes(query=range_query("node_stats"))
-    async def get(self, call: Call) -> dict[str, Any]:
+    async def get(self, call: ApiRequest) -> dict[str, Any]:
         """The same as in the list."""
         return await _one(call, call["node"])
 
@@ -45,7 +45,7 @@ class OneNode(Resource, path="nodes/{node}", sees=Tag.MONITORING):
 class NodeMemory(Resource, path="nodes/{node}/memory", sees=Tag.MONITORING):
     """The memory of one node."""
 
-    async def get(self, call: Call) -> dict[str, Any]:
+    async def get(self, call: ApiRequest) -> dict[str, Any]:
         """What the process takes; its parts are not known."""
         used = (await _one(call, call["node"])).get("mem_used", 0)
         total = {"rss": used, "allocated": used, "erlang": 0}
@@ -55,7 +55,7 @@ class NodeMemory(Resource, path="nodes/{node}/memory", sees=Tag.MONITORING):
 class NodeCheck(Resource, path="healthchecks/node/{node}", sees=Tag.MONITORING):
     """The only check that old releases of RabbitMQ had. `/api/health/checks` has newer ones."""
 
-    async def get(self, call: Call) -> dict[str, Any]:
+    async def get(self, call: ApiRequest) -> dict[str, Any]:
         """Whether the node runs and lets publishers publish. The status is 200 even if it does not."""
         return _check(await _one(call, call["node"]))
 
@@ -63,7 +63,7 @@ class NodeCheck(Resource, path="healthchecks/node/{node}", sees=Tag.MONITORING):
 class OwnCheck(Resource, path="healthchecks/node", sees=Tag.MONITORING):
     """The same of the node that is asked."""
 
-    async def get(self, call: Call) -> dict[str, Any]:
+    async def get(self, call: ApiRequest) -> dict[str, Any]:
         """As above."""
         return _check(await _one(call, call.node.status.status().node))
 
@@ -77,16 +77,16 @@ def _check(row: Row) -> dict[str, Any]:
     return {"status": "ok"}
 
 
-async def _nodes(call: Call) -> list[Row]:
-    answer = await call.node.facts.nodes()
+async def _nodes(call: ApiRequest) -> list[Row]:
+    answer = await call.node.stats.nodes()
     samples = SampleRange(call, "node_stats")
     await samples.load([("node", row["name"]) for row in answer.rows], rows=len(answer.rows))
     rows = [samples.add_to(row, [("node", row["name"])]) for row in answer.rows]
     return [*rows, *map(absent, answer.silent)]
 
 
-async def _one(call: Call, name: str) -> Row:
+async def _one(call: ApiRequest, name: str) -> Row:
     for row in await _nodes(call):
         if row["name"] in (name, name.removeprefix(RABBIT)):
             return row
-    raise refusals.absent()
+    raise refusals.not_found()

@@ -10,12 +10,12 @@ from types import NoneType, UnionType
 from typing import Any, Final, Union, get_args, get_origin, get_type_hints
 
 import node
-from node.admin.api.call import Call, Tag
+from node.admin.api.call import ApiRequest, Tag
 from node.admin.api.described import OBJECT, OBJECTS, TEXT, WHOLE, Schema, one_of, taken_by
 from node.admin.api.listing import FORMATS, PAGE_SIZE_MAX, Listing
-from node.admin.api.resource import METHODS, Created, Failed, LargeRows, News, Payload, Resource
+from node.admin.api.resource import METHODS, Created, EventStream, Failed, LargeRows, Payload, Resource
 from node.admin.api.resources.health import UNIT_DAYS
-from node.pace import each
+from node.pace import map_cooperatively
 
 Operation = dict[str, Any]
 
@@ -68,9 +68,9 @@ REFUSALS: Final = {
 class OpenApi(Resource, path="openapi.json"):
     """This description."""
 
-    async def get(self, call: Call) -> dict[str, Any]:  # noqa: ARG002  # the same for everybody
+    async def get(self, call: ApiRequest) -> dict[str, Any]:  # noqa: ARG002  # the same for everybody
         """A document of OpenAPI 3.1."""
-        await each(_path, Resource.registered, at_once=1)
+        await map_cooperatively(_path, Resource.registered, at_once=1)
         return describe()
 
 
@@ -168,7 +168,7 @@ def _answers(kinds: list[Any]) -> Iterator[tuple[str, Any]]:
             yield "200", _json("A list.", OBJECTS)
         elif kind is Payload:
             yield "200", {"description": "Bytes.", "content": {"application/octet-stream": {}}}
-        elif kind is News:
+        elif kind is EventStream:
             yield (
                 "200",
                 {

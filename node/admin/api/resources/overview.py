@@ -3,7 +3,7 @@
 from typing import Any
 
 import node
-from node.admin.api.call import Call, Tag
+from node.admin.api.call import ApiRequest, Tag
 from node.admin.api.described import takes
 from node.admin.api.details import SampleRange, range_query, show_lengths
 from node.admin.api.resource import Resource
@@ -23,11 +23,11 @@ class Overview(Resource, path="overview"):
     """The cluster at a glance."""
 
     @takes(query=range_query("lengths", "msg_rates"))
-    async def get(self, call: Call) -> dict[str, Any]:
+    async def get(self, call: ApiRequest) -> dict[str, Any]:
         """What the caller may know."""
         status = call.node.status.status()
         version = AmqpOptions().version
-        traffic = await call.node.facts.traffic([])
+        traffic = await call.node.stats.traffic([])
         vhosts, counters = call.open_vhosts(), SampleRange(call, "msg_rates")
         stats = await counters.fill(
             message_stats(traffic.vhosts(vhosts)), [("vhost", name) for name in vhosts]
@@ -57,7 +57,7 @@ class Overview(Resource, path="overview"):
             "churn_rates": churn_rates(traffic.churn),
             **await _totals(call, traffic),
         }
-        if call.has(Tag.MONITORING):
+        if call.has_tag(Tag.MONITORING):
             known |= {
                 "node": status.node,
                 "statistics_db_node": status.node,
@@ -80,9 +80,9 @@ class Overview(Resource, path="overview"):
         return known
 
 
-async def _totals(call: Call, traffic: ClusterTraffic) -> dict[str, Any]:
+async def _totals(call: ApiRequest, traffic: ClusterTraffic) -> dict[str, Any]:
     """Count what the caller may see."""
-    topology = call.node.core.topology
+    topology = call.node.core.metadata
     vhosts = call.open_vhosts()
     counted = [await count_vhost(call.node, vhost, traffic) for vhost in vhosts]
     ready, unacked, consumers, queues = [
@@ -90,7 +90,7 @@ async def _totals(call: Call, traffic: ClusterTraffic) -> dict[str, Any]:
     ]
     exchanges = sum([sum(1 for _ in topology.exchanges(vhost)) for vhost in vhosts])
     keys = lengths_keys(vhosts)
-    lengths = show_lengths(ready, unacked, [call.node.facts.growth(key, traffic) for key in keys])
+    lengths = show_lengths(ready, unacked, [call.node.stats.growth(key, traffic) for key in keys])
     return {
         "object_totals": {**traffic.open, "consumers": consumers, "queues": queues, "exchanges": exchanges},
         "queue_totals": await SampleRange(call, "lengths").fill(lengths, keys),

@@ -8,7 +8,7 @@ from typing import Any
 
 from node import logs
 from node.admin.api import refusals
-from node.admin.api.call import Call, Tag
+from node.admin.api.call import ApiRequest, Tag
 from node.admin.api.described import ANYTHING, takes
 from node.admin.api.listing import Listing
 from node.admin.api.resource import Created, Resource
@@ -30,17 +30,17 @@ UPSTREAM = "federation-upstream"
 class Parameters(Resource, path="parameters", sees=ONLY):
     """The parameters of all virtual hosts that the caller may enter."""
 
-    async def get(self, call: Call) -> Listing[Any]:
+    async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
         return _list(
-            [one for vhost in call.open_vhosts() for one in call.node.core.topology.parameters(vhost)]
+            [one for vhost in call.open_vhosts() for one in call.node.core.metadata.parameters(vhost)]
         )
 
 
 class ParametersOfComponent(Resource, path="parameters/{component}", sees=ONLY):
     """The parameters of a component."""
 
-    async def get(self, call: Call) -> Listing[Any]:
+    async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
         return _list([one for vhost in call.open_vhosts() for one in _of_component(call, vhost)])
 
@@ -48,7 +48,7 @@ class ParametersOfComponent(Resource, path="parameters/{component}", sees=ONLY):
 class ParametersThere(Resource, path="parameters/{component}/{vhost}", sees=ONLY):
     """The parameters of a component in a virtual host."""
 
-    async def get(self, call: Call) -> Listing[Any]:
+    async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
         return _list(_of_component(call, call.vhost))
 
@@ -56,16 +56,16 @@ class ParametersThere(Resource, path="parameters/{component}/{vhost}", sees=ONLY
 class OneParameter(Resource, path="parameters/{component}/{vhost}/{name}", sees=ONLY, changes=ONLY):
     """One parameter."""
 
-    async def get(self, call: Call) -> dict[str, Any]:
+    async def get(self, call: ApiRequest) -> dict[str, Any]:
         """The same as in the lists."""
         return show_parameter(_find(call, call.vhost, call["component"]))
 
     @takes({"value": ANYTHING})
-    async def put(self, call: Call) -> Created | None:
+    async def put(self, call: ApiRequest) -> Created | None:
         """Set it to the `value` of the body."""
         return await _set(call, call.vhost, call["component"])
 
-    async def delete(self, call: Call) -> None:
+    async def delete(self, call: ApiRequest) -> None:
         """Delete it."""
         await _clear(call, _find(call, call.vhost, call["component"]))
 
@@ -73,53 +73,53 @@ class OneParameter(Resource, path="parameters/{component}/{vhost}/{name}", sees=
 class GlobalParameters(Resource, path="global-parameters", sees=ONLY):
     """The parameters that belong to no virtual host."""
 
-    async def get(self, call: Call) -> Listing[Any]:
+    async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
-        return _list(call.node.core.topology.parameters(""))
+        return _list(call.node.core.metadata.parameters(""))
 
 
 class OneGlobalParameter(Resource, path="global-parameters/{name}", sees=ONLY, changes=ONLY):
     """One global parameter."""
 
-    async def get(self, call: Call) -> dict[str, Any]:
+    async def get(self, call: ApiRequest) -> dict[str, Any]:
         """The same as in the list."""
         return show_parameter(_find(call, "", ""))
 
     @takes({"value": ANYTHING})
-    async def put(self, call: Call) -> Created | None:
+    async def put(self, call: ApiRequest) -> Created | None:
         """Set it to the `value` of the body."""
         if call["name"] == logs.PARAMETER:
-            call.must_be(Tag.ADMINISTRATOR)
-            logs.check_levels(*call.needed("value"))
+            call.require_tag(Tag.ADMINISTRATOR)
+            logs.check_levels(*call.required("value"))
         return await _set(call, "", "")
 
-    async def delete(self, call: Call) -> None:
+    async def delete(self, call: ApiRequest) -> None:
         """Delete it."""
         await _clear(call, _find(call, "", ""))
 
 
-def _of_component(call: Call, vhost: str) -> list[Parameter]:
-    return [one for one in call.node.core.topology.parameters(vhost) if one.component == call["component"]]
+def _of_component(call: ApiRequest, vhost: str) -> list[Parameter]:
+    return [one for one in call.node.core.metadata.parameters(vhost) if one.component == call["component"]]
 
 
 def _list(parameters: Iterable[Parameter]) -> Listing[Parameter]:
     return Listing(parameters, show_parameter, lambda one: (one.vhost, one.name))
 
 
-def _find(call: Call, vhost: str, component: str) -> Parameter:
-    parameter = call.node.core.topology.parameter(vhost, component, call["name"])
+def _find(call: ApiRequest, vhost: str, component: str) -> Parameter:
+    parameter = call.node.core.metadata.parameter(vhost, component, call["name"])
     if parameter is None:
-        raise refusals.absent()
+        raise refusals.not_found()
     return parameter
 
 
-async def _set(call: Call, vhost: str, component: str) -> Created | None:
+async def _set(call: ApiRequest, vhost: str, component: str) -> Created | None:
     await call.require(Behaviour.GOVERNED)
     if component in ELSEWHERE:
         raise refusals.bad_request(f"{component} is no parameter: use {ELSEWHERE[component]}")
     if len(component) > NAME_SIZE_MAX:
         raise refusals.bad_request(f"component has more than {NAME_SIZE_MAX} characters")
-    (value,) = call.needed("value")
+    (value,) = call.required("value")
     if component == UPSTREAM and not (isinstance(value, dict) and value.get("uri")):
         # There is no federation here. But RabbitMQ, which may import this, would refuse all of the definitions.
         raise refusals.bad_request(f"Validation failed: the value of {UPSTREAM} needs a uri")
@@ -127,17 +127,17 @@ async def _set(call: Call, vhost: str, component: str) -> Created | None:
     is_new = await call.change(
         # A value may hold the password of another broker, so the log does not show it.
         f"{_name_of(vhost, component, name)}: set",
-        lambda ticket: changes.set_parameter(ticket, vhost, component, name, value),
+        lambda request_id: changes.set_parameter(request_id, vhost, component, name, value),
     )
     return Created() if is_new else None
 
 
-async def _clear(call: Call, parameter: Parameter) -> None:
+async def _clear(call: ApiRequest, parameter: Parameter) -> None:
     await call.require(Behaviour.GOVERNED)
     _, vhost, component, name, _ = parameter
     await call.change(
         f"{_name_of(vhost, component, name)}: deleted",
-        lambda ticket: changes.clear_parameter(ticket, vhost, component, name),
+        lambda request_id: changes.clear_parameter(request_id, vhost, component, name),
     )
 
 

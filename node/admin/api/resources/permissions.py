@@ -5,12 +5,12 @@ from collections.abc import Iterable, Sequence
 from typing import Any
 
 from node.admin.api import refusals
-from node.admin.api.call import Call, Tag
+from node.admin.api.call import ApiRequest, Tag
 from node.admin.api.described import TEXT, takes
 from node.admin.api.listing import Listing
 from node.admin.api.resource import Created, Resource
 from node.admin.api.resources.users import find_user
-from node.admin.api.values import texts_of
+from node.admin.api.values import required_strings
 from node.broker.topology import changes
 from node.broker.topology.permissions import check_pattern, needs_new_syntax
 from node.broker.topology.records import Permission
@@ -23,60 +23,60 @@ Row = tuple[str, str, Permission]
 class Permissions(Resource, path="permissions", sees=ONLY):
     """All permissions."""
 
-    async def get(self, call: Call) -> Listing[Any]:
+    async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
-        return _list(call.node.core.topology.permissions())
+        return _list(call.node.core.metadata.permissions())
 
 
 class PermissionsOfUser(Resource, path="users/{user}/permissions", sees=ONLY):
     """The permissions of a user."""
 
-    async def get(self, call: Call) -> Listing[Any]:
+    async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
         name = find_user(call).name
-        return _list(row for row in call.node.core.topology.permissions() if row[0] == name)
+        return _list(row for row in call.node.core.metadata.permissions() if row[0] == name)
 
 
 class PermissionsOfVhost(Resource, path="vhosts/{vhost}/permissions", sees=ONLY):
     """The permissions in a virtual host."""
 
-    async def get(self, call: Call) -> Listing[Any]:
+    async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
         vhost = call.vhost
-        return _list(row for row in call.node.core.topology.permissions() if row[1] == vhost)
+        return _list(row for row in call.node.core.metadata.permissions() if row[1] == vhost)
 
 
 class OnePermission(Resource, path="permissions/{vhost}/{user}", sees=ONLY, changes=ONLY):
     """What one user may do in one virtual host."""
 
-    async def get(self, call: Call) -> dict[str, Any]:
+    async def get(self, call: ApiRequest) -> dict[str, Any]:
         """The same as in the lists."""
         return _show((call["user"], call["vhost"], _find(call)))
 
     @takes({"configure": TEXT, "write": TEXT, "read": TEXT})
-    async def put(self, call: Call) -> Created | None:
+    async def put(self, call: ApiRequest) -> Created | None:
         """Set all three patterns."""
-        patterns = texts_of(call, "configure", "write", "read")
+        patterns = required_strings(call, "configure", "write", "read")
         user, vhost = user_and_vhost(call)
         await check_patterns(call, patterns)
-        is_new = call.node.core.topology.permission(user, vhost) is None
+        is_new = call.node.core.metadata.permission(user, vhost) is None
         await call.change(
             f"user {user!r} in vhost {vhost!r}: {Permission(*patterns)}",
-            lambda ticket: changes.set_permissions(ticket, user, vhost, *patterns),
+            lambda request_id: changes.set_permissions(request_id, user, vhost, *patterns),
         )
         return Created() if is_new else None
 
-    async def delete(self, call: Call) -> None:
+    async def delete(self, call: ApiRequest) -> None:
         """Close the virtual host to the user."""
         _find(call)
         user, vhost = call["user"], call["vhost"]
         await call.change(
             f"user {user!r} in vhost {vhost!r}: no permissions",
-            lambda ticket: changes.clear_permissions(ticket, user, vhost),
+            lambda request_id: changes.clear_permissions(request_id, user, vhost),
         )
 
 
-async def check_patterns(call: Call, patterns: Sequence[str]) -> None:
+async def check_patterns(call: ApiRequest, patterns: Sequence[str]) -> None:
     """Raise 406 unless all nodes can read these patterns of a permission."""
     for pattern in patterns:
         await asyncio.to_thread(check_pattern, pattern)  # the table is kept for the command
@@ -84,19 +84,19 @@ async def check_patterns(call: Call, patterns: Sequence[str]) -> None:
         await call.require(Behaviour.RABBITMQ_4)
 
 
-def user_and_vhost(call: Call) -> tuple[str, str]:
+def user_and_vhost(call: ApiRequest) -> tuple[str, str]:
     """Those of the path. Raises 400 if one of them is absent, as RabbitMQ does here."""
-    topology = call.node.core.topology
+    topology = call.node.core.metadata
     user, vhost = call["user"], call["vhost"]
     if topology.user(user) is None or topology.exchange(vhost, "") is None:
         raise refusals.bad_request("vhost_or_user_not_found")
     return user, vhost
 
 
-def _find(call: Call) -> Permission:
-    found = call.node.core.topology.permission(call["user"], call["vhost"])
+def _find(call: ApiRequest) -> Permission:
+    found = call.node.core.metadata.permission(call["user"], call["vhost"])
     if found is None:
-        raise refusals.absent()
+        raise refusals.not_found()
     return found
 
 

@@ -10,13 +10,13 @@ from contextlib import suppress
 from typing import Any
 
 from node.admin.api import refusals
-from node.admin.api.call import Call, Tag
+from node.admin.api.call import ApiRequest, Tag
 from node.admin.api.described import OBJECT, TEXT, WHOLE, takes
 from node.admin.api.listing import Listing
 from node.admin.api.resource import Created, Resource
 from node.broker.topology import changes
 from node.broker.topology.permissions import check_pattern
-from node.broker.topology.policies.definition import effective_definition, explain, flaw_of
+from node.broker.topology.policies.definition import effective_definition, explain, validation_error
 from node.broker.topology.policies.policy import Policy
 from node.broker.topology.records import ExchangeRecord, QueueRecord
 from node.broker.values import EMPTY, check_unframed
@@ -29,12 +29,12 @@ class Policies(Resource, path="policies"):
 
     is_operator = False
 
-    async def get(self, call: Call) -> Listing[Any]:
+    async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
         return self._list(call, call.open_vhosts())
 
-    def _list(self, call: Call, vhosts: list[str]) -> Listing[Any]:
-        topology = call.node.core.topology
+    def _list(self, call: ApiRequest, vhosts: list[str]) -> Listing[Any]:
+        topology = call.node.core.metadata
         found = [topology.policies(vhost, is_operator=self.is_operator) for vhost in vhosts]
         return Listing(
             [policy for some in found for policy in some],
@@ -46,7 +46,7 @@ class Policies(Resource, path="policies"):
 class PoliciesOfVhost(Policies, path="policies/{vhost}"):
     """The policies of a virtual host."""
 
-    async def get(self, call: Call) -> Listing[Any]:
+    async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
         return self._list(call, [call.vhost])
 
@@ -56,7 +56,7 @@ class OnePolicy(Resource, path="policies/{vhost}/{policy}", sees=Tag.POLICYMAKER
 
     is_operator = False
 
-    async def get(self, call: Call) -> dict[str, Any]:
+    async def get(self, call: ApiRequest) -> dict[str, Any]:
         """The same as in the lists."""
         return show_policy(self._find(call))
 
@@ -64,37 +64,40 @@ class OnePolicy(Resource, path="policies/{vhost}/{policy}", sees=Tag.POLICYMAKER
         {"pattern": TEXT, "definition": OBJECT},
         {"apply-to": TEXT, "priority": WHOLE},
     )
-    async def put(self, call: Call) -> Created | None:
+    async def put(self, call: ApiRequest) -> Created | None:
         """Set the policy; what the body leaves out is as usual, not as before."""
         await call.require(Behaviour.GOVERNED)
         vhost, name = call.vhost, call["policy"]
-        pattern, definition = call.needed("pattern", "definition")
+        pattern, definition = call.required("pattern", "definition")
         wanted = read_policy(call.body() | {"pattern": pattern, "definition": definition})
         with suppress(PreconditionFailed):  # the command raises it again
             await asyncio.to_thread(check_pattern, wanted["pattern"])  # the table is kept for the command
         try:
             reply = await call.change(
                 f"{self._title} {name!r} in vhost {vhost!r}: {wanted}",
-                lambda ticket: changes.set_policy(
-                    ticket, vhost, name, **wanted, is_operator=self.is_operator
+                lambda request_id: changes.set_policy(
+                    request_id, vhost, name, **wanted, is_operator=self.is_operator
                 ),
             )
         except PreconditionFailed as error:
             raise refusals.bad_request(error.text, self._wrong(**wanted)) from None
         return Created() if reply.created else None
 
-    async def delete(self, call: Call) -> None:
+    async def delete(self, call: ApiRequest) -> None:
         """Delete the policy."""
         await call.require(Behaviour.GOVERNED)
         vhost, name = call.vhost, self._find(call).name
         await call.change(
             f"{self._title} {name!r} in vhost {vhost!r}: deleted",
-            lambda ticket: changes.clear_policy(ticket, vhost, name, is_operator=self.is_operator),
+            lambda request_id: changes.clear_policy(request_id, vhost, name, is_operator=self.is_operator),
         )
 
     def _wrong(self, *, pattern: str, definition: dict[str, Any], **_others: Any) -> dict[str, str]:
         """What is wrong with the pattern and with each setting."""
-        flaws = {key: flaw_of(key, value, is_operator=self.is_operator) for key, value in definition.items()}
+        flaws = {
+            key: validation_error(key, value, is_operator=self.is_operator)
+            for key, value in definition.items()
+        }
         wrong = {key: f"{json.dumps(definition[key])} {flaw}" for key, flaw in flaws.items() if flaw}
         try:
             check_pattern(pattern)
@@ -106,11 +109,11 @@ class OnePolicy(Resource, path="policies/{vhost}/{policy}", sees=Tag.POLICYMAKER
     def _title(self) -> str:
         return "operator policy" if self.is_operator else "policy"
 
-    def _find(self, call: Call) -> Policy:
-        topology = call.node.core.topology
+    def _find(self, call: ApiRequest) -> Policy:
+        topology = call.node.core.metadata
         policy = topology.policy(call.vhost, call["policy"], is_operator=self.is_operator)
         if policy is None:
-            raise refusals.absent()
+            raise refusals.not_found()
         return policy
 
 

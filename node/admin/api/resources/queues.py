@@ -9,7 +9,7 @@ from typing import Any
 
 from cluster.types import owner_of
 from node.admin.api import refusals
-from node.admin.api.call import Call, ManagedNode, Tag
+from node.admin.api.call import ApiRequest, ManagedNode, Tag
 from node.admin.api.described import FLAG, OBJECT, takes
 from node.admin.api.details import SampleRange, range_query, show_lengths
 from node.admin.api.listing import PAGE_SIZE_MAX, Listing
@@ -21,7 +21,7 @@ from node.facts.everywhere import ClusterTraffic
 from node.facts.samples import Key
 from node.facts.stats import counter, message_stats
 from node.facts.totals import Totals, total
-from node.pace import each
+from node.pace import map_cooperatively
 from node.wire.methods import QueueDeclare, QueueDelete, QueuePurge
 
 STATS = "message_stats."
@@ -43,9 +43,9 @@ class AllQueues(Resource, path="queues"):
     """The queues of all virtual hosts that the caller may enter."""
 
     @takes(query=RANGES)
-    async def get(self, call: Call) -> Listing[Any]:
+    async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
-        topology = call.node.core.topology
+        topology = call.node.core.metadata
         return await _list(
             call, chain.from_iterable([topology.queues(vhost) for vhost in call.open_vhosts()])
         )
@@ -59,28 +59,28 @@ class QueuesOfVhost(Resource, path="queues/{vhost}"):
     """The queues of a virtual host."""
 
     @takes(query=RANGES)
-    async def get(self, call: Call) -> Listing[Any]:
+    async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
-        return await _list(call, call.node.core.topology.queues(call.vhost))
+        return await _list(call, call.node.core.metadata.queues(call.vhost))
 
 
 class OneQueue(Resource, path="queues/{vhost}/{queue}"):
     """One queue."""
 
     @takes(query=RANGES)
-    async def get(self, call: Call) -> dict[str, Any]:
+    async def get(self, call: ApiRequest) -> dict[str, Any]:
         """The same as in the lists, with its consumers, and in `settings` where each setting comes from."""
         record = find_queue(call)
-        shown = show_queue(call.node, record, await call.node.facts.traffic([record.uid]))
+        shown = show_queue(call.node, record, await call.node.stats.traffic([record.uid]))
         await SampleRange(call, "lengths", ends_ahead=True).fill(shown, [_lengths_key(record)])
         await SampleRange(call, "msg_rates").fill(shown["message_stats"], [("queue", record.uid)])
         consumers = await (await consumers_of(call, record)).answer({})
         return {**shown, "consumer_details": consumers, "settings": explained(record)}
 
     @takes(optional={"durable": FLAG, "auto_delete": FLAG, "arguments": OBJECT})
-    async def put(self, call: Call) -> Created | None:
+    async def put(self, call: ApiRequest) -> Created | None:
         """Declare the queue. Without a body it is not durable."""
-        is_new = call.node.core.topology.queue(call.vhost, call["queue"]) is None
+        is_new = call.node.core.metadata.queue(call.vhost, call["queue"]) is None
         declare = QueueDeclare(
             queue=call["queue"],
             durable=call.flag("durable"),
@@ -88,23 +88,23 @@ class OneQueue(Resource, path="queues/{vhost}/{queue}"):
             arguments=call.arguments(),
         )
         async with call.amqp(call.vhost) as client:
-            await client.ask(declare)
+            await client.request(declare)
         return Created() if is_new else None
 
     @takes(query={"if-unused": FLAG, "if-empty": FLAG})
-    async def delete(self, call: Call) -> None:
+    async def delete(self, call: ApiRequest) -> None:
         """Delete the queue, or only `if-empty` or `if-unused`."""
         find_queue(call)
         delete = QueueDelete(
-            queue=call["queue"], if_unused=call.asks_for("if-unused"), if_empty=call.asks_for("if-empty")
+            queue=call["queue"], if_unused=call.query_flag("if-unused"), if_empty=call.query_flag("if-empty")
         )
         async with call.amqp(call.vhost) as client:
-            await client.ask(delete)
+            await client.request(delete)
 
     @takes({"arguments": OBJECT})
-    async def patch(self, call: Call) -> None:
+    async def patch(self, call: ApiRequest) -> None:
         """Change arguments while the queue runs; what the body does not name stays."""
-        call.must_be(Tag.ADMINISTRATOR)
+        call.require_tag(Tag.ADMINISTRATOR)
         arguments = call.body().get("arguments")
         if not isinstance(arguments, dict):
             raise refusals.bad_request('the body must be like {"arguments": {"x-max-length": 1000}}')
@@ -114,7 +114,7 @@ class OneQueue(Resource, path="queues/{vhost}/{queue}"):
 class ConsumersOfQueue(Resource, path="queues/{vhost}/{queue}/consumers"):
     """The consumers of one queue."""
 
-    async def get(self, call: Call) -> Listing[Any]:
+    async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
         return await consumers_of(call, find_queue(call))
 
@@ -122,22 +122,22 @@ class ConsumersOfQueue(Resource, path="queues/{vhost}/{queue}/consumers"):
 class QueueContents(Resource, path="queues/{vhost}/{queue}/contents"):
     """The messages of a queue that wait."""
 
-    async def delete(self, call: Call) -> None:
+    async def delete(self, call: ApiRequest) -> None:
         """Purge."""
         async with call.amqp(call.vhost) as client:
-            await client.ask(QueuePurge(queue=call["queue"]))
+            await client.request(QueuePurge(queue=call["queue"]))
 
 
-def find_queue(call: Call) -> QueueRecord:
+def find_queue(call: ApiRequest) -> QueueRecord:
     """The queue of the path. Raises 404 if there is none."""
-    record = call.node.core.topology.queue(call.vhost, call["queue"])
+    record = call.node.core.metadata.queue(call.vhost, call["queue"])
     if record is None:
-        raise refusals.absent()
+        raise refusals.not_found()
     return record
 
 
-async def _list(call: Call, records: Iterable[QueueRecord]) -> Listing[QueueRecord]:
-    facts = call.node.facts
+async def _list(call: ApiRequest, records: Iterable[QueueRecord]) -> Listing[QueueRecord]:
+    facts = call.node.stats
     lengths, counters = SampleRange(call, "lengths", ends_ahead=True), SampleRange(call, "msg_rates")
     # All queues of a group are in the same places.
     places = cache(partial(_places, call.node))
@@ -201,7 +201,7 @@ def _show(
         "internal": False,
         "arguments": dict(record.arguments),
         **_show_pause(node, record),
-        **show_lengths(ready, unacked, [node.facts.growth(_lengths_key(record), traffic)]),
+        **show_lengths(ready, unacked, [node.stats.growth(_lengths_key(record), traffic)]),
         **_show_bytes(node, record),
         OLDEST: _oldest_s(node, record),
         "consumers": consumers,
@@ -254,8 +254,8 @@ def lengths_keys(vhosts: Iterable[str]) -> list[Key]:
 
 async def count_vhost(node: ManagedNode, vhost: str, traffic: ClusterTraffic) -> Totals:
     """Count what is in the queues of a virtual host."""
-    records = node.core.topology.queues(vhost)
-    return total(await each(lambda record: counts_of(node, record, traffic), records))
+    records = node.core.metadata.queues(vhost)
+    return total(await map_cooperatively(lambda record: counts_of(node, record, traffic), records))
 
 
 def _places(node: ManagedNode, group: int) -> dict[str, Any]:

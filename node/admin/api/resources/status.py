@@ -3,13 +3,13 @@
 from dataclasses import asdict
 from typing import Any
 
-from node.admin.api.call import Call, Tag
+from node.admin.api.call import ApiRequest, Tag
 from node.admin.api.resource import Resource
 
 
 class ClusterStatus(Resource, path="status", sees=Tag.MONITORING):
     """The shards with their leaders and copies, and the alarms, as the node that is asked sees them."""
 
-    async def get(self, call: Call) -> dict[str, Any]:
+    async def get(self, call: ApiRequest) -> dict[str, Any]:
         """Everything but the queues."""
         return asdict(call.node.status.status())

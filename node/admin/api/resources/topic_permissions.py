@@ -4,15 +4,15 @@ from collections.abc import Callable
 from typing import Any
 
 from node.admin.api import refusals
-from node.admin.api.call import Call, Tag
+from node.admin.api.call import ApiRequest, Tag
 from node.admin.api.described import TEXT, takes
 from node.admin.api.listing import Listing
 from node.admin.api.resource import Created, Resource
 from node.admin.api.resources.permissions import check_patterns, user_and_vhost
 from node.admin.api.resources.users import find_user
-from node.admin.api.values import check_unicode, texts_of
+from node.admin.api.values import check_unicode, required_strings
 from node.broker.topology import changes
-from node.broker.topology.permissions import filled_in
+from node.broker.topology.permissions import expand_variables
 from node.broker.topology.records import TopicPermission
 from node.broker.version import Behaviour
 from node.limits import NAME_BYTES_MAX
@@ -24,7 +24,7 @@ Row = tuple[str, str, str, TopicPermission]
 class TopicPermissions(Resource, path="topic-permissions", sees=ONLY):
     """All topic permissions."""
 
-    async def get(self, call: Call) -> Listing[Any]:
+    async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
         return _list(_rows(call, lambda _: True))
 
@@ -32,7 +32,7 @@ class TopicPermissions(Resource, path="topic-permissions", sees=ONLY):
 class TopicPermissionsOfUser(Resource, path="users/{user}/topic-permissions", sees=ONLY):
     """The topic permissions of a user."""
 
-    async def get(self, call: Call) -> Listing[Any]:
+    async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
         name = find_user(call).name
         return _list(_rows(call, lambda row: row[0] == name))
@@ -41,7 +41,7 @@ class TopicPermissionsOfUser(Resource, path="users/{user}/topic-permissions", se
 class TopicPermissionsOfVhost(Resource, path="vhosts/{vhost}/topic-permissions", sees=ONLY):
     """The topic permissions in a virtual host."""
 
-    async def get(self, call: Call) -> Listing[Any]:
+    async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
         vhost = call.vhost
         return _list(_rows(call, lambda row: row[1] == vhost))
@@ -50,27 +50,27 @@ class TopicPermissionsOfVhost(Resource, path="vhosts/{vhost}/topic-permissions",
 class TopicPermissionsThere(Resource, path="topic-permissions/{vhost}/{user}", sees=ONLY, changes=ONLY):
     """The topic permissions of one user in one virtual host."""
 
-    async def get(self, call: Call) -> Listing[Any]:
+    async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list: one for each exchange."""
         return _list(_found(call))
 
     @takes({"exchange": TEXT, "write": TEXT, "read": TEXT})
-    async def put(self, call: Call) -> Created | None:
+    async def put(self, call: ApiRequest) -> Created | None:
         """Set both patterns for the exchange that the body names."""
-        exchange, write, read = texts_of(call, "exchange", "write", "read")
+        exchange, write, read = required_strings(call, "exchange", "write", "read")
         if len(check_unicode("exchange", exchange)) > NAME_BYTES_MAX:
             raise refusals.bad_request(f"exchange has more than {NAME_BYTES_MAX} bytes")
         user, vhost = user_and_vhost(call)
         await call.require(Behaviour.GOVERNED)
-        await check_patterns(call, [filled_in(pattern, user, vhost) for pattern in (write, read)])
+        await check_patterns(call, [expand_variables(pattern, user, vhost) for pattern in (write, read)])
         is_new = all(row[2] != exchange for row in _there(call))
         await call.change(
             f"user {user!r} at exchange {exchange!r} in vhost {vhost!r}: {TopicPermission(write, read)}",
-            lambda ticket: changes.set_topic_permission(ticket, user, vhost, exchange, write, read),
+            lambda request_id: changes.set_topic_permission(request_id, user, vhost, exchange, write, read),
         )
         return Created() if is_new else None
 
-    async def delete(self, call: Call) -> None:
+    async def delete(self, call: ApiRequest) -> None:
         """Lift the bounds at all exchanges."""
         _found(call)
         await _clear(call, "")
@@ -81,36 +81,36 @@ class OneTopicPermission(
 ):
     """The topic permission of one user at one exchange."""
 
-    async def get(self, call: Call) -> dict[str, Any]:
+    async def get(self, call: ApiRequest) -> dict[str, Any]:
         """The same as in the lists."""
         return _show(_found(call, call["exchange"])[0])
 
-    async def delete(self, call: Call) -> None:
+    async def delete(self, call: ApiRequest) -> None:
         """Lift the bounds at this exchange."""
         _found(call, call["exchange"])
         await _clear(call, call["exchange"])
 
 
-def _rows(call: Call, is_wanted: Callable[[Row], bool]) -> list[Row]:
-    return [row for row in call.node.core.topology.topic_permissions() if is_wanted(row)]
+def _rows(call: ApiRequest, is_wanted: Callable[[Row], bool]) -> list[Row]:
+    return [row for row in call.node.core.metadata.topic_permissions() if is_wanted(row)]
 
 
-def _there(call: Call) -> list[Row]:
+def _there(call: ApiRequest) -> list[Row]:
     return _rows(call, lambda row: row[:2] == (call["user"], call["vhost"]))
 
 
-def _found(call: Call, exchange: str = "") -> list[Row]:
+def _found(call: ApiRequest, exchange: str = "") -> list[Row]:
     rows = [row for row in _there(call) if exchange in {"", row[2]}]
     if not rows:
-        raise refusals.absent()
+        raise refusals.not_found()
     return rows
 
 
-async def _clear(call: Call, exchange: str) -> None:
+async def _clear(call: ApiRequest, exchange: str) -> None:
     user, vhost = call["user"], call["vhost"]
     await call.change(
         f"user {user!r} at exchange {exchange or 'any'!r} in vhost {vhost!r}: no topic permission",
-        lambda ticket: changes.clear_topic_permissions(ticket, user, vhost, exchange),
+        lambda request_id: changes.clear_topic_permissions(request_id, user, vhost, exchange),
     )
 
 

@@ -5,7 +5,7 @@ import secrets
 from typing import Any
 
 from node.admin.api import refusals
-from node.admin.api.call import Call, Tag
+from node.admin.api.call import ApiRequest, Tag
 from node.admin.api.described import TAGS, TEXT, TEXTS, takes
 from node.admin.api.listing import Listing
 from node.admin.api.resource import Created, Resource
@@ -28,17 +28,17 @@ ONLY = Tag.ADMINISTRATOR
 class Users(Resource, path="users", sees=ONLY):
     """All users."""
 
-    async def get(self, call: Call) -> Listing[Any]:
+    async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
-        return _list(call, list(call.node.core.topology.users()))
+        return _list(call, list(call.node.core.metadata.users()))
 
 
 class UsersWithoutPermissions(Resource, path="users/without-permissions", sees=ONLY):
     """The users that may enter no virtual host."""
 
-    async def get(self, call: Call) -> Listing[Any]:
+    async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
-        topology = call.node.core.topology
+        topology = call.node.core.metadata
         return _list(call, [user for user in topology.users() if not topology.vhosts_of(user.name)])
 
 
@@ -46,12 +46,12 @@ class BulkDelete(Resource, path="users/bulk-delete", changes=ONLY):
     """Many users at once."""
 
     @takes({"users": TEXTS})
-    async def post(self, call: Call) -> None:
+    async def post(self, call: ApiRequest) -> None:
         """Delete the users in `{"users": [...]}`; one that is absent is deleted already."""
         names = call.body().get("users")
         if not isinstance(names, list) or not all(isinstance(name, str) for name in names):
             raise refusals.bad_request('the body must be like {"users": ["name"]}')
-        known = [name for name in dict.fromkeys(names) if call.node.core.topology.user(name) is not None]
+        known = [name for name in dict.fromkeys(names) if call.node.core.metadata.user(name) is not None]
         for name in known:
             await _delete(call, name)
 
@@ -59,12 +59,12 @@ class BulkDelete(Resource, path="users/bulk-delete", changes=ONLY):
 class OneUser(Resource, path="users/{user}", sees=ONLY, changes=ONLY):
     """One user."""
 
-    async def get(self, call: Call) -> dict[str, Any]:
+    async def get(self, call: ApiRequest) -> dict[str, Any]:
         """The same as in the list."""
         return show_user(call, find_user(call))
 
     @takes({"tags": TAGS}, {"password": TEXT, "password_hash": TEXT, "hashing_algorithm": TEXT})
-    async def put(self, call: Call) -> Created | None:
+    async def put(self, call: ApiRequest) -> Created | None:
         """Add a user, or change the password and the tags of one. Without a password, none is right."""
         name, body = call["user"], call.body()
         await call.require(Behaviour.GOVERNED)  # older nodes cannot check a password that was hashed here
@@ -72,23 +72,23 @@ class OneUser(Resource, path="users/{user}", sees=ONLY, changes=ONLY):
             raise refusals.bad_request("tags_not_present")
         tags = tags_of(body["tags"])
         salt, password_hash = await read_password(body)
-        is_new = call.node.core.topology.user(name) is None
+        is_new = call.node.core.metadata.user(name) is None
         await call.change(
             f"user {name!r}: {'added' if is_new else 'changed'}, with the tags {list(tags)}",
-            lambda ticket: changes.add_user(ticket, name, salt, password_hash, tags),
+            lambda request_id: changes.add_user(request_id, name, salt, password_hash, tags),
         )
         return Created() if is_new else None
 
-    async def delete(self, call: Call) -> None:
+    async def delete(self, call: ApiRequest) -> None:
         """Delete a user, and close the user's connections."""
         await _delete(call, find_user(call).name)
 
 
-def find_user(call: Call) -> UserRecord:
+def find_user(call: ApiRequest) -> UserRecord:
     """The user of the path. Raises 404."""
-    user = call.node.core.topology.user(call["user"])
+    user = call.node.core.metadata.user(call["user"])
     if user is None:
-        raise refusals.absent()
+        raise refusals.not_found()
     return user
 
 
@@ -108,9 +108,9 @@ async def read_password(body: dict[str, Any]) -> tuple[bytes, bytes]:
     return salt, await asyncio.to_thread(hash_password, password, salt)
 
 
-def show_user(call: Call, user: UserRecord) -> dict[str, Any]:
+def show_user(call: ApiRequest, user: UserRecord) -> dict[str, Any]:
     """A user."""
-    topology = call.node.core.topology
+    topology = call.node.core.metadata
     password_hash, algorithm = export_hash(user)
     return {
         "name": user.name,
@@ -122,9 +122,9 @@ def show_user(call: Call, user: UserRecord) -> dict[str, Any]:
     }
 
 
-def _list(call: Call, users: list[UserRecord]) -> Listing[UserRecord]:
+def _list(call: ApiRequest, users: list[UserRecord]) -> Listing[UserRecord]:
     return Listing(users, lambda user: show_user(call, user), lambda user: ("", user.name))
 
 
-async def _delete(call: Call, name: str) -> None:
-    await call.change(f"user {name!r}: deleted", lambda ticket: changes.delete_user(ticket, name))
+async def _delete(call: ApiRequest, name: str) -> None:
+    await call.change(f"user {name!r}: deleted", lambda request_id: changes.delete_user(request_id, name))

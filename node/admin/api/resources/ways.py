@@ -8,17 +8,17 @@ from itertools import islice
 from typing import Any, Final
 
 from node.admin.api import refusals
-from node.admin.api.call import Call
+from node.admin.api.call import ApiRequest
 from node.admin.api.described import COUNT, OBJECT, TEXT, takes
 from node.admin.api.listing import Listing
 from node.admin.api.resource import Resource
 from node.admin.api.resources.bindings import list_bindings, show_binding
 from node.admin.api.resources.exchanges import exchange_name, find_exchange
-from node.admin.api.values import check_unicode, properties_of, whole
-from node.broker.topology.message import Opened
-from node.broker.topology.records import BindingRecord, Way
-from node.pace import each, rest
-from node.session.publishing.asked import further_keys
+from node.admin.api.values import check_unicode, non_negative_int, properties_of
+from node.broker.topology.message import DecodedMessage
+from node.broker.topology.records import BindingRecord, RouteTrace
+from node.pace import map_cooperatively, yield_if_due
+from node.session.publishing.asked import cc_routing_keys
 from node.wire.extent import is_deeper
 from node.wire.primitives import TABLE_DEPTH_MAX, encode_shortstr
 from node.wire.properties import BasicProperties, decode_header, encode_header
@@ -34,14 +34,14 @@ class ExchangeRoute(Resource, path="exchanges/{vhost}/{exchange}/route"):
     """The way that a message would take. Nothing is published."""
 
     @takes(optional={"routing_key": TEXT, "properties": OBJECT})
-    async def post(self, call: Call) -> dict[str, Any]:
+    async def post(self, call: ApiRequest) -> dict[str, Any]:
         """Say which queues would get a message, and by which bindings."""
         find_exchange(call)
         routing_key = call.body().get("routing_key", "")
         if not isinstance(routing_key, str):
             raise refusals.bad_request("routing_key must be a string")
         try:
-            way, is_by_chance = way_of(call, routing_key, properties_of(call.body().get("properties")))
+            way, is_by_chance = trace_route(call, routing_key, properties_of(call.body().get("properties")))
         except ValueError as error:
             raise refusals.bad_request(str(error)) from None
         assert way is not None, "the exchange was there a moment ago"
@@ -58,10 +58,10 @@ class VhostTopology(Resource, path="vhosts/{vhost}/topology"):
     """What is bound to what."""
 
     @takes(query=SEARCH | {"count": COUNT})
-    async def get(self, call: Call) -> dict[str, Any]:
+    async def get(self, call: ApiRequest) -> dict[str, Any]:
         """The first bindings, of all or of one `exchange` or `queue`, whose names or routing key contain a `text`."""
-        vhost, topology = call.vhost, call.node.core.topology
-        count = min(whole("count", call.query.get("count", BINDINGS_MAX)), BINDINGS_MAX)
+        vhost, topology = call.vhost, call.node.core.metadata
+        count = min(non_negative_int("count", call.query.get("count", BINDINGS_MAX)), BINDINGS_MAX)
         found = await _first(_search(call, count + 1), count + 1)
         shown = found[:count]
         names = {one.source: None for one in shown} | {
@@ -82,13 +82,15 @@ class TopologyBindings(Resource, path="vhosts/{vhost}/topology/bindings"):
     """What is bound to what, as a list."""
 
     @takes(query=SEARCH)
-    async def get(self, call: Call) -> Listing[Any]:
+    async def get(self, call: ApiRequest) -> Listing[Any]:
         """All bindings that `/api/vhosts/{vhost}/topology` finds with the same search, however many there are."""
-        found = await each(lambda one: one, _search(call))
+        found = await map_cooperatively(lambda one: one, _search(call))
         return list_bindings(one for one in found if one is not None)
 
 
-def way_of(call: Call, routing_key: str, properties: BasicProperties) -> tuple[Way | None, bool]:
+def trace_route(
+    call: ApiRequest, routing_key: str, properties: BasicProperties
+) -> tuple[RouteTrace | None, bool]:
     """The way of a message from the exchange of the path, and whether the next one may go elsewhere by chance.
 
     None: there is no such exchange.
@@ -103,23 +105,23 @@ def way_of(call: Call, routing_key: str, properties: BasicProperties) -> tuple[W
     if is_deeper(properties.headers, TABLE_DEPTH_MAX):
         raise ValueError(f"headers are nested deeper than {TABLE_DEPTH_MAX}")
     _, came = decode_header(encode_header(0, properties))
-    keys = (routing_key, *further_keys(came.headers or {}))
-    message = Opened(came, call.node.core.draw)
-    topology = call.node.core.topology
+    keys = (routing_key, *cc_routing_keys(came.headers or {}))
+    message = DecodedMessage(came, call.node.core.random_bytes)
+    topology = call.node.core.metadata
     way = topology.trace(call.vhost, exchange_name(call), keys, message, bindings_max=BINDINGS_MAX)
     return way, message.is_drawn
 
 
-def _search(call: Call, most: int | None = None) -> Iterator[BindingRecord | None]:
+def _search(call: ApiRequest, most: int | None = None) -> Iterator[BindingRecord | None]:
     """The bindings that the query asks for, and None for each that does not match. Args: most: so many are enough."""
-    vhost, topology = call.vhost, call.node.core.topology
+    vhost, topology = call.vhost, call.node.core.metadata
     exchange, queue = call.query.get("exchange"), call.query.get("queue")
     text = call.query.get("text", "").lower()
     name, is_exchange = (exchange, True) if queue is None else (queue, False)
     if text:
         return topology.search_bindings(vhost, text, name, is_exchange=is_exchange)
     if name is None:
-        return topology.made_bindings(vhost, most)
+        return topology.explicit_bindings(vhost, most)
     return topology.bindings_at(vhost, name, most, is_exchange=is_exchange)
 
 
@@ -128,5 +130,5 @@ async def _first(bindings: Iterator[BindingRecord | None], count: int) -> list[B
     found: list[BindingRecord] = []
     while len(found) < count and (some := list(islice(bindings, LOOKED_AT_ONCE))):
         found += [one for one in some if one is not None]
-        await rest()
+        await yield_if_due()
     return found[:count]

@@ -2,13 +2,13 @@
 
 from typing import Any
 
-from node.admin.api.call import Call
+from node.admin.api.call import ApiRequest
 from node.admin.api.resource import Resource
 
 
 class Whoami(Resource, path="whoami"):
     """Who asks."""
 
-    async def get(self, call: Call) -> dict[str, Any]:
+    async def get(self, call: ApiRequest) -> dict[str, Any]:
         """Name and tags."""
         return {"name": call.caller.name, "tags": list(call.caller.tags)}

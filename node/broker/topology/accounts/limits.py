@@ -43,7 +43,7 @@ def is_reached(limits: Mapping[str, int], name: str, count: int) -> bool:
     return 0 <= limits.get(name, -1) <= count
 
 
-def check_entry(
+def check_connection_limit(
     user: str,
     vhost: str,
     limits: tuple[Mapping[str, int], Mapping[str, int]],

@@ -5,14 +5,14 @@
 from typing import Any
 
 from cluster.machine import Meta
-from node.broker.topology.accounts.limits import check_entry
+from node.broker.topology.accounts.limits import check_connection_limit
 from node.broker.topology.accounts.state import split_tags
 from node.broker.topology.graph import QueueNode
 from node.broker.topology.news import LimitsChanged, QueueDeleted, QueueEnd, UserChanged, VhostDeleted
 from node.broker.topology.permissions import check_sizes
-from node.broker.topology.records import Owner, Permission, Scope, TopicPermission, VhostNotes
-from node.broker.topology.rows import EntryRow, LimitsRow, NotesRow, PermissionRow, TopicRow
-from node.broker.topology.state import TopologyState
+from node.broker.topology.records import Owner, Permission, Scope, TopicPermission, VhostMetadata
+from node.broker.topology.rows import ConnectionRow, LimitsRow, PermissionRow, TopicRow, VhostMetadataRow
+from node.broker.topology.state import MetadataState
 from node.broker.values import decode_table
 from node.errors import PreconditionFailed
 
@@ -20,7 +20,7 @@ NAME_SIZE_MAX = 255
 """Characters in the name of a vhost or user: it must fit a shortstr."""
 
 
-class AccountsMachine(TopologyState):
+class AccountsMachine(MetadataState):
     """The handlers. Each checks first and changes then."""
 
     version: int
@@ -45,7 +45,7 @@ class AccountsMachine(TopologyState):
         self._vhost(name)
         current = self._notes.get(name)
         uid = current.uid if current is not None else self._new_uid(meta)
-        self._put_notes(NotesRow(uid, name, VhostNotes(description, split_tags(tags))))
+        self._put_notes(VhostMetadataRow(uid, name, VhostMetadata(description, split_tags(tags))))
 
     def _delete_vhost(self, meta: Meta, name: str) -> None:
         host = self._vhost(name)
@@ -118,13 +118,13 @@ class AccountsMachine(TopologyState):
         if session in self._entries.get(meta.origin, {}):
             return
         if not is_in:
-            check_entry(
+            check_connection_limit(
                 user,
                 vhost,
                 (self.limits(Scope.USER, user), self.limits(Scope.VHOST, vhost)),
-                (self.entry_count(Scope.USER, user), self.entry_count(Scope.VHOST, vhost)),
+                (self.connection_count(Scope.USER, user), self.connection_count(Scope.VHOST, vhost)),
             )
-        self._put_entry(EntryRow(self._new_uid(meta), Owner(meta.origin, session), user, vhost))
+        self._put_entry(ConnectionRow(self._new_uid(meta), Owner(meta.origin, session), user, vhost))
 
 
 def _check_size(kind: str, name: str) -> None:

@@ -10,25 +10,25 @@ from node.broker.topology.records import (
     Scope,
     TopicPermission,
     UserRecord,
-    VhostNotes,
+    VhostMetadata,
 )
 from node.broker.topology.rows import (
     FORMAT_VERSION,
-    EntryRow,
+    ConnectionRow,
     HeaderRow,
     LimitsRow,
-    NotesRow,
     PermissionRow,
     RowKind,
     TopicRow,
+    VhostMetadataRow,
 )
 from node.broker.topology.vhost import Vhost
-from node.broker.topology.view import TopologyView
+from node.broker.topology.view import MetadataView
 from node.broker.values import decode_table
 from node.errors import NotFound
 
 
-class AccountsState(TopologyView):
+class AccountsState(MetadataView):
     """Every `_put` and `_drop` keeps all indexes and the saved rows in step."""
 
     def _restore_account(self, table: RowKind, uid: int, fields: list[Any]) -> None:
@@ -49,10 +49,10 @@ class AccountsState(TopologyView):
                 self._put_limits(LimitsRow(uid, scope, name, decode_table(limits)))
             case RowKind.VHOST_NOTES:
                 vhost, description, tags = fields
-                self._put_notes(NotesRow(uid, vhost, VhostNotes(description, split_tags(tags))))
+                self._put_notes(VhostMetadataRow(uid, vhost, VhostMetadata(description, split_tags(tags))))
             case RowKind.ENTRY:
                 node, session, user, vhost = fields
-                self._put_entry(EntryRow(uid, Owner(node, session), user, vhost))
+                self._put_entry(ConnectionRow(uid, Owner(node, session), user, vhost))
 
     def _new_uid(self, meta: Meta) -> int:
         """Entry index << 16 | ordinal; an entry with more than 65,536 new things borrows from the next
@@ -64,7 +64,7 @@ class AccountsState(TopologyView):
 
     def _put_vhost(self, uid: int, name: str) -> None:
         self._vhosts[name] = Vhost(uid, name, self._rows, self._version)
-        self._version.rise()
+        self._version.increment()
         self._rows.put(RowKind.VHOST, uid, name)
 
     def _drop_vhost(self, host: Vhost) -> None:
@@ -75,7 +75,7 @@ class AccountsState(TopologyView):
         self._drop_limits(Scope.VHOST, host.name)
         self._drop_notes(host.name)
         del self._vhosts[host.name]
-        self._version.rise()
+        self._version.increment()
         self._rows.drop(RowKind.VHOST, host.uid)
 
     def _vhost(self, name: str) -> Vhost:
@@ -100,14 +100,14 @@ class AccountsState(TopologyView):
 
     def _put_permission(self, row: PermissionRow) -> None:
         self._permissions[row.user][row.vhost] = row
-        self._version.rise()
+        self._version.increment()
         self._rows.put(RowKind.PERMISSION, row.uid, row)
 
     def _drop_permission(self, user: str, vhost: str) -> bool:
         row = self._permissions[user].pop(vhost, None)
         if row is None:
             return False
-        self._version.rise()
+        self._version.increment()
         self._rows.drop(RowKind.PERMISSION, row.uid)
         return True
 
@@ -119,7 +119,7 @@ class AccountsState(TopologyView):
 
     def _put_topic_permission(self, row: TopicRow) -> None:
         self._topic_permissions.setdefault((row.user, row.vhost), {})[row.exchange] = row
-        self._version.rise()
+        self._version.increment()
         self._rows.put(RowKind.TOPIC_PERMISSION, row.uid, row)
 
     def _drop_topic_permissions(self, user: str, vhost: str, exchange: str = "") -> None:
@@ -127,7 +127,7 @@ class AccountsState(TopologyView):
         rows = self._topic_permissions.get((user, vhost), {})
         for row in [row for row in rows.values() if exchange in {"", row.exchange}]:
             del rows[row.exchange]
-            self._version.rise()
+            self._version.increment()
             self._rows.drop(RowKind.TOPIC_PERMISSION, row.uid)
         if not rows:
             self._topic_permissions.pop((user, vhost), None)
@@ -136,16 +136,16 @@ class AccountsState(TopologyView):
         self._limits[row.scope, row.name] = row
         self._rows.put(RowKind.LIMITS, row.uid, row)
         if row.scope is Scope.VHOST:
-            self._vhosts[row.name].weigh(is_needed=STORED_BYTES in row.limits)
+            self._vhosts[row.name].set_storage_quota(is_needed=STORED_BYTES in row.limits)
 
     def _drop_limits(self, scope: Scope, name: str) -> None:
         row = self._limits.pop((scope, name), None)
         if row is not None:
             self._rows.drop(RowKind.LIMITS, row.uid)
             if scope is Scope.VHOST:
-                self._vhosts[name].weigh(is_needed=False)
+                self._vhosts[name].set_storage_quota(is_needed=False)
 
-    def _put_notes(self, row: NotesRow) -> None:
+    def _put_notes(self, row: VhostMetadataRow) -> None:
         self._notes[row.vhost] = row
         self._rows.put(RowKind.VHOST_NOTES, row.uid, row)
 
@@ -154,7 +154,7 @@ class AccountsState(TopologyView):
         if row is not None:
             self._rows.drop(RowKind.VHOST_NOTES, row.uid)
 
-    def _put_entry(self, row: EntryRow) -> None:
+    def _put_entry(self, row: ConnectionRow) -> None:
         self._entries.setdefault(row.owner.node, {})[row.owner.session] = row
         self._count_entry(row, 1)
         self._rows.put(RowKind.ENTRY, row.uid, row)
@@ -168,7 +168,7 @@ class AccountsState(TopologyView):
             self._count_entry(row, -1)
             self._rows.drop(RowKind.ENTRY, row.uid)
 
-    def _count_entry(self, row: EntryRow, change: int) -> None:
+    def _count_entry(self, row: ConnectionRow, change: int) -> None:
         for key in ((Scope.USER, row.user), (Scope.VHOST, row.vhost)):
             count = self._entry_counts.get(key, 0) + change
             if count:

@@ -3,7 +3,13 @@
 from collections.abc import Iterable, Iterator, Mapping
 
 from node.broker.topology.accounts.limits import CONNECTIONS
-from node.broker.topology.permissions import allows, filled_in, refusal, topic_refusal, vhost_refusal
+from node.broker.topology.permissions import (
+    allows,
+    expand_variables,
+    resource_access_error,
+    topic_access_error,
+    vhost_access_error,
+)
 from node.broker.topology.records import (
     Limits,
     Owner,
@@ -11,29 +17,36 @@ from node.broker.topology.records import (
     Scope,
     TopicPermission,
     UserRecord,
-    VhostNotes,
+    VhostMetadata,
 )
-from node.broker.topology.rows import EntryRow, LimitsRow, NotesRow, PermissionRow, TopicRow, TopologyRows
+from node.broker.topology.rows import (
+    ConnectionRow,
+    LimitsRow,
+    MetadataRows,
+    PermissionRow,
+    TopicRow,
+    VhostMetadataRow,
+)
 from node.broker.topology.vhost import Version, Vhost
 from node.errors import AccessRefused, NotAllowed
 
-_NO_NOTES = VhostNotes()
+_NO_NOTES = VhostMetadata()
 
 
 class AccountsView:
     """Who there is, and who may do what."""
 
     def __init__(self) -> None:
-        self._rows = TopologyRows()
+        self._rows = MetadataRows()
         self._version = Version()
         self._last_uid = 0
         self._vhosts: dict[str, Vhost] = {}
-        self._notes: dict[str, NotesRow] = {}  # by vhost
+        self._notes: dict[str, VhostMetadataRow] = {}  # by vhost
         self._users: dict[str, UserRecord] = {}
         self._permissions: dict[str, dict[str, PermissionRow]] = {}  # user, vhost
         self._topic_permissions: dict[tuple[str, str], dict[str, TopicRow]] = {}  # (user, vhost), exchange
         self._limits: dict[tuple[Scope, str], LimitsRow] = {}
-        self._entries: dict[int, dict[int, EntryRow]] = {}  # node, session
+        self._entries: dict[int, dict[int, ConnectionRow]] = {}  # node, session
         self._entry_counts: dict[tuple[Scope, str], int] = {}
 
     # vhosts
@@ -42,7 +55,7 @@ class AccountsView:
         """Names of all vhosts, in order of creation."""
         return list(self._vhosts)
 
-    def vhost_notes(self, name: str) -> VhostNotes:
+    def vhost_metadata(self, name: str) -> VhostMetadata:
         """What people wrote about a vhost."""
         row = self._notes.get(name)
         return row.notes if row is not None else _NO_NOTES
@@ -67,7 +80,7 @@ class AccountsView:
         if vhost not in self._vhosts:
             return NotAllowed(f"vhost {vhost} not found")
         if self.permission(user, vhost) is None:
-            return vhost_refusal(vhost, user)
+            return vhost_access_error(vhost, user)
         return None
 
     def vhosts_of(self, user: str) -> list[str]:
@@ -105,7 +118,7 @@ class AccountsView:
         permission = self.permission(user, vhost)
         pattern = getattr(permission, action) if permission is not None else ""
         is_allowed = allows(pattern, name or "amq.default")
-        return None if is_allowed else refusal(kind, name, vhost, user)
+        return None if is_allowed else resource_access_error(kind, name, vhost, user)
 
     def check_topic(
         self, user: str, vhost: str, action: str, exchange: str, routing_keys: Iterable[str]
@@ -121,9 +134,9 @@ class AccountsView:
         node = self._vhosts[vhost].exchanges.get(exchange)
         if node is None or node.record.type != "topic":
             return None
-        pattern = filled_in(getattr(row.permission, action), user, vhost)
+        pattern = expand_variables(getattr(row.permission, action), user, vhost)
         refused = [key for key in routing_keys if not allows(pattern, key)]
-        return topic_refusal(refused[0], exchange, vhost, user) if refused else None
+        return topic_access_error(refused[0], exchange, vhost, user) if refused else None
 
     # limits
 
@@ -136,15 +149,15 @@ class AccountsView:
         """The limits of all users, or of all vhosts, that have some."""
         return {name: row.limits for (of, name), row in self._limits.items() if of is scope}
 
-    def entry_count(self, scope: Scope, name: str) -> int:
+    def connection_count(self, scope: Scope, name: str) -> int:
         """How many connections of a user, or to a vhost, count for its limit."""
         return self._entry_counts.get((scope, name), 0)
 
-    def has_entered(self, owner: Owner) -> bool:
+    def is_connection_counted(self, owner: Owner) -> bool:
         """Whether this connection counts for limits."""
         return owner.session in self._entries.get(owner.node, {})
 
-    def counts_entries(self, user: str, vhost: str) -> bool:
+    def counts_connections(self, user: str, vhost: str) -> bool:
         """Whether the connections of this user in this vhost must be counted."""
         return bool(self._limits) and (
             CONNECTIONS in self.limits(Scope.USER, user) or CONNECTIONS in self.limits(Scope.VHOST, vhost)

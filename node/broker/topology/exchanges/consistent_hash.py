@@ -10,7 +10,7 @@ from hashlib import blake2b
 from typing import TYPE_CHECKING, Any
 
 from node.broker.topology.exchanges.exchange_type import ExchangeType
-from node.broker.topology.message import Message
+from node.broker.topology.message import RoutableMessage
 from node.broker.values import Arguments, show
 from node.errors import PreconditionFailed
 
@@ -64,7 +64,7 @@ class ConsistentHash(ExchangeType, name="x-consistent-hash"):
         """Forget a binding."""
         del self._weighed[binding.uid]
 
-    def match(self, routing_keys: Sequence[str], message: Message) -> Collection["Binding"]:
+    def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection["Binding"]:
         """The binding with the greatest number."""
         weighed = self._weighed
         if not weighed:

@@ -4,7 +4,7 @@ from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING
 
 from node.broker.topology.exchanges.exchange_type import ExchangeType
-from node.broker.topology.message import Message
+from node.broker.topology.message import RoutableMessage
 from node.broker.values import Arguments
 
 if TYPE_CHECKING:
@@ -31,7 +31,7 @@ class Direct(ExchangeType, name="direct"):
         if not bound:
             del self._by_key[binding.routing_key]
 
-    def match(self, routing_keys: Sequence[str], message: Message) -> Collection["Binding"]:
+    def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection["Binding"]:
         """The bindings that have one of the routing keys."""
         by_key = self._by_key
         return [binding for key in routing_keys if key in by_key for binding in by_key[key].values()]

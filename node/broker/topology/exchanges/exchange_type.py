@@ -6,7 +6,7 @@ A type chooses only among the bindings of one exchange. vhost.py goes from excha
 from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING, ClassVar
 
-from node.broker.topology.message import Message
+from node.broker.topology.message import RoutableMessage
 from node.broker.values import Arguments
 from node.broker.version import NEWEST
 from node.errors import PreconditionFailed
@@ -79,7 +79,7 @@ class ExchangeType:
     def remove(self, binding: "Binding") -> None:
         """Forget a binding that was added."""
 
-    def match(self, routing_keys: Sequence[str], message: Message) -> Collection["Binding"]:
+    def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection["Binding"]:
         """The bindings that a message follows, in a fixed order. A binding may be named twice.
 
         Args:

@@ -4,7 +4,7 @@ from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING
 
 from node.broker.topology.exchanges.exchange_type import ExchangeType
-from node.broker.topology.message import Message
+from node.broker.topology.message import RoutableMessage
 
 if TYPE_CHECKING:
     from node.broker.topology.graph import Binding
@@ -16,6 +16,6 @@ class Fanout(ExchangeType, name="fanout"):
     __slots__ = ()
     uses_routing_key = False
 
-    def match(self, routing_keys: Sequence[str], message: Message) -> Collection["Binding"]:
+    def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection["Binding"]:
         """All bindings."""
         return self.bindings

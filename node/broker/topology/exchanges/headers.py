@@ -4,7 +4,7 @@ from collections.abc import Collection, Hashable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from node.broker.topology.exchanges.exchange_type import ExchangeType
-from node.broker.topology.message import Message
+from node.broker.topology.message import RoutableMessage
 from node.broker.values import Arguments, decode_table, term
 from node.errors import PreconditionFailed
 from node.wire.primitives import type_name
@@ -76,7 +76,7 @@ class Headers(ExchangeType, name="headers"):
             if not by_value:
                 del self._index[name]
 
-    def match(self, routing_keys: Sequence[str], message: Message) -> Collection["Binding"]:
+    def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection["Binding"]:
         """The bindings whose pattern matches the headers."""
         if not self._patterns:
             return ()

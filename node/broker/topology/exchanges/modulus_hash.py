@@ -9,7 +9,7 @@ from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING
 
 from node.broker.topology.exchanges.exchange_type import ExchangeType
-from node.broker.topology.message import Message
+from node.broker.topology.message import RoutableMessage
 
 if TYPE_CHECKING:
     from node.broker.topology.graph import Binding
@@ -20,7 +20,7 @@ class ModulusHash(ExchangeType, name="x-modulus-hash"):
 
     __slots__ = ()
 
-    def match(self, routing_keys: Sequence[str], message: Message) -> Collection["Binding"]:
+    def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection["Binding"]:
         """The binding whose number is the hash modulo the number of bindings."""
         bindings = list(self.bindings)
         if not bindings:

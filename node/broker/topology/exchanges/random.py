@@ -8,7 +8,7 @@ from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING
 
 from node.broker.topology.exchanges.exchange_type import ExchangeType
-from node.broker.topology.message import Message
+from node.broker.topology.message import RoutableMessage
 from node.broker.values import Arguments
 
 if TYPE_CHECKING:
@@ -33,9 +33,9 @@ class Random(ExchangeType, name="x-random"):
         """Forget a binding."""
         self._bound.remove(binding)
 
-    def match(self, routing_keys: Sequence[str], message: Message) -> Collection["Binding"]:
+    def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection["Binding"]:
         """One binding, which is drawn anew for each message."""
-        return (self._bound[message.chance(len(self._bound))],) if self._bound else ()
+        return (self._bound[message.random_below(len(self._bound))],) if self._bound else ()
 
 
 class LocalRandom(Random, name="x-local-random"):

@@ -12,7 +12,7 @@ from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING, Generic, TypeVar
 
 from node.broker.topology.exchanges.exchange_type import ExchangeType
-from node.broker.topology.message import Message
+from node.broker.topology.message import RoutableMessage
 from node.broker.values import Arguments
 
 if TYPE_CHECKING:
@@ -38,7 +38,7 @@ class Topic(ExchangeType, name="topic"):
         """Forget a binding."""
         self.trie.remove(binding.routing_key, binding.uid)
 
-    def match(self, routing_keys: Sequence[str], message: Message) -> Collection["Binding"]:
+    def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection["Binding"]:
         """The bindings whose pattern fits one of the routing keys, each once."""
         nodes = dict.fromkeys([node for key in routing_keys for node in self._reached(key)])
         return [binding for node in nodes for binding in node.bound.values()]

@@ -70,12 +70,12 @@ def check_definition(definition: Arguments, *, is_operator: bool) -> None:
         shown = ",".join(f"{{{term(key)},{term(definition[key])}}}" for key in unknown)
         raise PreconditionFailed(f"Validation failed\n\n[{shown}] are not recognised policy settings\n")
     for key, value in definition.items():
-        flaw = flaw_of(key, value, is_operator=is_operator)
+        flaw = validation_error(key, value, is_operator=is_operator)
         if flaw:
             raise PreconditionFailed(f"Validation failed\n\n{term(value)} {flaw}\n")
 
 
-def flaw_of(key: str, value: Any, *, is_operator: bool) -> str:
+def validation_error(key: str, value: Any, *, is_operator: bool) -> str:
     """What is wrong with one setting, in words that follow its value. Empty: nothing is."""
     if not _is_known(key, is_operator=is_operator):
         return "cannot be set: such a policy has no setting with this name"
@@ -104,7 +104,7 @@ def _is_valid(key: str, value: Any) -> bool:
 
 
 @lru_cache(KEPT_MAX)
-def govern(table: bytes, policy: bytes, operator_policy: bytes) -> bytes:
+def effective_table(table: bytes, policy: bytes, operator_policy: bytes) -> bytes:
     """The arguments that a queue follows, encoded.
 
     Args:

@@ -56,7 +56,7 @@ class Policy:
         """The settings, by RabbitMQ's keys."""
         return decode_table(self.table)
 
-    def governs(self, kind: str, name: str) -> bool:
+    def applies_to(self, kind: str, name: str) -> bool:
         """Whether it is for this thing. Args: kind: classic, quorum or exchange."""
         return kind in APPLY_TO.get(self.apply_to, ()) and decode_automaton(self.automaton).matches(name)
 
@@ -73,4 +73,4 @@ def in_order(policies: Iterable[Policy]) -> tuple[Policy, ...]:
 
 def first_for(policies: Iterable[Policy], kind: str, name: str) -> Policy | None:
     """The policy that counts for this thing. Args: policies: in order."""
-    return next((policy for policy in policies if policy.governs(kind, name)), None)
+    return next((policy for policy in policies if policy.applies_to(kind, name)), None)

@@ -14,21 +14,21 @@ Pair = tuple[Policy | None, Policy | None]
 _NONE: Pair = (None, None)
 
 
-class Rules:
+class VhostPolicies:
     """What a vhost sets for all of its queues and exchanges.
 
     Attributes:
         ranked: its policies and its operator policies, each in order. The object is another one after each change.
         has_alternates: an exchange may have an alternate exchange by a policy.
-        is_weighed: the vhost has a limit of stored bytes, so its queues must count them.
+        has_storage_quota: the vhost has a limit of stored bytes, so its queues must count them.
     """
 
-    __slots__ = ("has_alternates", "is_weighed", "ranked")
+    __slots__ = ("has_alternates", "has_storage_quota", "ranked")
 
     def __init__(self) -> None:
         self.ranked: tuple[tuple[Policy, ...], tuple[Policy, ...]] = ((), ())
         self.has_alternates = False
-        self.is_weighed = False
+        self.has_storage_quota = False
 
     def use(self, policies: Collection[Policy]) -> None:
         """Follow these policies from now on."""
@@ -37,7 +37,7 @@ class Rules:
         self.has_alternates = any(ALTERNATE in policy.definition for policy in own)
 
 
-class Governed:
+class PolicyLookup:
     """One queue or exchange under the rules of its vhost. It keeps the answer until the policies change.
 
     Args:
@@ -47,7 +47,7 @@ class Governed:
 
     __slots__ = ("_found", "_kind", "_name", "_seen", "rules")
 
-    def __init__(self, rules: Rules, kind: str, name: str) -> None:
+    def __init__(self, rules: VhostPolicies, kind: str, name: str) -> None:
         self.rules = rules
         self._kind = kind
         self._name = name

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from node.broker.topology.machine import TopologyMachine
+from node.broker.topology.machine import MetadataMachine
 from node.broker.version import Behaviour
 from tests.broker.topology.driver import NODE, Topology, exchange
 
@@ -41,7 +41,7 @@ def test_exchange_routes_as_its_type_and_survives_a_restart() -> None:
     assert topology.route("late", "b") == []
     other = exchange("late", "x-delayed-message", arguments={"x-delayed-type": "fanout"})
     assert "inequivalent arg 'x-delayed-type'" in topology.refusal(other)
-    again = TopologyMachine(NODE)
+    again = MetadataMachine(NODE)
     again.restore(
         [(key, value) for key, value in topology.machine.checkpoint(full=True) if value is not None]
     )

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from node.broker.topology.exchanges.headers import X_MATCH_MODES, Headers, HeadersPattern
-from node.broker.topology.message import Opened
+from node.broker.topology.message import DecodedMessage
 from node.broker.values import decode_table, encode_table
 from node.wire.primitives import Decimal, Long
 from node.wire.properties import BasicProperties
@@ -19,7 +19,9 @@ def binding(uid: int, arguments: dict[str, Any]) -> Any:
 
 
 def match(exchange: Headers, headers: dict[str, Any]) -> list[int]:
-    return [each.uid for each in exchange.match([""], Opened(BasicProperties(headers=headers), bytes))]
+    return [
+        each.uid for each in exchange.match([""], DecodedMessage(BasicProperties(headers=headers), bytes))
+    ]
 
 
 def test_index_agrees_with_the_patterns_while_bindings_come_and_go() -> None:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from node.broker.topology.message import Opened
+from node.broker.topology.message import DecodedMessage
 from node.wire.properties import BasicProperties
 from tests.broker.topology.exchanges.driver import LoneExchange
 
@@ -17,7 +17,7 @@ def test_message_goes_where_chance_says(exchange_type: str) -> None:
     drawn = iter(range(6))
     found = []
     for _ in range(6):
-        view = Opened(BasicProperties(), lambda size: next(drawn).to_bytes(size, "big"))
+        view = DecodedMessage(BasicProperties(), lambda size: next(drawn).to_bytes(size, "big"))
         (binding,) = exchange.matcher.match(("k",), view)
         found.append(binding.destination.record.name)
     assert found == ["q0", "q1", "q2"] * 2

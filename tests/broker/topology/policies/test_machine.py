@@ -7,26 +7,26 @@ import pytest
 
 from node.broker.queue_arguments import Settings
 from node.broker.topology import changes
-from node.broker.topology.machine import TopologyMachine
+from node.broker.topology.machine import MetadataMachine
 from node.broker.topology.news import PolicyChanged
 from node.broker.topology.policies.compiler import compile_pattern
 from node.broker.topology.records import Scope
 from node.errors import PreconditionFailed
 from tests.broker.topology.driver import NODE, Topology, message
 
-TICKET = 1
+REQUEST_ID = 1
 
 
 def put(
     topology: Topology, name: str, definition: dict[str, Any], pattern: str = "", **more: Any
 ) -> list[str]:
     """Set a policy; returns the names of the queues that may follow other arguments."""
-    made = changes.set_policy(TICKET, "/", name, pattern=pattern, definition=definition, **more)
+    made = changes.set_policy(REQUEST_ID, "/", name, pattern=pattern, definition=definition, **more)
     return concerned(topology, topology.one(made))
 
 
 def clear(topology: Topology, name: str, **more: Any) -> list[str]:
-    return concerned(topology, topology.one(changes.clear_policy(TICKET, "/", name, **more)))
+    return concerned(topology, topology.one(changes.clear_policy(REQUEST_ID, "/", name, **more)))
 
 
 def concerned(topology: Topology, reply: Any) -> list[str]:
@@ -35,7 +35,7 @@ def concerned(topology: Topology, reply: Any) -> list[str]:
     return [
         record.name
         for record in topology.machine.queues("/")
-        if any(policy.governs(record.type, record.name) for policy in reply.policies)
+        if any(policy.applies_to(record.type, record.name) for policy in reply.policies)
     ]
 
 
@@ -64,14 +64,14 @@ def test_each_change_of_what_is_in_force_raises_the_revision() -> None:
     topology.queue("q")
     revisions = [topology.machine.revision]
     for made in (
-        changes.set_policy(TICKET, "/", "p", pattern="", definition={"max-length": 5}),
-        changes.set_policy(TICKET, "/", "p", pattern="", definition={"max-length": 6}),
-        changes.clear_policy(TICKET, "/", "p"),
-        changes.set_limits(TICKET, Scope.VHOST, "/", {"max-stored-bytes": 5}),
-        changes.set_limits(TICKET, Scope.VHOST, "/", {"max-stored-bytes": None, "max-queues": 5}),
-        changes.set_limits(TICKET, Scope.VHOST, "/", {"max-stored-bytes": 5}),
-        changes.set_limits(TICKET, Scope.VHOST, "/", {"max-stored-bytes": None, "max-queues": None}),
-        changes.change_queue(TICKET, "/", "q", {"x-max-length": 5}),
+        changes.set_policy(REQUEST_ID, "/", "p", pattern="", definition={"max-length": 5}),
+        changes.set_policy(REQUEST_ID, "/", "p", pattern="", definition={"max-length": 6}),
+        changes.clear_policy(REQUEST_ID, "/", "p"),
+        changes.set_limits(REQUEST_ID, Scope.VHOST, "/", {"max-stored-bytes": 5}),
+        changes.set_limits(REQUEST_ID, Scope.VHOST, "/", {"max-stored-bytes": None, "max-queues": 5}),
+        changes.set_limits(REQUEST_ID, Scope.VHOST, "/", {"max-stored-bytes": 5}),
+        changes.set_limits(REQUEST_ID, Scope.VHOST, "/", {"max-stored-bytes": None, "max-queues": None}),
+        changes.change_queue(REQUEST_ID, "/", "q", {"x-max-length": 5}),
     ):
         topology.run(made)
         revisions.append(topology.machine.revision)
@@ -100,7 +100,7 @@ def test_policy_that_counts_is_the_first_that_matches_after_each_change(seed: in
     for _ in range(60):
         policy, is_operator = rng.choice("pqr"), rng.random() < 0.3
         if rng.random() < 0.3:
-            topology.one(changes.clear_policy(TICKET, "/", policy, is_operator=is_operator))
+            topology.one(changes.clear_policy(REQUEST_ID, "/", policy, is_operator=is_operator))
         else:
             how = {"priority": rng.choice((0, 1)), "is_operator": is_operator}
             put(
@@ -113,7 +113,7 @@ def test_policy_that_counts_is_the_first_that_matches_after_each_change(seed: in
         for record in topology.machine.queues("/"):
             expected = [
                 min(
-                    [each for each in of_kind if each.governs(record.type, record.name)],
+                    [each for each in of_kind if each.applies_to(record.type, record.name)],
                     key=lambda each: each.rank,
                     default=None,
                 )
@@ -138,11 +138,11 @@ def test_highest_priority_counts_then_the_oldest() -> None:
 
 
 @pytest.mark.parametrize(
-    ("argument", "policy", "operator", "in_force"),
+    ("argument", "policy", "operator", "effective_arguments"),
     [(9, 5, None, 5), (3, 5, None, 3), (None, 9, 7, 7), (None, 5, 7, 5), (9, None, 7, 7), (2, 5, 7, 2)],
 )
 def test_lowest_limit_counts(
-    argument: int | None, policy: int | None, operator: int | None, in_force: int
+    argument: int | None, policy: int | None, operator: int | None, effective_arguments: int
 ) -> None:
     """Arguments, policy and operator policy each bound the queue."""
     topology = Topology()
@@ -151,7 +151,7 @@ def test_lowest_limit_counts(
         put(topology, "p", {"max-length": policy})
     if operator is not None:
         put(topology, "o", {"max-length": operator}, is_operator=True)
-    assert settings(topology, "q").length_max == in_force
+    assert settings(topology, "q").length_max == effective_arguments
 
 
 def test_no_limit_is_above_every_limit() -> None:
@@ -206,9 +206,9 @@ def test_policies_are_saved_with_what_they_changed() -> None:
     topology.exchange("e")
     put(topology, "p", {"max-length": 5, "alternate-exchange": "a"}, priority=-7)
     put(topology, "o", {"max-length": 4}, is_operator=True)
-    assert topology.one(changes.set_parameter(TICKET, "/", "shovel", "s", {"a": [1]})) is True
+    assert topology.one(changes.set_parameter(REQUEST_ID, "/", "shovel", "s", {"a": [1]})) is True
     store.update(topology.machine.checkpoint(full=False))
-    copy = TopologyMachine(NODE)
+    copy = MetadataMachine(NODE)
     copy.restore([(key, value) for key, value in store.items() if value is not None])
     assert copy.revision == topology.machine.revision
     queues = [machine.queue("/", "q") for machine in (copy, topology.machine)]
@@ -251,14 +251,14 @@ def test_vhost_takes_its_policies_along() -> None:
 def test_policy_that_is_none_is_never_logged(wrong: dict[str, Any], text: str) -> None:
     """406 for who asks, before there is a command."""
     with pytest.raises(PreconditionFailed) as refused:
-        changes.set_policy(TICKET, "/", "p", **{"pattern": "", "definition": {"max-length": 1}, **wrong})
+        changes.set_policy(REQUEST_ID, "/", "p", **{"pattern": "", "definition": {"max-length": 1}, **wrong})
     assert text in refused.value.text
 
 
 def test_policy_with_a_damaged_pattern_changes_nothing() -> None:
     """Else each session that asks for the settings of a queue would fail."""
     topology = Topology()
-    made = b"".join(changes.set_policy(TICKET, "/", "p", pattern="", definition={"max-length": 1}))
+    made = b"".join(changes.set_policy(REQUEST_ID, "/", "p", pattern="", definition={"max-length": 1}))
     table = compile_pattern("")
     assert topology.refusal((made.replace(table, bytes(len(table))),)).startswith("406 damaged pattern")
     assert topology.machine.policies("/", is_operator=False) == []
@@ -267,7 +267,9 @@ def test_policy_with_a_damaged_pattern_changes_nothing() -> None:
 def test_absent_things_are_refused() -> None:
     """404, and nothing changes."""
     topology = Topology()
-    made = changes.set_policy(TICKET, "v", "p", pattern="", definition={"max-length": 1})
+    made = changes.set_policy(REQUEST_ID, "v", "p", pattern="", definition={"max-length": 1})
     assert topology.refusal(made) == "404 no vhost 'v'"
-    assert topology.refusal(changes.clear_policy(TICKET, "/", "p")) == "404 no policy 'p' in vhost '/'"
-    assert topology.refusal(changes.clear_parameter(TICKET, "/", "c", "n")).startswith("404 no parameter 'n'")
+    assert topology.refusal(changes.clear_policy(REQUEST_ID, "/", "p")) == "404 no policy 'p' in vhost '/'"
+    assert topology.refusal(changes.clear_parameter(REQUEST_ID, "/", "c", "n")).startswith(
+        "404 no parameter 'n'"
+    )
