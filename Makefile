@@ -27,7 +27,7 @@ help: ## show this list
 
 install: $(STAMP) $(PAGE_STAMP) ## make .venv with Warren, its compiled parts, its page and the developers' tools
 
-$(STAMP): requirements.lock pyproject.toml $(wildcard node/wire/*.pyx)
+$(STAMP): requirements.lock pyproject.toml $(wildcard node/protocols/amqp091/wire/*.pyx)
 	@test -x $(BIN)/python || $(PYTHON) -m venv .venv || \
 		{ echo "cannot make .venv: on Debian, apt-get install python3-venv" >&2; exit 1; }
 	$(PIP) install --quiet --only-binary=:all: --require-hashes -r requirements.lock || { \
@@ -49,7 +49,7 @@ $(PAGE_TOOLS): page/package.json page/package-lock.json
 	@cd page && npm ci --ignore-scripts --no-audit --no-fund --fetch-retries=0 --loglevel=error
 
 page: $(PAGE_TOOLS) ## build the management page, which needs npm
-	@rm -rf node/admin/page_files
+	@rm -rf node/management/http/page_files
 	@cd page && npm run --silent build -- --log-level=warning
 
 page-check: $(PAGE_CHECKED) ## check the types of the management page, and run its unit tests, if it has changed
@@ -158,4 +158,4 @@ helm: install ## lint the chart and compare what it renders with tests/golden/he
 	$(PYTEST) tests/helm
 
 clean: ## remove what was built, not the data
-	rm -rf .venv build dist page/node_modules node/admin/page_files *.egg-info .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache
+	rm -rf .venv build dist page/node_modules node/management/http/page_files *.egg-info .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache

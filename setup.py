@@ -8,7 +8,7 @@ from setuptools import setup
 from setuptools.command.build_py import build_py
 
 SOURCES = Path("page")
-BUILT = Path("node/admin/page_files")
+BUILT = Path("node/management/http/page_files")
 
 
 class BuildWithPage(build_py):

@@ -12,12 +12,12 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, Protocol
 
-from cluster.envelope import Envelope, PeerProtocolError
 from cluster.ports import GroupWrite
-from cluster.raft.spares import COMMIT_MS_MAX
-from cluster.sums import Divergence
-from cluster.turn import Turn
-from cluster.version import NewerVersion
+from cluster.raft.lazy_followers import COMMIT_MS_MAX
+from cluster.replication.checksums import Divergence
+from cluster.replication.envelope import Envelope, PeerProtocolError
+from cluster.replication.turn import Turn
+from cluster.replication.version import NewerVersion
 
 logger = logging.getLogger(__name__)
 

@@ -9,29 +9,29 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from cluster.availability import Availability
-from cluster.balance import LeaderBalancer
 from cluster.clock import Clock, LogTime
-from cluster.connectivity import FailureDetector
-from cluster.edge import PeerValidator
-from cluster.endings import SessionExpiry
-from cluster.envelope import Batch, Envelope, Expect, Handler, Health, HealthReport
-from cluster.group import Group
-from cluster.leases import Leases
-from cluster.machine import StateMachine
-from cluster.memory import TransientGroup, TransientLink
-from cluster.origin import EPOCH_SHIFT, OriginStream
-from cluster.peer import Peer
+from cluster.membership.availability import Availability
+from cluster.membership.failure_detector import FailureDetector
+from cluster.membership.leader_balancer import LeaderBalancer
+from cluster.membership.leases import Leases
+from cluster.membership.peer import Peer
+from cluster.membership.peer_validation import PeerValidator
+from cluster.membership.session_expiry import SessionExpiry
+from cluster.membership.upgrade import Upgrade
 from cluster.ports import AnyGroup, DamagedRow, LogStore, Stream
 from cluster.raft.core import Raft, RaftOptions
 from cluster.raft.rpc import HeartbeatReply, RaftMessage
-from cluster.replicas.comparison import ConsistencyCheck
-from cluster.replicas.mending import EntryRepair
-from cluster.replicas.transfers import SnapshotTransfers
-from cluster.turn import GroupOutput, Turn
+from cluster.repair.consistency_check import ConsistencyCheck
+from cluster.repair.entry_repair import EntryRepair
+from cluster.repair.snapshot_transfers import SnapshotTransfers
+from cluster.replication.envelope import Batch, Envelope, Expect, Handler, Health, HealthReport
+from cluster.replication.group import Group
+from cluster.replication.origin import EPOCH_SHIFT, OriginStream
+from cluster.replication.state_machine import StateMachine
+from cluster.replication.transient_group import TransientGroup, TransientLink
+from cluster.replication.turn import GroupOutput, Turn
+from cluster.replication.version import FIRST
 from cluster.types import METADATA_GROUP, owner_of, transient_group_of
-from cluster.upgrade import Upgrade
-from cluster.version import FIRST
 
 RESEND_MS = 1_000
 """If the oldest batch of a stream makes no progress for this long, the stream is sent again."""
@@ -52,7 +52,7 @@ class HostOptions:
         election_ticks, heartbeat_ticks: see cluster.raft.
         marks: for each other node, the highest mark of its store that earlier processes of this node have heard of.
         silent_ms_max: a peer that is silent for longer is taken for dead. Its unacked messages go to other consumers.
-        version: the newest version that the state machines of this program know (cluster/version.py).
+        version: the newest version that the state machines of this program know (cluster/replication/version.py).
     """
 
     node: int

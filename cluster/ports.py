@@ -111,7 +111,9 @@ class LogStore(Protocol):
 
     @property
     def is_full(self) -> bool:
-        """Whether the rest of the disk's space must be kept for the writes that make space (raft/throttle.py)."""
+        """Whether the rest of the disk's space must be kept for the writes that make space
+        (cluster/raft/catch_up_throttle.py).
+        """
 
     def view(self, group: int) -> LogView:
         """The log of one group."""
@@ -147,7 +149,7 @@ class Stream(Protocol):
     """How far the commands of this node for a group have come.
 
     Attributes:
-        epoch: rises when the commands that were under way are given up (origin.py).
+        epoch: rises when the commands that were under way are given up (cluster/replication/origin.py).
         submitted: how many commands this node has submitted.
         applied: how many of them the group has applied.
     """

@@ -33,11 +33,11 @@ class EntryKind(IntEnum):
     """What `Entry.data` holds."""
 
     NOOP = 0  # empty; the first entry of a leader's term (Raft 8)
-    BATCH = 1  # commands of one origin (see cluster.origin)
+    BATCH = 1  # commands of one origin (see cluster.replication.origin)
     MEMBERSHIP = 2  # a membership change (see cluster.raft.membership)
-    ORIGIN_GONE = 3  # the origin named in the data has ended (see cluster.origin)
-    COMPARE = 4  # members compare their states as of this entry (see cluster.sums)
-    VERSION = 5  # the group comes to the version in the data (see cluster.version)
+    ORIGIN_GONE = 3  # the origin named in the data has ended (see cluster.replication.origin)
+    COMPARE = 4  # members compare their states as of this entry (see cluster.replication.checksums)
+    VERSION = 5  # the group comes to the version in the data (see cluster.replication.version)
 
 
 class Entry(NamedTuple):
@@ -64,7 +64,8 @@ class HardState(NamedTuple):
     Args:
         term, commit: see the paper.
         vote: node that got this replica's vote in the term; 0: none.
-        recovering: this replica may have forgotten votes, and entries that it acknowledged (cluster/raft/doubt.py).
+        recovering: this replica may have forgotten votes, and entries that it acknowledged
+            (cluster/raft/recovering.py).
     """
 
     term: int

@@ -7,7 +7,7 @@ from typing import Any
 import pika
 
 from integration.harness import HOST, Cluster, Node
-from node.tls.authority import CertificateAuthority
+from node.net.tls.ca import CertificateAuthority
 
 ABOVE = 3000
 """A node's port for AMQP with TLS lies so far above that without."""

@@ -9,7 +9,7 @@ import pytest
 
 from integration.clients.waiting import Client
 from integration.harness import HOST, Cluster, Node, wait_for
-from node.commands.api import ApiClient
+from node.cli.api_client import ApiClient
 
 HEARD_S_MAX = 30
 ALL = {"configure": ".*", "write": ".*", "read": ".*"}

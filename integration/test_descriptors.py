@@ -10,7 +10,7 @@ import pika
 import pytest
 
 from integration.harness import HOST, Cluster, wait_for
-from node.tls.authority import CertificateAuthority
+from node.net.tls.ca import CertificateAuthority
 
 LIMIT = 256
 

@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from integration.harness import HOST, Cluster, Node, wait_for
-from node.tls.authority import CertificateAuthority
+from node.net.tls.ca import CertificateAuthority
 
 PAGE = Path(__file__).parents[1] / "docs/operating/reverse-proxy.md"
 NAME = "broker.example.com"

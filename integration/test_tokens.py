@@ -26,10 +26,10 @@ from integration.harness import HOST, Cluster, Node, wait_for
 from integration.neighbour import in_peace
 from integration.raw import HEADER, Raw
 from integration.test_operating import DOCS, RUN_S_MAX, commands
-from node.tls.authority import CertificateAuthority
-from node.wire.methods import ConnectionStartOk, method_frame
-from tests.oauth.server import Answers
-from tests.oauth.signer import AUDIENCE, Signer
+from node.net.tls.ca import CertificateAuthority
+from node.protocols.amqp091.wire.methods import ConnectionStartOk, method_frame
+from tests.auth.oauth.server import Answers
+from tests.auth.oauth.signer import AUDIENCE, Signer
 
 PAGE = "tokens"
 EXPIRED_S_MAX = 30

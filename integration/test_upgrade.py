@@ -14,7 +14,7 @@ OLD_PROGRAM = (
 import sys
 from node.broker import version
 version.NEWEST = version.Behaviour.COMMITTED
-from node.cli import main
+from node.cli.main import main
 sys.exit(main())
 """,
 )

@@ -20,7 +20,7 @@ from integration.harness import HOST, claim_ports, wait_for
 
 ROOT = Path(__file__).parents[1]
 PACKAGES = ("node", "cluster", "pytest_warren")
-PAGE = "node/admin/page_files"
+PAGE = "node/management/http/page_files"
 BUILT = (".so", ".c", ".pyc")
 READY_S_MAX = 60.0
 

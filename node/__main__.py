@@ -2,7 +2,7 @@
 
 import sys
 
-from node.platforms import platform_error
+from node.system.platforms import platform_error
 
 
 def main() -> int:
@@ -10,9 +10,9 @@ def main() -> int:
     if sys.platform == "win32":
         sys.stderr.write(f"warren: {platform_error()}\n")
         return 1
-    from node import cli  # noqa: PLC0415 - only after the check
+    from node.cli.main import main as run  # noqa: PLC0415 - only after the check
 
-    return cli.main()
+    return run()
 
 
 if __name__ == "__main__":

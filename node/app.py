@@ -17,47 +17,48 @@ from functools import partial
 import uvloop
 
 from cluster.driver import Driver, ProcessClock
-from cluster.envelope import Envelope, Health
 from cluster.ports import GroupWrite
+from cluster.replication.envelope import Envelope, Health
+from cluster.replication.version import NewerVersion
 from cluster.transport.hello import TransportError
 from cluster.transport.link import LinkEvents
 from cluster.transport.network import Network
-from cluster.version import NewerVersion
-from node import __version__, logs
-from node.admin.api.call import ManagedNode, OpenPort
-from node.admin.http import AdminServer, build, build_metrics
-from node.administration import Administration
-from node.assembly import make_core
-from node.bootstrap import Bootstrap
-from node.config import Config, ConfigError
+from node import __version__
+from node.auth.authenticator import Authenticator
+from node.auth.oauth.keys import KeysError
+from node.auth.oauth.tokens import TokenVerifier, make_tokens
+from node.config.settings import Config, ConfigError
 from node.core import TICK_MS
-from node.default_user import DefaultUser
-from node.descriptors import clients_max, raise_limit
-from node.facts.everywhere import ClusterStats, answer_peer
-from node.facts.here import LocalStats
-from node.facts.process import ProcessStats
-from node.facts.recording import record
-from node.healing import resync
-from node.loading import DefinitionsFile, begin_load, read_definitions
-from node.logins import Authenticator
-from node.memory import HeapTrimmer, MemoryAlarm, set_mmap_threshold, trim, tune_gc, usable_bytes
-from node.oauth.keys import KeysError
-from node.oauth.tokens import TokenVerifier, make_tokens
-from node.rabbitmq.image import announce_start, publish_addresses
-from node.recent_lines import LogBuffer, install_log_buffer
-from node.server.listener import Listener
-from node.session.grant import Identity
+from node.management.administration import Administration
+from node.management.api.request import ManagedNode, OpenPort
+from node.management.http.server import AdminServer, build, build_metrics
+from node.management.stats.cluster import ClusterStats, answer_peer
+from node.management.stats.local import LocalStats
+from node.management.stats.process import ProcessStats
+from node.management.stats.recorder import record
+from node.management.status import CoreStatus, LocalAlarm
+from node.net.listener import Listener
+from node.net.sockets import listen
+from node.net.tls.certificates import CertificateError
+from node.net.tls.contexts import TlsContexts
+from node.protocols.amqp091.wire import codec
+from node.runtime.bootstrap import Bootstrap
+from node.runtime.core_factory import make_core
+from node.runtime.default_user import DefaultUser
+from node.runtime.disk_alarm import disk_alarm, reclaim_disk_space
+from node.runtime.load_definitions import DefinitionsFile, begin_load, read_definitions
+from node.runtime.monitor import ClusterMonitor
+from node.runtime.rabbitmq_compat.image import announce_start, publish_addresses
+from node.runtime.recovery import resync
 from node.session.ports import CheckLogin, Output
-from node.shortage import disk_alarm, reclaim_disk_space
-from node.sockets import listen
-from node.startup import DataDirectory, StartupError, claim
-from node.status import CoreStatus, LocalAlarm
-from node.store.errors import DamagedStore, StoreError
-from node.store.writer import Writer
-from node.tls.certificates import CertificateError
-from node.tls.guard import TlsContexts
-from node.watch import ClusterMonitor
-from node.wire import codec
+from node.session.token_scopes import Identity
+from node.storage.data_directory import DataDirectory, StartupError, claim
+from node.storage.errors import DamagedStore, StoreError
+from node.storage.writer import Writer
+from node.system import logs
+from node.system.file_descriptors import clients_max, raise_limit
+from node.system.log_buffer import LogBuffer, install_log_buffer
+from node.system.memory import HeapTrimmer, MemoryAlarm, set_mmap_threshold, trim, tune_gc, usable_bytes
 
 logger = logging.getLogger(__name__)
 

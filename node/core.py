@@ -8,26 +8,26 @@ what sessions submit goes to the host's origin streams, what the groups apply he
 from collections import deque
 from collections.abc import Callable, Mapping
 
-from cluster.envelope import Envelope, Health
 from cluster.host import Host, HostOptions
-from cluster.machine import StateMachine
 from cluster.ports import LogStore
-from cluster.turn import Turn
+from cluster.replication.envelope import Envelope, Health
+from cluster.replication.state_machine import StateMachine
+from cluster.replication.turn import Turn
 from cluster.types import METADATA_GROUP, GroupId, transient_group_of
+from node.broker.backfill import Backfiller
 from node.broker.effects import Reply
+from node.broker.metadata import changes
+from node.broker.metadata.accounts.limits import STORED_BYTES, is_reached
+from node.broker.metadata.effects import QueueDeleted
+from node.broker.metadata.machine import MetadataMachine
+from node.broker.metadata.records import OUTSIDE_METADATA, QueueRecord, Scope
 from node.broker.queues import commands
 from node.broker.queues.machine import QueueMachine
-from node.broker.queues.memory_queues import TransientQueueMachine, decode_rejection
-from node.broker.topology import changes
-from node.broker.topology.accounts.limits import STORED_BYTES, is_reached
-from node.broker.topology.machine import MetadataMachine
-from node.broker.topology.news import QueueDeleted
-from node.broker.topology.records import OUTSIDE_METADATA, QueueRecord, Scope
-from node.reviews import Backfiller
+from node.broker.queues.transient import TransientQueueMachine, decode_rejection
+from node.session.context import SessionOptions
 from node.session.frontend import Frontend
 from node.session.ports import Output
 from node.session.rules import creation, follow
-from node.session.shared import SessionOptions
 
 TICK_MS = 50
 DUTY_TICKS = 20

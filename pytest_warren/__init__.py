@@ -47,7 +47,7 @@ class Broker:
 @pytest.fixture(scope="session")
 def warren_session() -> Iterator[Broker]:
     """A Warren node on free ports, shared by all tests of this process, with the virtual host `/`."""
-    from node.platforms import platform_error  # noqa: PLC0415 - see the module's docstring
+    from node.system.platforms import platform_error  # noqa: PLC0415 - see the module's docstring
 
     if error := platform_error():
         pytest.fail(f"warren: {error}", pytrace=False)

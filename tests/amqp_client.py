@@ -8,8 +8,10 @@ import struct
 from dataclasses import dataclass
 from typing import Any
 
-from node.wire.codec import ACK, BODY, ERROR, HEADER, HEARTBEAT, METHOD, Item, scan
-from node.wire.methods import (
+from node.message.field_types import Table
+from node.message.properties import BasicProperties, encode_header
+from node.protocols.amqp091.wire.codec import ACK, BODY, ERROR, HEADER, HEARTBEAT, METHOD, Item, scan
+from node.protocols.amqp091.wire.methods import (
     BasicAck,
     BasicCancel,
     BasicConsume,
@@ -44,8 +46,6 @@ from node.wire.methods import (
     frame,
     method_frame,
 )
-from node.wire.primitives import Table
-from node.wire.properties import BasicProperties, encode_header
 
 NO_PROPERTIES = b"\x00\x00"
 PERSISTENT = b"\x10\x00\x02"  # only delivery-mode, 2

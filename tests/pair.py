@@ -1,12 +1,20 @@
 """A client and the broker's side of its connection, which exchange bytes without a socket.
 
-The broker's side is a bare `node.amqp.Connection`: logins, virtual hosts, channels that open and all that closes are
-answered at once unless a test says otherwise, all other events are the test's to answer.
+The broker's side is a bare `node.protocols.amqp091.connection.Connection`: logins, virtual hosts, channels that open
+and all that closes are answered at once unless a test says otherwise, all other events are the test's to answer.
 """
 
-from node.amqp import AmqpOptions, Channel, Connection
-from node.amqp.events import ChannelClosing, ChannelOpened, ConnectionClosing, Event, Login, NewSecret, Open
-from node.wire.methods import ChannelOpenOk, ConnectionUpdateSecretOk
+from node.protocols.amqp091.connection import AmqpOptions, Channel, Connection
+from node.protocols.amqp091.connection.events import (
+    ChannelClosing,
+    ChannelOpened,
+    ConnectionClosing,
+    Event,
+    Login,
+    NewSecret,
+    Open,
+)
+from node.protocols.amqp091.wire.methods import ChannelOpenOk, ConnectionUpdateSecretOk
 from tests.amqp_client import AmqpClient, ClientEvent
 
 

@@ -59,7 +59,7 @@ jobs:
           CIBW_BUILD: cp311-manylinux* cp312-manylinux* cp313-manylinux* cp314-manylinux*
           # A build only warns if the codec or the page is missing. A release must have both.
           CIBW_TEST_COMMAND: >-
-            python -c "from node.wire import codec; from node.admin.page import Page;
+            python -c "from node.protocols.amqp091.wire import codec; from node.management.http.page import Page;
             assert codec.COMPILED; assert '/index.html' in Page().paths"
       - uses: actions/upload-artifact@v4
         with:

@@ -13,9 +13,9 @@ import time
 from collections.abc import Callable
 from types import ModuleType
 
-from node.wire import codec, reference
-from node.wire.methods import BasicAck, BasicPublish, frame, method_frame
-from node.wire.properties import BasicProperties, encode_header
+from node.message.properties import BasicProperties, encode_header
+from node.protocols.amqp091.wire import codec, reference
+from node.protocols.amqp091.wire.methods import BasicAck, BasicPublish, frame, method_frame
 
 FRAME_MAX = 131072
 RUN_BYTES_MAX = 262144

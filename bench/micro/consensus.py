@@ -9,12 +9,12 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from bench.micro.timing import best_us
-from cluster.envelope import Envelope
 from cluster.host import Host, HostOptions
-from cluster.machine import Meta, Row
-from cluster.placement import first_configuration
+from cluster.membership.placement import first_configuration
+from cluster.replication.envelope import Envelope
+from cluster.replication.state_machine import Meta, Row
+from cluster.replication.version import FIRST
 from cluster.types import TRANSIENT_GROUP, GroupId
-from cluster.version import FIRST
 from tests.sim.disk import Disk
 
 NODES = (1, 2, 3)

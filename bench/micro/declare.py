@@ -10,11 +10,11 @@ import time
 from itertools import count
 
 from bench.micro.deliver import Deaf
-from cluster.machine import Meta
-from node.broker.topology import changes
-from node.broker.topology.machine import MetadataMachine
-from node.wire import methods
-from node.wire.methods import Method, method_frame
+from cluster.replication.state_machine import Meta
+from node.broker.metadata import changes
+from node.broker.metadata.machine import MetadataMachine
+from node.protocols.amqp091.wire import methods
+from node.protocols.amqp091.wire.methods import Method, method_frame
 from tests.session.client import Client
 
 HEADER = bytes(18)

@@ -7,9 +7,9 @@ One node without IO and without Raft (every command is applied at once): codec, 
 import time
 from typing import Any
 
+from node.protocols.amqp091.wire import methods
+from node.protocols.amqp091.wire.methods import method_frame
 from node.session.ports import PauseReading, ResumeReading
-from node.wire import methods
-from node.wire.methods import method_frame
 from tests.session.client import Client, content
 from tests.session.loopback import Loopback
 

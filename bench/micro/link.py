@@ -12,8 +12,8 @@ import time
 
 import uvloop
 
-from cluster.envelope import Envelope
 from cluster.raft.rpc import AppendEntries, AppendReply
+from cluster.replication.envelope import Envelope
 from cluster.transport.hello import PeerIdentity
 from cluster.transport.link import LinkEvents
 from cluster.transport.network import Network

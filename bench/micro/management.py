@@ -18,11 +18,11 @@ from statistics import median
 import uvloop
 from aiohttp.test_utils import TestServer
 
-from node.admin.http import build
-from node.broker.topology import changes
-from node.memory import tune_gc
-from node.wire.methods import BasicConsume
-from tests.admin.api.asking import Asking
+from node.broker.metadata import changes
+from node.management.http.server import build
+from node.protocols.amqp091.wire.methods import BasicConsume
+from node.system.memory import tune_gc
+from tests.management.api.client import Asking
 
 QUEUES = 10_000
 BINDINGS = 100_000

@@ -8,7 +8,7 @@ import time
 import tracemalloc
 from collections.abc import Callable
 
-from cluster.machine import Meta
+from cluster.replication.state_machine import Meta
 from node.broker.queues import commands
 from node.broker.queues.commands import Parts, QueueConfig
 from node.broker.queues.machine import QueueMachine

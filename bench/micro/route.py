@@ -9,10 +9,10 @@ from collections.abc import Iterator
 from itertools import count
 
 from bench.micro.timing import best_us
-from cluster.machine import Meta
-from node.broker.topology import changes as commands
-from node.broker.topology.machine import MetadataMachine
-from node.session.publishing.plans import PlanCache, RoutePlan
+from cluster.replication.state_machine import Meta
+from node.broker.metadata import changes as commands
+from node.broker.metadata.machine import MetadataMachine
+from node.session.publishing.route_cache import PlanCache, RoutePlan
 
 HEADER = bytes(18)
 VHOST = "/"

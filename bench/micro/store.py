@@ -7,13 +7,13 @@ from collections.abc import Iterator
 from itertools import count
 
 from bench.clusters import SCRATCH
-from cluster.placement import first_configuration
+from cluster.membership.placement import first_configuration
 from cluster.ports import GroupWrite
 from cluster.types import Entry, EntryKind, HardState
-from node.store import record
-from node.store.environment import Environment
-from node.store.journal import SEGMENT_BYTES
-from node.store.log_store import LmdbStore
+from node.storage.environment import Environment
+from node.storage.journal import record
+from node.storage.journal.journal import SEGMENT_BYTES
+from node.storage.log_store import LmdbStore
 
 TURNS = 100
 SHAPES = ((1, 1, 1024), (1, 1, 65536), (1, 4, 65536), (1, 1, 1 << 20), (4, 1, 65536), (16, 1, 4096))

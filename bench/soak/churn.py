@@ -7,8 +7,8 @@ import contextlib
 from collections.abc import Callable
 
 from bench.soak.client import Client, Refused
-from node.wire import methods
-from node.wire.primitives import Table
+from node.message.field_types import Table
+from node.protocols.amqp091.wire import methods
 
 BODY = bytes(16_384)
 """Large enough for the journal to be full, and written anew, every few minutes."""

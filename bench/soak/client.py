@@ -5,9 +5,9 @@ import struct
 from collections import deque
 from typing import Any, TypeVar
 
-from node.wire import methods
-from node.wire.methods import Method, decode_method, method_frame
-from node.wire.properties import BasicProperties, encode_header
+from node.message.properties import BasicProperties, encode_header
+from node.protocols.amqp091.wire import methods
+from node.protocols.amqp091.wire.methods import Method, decode_method, method_frame
 
 TIMEOUT_S = 30.0
 CHANNEL = 1

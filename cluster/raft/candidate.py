@@ -6,7 +6,7 @@ candidate counts its own vote only then, too. Otherwise a crash could take away 
 campaign twice in one term with different logs.
 
 In a membership change, the old voters still count: they are `outgoing` (`Configuration` in cluster/types.py). A member
-in doubt may have forgotten its votes (doubt.py).
+in doubt may have forgotten its votes (recovering.py).
 """
 
 from typing import TYPE_CHECKING

@@ -291,7 +291,9 @@ class Raft:
         leader.peer_waits(self, peer, index)
 
     def broadcast_if_stalled(self) -> bool:
-        """Send entries to all members if a commit is late (spares.py). Returns whether to call this again soon."""
+        """Send entries to all members if a commit is late (lazy_followers.py). Returns whether to call this again
+        soon.
+        """
         return leader.broadcast_if_stalled(self)
 
     def report_unreachable(self, peer: int) -> None:

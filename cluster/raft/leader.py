@@ -19,13 +19,14 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from cluster.ports import Compacted, RepairPending
-from cluster.raft import doubt, membership
-from cluster.raft.damage import blocks_followers, step_down
+from cluster.raft import membership, recovering
+from cluster.raft.damaged_entries import blocks_followers, step_down
+from cluster.raft.lazy_followers import is_stuck, lazy_followers, window_bytes
 from cluster.raft.log import size_bytes
 from cluster.raft.membership import LEAVE_JOINT, MembershipChange, MembershipRefused
 from cluster.raft.progress import Progress, ProgressState
 from cluster.raft.quorum import Election, joint_value, vote_outcome
-from cluster.raft.reads import ReadRounds
+from cluster.raft.read_index import ReadRounds
 from cluster.raft.ready import ReadState, Role
 from cluster.raft.rpc import (
     AppendEntries,
@@ -36,7 +37,6 @@ from cluster.raft.rpc import (
     ReadIndexReply,
     TimeoutNow,
 )
-from cluster.raft.spares import is_stuck, lazy_followers, window_bytes
 from cluster.types import Entry, EntryKind
 
 if TYPE_CHECKING:
@@ -345,7 +345,7 @@ def step_append_reply(raft: "Raft", message: AppendReply) -> None:
     progress.is_active = True
     was_in_doubt = progress.recovering
     if was_in_doubt or message.recovering:
-        doubt.on_append_reply(lead, progress, message)
+        recovering.on_append_reply(lead, progress, message)
     if progress.is_lazy and not message.lazy:
         lead.wants_broadcast = True
     progress.is_lazy = message.lazy

@@ -62,7 +62,7 @@ class RaftLog:
         self.commit = max(commit, applied)
         self.applied = self.handed = applied
         assert self.first_index - 1 <= applied <= self.commit <= self.last_index, "stored log does not add up"
-        self.damaged: dict[int, DamagedRow] = {}  # see damage.py
+        self.damaged: dict[int, DamagedRow] = {}  # see damaged_entries.py
         self.pending_snapshot: SnapshotMeta | None = None
         self.installing: tuple[int, SnapshotMeta] | None = None
         self._tail: list[Entry] = []

@@ -55,7 +55,7 @@ class Progress:
         self.match_index = 0
         self.next_index = next_index
         self.is_active = is_active
-        self.recovering = False  # the entries of the peer do not count (see doubt.py)
+        self.recovering = False  # the entries of the peer do not count (see recovering.py)
         self.is_lazy = False  # no client waits at the peer for commits
         self.is_paused = False  # PROBE: the one message is sent and not answered
         self.wants_echo = False  # send an append even without entries: its answer shows what was lost

@@ -1,7 +1,7 @@
 """Opens the connections between nodes and the port for them: with TLS, where the nodes have certificates.
 
-Both ends of a TLS connection show a certificate. The secret of the cluster is asked for all the same (proof.py): the
-authority may also sign certificates for others.
+Both ends of a TLS connection show a certificate. The secret of the cluster is asked for all the same
+(authentication.py): the authority may also sign certificates for others.
 """
 
 import re

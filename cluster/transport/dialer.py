@@ -8,8 +8,9 @@ are fallbacks beside those of the name (ADR 48):
 - the address from which it has called this node,
 - the address from which it has called another node, which that node tells in its answer to a call.
 
-A wrong fallback does no harm, because whoever answers must prove that it is the peer (proof.py). But an address from
-which the peer has only called cannot show that it is dead or wrongly configured: several nodes may call from one.
+A wrong fallback does no harm, because whoever answers must prove that it is the peer (authentication.py). But an
+address from which the peer has only called cannot show that it is dead or wrongly configured: several nodes may call
+from one.
 """
 
 import asyncio
@@ -22,8 +23,8 @@ from typing import TypeVar
 
 import grpc
 
-from cluster.transport.calling import NotThePeerError
-from cluster.transport.knocking import ProbeResult, probe_port
+from cluster.transport.handshake import NotThePeerError
+from cluster.transport.probe import ProbeResult, probe_port
 from cluster.transport.resolver import Resolver
 
 _logger = logging.getLogger(__name__)

@@ -1,15 +1,15 @@
 """The hello and its answer: with them, two nodes check that each speaks to the right node.
 
-Before the hello, both nodes have proved that they know the secret of the cluster (proof.py). The options of the
-connections stand here, too.
+Before the hello, both nodes have proved that they know the secret of the cluster (authentication.py). The options of
+the connections stand here, too.
 """
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from cluster.founding import BootstrapRecord, DiscoveryReply
+from cluster.membership.bootstrap import BootstrapRecord, DiscoveryReply
+from cluster.replication.version import FIRST, incompatibility
 from cluster.transport.certificate import PeerCertificate
-from cluster.version import FIRST, incompatibility
 from cluster.wire import peer_pb2 as pb
 
 PROTOCOL = 3

@@ -13,15 +13,15 @@ from typing import NamedTuple
 
 import grpc
 
-from cluster.envelope import Envelope
-from cluster.transport.asking import query
-from cluster.transport.calling import Call, OnHint, RefusedError, handshake
+from cluster.replication.envelope import Envelope
 from cluster.transport.channels import open_channel, target_of
+from cluster.transport.codec import to_bytes
 from cluster.transport.dialer import BROKEN, Dialer, UnreachableError
+from cluster.transport.handshake import Call, OnHint, RefusedError, handshake
 from cluster.transport.hello import BULK, CONTROL, PeerIdentity
-from cluster.transport.knocking import CONNECT_TIMEOUT_MS, ProbeResult
-from cluster.transport.lane import RIDE_BYTES_MAX, LinkLane, merge, part
-from cluster.transport.translate import to_bytes
+from cluster.transport.probe import CONNECT_TIMEOUT_MS, ProbeResult
+from cluster.transport.query import query
+from cluster.transport.send_queue import RIDE_BYTES_MAX, LinkLane, merge, part
 from cluster.wire import peer_pb2 as pb
 
 _logger = logging.getLogger(__name__)

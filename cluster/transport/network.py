@@ -2,10 +2,10 @@
 
 from collections.abc import Callable, Mapping
 
-from cluster.envelope import Envelope
-from cluster.transport.asking import Answers, no_answers
+from cluster.replication.envelope import Envelope
 from cluster.transport.hello import PeerIdentity
 from cluster.transport.link import Link, LinkEvents
+from cluster.transport.query import Answers, no_answers
 from cluster.transport.server import Endpoint, PeerServer
 
 

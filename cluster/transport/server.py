@@ -6,16 +6,10 @@ from collections.abc import Callable
 
 import grpc
 
-from cluster.envelope import Envelope
-from cluster.transport.asking import Answers, no_answers
+from cluster.replication.envelope import Envelope
 from cluster.transport.channels import open_port
-from cluster.transport.hello import (
-    ASK_METHOD,
-    EXCHANGE,
-    SERVER_OPTIONS,
-    SERVICE,
-    PeerIdentity,
-)
+from cluster.transport.hello import ASK_METHOD, EXCHANGE, SERVER_OPTIONS, SERVICE, PeerIdentity
+from cluster.transport.query import Answers, no_answers
 from cluster.transport.servicer import PeerServicer
 from cluster.wire import peer_pb2 as pb
 

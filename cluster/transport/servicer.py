@@ -1,7 +1,7 @@
 """The receiving end: it takes the streams that the peers open, and hands their envelopes to the driver.
 
 Anybody can reach the port. A caller that does not know the secret of the cluster gets a challenge and nothing else
-(proof.py).
+(authentication.py).
 """
 
 import asyncio
@@ -11,14 +11,21 @@ from urllib.parse import unquote
 
 import grpc
 
-from cluster.envelope import Envelope
-from cluster.transport.asking import Answers
-from cluster.transport.complaints import RateLimitedLog
+from cluster.replication.envelope import Envelope
+from cluster.transport.address_hints import HINTS_KEY, encode_hints
+from cluster.transport.authentication import (
+    ANSWER_KEY,
+    CHALLENGE_KEY,
+    CLAIM_KEY,
+    PROOF_KEY,
+    Claim,
+    PeerAuthenticator,
+)
+from cluster.transport.codec import from_bytes
 from cluster.transport.frames import split
 from cluster.transport.hello import ASK, PeerIdentity, answer_to
-from cluster.transport.hints import HINTS_KEY, encode_hints
-from cluster.transport.proof import ANSWER_KEY, CHALLENGE_KEY, CLAIM_KEY, PROOF_KEY, Claim, PeerAuthenticator
-from cluster.transport.translate import from_bytes
+from cluster.transport.query import Answers
+from cluster.transport.rate_limited_log import RateLimitedLog
 from cluster.wire import peer_pb2 as pb
 
 _logger = logging.getLogger(__name__)

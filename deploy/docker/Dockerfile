@@ -38,12 +38,12 @@ RUN update-ca-certificates \
 WORKDIR /opt/warren/src
 COPY pyproject.toml LICENSE ./
 COPY node/__init__.py node/
-COPY node/wire/_codec.pyx node/wire/
+COPY node/protocols/amqp091/wire/_codec.pyx node/protocols/amqp091/wire/
 # Wheels come with the symbols of a debugger, and what builds is of no use any more.
-RUN mkdir cluster && touch README.md cluster/__init__.py node/wire/__init__.py \
+RUN mkdir cluster && touch README.md cluster/__init__.py node/protocols/__init__.py node/protocols/amqp091/__init__.py node/protocols/amqp091/wire/__init__.py \
     && /opt/warren/bin/pip install --quiet --no-deps --no-build-isolation --editable . \
     && /opt/warren/bin/pip uninstall --quiet --yes cython pip setuptools \
-    && rm -rf README.md pyproject.toml ./*.egg-info node/wire/_codec.c \
+    && rm -rf README.md pyproject.toml ./*.egg-info node/protocols/amqp091/wire/_codec.c \
     && find /opt/warren -name '*.so*' -type f -exec strip --strip-unneeded {} + \
     && find /opt/warren -name __pycache__ -prune -exec rm -rf {} + \
     && /opt/warren/bin/python -m compileall -q -j 0 /opt/warren/lib
@@ -52,7 +52,7 @@ RUN gcc -O2 -Wall -Wextra -Werror -D_FORTIFY_SOURCE=2 -s -o /warren-make-data /m
 
 FROM runtime
 # With WARREN_IN_IMAGE a node listens on all interfaces, keeps its data in /data, and follows what was written for
-# RabbitMQ's image (node/rabbitmq/settings.py).
+# RabbitMQ's image (node/runtime/rabbitmq_compat/settings.py).
 ENV PATH=/opt/warren/bin:$PATH PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1 WARREN_IN_IMAGE=1
 WORKDIR /data
 VOLUME /data
@@ -81,6 +81,6 @@ COPY cluster /opt/warren/src/cluster
 COPY node /opt/warren/src/node
 RUN chmod -R a+rX /opt/warren/src \
     && python -m compileall -q -j 0 /opt/warren/src \
-    && python -P -c "from node.wire import codec; assert codec.COMPILED"
+    && python -P -c "from node.protocols.amqp091.wire import codec; assert codec.COMPILED"
 # Without a group, so that the user is also in the group rabbitmq, and reads files that were prepared for it.
 USER 5672

@@ -1,7 +1,7 @@
 # What the health checks share: where the node of this container listens, and how to ask it.
 # They start no other program. A shell answers in milliseconds; a new Python takes seconds on a busy machine.
 
-# The node writes this file at its start (node/rabbitmq/image.py). A port that it does not have is "-".
+# The node writes this file at its start (node/runtime/rabbitmq_compat/image.py). A port that it does not have is "-".
 read -r http amqp amqps https metrics 2>/dev/null <"${ADDRESSES_FILE:-/dev/shm/warren-addresses}" ||
   http=${WARREN_HTTP:-15672} amqp=${WARREN_AMQP:-5672} amqps=- https=- metrics=-
 

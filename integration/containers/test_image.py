@@ -62,7 +62,16 @@ def test_setuid_helper_stays_in_the_volume(engine: docker.DockerClient, image: s
 
 
 def test_it_runs_the_compiled_codec(engine: docker.DockerClient, image: str) -> None:
-    assert ask(engine, image, "python3", "-c", "from node.wire import codec; print(codec.COMPILED)") == "True"
+    assert (
+        ask(
+            engine,
+            image,
+            "python3",
+            "-c",
+            "from node.protocols.amqp091.wire import codec; print(codec.COMPILED)",
+        )
+        == "True"
+    )
 
 
 def test_health_and_end(alone: object) -> None:

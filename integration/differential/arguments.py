@@ -3,7 +3,7 @@
 import random
 from typing import Any
 
-from node.wire.primitives import Byte, Long, Short, Timestamp
+from node.message.field_types import Byte, Long, Short, Timestamp
 
 EXCHANGE_TYPES = ("direct", "fanout", "topic", "headers", "direct", "fanout", "topic", "headers", "nonsense")
 WRONG = (-1, 0, "text", True, None, 1.5, [], {}, 2**40, b"raw")

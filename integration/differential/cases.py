@@ -7,7 +7,7 @@ from enum import IntEnum
 from fnmatch import fnmatchcase
 
 from integration.raw import BODY, CONTENT, HEADER, HEARTBEAT, METHOD, content, frame, method, publish, short
-from node.wire.methods import (
+from node.protocols.amqp091.wire.methods import (
     AccessRequest,
     BasicAck,
     BasicCancel,

@@ -18,7 +18,7 @@ from bench.rabbitmq import Missing
 from integration.differential.brokers import Address, both
 from integration.differential.cases import CASES, Case, Stage
 from integration.raw import HEADER, METHOD
-from node.wire.methods import (
+from node.protocols.amqp091.wire.methods import (
     ChannelClose,
     ChannelCloseOk,
     ChannelFlow,

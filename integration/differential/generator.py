@@ -16,7 +16,8 @@ from integration.differential.arguments import (
 )
 from integration.differential.odd import with_odd_values
 from integration.differential.steps import Step
-from node.wire.methods import (
+from node.message.properties import BasicProperties
+from node.protocols.amqp091.wire.methods import (
     BasicAck,
     BasicCancel,
     BasicConsume,
@@ -43,7 +44,6 @@ from node.wire.methods import (
     TxRollback,
     TxSelect,
 )
-from node.wire.properties import BasicProperties
 
 STEPS_MIN, STEPS_MAX = 8, 30
 REPLY_QUEUE = "amq.rabbitmq.reply-to"

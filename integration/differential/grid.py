@@ -8,7 +8,9 @@ from functools import partial
 
 from integration.differential.odd import KEYS, NOT_UTF_8_TEXT, TEXT_PROPERTIES, VALUES
 from integration.differential.steps import Step
-from node.wire.methods import (
+from node.message.field_types import FieldValue, Table
+from node.message.properties import BasicProperties
+from node.protocols.amqp091.wire.methods import (
     BasicConsume,
     BasicGet,
     BasicPublish,
@@ -18,8 +20,6 @@ from node.wire.methods import (
     QueueDeclare,
     QueueUnbind,
 )
-from node.wire.primitives import FieldValue, Table
-from node.wire.properties import BasicProperties
 
 QUEUE_ARGUMENTS = (
     *("x-message-ttl", "x-max-length", "x-max-length-bytes", "x-max-priority", "x-overflow", "x-queue-type"),

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 
 from integration.differential.outcome import Outcome
 from integration.differential.steps import Step
-from node.wire.methods import QueueDeclare
-from node.wire.primitives import LongstrBytes, Table
+from node.message.field_types import LongstrBytes, Table
+from node.protocols.amqp091.wire.methods import QueueDeclare
 
 
 @dataclass(slots=True, frozen=True)

@@ -12,7 +12,7 @@ from integration.differential import known
 from integration.differential.outcome import Outcome, outcome_of
 from integration.differential.side import Link, Lost, Side, ends
 from integration.differential.steps import Step
-from node.wire.methods import (
+from node.protocols.amqp091.wire.methods import (
     BasicAck,
     BasicNack,
     BasicReject,

@@ -8,8 +8,7 @@ import random
 from dataclasses import replace
 
 from integration.differential.steps import Step
-from node.wire.methods import BasicPublish
-from node.wire.primitives import (
+from node.message.field_types import (
     Decimal,
     FieldValue,
     Float,
@@ -20,7 +19,8 @@ from node.wire.primitives import (
     UnsignedByte,
     UnsignedInt,
 )
-from node.wire.properties import BasicProperties
+from node.message.properties import BasicProperties
+from node.protocols.amqp091.wire.methods import BasicPublish
 
 NOT_UTF_8 = b"caf\xe9"
 NOT_UTF_8_TEXT = NOT_UTF_8.decode(errors="surrogateescape")

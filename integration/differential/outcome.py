@@ -9,8 +9,8 @@ from dataclasses import fields
 from typing import Any
 
 from integration.differential.side import is_barrier
-from node.wire.methods import BasicCancel, BasicDeliver, ChannelOpenOk, Method
-from node.wire.properties import BasicProperties, decode_header
+from node.message.properties import BasicProperties, decode_header
+from node.protocols.amqp091.wire.methods import BasicCancel, BasicDeliver, ChannelOpenOk, Method
 from tests.amqp_client import ChannelGone, ClientEvent, Confirmed, ConnectionGone, Received, Replied
 
 Outcome = dict[str, list[str]]

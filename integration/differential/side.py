@@ -5,7 +5,8 @@ import socket
 from dataclasses import dataclass, field, replace
 
 from integration.differential.steps import Step
-from node.wire.methods import (
+from node.message.properties import BasicProperties, encode_header
+from node.protocols.amqp091.wire.methods import (
     BasicAck,
     BasicCancel,
     BasicCancelOk,
@@ -28,7 +29,6 @@ from node.wire.methods import (
     TxRollbackOk,
     frame,
 )
-from node.wire.properties import BasicProperties, encode_header
 from tests.amqp_client import AmqpClient, ChannelGone, ClientEvent, ConnectionGone, Received, Replied
 
 BARRIER = "barrier"

@@ -6,8 +6,8 @@ sequence; deliveries are named by `pick`, because their tags are told at run tim
 
 from dataclasses import dataclass, fields
 
-from node.wire.methods import BasicPublish, Method
-from node.wire.properties import BasicProperties
+from node.message.properties import BasicProperties
+from node.protocols.amqp091.wire.methods import BasicPublish, Method
 
 
 @dataclass(slots=True)

@@ -12,7 +12,7 @@ from integration.differential.known import RULES
 from integration.differential.lockstep import Lockstep
 from integration.differential.shrink import shrunk
 from integration.differential.steps import Step
-from node.wire.methods import QueueDeclare, QueueDelete, TxCommit
+from node.protocols.amqp091.wire.methods import QueueDeclare, QueueDelete, TxCommit
 
 SEEDS = 4 * len(THEMES)
 DEVIATIONS = Path(__file__).parents[2] / "docs" / "deviations.md"

@@ -7,8 +7,8 @@ prints some values as Erlang terms, and programs parse them, so they have the sa
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-from node.wire.primitives import Decimal, FieldValue, Long, Table, encode_table, type_name
-from node.wire.properties import BasicProperties
+from node.message.field_types import Decimal, FieldValue, Long, Table, encode_table, type_name
+from node.message.properties import BasicProperties
 
 EVENT_VHOST = "/"
 EVENT_EXCHANGE = "amq.rabbitmq.event"

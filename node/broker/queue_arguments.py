@@ -10,9 +10,9 @@ from dataclasses import dataclass
 from functools import cached_property, lru_cache
 from typing import Any, NamedTuple
 
-from node.broker.values import EMPTY, KEPT_BYTES_MAX, KEPT_MAX, decode_table, type_class
+from node.broker.argument_tables import EMPTY, KEPT_BYTES_MAX, KEPT_MAX, decode_table, type_class
 from node.errors import AmqpError
-from node.wire.primitives import type_name
+from node.message.field_types import type_name
 
 Arguments = Mapping[str, Any]
 Check = Callable[[Any, Arguments], str | None]

@@ -8,18 +8,18 @@ from abc import ABC, abstractmethod
 from typing import TYPE_CHECKING, Any, Literal, Protocol
 
 from node.limits import NEVER_MS
-from node.session.bounds.unread import AHEAD_BYTES_MAX
+from node.session.flow_control.output_budget import AHEAD_BYTES_MAX
 from node.session.ports import NO_SOCKET
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from node.errors import AmqpError
-    from node.session.bounds.throttle import Throttle
+    from node.session.context import SessionContext, SessionOptions
     from node.session.delivery.consumer import ClientConsumer
-    from node.session.grant import Grant, Identity
-    from node.session.publishing.lags import Streak
-    from node.session.shared import SessionContext, SessionOptions
+    from node.session.flow_control.consumer_lag import Streak
+    from node.session.flow_control.publish_rate_limit import Throttle
+    from node.session.token_scopes import Grant, Identity
 
 
 Row = dict[str, Any]

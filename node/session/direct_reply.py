@@ -12,7 +12,7 @@ from base64 import urlsafe_b64decode, urlsafe_b64encode
 from typing import TYPE_CHECKING, Final
 
 from cluster.types import transient_group_of
-from node.broker.topology.records import OUTSIDE_METADATA
+from node.broker.metadata.records import OUTSIDE_METADATA
 
 if TYPE_CHECKING:
     from node.session.ports import NodePort

@@ -10,20 +10,20 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from cluster.types import METADATA_GROUP
 from node.broker.events import ACTOR, EVENT_EXCHANGE, EVENT_VHOST, INTERNAL_USER, Event, event_properties
+from node.broker.exchanges.routable import DecodedMessage
+from node.broker.metadata.events import events_of
 from node.broker.queues import commands
-from node.broker.topology.events import events_of
-from node.broker.topology.message import DecodedMessage
+from node.message.records import pack_record
 from node.session.ports import EventsDropped
-from node.session.publishing.plans import PlanCache
+from node.session.publishing.route_cache import PlanCache
 from node.session.rules import ensure
-from node.wire.records import pack_record
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from node.broker.topology.news import RowsChanged
-    from node.session.shared import SessionContext
-    from node.session.tickets import Waiter
+    from node.broker.metadata.effects import RowsChanged
+    from node.session.context import SessionContext
+    from node.session.pending_requests import Waiter
 
 IN_FLIGHT_BYTES_MAX = 8 << 20
 """Events that are submitted and not stored yet. Changes of the topology wait at half of this, other events are

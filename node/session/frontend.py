@@ -12,25 +12,25 @@ from typing import TYPE_CHECKING
 from cluster.types import METADATA_GROUP, transient_group_of
 from node.broker.effects import Cancelled, Deliver, Overflowed, Probed, Recall, Reply, Rewound
 from node.broker.events import INTERNAL_USER
+from node.broker.metadata.effects import LimitsChanged, QueueDeleted, RowsChanged, UserChanged, VhostDeleted
+from node.broker.metadata.records import Scope
 from node.broker.queues import commands
-from node.broker.topology.news import LimitsChanged, QueueDeleted, RowsChanged, UserChanged, VhostDeleted
-from node.broker.topology.records import Scope
 from node.errors import ConnectionForced, InternalError
-from node.session.bounds.holdings import UnlimitedWindows
-from node.session.entries import count_open
+from node.session.connection_limits import count_open
+from node.session.context import SessionContext, SessionOptions
+from node.session.dead_lettering import DeadLetterForwarders
 from node.session.events import OnBehalf
-from node.session.grant import Identity
-from node.session.letters import DeadLetterForwarders
+from node.session.flow_control.unlimited_prefetch import UnlimitedWindows
 from node.session.ports import NO_SOCKET, Close, LocalEnd, NodePort, Output, Write
-from node.session.shared import SessionContext, SessionOptions
+from node.session.token_scopes import Identity
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Container, Iterable, Mapping
 
     from node.session.client import ClientSession
-    from node.session.opening import MetadataSync
-    from node.session.tickets import Waiter
-    from node.session.traffic import NodeCounters
+    from node.session.counters import NodeCounters
+    from node.session.metadata_sync import MetadataSync
+    from node.session.pending_requests import Waiter
 
 CUT_OFF = "the node is cut off from its cluster; connect to another node"
 LOST_PLACE = "the node lost its place in the cluster; connect again"

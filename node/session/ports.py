@@ -10,10 +10,10 @@ sessions ask such a group for its queues (`query_queue`), and wait for the data 
 
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
-from node.addresses import Address
+from node.config.addresses import Address
 
 if TYPE_CHECKING:
-    from node.broker.topology.machine import MetadataMachine
+    from node.broker.metadata.machine import MetadataMachine
     from node.errors import InternalError
 
 

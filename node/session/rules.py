@@ -3,20 +3,20 @@
 from typing import TYPE_CHECKING
 
 from node.broker.events import EVENT_EXCHANGE, is_event_exchange
+from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
-from node.broker.topology.records import QueueRecord
 from node.broker.version import Behaviour
 from node.errors import AccessRefused
-from node.session.grant import Identity
+from node.session.token_scopes import Identity
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from node.broker.topology.machine import MetadataMachine
+    from node.broker.metadata.machine import MetadataMachine
     from node.errors import NotAllowed
     from node.session.client import ClientSession
+    from node.session.context import SessionContext
     from node.session.ports import NodePort
-    from node.session.shared import SessionContext
 
 ENSURED_MAX = 65536
 """A node remembers for so many queues that it has told their groups of them. If there are more, it forgets all."""

@@ -4,8 +4,11 @@ import random
 from collections.abc import Callable
 from typing import Any
 
-from cluster.origin import HEADER
+from cluster.replication.origin import HEADER
+from node.broker.argument_tables import encode_table
 from node.broker.events import EVENT_EXCHANGE
+from node.broker.metadata import changes
+from node.broker.metadata.records import Scope, VhostMetadata
 from node.broker.queue_arguments import NEVER_REACHED_BYTES
 from node.broker.queues import commands
 from node.broker.queues.commands import (
@@ -16,11 +19,8 @@ from node.broker.queues.commands import (
     Parts,
     QueueConfig,
 )
-from node.broker.queues.pausing import pause_queue
-from node.broker.topology import changes
-from node.broker.topology.records import Scope, VhostMetadata
-from node.broker.values import encode_table
-from node.wire.primitives import Table
+from node.broker.queues.pause import pause_queue
+from node.message.field_types import Table
 
 QUEUES: dict[int, Table] = {
     1: {},

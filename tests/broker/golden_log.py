@@ -11,10 +11,10 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from cluster import version
 from cluster.host import Host, HostOptions
-from cluster.machine import Meta
-from cluster.origin import GONE, HEADER
+from cluster.replication import version
+from cluster.replication.origin import GONE, HEADER
+from cluster.replication.state_machine import Meta
 from cluster.types import (
     METADATA_GROUP,
     Configuration,
@@ -24,11 +24,11 @@ from cluster.types import (
     HardState,
     transient_group_of,
 )
+from node.broker.metadata.changes import ChangeKind, decode_commands
+from node.broker.metadata.machine import MetadataMachine
 from node.broker.queues.commands import CommandKind
 from node.broker.queues.commands_read import frames
 from node.broker.queues.machine import QueueMachine
-from node.broker.topology.changes import ChangeKind, decode_commands
-from node.broker.topology.machine import MetadataMachine
 from node.broker.version import NEWEST
 from tests.broker.golden_commands import make_change, make_command
 from tests.sim.disk import Disk

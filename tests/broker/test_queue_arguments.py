@@ -4,8 +4,8 @@ from dataclasses import fields
 
 import pytest
 
+from node.broker.argument_tables import EMPTY, encode_table
 from node.broker.queue_arguments import QUEUE_ARGUMENTS, Settings, read_settings, settings_of
-from node.broker.values import EMPTY, encode_table
 
 
 def test_each_setting_has_one_argument() -> None:

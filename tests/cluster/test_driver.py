@@ -6,9 +6,9 @@ import time
 import pytest
 
 from cluster.driver import LATE_S, TICK_S, Driver, ProcessClock
-from cluster.envelope import Envelope, PeerProtocolError
 from cluster.ports import GroupWrite
-from cluster.turn import Turn
+from cluster.replication.envelope import Envelope, PeerProtocolError
+from cluster.replication.turn import Turn
 
 
 class RecordingCore:

@@ -8,16 +8,16 @@ from typing import Any
 
 import pytest
 
-from cluster.envelope import Envelope
-from cluster.group import Group
 from cluster.host import Host, HostOptions
-from cluster.machine import Meta, Row
-from cluster.placement import first_configuration
+from cluster.membership.placement import first_configuration
+from cluster.raft.lazy_followers import COMMIT_MS_MAX
 from cluster.raft.membership import MembershipChange, Operation, encode_change
 from cluster.raft.ready import Ready
 from cluster.raft.rpc import AppendEntries, HeartbeatReply
-from cluster.raft.spares import COMMIT_MS_MAX
-from cluster.turn import GroupOutput
+from cluster.replication.envelope import Envelope
+from cluster.replication.group import Group
+from cluster.replication.state_machine import Meta, Row
+from cluster.replication.turn import GroupOutput
 from cluster.types import TRANSIENT_GROUP, Entry, EntryKind, GroupId
 from tests.sim.world import LinkRules, SimNode, World
 
@@ -220,7 +220,7 @@ def test_idle_groups_have_no_share_of_a_turn(monkeypatch: pytest.MonkeyPatch) ->
 def test_group_that_has_come_to_rest_is_saved_if_it_is_worth_it(
     monkeypatch: pytest.MonkeyPatch, bytes_min: int, *, is_saved: bool
 ) -> None:
-    monkeypatch.setattr("cluster.group.IDLE_BYTES", bytes_min)
+    monkeypatch.setattr("cluster.replication.group.IDLE_BYTES", bytes_min)
     hosts = Cluster(1)
     world = hosts.world
     world.run(until_ms=world.now_ms + 5000)
@@ -240,10 +240,10 @@ def test_log_of_a_group_that_rests_often_stays_for_members_that_were_away(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """What it was saved for a rest does not shorten it; what followed does, once it is enough."""
-    monkeypatch.setattr("cluster.group.IDLE_BYTES", 1)
-    monkeypatch.setattr("cluster.group.CHECKPOINT_ENTRIES", 40)
+    monkeypatch.setattr("cluster.replication.group.IDLE_BYTES", 1)
+    monkeypatch.setattr("cluster.replication.group.CHECKPOINT_ENTRIES", 40)
     monkeypatch.setattr(
-        "cluster.replicas.comparison.COMPARE_MS", 1 << 40
+        "cluster.repair.consistency_check.COMPARE_MS", 1 << 40
     )  # each is an entry that makes it look back again
     hosts = Cluster(1)
     world = hosts.world
@@ -335,7 +335,7 @@ def test_late_commit_is_asked_of_the_member_that_was_spared() -> None:
 
 def test_barrier_passes_where_answers_take_longer_than_the_patience(monkeypatch: pytest.MonkeyPatch) -> None:
     """A read that was asked again is answered by what the first question brings, however late."""
-    monkeypatch.setattr("cluster.group.BARRIER_RETRY_MS", 0)
+    monkeypatch.setattr("cluster.replication.group.BARRIER_RETRY_MS", 0)
     hosts = Cluster(1)
     hosts.world.run(until_ms=hosts.world.now_ms + 5000)
     passed: set[tuple[int, int]] = set()
@@ -372,9 +372,9 @@ def test_barrier_behind_a_command_passes_with_it() -> None:
 @pytest.mark.parametrize("seed", range(int(os.environ.get("HOST_SEEDS", "15"))))
 def test_faults(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """Crashes, pauses, cuts, losses and small checkpoints: never twice, never out of order, never different."""
-    import cluster.group
+    import cluster.replication.group
 
-    monkeypatch.setattr(cluster.group, "CHECKPOINT_ENTRIES", 15)
+    monkeypatch.setattr(cluster.replication.group, "CHECKPOINT_ENTRIES", 15)
     cluster_ = Cluster(seed)
     world, rng = cluster_.world, random.Random(seed)
     world.run(until_ms=world.now_ms + 3000)

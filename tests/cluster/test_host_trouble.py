@@ -5,15 +5,15 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from cluster.clock import Clock, LogTime
-from cluster.envelope import Envelope, Expect
 from cluster.host import Host, HostOptions
-from cluster.machine import Meta, Row
-from cluster.memory import TURN_BYTES_MAX, TransientGroup
-from cluster.origin import BATCH_BYTES_MAX, OriginStream
 from cluster.raft.rpc import RequestVote, VoteReply
-from cluster.replicas.transfers import PUT_OFF_MS_MAX
+from cluster.repair.snapshot_transfers import PUT_OFF_MS_MAX
+from cluster.replication.envelope import Envelope, Expect
+from cluster.replication.origin import BATCH_BYTES_MAX, OriginStream
+from cluster.replication.state_machine import Meta, Row
+from cluster.replication.transient_group import TURN_BYTES_MAX, TransientGroup
+from cluster.replication.version import FIRST
 from cluster.types import TRANSIENT_GROUP, Configuration, GroupId
-from cluster.version import FIRST
 from tests.sim.disk import Disk
 
 START_MS = 1_700_000_000_000
@@ -116,7 +116,7 @@ class OneHost:
 
 
 def _batch(group: int, data: bytes) -> Any:
-    from cluster.envelope import Batch
+    from cluster.replication.envelope import Batch
 
     return Batch(group, data)
 

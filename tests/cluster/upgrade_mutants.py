@@ -5,11 +5,11 @@ from typing import Any
 
 import pytest
 
-from cluster import version
-from cluster.group import Group
+from cluster.membership.upgrade import Upgrade
+from cluster.replication import version
+from cluster.replication.group import Group
+from cluster.replication.version import FIRST
 from cluster.types import SnapshotMeta
-from cluster.upgrade import Upgrade
-from cluster.version import FIRST
 from tests.cluster.raft.mutants import Mutant, after
 from tests.sim import world
 
@@ -54,7 +54,7 @@ def the_saved_state_does_not_say_its_version(patch: Patch) -> None:
     def forget(*position: Any) -> SnapshotMeta:
         return SnapshotMeta(*position[:-1], FIRST)
 
-    patch.setattr("cluster.group.SnapshotMeta", forget)
+    patch.setattr("cluster.replication.group.SnapshotMeta", forget)
 
 
 def old_programs_are_let_in(patch: Patch) -> None:

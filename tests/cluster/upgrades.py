@@ -9,8 +9,8 @@ from collections.abc import Iterable
 from typing import Any
 
 from cluster.host import Host
-from cluster.machine import Meta, Row
-from cluster.version import FIRST
+from cluster.replication.state_machine import Meta, Row
+from cluster.replication.version import FIRST
 from tests.cluster.test_host import GROUPS, Cluster, ListMachine
 from tests.sim.world import SimNode, World
 

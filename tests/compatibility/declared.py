@@ -61,7 +61,7 @@ def commands() -> Iterator[str]:
         argparse.ArgumentParser, "parse_args", autospec=True, side_effect=SystemExit
     ) as parse:
         try:
-            importlib.import_module("node.cli").main([])
+            importlib.import_module("node.cli.main").main([])
         except SystemExit:
             yield from _command("warren", parse.call_args.args[0])
 
@@ -82,7 +82,7 @@ def _command(words: str, parser: argparse.ArgumentParser) -> Iterator[str]:
 
 
 def settings() -> Iterator[str]:
-    config = importlib.import_module("node.config")
+    config = importlib.import_module("node.config.settings")
     fields = config.Config.model_fields
     yield from (f"setting {name}" for name in getattr(config, "setting_names", lambda: fields)())
     tried = [f"{name.upper()}={value}" for name, field in fields.items() for value in _values(name, field)]
@@ -116,8 +116,8 @@ def alarms(sources: Path) -> Iterator[str]:
 
 
 def log_areas(sources: Path) -> Iterator[str]:
-    if (sources / "node/logs.py").exists():
-        yield from (f"log-area {area}" for area in importlib.import_module("node.logs").AREAS)
+    if (sources / "node/system/logs.py").exists():
+        yield from (f"log-area {area}" for area in importlib.import_module("node.system.logs").AREAS)
 
 
 if __name__ == "__main__":

@@ -5,7 +5,7 @@ from pathlib import Path
 from unittest import mock
 
 from integration.harness import wait_for
-from node.config import ConfigError, load
+from node.config.settings import ConfigError, load
 from tests.compatibility.releases import RELEASES, ROOT
 from tests.compatibility.served import WAIT_S_MAX, serving
 from tests.compatibility.surface import declared, recorded

@@ -14,9 +14,9 @@ from itertools import pairwise
 from pathlib import Path
 
 from node.errors import AmqpError
-from node.wire import reference
-from node.wire.items import ERROR, HEADER, METHOD, PUBLISH, Item
-from node.wire.methods import (
+from node.message.properties import BasicProperties, decode_header, encode_header
+from node.protocols.amqp091.wire import reference
+from node.protocols.amqp091.wire.methods import (
     BasicAck,
     BasicPublish,
     ConnectionStartOk,
@@ -26,8 +26,8 @@ from node.wire.methods import (
     frame,
     method_frame,
 )
-from node.wire.properties import BasicProperties, decode_header, encode_header
-from tests.wire.streams import CODECS, frames_meant, joined_bodies, message
+from node.protocols.amqp091.wire.scan_items import ERROR, HEADER, METHOD, PUBLISH, Item
+from tests.protocols.amqp091.wire.streams import CODECS, frames_meant, joined_bodies, message
 
 FRAME_MAXES = (0, 64, 4096, 131072)
 RUN_MAXES = (0, 100, 262144)
@@ -123,8 +123,10 @@ def main() -> None:
     """Run atheris on its own command line arguments."""
     import atheris  # type: ignore[import-untyped]  # publishes no types
 
-    with atheris.instrument_imports(include=["node.wire"]):
-        for name in [name for name in sys.modules if name.startswith(("node.", "tests.wire"))]:
+    with atheris.instrument_imports(include=["node.protocols.amqp091.wire"]):
+        for name in [
+            name for name in sys.modules if name.startswith(("node.", "tests.protocols.amqp091.wire"))
+        ]:
             del sys.modules[name]
         instrumented = importlib.import_module("tests.fuzz.fuzz_codec")
     with tempfile.TemporaryDirectory() as corpus:

@@ -8,9 +8,10 @@ import random
 import struct
 import sys
 
-from node.amqp import AmqpOptions, Connection
-from node.amqp.content import parse_publish
-from node.amqp.events import (
+from node.errors import NotFound
+from node.protocols.amqp091.connection import AmqpOptions, Connection
+from node.protocols.amqp091.connection.content import parse_publish
+from node.protocols.amqp091.connection.events import (
     ChannelClosed,
     ChannelClosing,
     ChannelOpened,
@@ -22,11 +23,10 @@ from node.amqp.events import (
     Request,
     Settle,
 )
-from node.amqp.states import IGNORING
-from node.errors import NotFound
-from node.wire.codec import skip
-from node.wire.fields import all_methods
-from node.wire.methods import (
+from node.protocols.amqp091.connection.states import IGNORING
+from node.protocols.amqp091.wire.codec import skip
+from node.protocols.amqp091.wire.fields import all_methods
+from node.protocols.amqp091.wire.methods import (
     BasicAck,
     BasicGet,
     BasicNack,

@@ -18,12 +18,12 @@ from typing import Any
 from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
 
-from cluster.envelope import Envelope, PeerProtocolError
-from cluster.transport.translate import from_bytes, to_bytes
+from cluster.replication.envelope import Envelope, PeerProtocolError
+from cluster.transport.codec import from_bytes, to_bytes
 from cluster.wire import peer_pb2 as pb
 from node.core import NodeCore
 from node.errors import AmqpError
-from node.wire.methods import BasicDeliver
+from node.protocols.amqp091.wire.methods import BasicDeliver
 from tests.amqp_client import Received
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.limits import Limits

@@ -2,8 +2,8 @@
 
 import pytest
 
-from cluster.edge import PeerValidator
-from cluster.group import Group
+from cluster.membership.peer_validation import PeerValidator
+from cluster.replication.group import Group
 from tests.fuzz.fuzz_peers import one_seed
 
 

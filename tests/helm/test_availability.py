@@ -8,7 +8,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 
-from cluster.placement import first_configuration
+from cluster.membership.placement import first_configuration
 from tests.helm.installation import install
 from tests.helm.tool import CHART, needs_helm
 

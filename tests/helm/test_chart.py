@@ -135,7 +135,7 @@ def test_cluster_can_start_from_a_full_stop() -> None:
 
 def test_settings_of_the_chart_are_settings_of_the_node() -> None:
     """A variable that the node does not know would keep it from starting."""
-    from node.config import Config
+    from node.config.settings import Config
 
     known = {f"WARREN_{name.upper()}" for name in Config.model_fields}
     rendered = render(*CASES["all"])

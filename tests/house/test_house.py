@@ -22,7 +22,7 @@ FUNCTION_LINES_MAX = 60
 ARCHITECTURE_LINES_MAX = 180
 
 # Complete as the specification is, also where nothing here uses a row yet.
-TABLES = ("node/wire/methods.py", "node/broker/topology/changes.py")
+TABLES = ("node/protocols/amqp091/wire/methods.py", "node/broker/metadata/changes.py")
 
 # Word: what to say instead.
 BANNED = {

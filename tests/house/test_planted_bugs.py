@@ -42,8 +42,11 @@ def private_names(source: str) -> list[tuple[int, str]]:
     [
         ("log._writes", ["_writes"]),
         ('patch.setattr(Group, "_save", save)', ["_save"]),
-        ('patch.setattr("cluster.group.Group._save", save)', ["cluster.group.Group._save"]),
-        ("from node.broker.queues.intake import _note", ["_note"]),
+        (
+            'patch.setattr("cluster.replication.group.Group._save", save)',
+            ["cluster.replication.group.Group._save"],
+        ),
+        ("from node.broker.queues.admission import _note", ["_note"]),
         ('after(patch, Raft, "__init__", _own)', []),
         ("meta._replace(term=0).last_term", []),
     ],

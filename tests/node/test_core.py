@@ -3,17 +3,17 @@
 import random
 
 from cluster.host import HostOptions
+from cluster.replication.version import FIRST
 from cluster.types import METADATA_GROUP, TRANSIENT_GROUP, Configuration, GroupId
-from cluster.version import FIRST
-from node.amqp.handshake import AmqpOptions
 from node.broker.effects import QueueState, Rejection
+from node.broker.metadata import changes
+from node.broker.metadata.records import OUTSIDE_METADATA
 from node.broker.queues import commands
-from node.broker.topology import changes
-from node.broker.topology.records import OUTSIDE_METADATA
 from node.broker.version import NEWEST
 from node.core import COMPARED_MAX, NodeCore
+from node.protocols.amqp091.connection.handshake import AmqpOptions
+from node.session.context import SessionOptions
 from node.session.ports import Output
-from node.session.shared import SessionOptions
 from tests.sim.disk import Disk
 
 START_MS = 1_700_000_000_000

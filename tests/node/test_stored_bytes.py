@@ -1,12 +1,12 @@
 """A vhost with a limit of stored bytes: its publishers wait while it is full, and nobody else does."""
 
-from node.broker.topology import changes
-from node.broker.topology.records import Scope
+from node.broker.metadata import changes
+from node.broker.metadata.records import Scope
 from node.broker.version import NEWEST
-from node.session.amqp.session import AmqpSession
-from node.session.grant import Identity
+from node.protocols.amqp091.session.session import AmqpSession
+from node.protocols.amqp091.wire import methods as m
 from node.session.ports import CheckLogin, Close, Output, PauseReading, ResumeReading, Write
-from node.wire import methods as m
+from node.session.token_scopes import Identity
 from tests.node.test_core import Alone
 from tests.session.client import Client
 

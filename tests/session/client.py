@@ -4,9 +4,9 @@ import struct
 from collections.abc import Callable
 from typing import Any, NamedTuple, TypeVar
 
-from node.wire import methods
-from node.wire.methods import Method, decode_method, method_frame
-from node.wire.properties import BasicProperties, decode_header, encode_header
+from node.message.properties import BasicProperties, decode_header, encode_header
+from node.protocols.amqp091.wire import methods
+from node.protocols.amqp091.wire.methods import Method, decode_method, method_frame
 
 _FRAME = struct.Struct(">BHI")
 _CONTENT = (methods.BasicDeliver, methods.BasicGetOk, methods.BasicReturn)

@@ -6,20 +6,20 @@
 from collections.abc import Sequence
 from typing import Any
 
-from cluster.machine import Meta
 from cluster.ports import LostEntry
+from cluster.replication.state_machine import Meta
 from cluster.types import METADATA_GROUP, TRANSIENT_GROUP
-from node.amqp.handshake import AmqpOptions
 from node.broker.effects import Probed, Reply
+from node.broker.metadata.effects import QueueDeleted, QueueEnd
+from node.broker.metadata.machine import MetadataMachine
 from node.broker.queues import commands
 from node.broker.queues.machine import QueueMachine
-from node.broker.queues.memory_queues import TransientQueueMachine
-from node.broker.topology.machine import MetadataMachine
-from node.broker.topology.news import QueueDeleted, QueueEnd
-from node.session.amqp.session import AmqpSession
-from node.session.bounds.unread import AHEAD_BYTES_MAX
+from node.broker.queues.transient import TransientQueueMachine
+from node.protocols.amqp091.connection.handshake import AmqpOptions
+from node.protocols.amqp091.session.session import AmqpSession
+from node.session.context import SessionOptions
+from node.session.flow_control.output_budget import AHEAD_BYTES_MAX
 from node.session.frontend import Frontend
-from node.session.grant import Identity
 from node.session.ports import (
     WRONG,
     Abort,
@@ -31,7 +31,7 @@ from node.session.ports import (
     ResumeReading,
     Write,
 )
-from node.session.shared import SessionOptions
+from node.session.token_scopes import Identity
 from tests.session.client import Client
 
 NODE = 1

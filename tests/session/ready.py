@@ -2,8 +2,8 @@
 
 from typing import Any
 
-from node.broker.topology import changes
-from node.wire import methods as m
+from node.broker.metadata import changes
+from node.protocols.amqp091.wire import methods as m
 from tests.session.client import Client
 from tests.session.loopback import Loopback
 

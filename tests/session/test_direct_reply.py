@@ -3,11 +3,11 @@
 import pytest
 
 from cluster.types import TRANSIENT_GROUP
+from node.broker.metadata.records import OUTSIDE_METADATA
 from node.broker.queues import commands
-from node.broker.topology.records import OUTSIDE_METADATA
+from node.message.properties import BasicProperties
+from node.protocols.amqp091.wire import methods as m
 from node.session import direct_reply
-from node.wire import methods as m
-from node.wire.properties import BasicProperties
 from tests.session.client import Client
 from tests.session.loopback import NODE, OTHER_NODE, Loopback
 

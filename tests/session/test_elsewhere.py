@@ -6,14 +6,14 @@ from inspect import signature
 
 import pytest
 
-from node.wire import methods as m
-from tests.session import test_direct_reply, test_letters
-from tests.session.amqp import test_consume, test_declare, test_transaction
+from node.protocols.amqp091.wire import methods as m
+from tests.protocols.amqp091.session import test_consume, test_declare, test_transaction
+from tests.session import test_dead_lettering, test_direct_reply
 from tests.session.elsewhere import Elsewhere
 from tests.session.publishing import test_publish
 from tests.session.ready import ready, watched
 
-MODULES = (test_consume, test_declare, test_direct_reply, test_letters, test_publish, test_transaction)
+MODULES = (test_consume, test_declare, test_direct_reply, test_dead_lettering, test_publish, test_transaction)
 
 
 CLAIMS = [

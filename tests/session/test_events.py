@@ -5,18 +5,18 @@ from typing import Any
 
 import pytest
 
-from cluster.machine import Meta
-from node.addresses import Address
+from cluster.replication.state_machine import Meta
 from node.broker.events import ACTOR, EVENT_EXCHANGE, OMITTED, table_terms
-from node.broker.topology import changes
-from node.broker.topology.machine import MetadataMachine
-from node.broker.topology.records import Scope, VhostMetadata
+from node.broker.metadata import changes
+from node.broker.metadata.machine import MetadataMachine
+from node.broker.metadata.records import Scope, VhostMetadata
 from node.broker.version import Behaviour
+from node.config.addresses import Address
+from node.message.field_types import Decimal, Long
+from node.protocols.amqp091.wire import methods as m
 from node.session import events
-from node.session.grant import Identity, read_scopes
 from node.session.ports import LocalEnd
-from node.wire import methods as m
-from node.wire.primitives import Decimal, Long
+from node.session.token_scopes import Identity, read_scopes
 from tests.session.client import Client, content
 from tests.session.loopback import OTHER_NODE, SHARDS, Loopback
 

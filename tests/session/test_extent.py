@@ -7,12 +7,12 @@ import pytest
 
 from node.broker.queue_arguments import QUEUE_ARGUMENTS
 from node.limits import ARGUMENT_VALUES_MAX, COPY_KEYS_MAX
-from node.session.publishing import asked
-from node.wire import methods as m
-from node.wire import primitives as p
-from node.wire.fields import all_methods
-from node.wire.properties import BasicProperties
-from tests.admin.api.odd import nested
+from node.message import field_types as p
+from node.message.properties import BasicProperties
+from node.protocols.amqp091.wire import methods as m
+from node.protocols.amqp091.wire.fields import all_methods
+from node.session.publishing import directives
+from tests.management.api.odd_values import nested
 from tests.session.client import Client
 from tests.session.loopback import Loopback
 from tests.session.ready import declare, ready
@@ -78,7 +78,7 @@ def test_message_stored_above_the_limits_is_redelivered_and_dead_lettered(
     declare(broker, "first", {"x-dead-letter-exchange": "", "x-delivery-limit": 5})
     headers = {"CC": ["q", *map(str, range(COPY_KEYS_MAX))], "wide": [None] * 20_000}
     with monkeypatch.context() as release:
-        release.setattr(asked, "COPY_KEYS_MAX", 1 << 20)
+        release.setattr(directives, "COPY_KEYS_MAX", 1 << 20)
         client.call(m.QueueBind(queue="first", exchange="amq.fanout"), m.QueueBindOk)
         client.publish("", b"old", exchange="amq.fanout", headers=headers)
     for tag, queue in enumerate(["first", "first", "q"], 1):

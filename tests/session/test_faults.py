@@ -2,8 +2,8 @@
 
 import pytest
 
+from node.protocols.amqp091.wire import methods as m
 from node.session.ports import Fault
-from node.wire import methods as m
 from tests.session.loopback import Loopback
 from tests.session.ready import ready
 

@@ -6,8 +6,8 @@ A cache with a limit may grow for some minutes. But names that never come again 
 import functools
 import gc
 
-from node.wire import methods as m
-from node.wire.properties import BasicProperties
+from node.message.properties import BasicProperties
+from node.protocols.amqp091.wire import methods as m
 from tests.leftovers import held_by
 from tests.session.loopback import Loopback
 

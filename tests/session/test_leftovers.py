@@ -8,9 +8,9 @@ from collections.abc import Callable
 
 import pytest
 
-from node.wire import methods as m
-from node.wire.methods import Method, method_frame
-from node.wire.properties import BasicProperties, encode_header
+from node.message.properties import BasicProperties, encode_header
+from node.protocols.amqp091.wire import methods as m
+from node.protocols.amqp091.wire.methods import Method, method_frame
 from tests.leftovers import nothing_left_of
 from tests.session.client import Client
 from tests.session.loopback import Loopback
@@ -149,7 +149,7 @@ def test_connection_leaves_nothing_when_it_ends_with(end: End) -> None:
     broker = Loopback()
     broker.lose(ready(broker))
     end(broker, broker.connect().login().open())  # what is made once and kept is made here
-    with nothing_left_of("node.amqp", "node.session", "node.wire"):
+    with nothing_left_of("node.protocols.amqp091.connection", "node.session", "node.protocols.amqp091.wire"):
         for _ in range(CONNECTIONS):
             end(broker, broker.connect().login().open())
         broker.tick(LONG_MS)  # counters of queues that are gone stay for some seconds
@@ -159,7 +159,7 @@ def test_connection_leaves_nothing_when_it_ends_with(end: End) -> None:
 def test_connection_leaves_nothing_when_its_login_is_refused(capabilities: tuple[str, ...]) -> None:
     broker = Loopback()
     broker.lose(broker.connect())
-    with nothing_left_of("node.amqp", "node.session", "node.wire"):
+    with nothing_left_of("node.protocols.amqp091.connection", "node.session", "node.protocols.amqp091.wire"):
         for _ in range(CONNECTIONS):
             broker.connect().login(user="nobody", capabilities=capabilities)
         broker.tick(LONG_MS)
@@ -168,6 +168,6 @@ def test_connection_leaves_nothing_when_its_login_is_refused(capabilities: tuple
 def test_connection_leaves_nothing_when_it_speaks_no_amqp() -> None:
     broker = Loopback()
     broker.lose(broker.connect())
-    with nothing_left_of("node.amqp", "node.session", "node.wire"):
+    with nothing_left_of("node.protocols.amqp091.connection", "node.session", "node.protocols.amqp091.wire"):
         for _ in range(CONNECTIONS):
             broker.connect().write(b"GET / HTTP/1.1\r\n\r\n")

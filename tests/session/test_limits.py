@@ -1,8 +1,8 @@
 """Limits of users and vhosts: whoever reaches one is refused, and no one else."""
 
-from node.broker.topology import changes
-from node.broker.topology.records import Scope
-from node.wire import methods as m
+from node.broker.metadata import changes
+from node.broker.metadata.records import Scope
+from node.protocols.amqp091.wire import methods as m
 from tests.session.client import Client
 from tests.session.loopback import Loopback
 

@@ -4,9 +4,9 @@ from typing import NamedTuple
 
 import pytest
 
-from node.broker.topology import changes
-from node.wire import methods as m
-from node.wire.properties import BasicProperties
+from node.broker.metadata import changes
+from node.message.properties import BasicProperties
+from node.protocols.amqp091.wire import methods as m
 from tests.session.client import Client, content
 from tests.session.loopback import Loopback
 

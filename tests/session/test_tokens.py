@@ -2,9 +2,9 @@
 
 import pytest
 
-from node.broker.topology import changes
-from node.session.grant import Identity, read_scopes
-from node.wire import methods as m
+from node.broker.metadata import changes
+from node.protocols.amqp091.wire import methods as m
+from node.session.token_scopes import Identity, read_scopes
 from tests.session.client import Client, content
 from tests.session.loopback import Loopback
 

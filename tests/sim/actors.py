@@ -6,8 +6,8 @@ goes into the history.
 
 from typing import TYPE_CHECKING, Any
 
-from node.wire import methods
-from node.wire.primitives import Table
+from node.message.field_types import Table
+from node.protocols.amqp091.wire import methods
 from tests.amqp_client import (
     ChannelGone,
     ClientEvent,

@@ -5,17 +5,17 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
 from cluster.host import HostOptions
-from cluster.placement import first_configuration
-from cluster.turn import Turn
-from cluster.version import FIRST
-from node.amqp import AmqpOptions
+from cluster.membership.placement import first_configuration
+from cluster.replication.turn import Turn
+from cluster.replication.version import FIRST
 from node.broker.version import NEWEST
 from node.core import NodeCore
-from node.session.amqp.session import AmqpSession
-from node.session.bounds.unread import AHEAD_BYTES_MAX
-from node.session.grant import Identity
+from node.protocols.amqp091.connection import AmqpOptions
+from node.protocols.amqp091.session.session import AmqpSession
+from node.session.context import SessionOptions
+from node.session.flow_control.output_budget import AHEAD_BYTES_MAX
 from node.session.ports import CheckLogin, Close, Fault, PauseReading, ResumeReading, Write
-from node.session.shared import SessionOptions
+from node.session.token_scopes import Identity
 from tests.amqp_client import AmqpClient, ClientEvent
 from tests.sim.disk import Disk
 from tests.sim.history import Violation

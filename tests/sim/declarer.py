@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING
 
-from node.wire import methods
+from node.protocols.amqp091.wire import methods
 from tests.amqp_client import ChannelGone, ClientEvent, Replied
 from tests.sim.actors import CHANNEL, Actor
 

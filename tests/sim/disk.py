@@ -9,8 +9,8 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from cluster.ports import Compacted, DamagedRow, GroupWrite, Unavailable
+from cluster.replication.version import FIRST
 from cluster.types import Configuration, Entry, HardState, SnapshotMeta
-from cluster.version import FIRST
 
 FRESH = HardState(0, 0, 0)
 

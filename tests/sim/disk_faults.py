@@ -6,9 +6,9 @@ They come in some seeds only, and draw from a chance of their own, so they chang
 import random
 from typing import TYPE_CHECKING, Any
 
-from cluster import founding
-from cluster.founding import BootstrapRecord, DiscoveryReply
-from cluster.raft import throttle
+from cluster.membership import bootstrap
+from cluster.membership.bootstrap import BootstrapRecord, DiscoveryReply
+from cluster.raft import catch_up_throttle
 from tests.sim.disk import Disk
 from tests.sim.history import Violation
 from tests.sim.world import SimNode
@@ -19,9 +19,9 @@ if TYPE_CHECKING:
 EVERY = 6
 """Of so many seeds, one has full disks and one has damage on all nodes."""
 CONSTANTS: list[tuple[Any, str, int]] = [
-    (throttle, "CATCH_UP_BYTES_MAX", 100),
-    (throttle, "SNAPSHOT_BYTES_MAX", 500),
-    (throttle, "BACKOFF_TICKS", 4),
+    (catch_up_throttle, "CATCH_UP_BYTES_MAX", 100),
+    (catch_up_throttle, "SNAPSHOT_BYTES_MAX", 500),
+    (catch_up_throttle, "BACKOFF_TICKS", 4),
 ]
 """Of the size of the simulator's messages."""
 STEP_MS = 40
@@ -62,7 +62,9 @@ class DiskFaults:
     # -- full disks ------------------------------------------------------------------------------------
 
     def _fill_disks(self) -> None:
-        """Any disk fills up or gets space. While one is full, all nodes compact their logs (node/shortage.py)."""
+        """Any disk fills up or gets space. While one is full, all nodes compact their logs
+        (node/runtime/disk_alarm.py).
+        """
         sims = list(self._world.nodes.values())
         for sim in sims:
             if self._chance.random() < (0.2 if sim.disk.is_full else 0.6):
@@ -85,7 +87,7 @@ class DiskFaults:
             rows = [
                 entry for entry in write.live_rows if (write.group, entry.index) not in self._world.damaged
             ]
-            if (size := sum(len(entry.data) for entry in rows)) > throttle.SNAPSHOT_BYTES_MAX:
+            if (size := sum(len(entry.data) for entry in rows)) > catch_up_throttle.SNAPSHOT_BYTES_MAX:
                 raise Violation(
                     "full disk overflows", f"n{sim.id} g{write.group} stores {size} bytes of a snapshot"
                 )
@@ -112,12 +114,12 @@ class DiskFaults:
         pasts = {node: self._chance.choice((CLUSTER, "", None)) for node in self._world.nodes}
         pasts[self._chance.choice(list(pasts))] = self._chance.choice((CLUSTER, ""))
         told = {
-            node: DiscoveryReply(founding.offered_store(f"empty {node}", past), None)
+            node: DiscoveryReply(bootstrap.offered_store(f"empty {node}", past), None)
             for node, past in pasts.items()
         }
         for node, past in pasts.items():
             others = {other: standing for other, standing in told.items() if other != node}
-            if founding.decide(node, f"empty {node}", others, lambda: "second", past) is not None:
+            if bootstrap.decide(node, f"empty {node}", others, lambda: "second", past) is not None:
                 raise Violation("second cluster", f"n{node} founds one; the nodes were members of {pasts}")
 
     def _quarantine_all_but(self, whole: SimNode) -> None:
@@ -125,7 +127,7 @@ class DiskFaults:
         told = {whole.id: DiscoveryReply("", self._founding)}
         for sim in self._world.nodes.values():
             if sim is not whole:
-                assert founding.decide(sim.id, "empty", told, lambda: "second", CLUSTER) == self._founding
+                assert bootstrap.decide(sim.id, "empty", told, lambda: "second", CLUSTER) == self._founding
                 self._quarantined[sim.id] = sim.disk
                 self._run.cluster.resync(sim)
                 self._run.raft_checks.forgot(sim)
@@ -144,7 +146,7 @@ class DiskFaults:
             recovering = sum(
                 group.raft.recovering for group in self._run.cluster.cores[node].host.groups.values()
             )
-            if founding.is_replaced(CLUSTER, self._founding, recovering):
+            if bootstrap.is_replaced(CLUSTER, self._founding, recovering):
                 raise Violation("quarantined store deleted", f"n{node} has not got its data back")
         self._crash_all()
         for node, disk in self._quarantined.items():

@@ -4,14 +4,14 @@ from typing import Any
 
 import pytest
 
-from cluster import founding
-from cluster.origin import HEADER
+from cluster.membership import bootstrap
 from cluster.ports import RepairPending
+from cluster.raft.catch_up_throttle import CatchUpThrottle
 from cluster.raft.core import Raft
 from cluster.raft.log import RaftLog
 from cluster.raft.rpc import AppendReply
-from cluster.raft.throttle import CatchUpThrottle
-from cluster.replicas.transfers import SnapshotTransfers
+from cluster.repair.snapshot_transfers import SnapshotTransfers
+from cluster.replication.origin import HEADER
 from cluster.types import EntryKind
 from node.session.delivery.locator import Locator
 from tests.cluster.raft.mutants import Mutant
@@ -79,13 +79,13 @@ def damaged_entry_is_not_applied(patch: Patch) -> None:
 
 def former_member_founds_again(patch: Patch) -> None:
     """A node with an empty store offers it for a founding, whatever it has been."""
-    patch.setattr(founding, "offered_store", lambda store, member_of: store)
+    patch.setattr(bootstrap, "offered_store", lambda store, member_of: store)
 
 
 def quarantined_store_goes_at_once(patch: Patch) -> None:
     """A node deletes its old store when it has found its cluster, and not when it has the data back."""
     patch.setattr(
-        founding, "is_replaced", lambda quarantined, found, recovering: quarantined == found.cluster
+        bootstrap, "is_replaced", lambda quarantined, found, recovering: quarantined == found.cluster
     )
 
 

@@ -9,13 +9,13 @@ from typing import Any
 
 import pytest
 
-from cluster.group import Group
-from cluster.machine import Meta
+from cluster.replication.group import Group
+from cluster.replication.state_machine import Meta
+from node.broker.metadata import machine as topology
+from node.broker.metadata.changes import ChangeKind
 from node.broker.queues import commands_read, lane
 from node.broker.queues.commands import CommandKind
 from node.broker.queues.machine import QueueMachine
-from node.broker.topology import machine as topology
-from node.broker.topology.changes import ChangeKind
 from tests.sim.queue_checks import QueueChecks
 
 Patch = pytest.MonkeyPatch

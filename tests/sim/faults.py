@@ -3,7 +3,7 @@
 import random
 from typing import TYPE_CHECKING
 
-from cluster.envelope import Health
+from cluster.replication.envelope import Health
 from tests.sim.disk import Copy
 from tests.sim.disk_faults import DiskFaults
 from tests.sim.world import LinkRules, SimNode

@@ -14,13 +14,13 @@ from tests.cluster.raft import mutants as raft_mutants
 from tests.cluster.raft.simulation import Simulation
 from tests.cluster.upgrades import failure as upgrade_failure
 from tests.sim import (
-    ahead_mutants,
     clock_mutants,
     disk_mutants,
     drift_mutants,
     mutants,
     partition_mutants,
     queue_mutants,
+    read_ahead_mutants,
 )
 from tests.sim.run import EVENTS, Run
 
@@ -30,7 +30,7 @@ MUTANTS = {
         *queue_mutants.MUTANTS,
         *disk_mutants.MUTANTS,
         *clock_mutants.MUTANTS,
-        *ahead_mutants.MUTANTS,
+        *read_ahead_mutants.MUTANTS,
         *partition_mutants.MUTANTS,
     ],
     "liveness": partition_mutants.LIVENESS_MUTANTS,

@@ -11,74 +11,74 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any
 
-import cluster.balance
-import cluster.group
 import cluster.host
-import cluster.memory
-import cluster.origin
+import cluster.membership.leader_balancer
+import cluster.raft.lazy_followers
 import cluster.raft.log
-import cluster.raft.spares
-import cluster.replicas.comparison
-import cluster.replicas.snapshot
-import cluster.replicas.transfers
+import cluster.repair.consistency_check
+import cluster.repair.snapshot
+import cluster.repair.snapshot_transfers
+import cluster.replication.group
+import cluster.replication.origin
+import cluster.replication.transient_group
 import node.broker.queues.base
+import node.broker.queues.checkpoint
 import node.broker.queues.commands
 import node.broker.queues.consumer
-import node.broker.queues.saving
 import node.session.delivery.consumer
 import node.session.delivery.locator
-import node.session.delivery.stock
-import node.session.publishing.lags
-import node.session.publishing.plans
+import node.session.delivery.read_ahead
+import node.session.flow_control.consumer_lag
+import node.session.publishing.route_cache
 from cluster.raft.core import RaftOptions
 
 CONSTANTS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
-    (cluster.group, "CHECKPOINT_ENTRIES", (1, 3, 10, 40, 20_000)),
-    (cluster.group, "TRIMS_MAX", (1, 5, 512)),
-    (cluster.group, "BARRIER_RETRY_MS", (100, 500)),
-    (cluster.origin, "BATCH_BYTES_MAX", (200, 2_000, 256 * 1024)),
-    (cluster.origin, "BATCH_BESIDE_BYTES_MIN", (0, 200, 16 * 1024)),
-    (cluster.origin, "TURNS_IN_FLIGHT_MAX", (1, 2, 6)),
-    (cluster.origin, "UNAPPLIED_BYTES_MAX", (500, 8 << 20)),
+    (cluster.replication.group, "CHECKPOINT_ENTRIES", (1, 3, 10, 40, 20_000)),
+    (cluster.replication.group, "TRIMS_MAX", (1, 5, 512)),
+    (cluster.replication.group, "BARRIER_RETRY_MS", (100, 500)),
+    (cluster.replication.origin, "BATCH_BYTES_MAX", (200, 2_000, 256 * 1024)),
+    (cluster.replication.origin, "BATCH_BESIDE_BYTES_MIN", (0, 200, 16 * 1024)),
+    (cluster.replication.origin, "TURNS_IN_FLIGHT_MAX", (1, 2, 6)),
+    (cluster.replication.origin, "UNAPPLIED_BYTES_MAX", (500, 8 << 20)),
     (cluster.host, "RESEND_MS", (100, 400, 1_000)),
-    (cluster.balance, "SETTLED_MS", (100, 500, 5_000)),
-    (cluster.balance, "REBALANCE_MS", (5_000, 30_000)),
+    (cluster.membership.leader_balancer, "SETTLED_MS", (100, 500, 5_000)),
+    (cluster.membership.leader_balancer, "REBALANCE_MS", (5_000, 30_000)),
     (cluster.host, "TICK_TASKS", (1, 3, 10)),
-    (cluster.memory, "RESEND_MS", (100, 1_000)),
-    (cluster.replicas.snapshot, "PART_BYTES_MAX", (1, 300, 1 << 20)),
-    (cluster.replicas.snapshot, "PARTS_IN_FLIGHT_MAX", (1, 4)),
-    (cluster.replicas.transfers, "STALLED_MS_MAX", (300, 10_000)),
-    (cluster.replicas.transfers, "PUT_OFF_MS_MAX", (500, 3_000)),
-    (cluster.replicas.transfers, "SENDERS_MAX", (1, 2)),
+    (cluster.replication.transient_group, "RESEND_MS", (100, 1_000)),
+    (cluster.repair.snapshot, "PART_BYTES_MAX", (1, 300, 1 << 20)),
+    (cluster.repair.snapshot, "PARTS_IN_FLIGHT_MAX", (1, 4)),
+    (cluster.repair.snapshot_transfers, "STALLED_MS_MAX", (300, 10_000)),
+    (cluster.repair.snapshot_transfers, "PUT_OFF_MS_MAX", (500, 3_000)),
+    (cluster.repair.snapshot_transfers, "SENDERS_MAX", (1, 2)),
     (cluster.raft.log, "TAIL_BYTES_MAX", (0, 300, 4 << 20)),
     (node.broker.queues.commands, "NO_ACK_WINDOW", (1, 10, 2_000)),
     (node.broker.queues.base, "ASSIGN_SLICES_MAX", (1, 4, 8_192)),
     (node.broker.queues.consumer, "HELD_SHIFT", (1, 3, 10)),
-    (node.broker.queues.saving, "CHUNK_SHIFT", (1, 3, 8)),
-    (node.broker.queues.ahead, "READ_AHEAD_MAX", (1, 5, 2_000)),
-    (node.session.publishing.plans, "PLANS_MAX", (1, 16_384)),
+    (node.broker.queues.checkpoint, "CHUNK_SHIFT", (1, 3, 8)),
+    (node.broker.queues.read_ahead, "READ_AHEAD_MAX", (1, 5, 2_000)),
+    (node.session.publishing.route_cache, "PLANS_MAX", (1, 16_384)),
     (node.session.delivery.locator, "RUNS_MAX", (1, 1024)),
-    (cluster.group, "IDLE_BYTES", (1, 300, 256 * 1024)),
-    (cluster.group, "IDLE_TICKS", (1, 10)),
-    (cluster.raft.spares, "LAZY_BYTES_MAX", (0, 300, 64 << 10)),
-    (cluster.raft.spares, "COMMIT_MS_MAX", (0, 10, 300)),
+    (cluster.replication.group, "IDLE_BYTES", (1, 300, 256 * 1024)),
+    (cluster.replication.group, "IDLE_TICKS", (1, 10)),
+    (cluster.raft.lazy_followers, "LAZY_BYTES_MAX", (0, 300, 64 << 10)),
+    (cluster.raft.lazy_followers, "COMMIT_MS_MAX", (0, 10, 300)),
 )
 
 COMPARISONS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
-    (cluster.replicas.comparison, "COMPARE_MS", (50, 500, 3_000)),
-    (cluster.replicas.comparison, "PART_MS", (0, 100)),
-    (cluster.replicas.comparison, "FIRST_MS", (0, 300)),
-    (cluster.replicas.comparison, "PART_SIZE", (1, 5, 500)),
+    (cluster.repair.consistency_check, "COMPARE_MS", (50, 500, 3_000)),
+    (cluster.repair.consistency_check, "PART_MS", (0, 100)),
+    (cluster.repair.consistency_check, "FIRST_MS", (0, 300)),
+    (cluster.repair.consistency_check, "PART_SIZE", (1, 5, 500)),
 )
 """How often, and in which parts, replicas compare their states. Never as in the product: no run is long enough."""
 
 PACES: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
-    (node.session.delivery.stock, "AGE_MS_MAX", (50, 700)),
-    (node.session.delivery.stock, "SLOW_MS", (200, 10_000)),
-    (node.session.publishing.lags, "FAST_PER_S", (1, 1, 1_000)),
-    (node.session.publishing.lags, "FREE_PER_S", (10, 4_000)),
-    (node.session.publishing.lags, "FLOOD_PER_S", (10, 20_000)),
-    (node.broker.queues.ahead, "FAST_READ_AHEAD", (1, 1, 32)),
+    (node.session.delivery.read_ahead, "AGE_MS_MAX", (50, 700)),
+    (node.session.delivery.read_ahead, "SLOW_MS", (200, 10_000)),
+    (node.session.flow_control.consumer_lag, "FAST_PER_S", (1, 1, 1_000)),
+    (node.session.flow_control.consumer_lag, "FREE_PER_S", (10, 4_000)),
+    (node.session.flow_control.consumer_lag, "FLOOD_PER_S", (10, 20_000)),
+    (node.broker.queues.read_ahead, "FAST_READ_AHEAD", (1, 1, 32)),
 )
 """What counts as fast. Simulated clients are so slow that the product's values would leave most rules unused."""
 

@@ -12,29 +12,29 @@ from typing import Any
 
 import pytest
 
-from cluster import saved
-from cluster.endings import SessionExpiry
-from cluster.group import Group
 from cluster.host import Host
-from cluster.memory import TransientLink
-from cluster.origin import Intake, Origins, OriginStream
+from cluster.membership.session_expiry import SessionExpiry
 from cluster.ports import GroupWrite
 from cluster.raft import core, follower, leader
 from cluster.raft.log import RaftLog
 from cluster.raft.ready import Role
 from cluster.raft.rpc import AppendEntries, InstallSnapshot
-from cluster.replicas.snapshot import SnapshotSender
-from cluster.saved import MACHINE_ROWS
+from cluster.repair.snapshot import SnapshotSender
+from cluster.replication import checkpoint
+from cluster.replication.checkpoint import MACHINE_ROWS
+from cluster.replication.group import Group
+from cluster.replication.origin import Intake, Origins, OriginStream
+from cluster.replication.transient_group import TransientLink
 from cluster.types import Configuration, EntryKind, SnapshotMeta
 from node.broker.errors import UnknownCommand
+from node.broker.metadata.machine import MetadataMachine
 from node.broker.queues import base, commands_read, consumer
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.queue import Queue
-from node.broker.topology.machine import MetadataMachine
-from node.session.amqp.channel import ChannelSession
-from node.session.opening import MetadataSync
-from node.session.publishing.plans import RoutePlan
+from node.protocols.amqp091.session.channel import ChannelSession
+from node.session.metadata_sync import MetadataSync
 from node.session.publishing.receipt import Receipt
+from node.session.publishing.route_cache import RoutePlan
 from tests.cluster.raft.mutants import Mutant, after
 from tests.sim.world import SimNode, World
 
@@ -178,17 +178,17 @@ def checkpoint_lacks_the_members(patch: Patch) -> None:
     def without(index: int, term: int, ts: int, _: Configuration, version: int) -> SnapshotMeta:
         return SnapshotMeta(index, term, ts, Configuration(()), version)
 
-    patch.setattr("cluster.group.SnapshotMeta", without)
+    patch.setattr("cluster.replication.group.SnapshotMeta", without)
 
 
 def checkpoint_rows_are_lost(patch: Patch) -> None:
     """An incremental checkpoint forgets the rows of queues that went empty."""
-    original = saved.changed_rows
+    original = checkpoint.changed_rows
 
     def without(*state: Any) -> Any:
         return [row for row in original(*state) if row[1] is not None or not row[0].startswith(MACHINE_ROWS)]
 
-    patch.setattr(saved, "changed_rows", without)
+    patch.setattr(checkpoint, "changed_rows", without)
 
 
 def live_bodies_are_trimmed(patch: Patch) -> None:

@@ -2,10 +2,10 @@
 
 import pytest
 
-from cluster.balance import LeaderBalancer
-from cluster.connectivity import FailureDetector
-from cluster.leases import Leases
-from cluster.memory import TransientLink
+from cluster.membership.failure_detector import FailureDetector
+from cluster.membership.leader_balancer import LeaderBalancer
+from cluster.membership.leases import Leases
+from cluster.replication.transient_group import TransientLink
 from node.session.frontend import Frontend
 
 Patch = pytest.MonkeyPatch

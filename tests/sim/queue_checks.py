@@ -3,8 +3,8 @@
 import zlib
 from typing import Any
 
-from cluster.group import Group
-from node.broker.queues import ahead
+from cluster.replication.group import Group
+from node.broker.queues import read_ahead
 from node.broker.queues.consumer import ConsumerKey
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.queue import Queue
@@ -59,7 +59,10 @@ class QueueChecks:
             if consumer.window:
                 self._open_windows[key] = consumer.window
             # Messages may still lie ahead that were assigned before fewer were to.
-            if consumer.attached and consumer.unacked > self._open_windows.get(key, 0) + ahead.READ_AHEAD_MAX:
+            if (
+                consumer.attached
+                and consumer.unacked > self._open_windows.get(key, 0) + read_ahead.READ_AHEAD_MAX
+            ):
                 raise Violation("prefetch", f"{who} {consumer.key} holds {consumer.unacked}")
 
     def _is_damaged_and_dead(self, group: Group, index: int) -> bool:

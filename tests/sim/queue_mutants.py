@@ -5,17 +5,18 @@ from typing import Any
 
 import pytest
 
-from node.broker.queues import commands, lane, machine, online, pausing, picking, saving
+from node.broker.queues import checkpoint as saving
+from node.broker.queues import commands, lane, machine, message_ops, pause, reconfigure
 from node.broker.queues.base import QueueBase
 from node.broker.queues.consumer import Consumer
+from node.broker.queues.dead_letter_sources import DeadLetterSource
 from node.broker.queues.dedup import DedupWindow
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.queue import DeathReason, Queue
-from node.broker.queues.sources import DeadLetterSource
-from node.session.amqp import channel
-from node.session.amqp.settle import settle
-from node.session.amqp.transaction import Transaction
-from node.session.letters import DeadLetterForwarders
+from node.protocols.amqp091.session import channel
+from node.protocols.amqp091.session.settle import settle
+from node.protocols.amqp091.session.transaction import Transaction
+from node.session.dead_lettering import DeadLetterForwarders
 from node.session.publishing.receipt import RefusableReceipt
 from tests.cluster.raft.mutants import after
 
@@ -292,19 +293,19 @@ def changes_are_not_brought(patch: Patch) -> None:
 
 def messages_keep_their_time_to_live(patch: Patch) -> None:
     """Other settings hold for messages that come from then on."""
-    original = online.change
+    original = reconfigure.change
 
     def change(queue: Any, *args: Any) -> None:
         original(queue, *args)
         queue.backfill_pending = (0, 0)
 
-    patch.setattr(online, "change", change)
+    patch.setattr(reconfigure, "change", change)
 
 
 def picked_messages_stay(patch: Patch) -> None:
     """What is moved or deleted is still in its queue, too."""
-    original = picking.split
-    patch.setattr(picking, "split", lambda run, records: ([run], original(run, records)[1]))
+    original = message_ops.split
+    patch.setattr(message_ops, "split", lambda run, records: ([run], original(run, records)[1]))
 
 
 def moved_messages_are_forgotten(patch: Patch) -> None:
@@ -321,7 +322,7 @@ def moved_messages_are_forgotten(patch: Patch) -> None:
 
 def consumers_stay_paused(patch: Patch) -> None:
     """When a pause ends, only new consumers get messages."""
-    patch.setattr(pausing, "resume", lambda queue: setattr(queue, "pause", None))
+    patch.setattr(pause, "resume", lambda queue: setattr(queue, "pause", None))
 
 
 MUTANTS: list[tuple[Any, int]] = [

@@ -5,10 +5,10 @@ Only nodes that an event touched are looked at, and of those only the groups in 
 
 from typing import Any
 
-from cluster.envelope import Envelope
-from cluster.group import Group
 from cluster.raft.ready import Role
 from cluster.raft.rpc import RequestVote, VoteReply
+from cluster.replication.envelope import Envelope
+from cluster.replication.group import Group
 from cluster.types import Entry
 from tests.sim.history import Violation
 from tests.sim.log_model import LogModel

@@ -7,9 +7,9 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
-from cluster.envelope import PeerProtocolError
+from cluster.replication.envelope import PeerProtocolError
 from node.broker.errors import UnknownCommand
-from node.wire.primitives import Table
+from node.message.field_types import Table
 from tests.amqp_client import Received
 from tests.sim import disk_faults
 from tests.sim.actors import BURST_MAX, Actor, Consumer, Founder, Owner, Publisher, Purger, Replier

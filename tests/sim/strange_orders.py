@@ -8,9 +8,9 @@ import random
 from collections.abc import Callable
 from typing import Any
 
-from node.wire import methods as m
-from node.wire.primitives import Table
-from node.wire.properties import BasicProperties, decode_header
+from node.message.field_types import Table
+from node.message.properties import BasicProperties, decode_header
+from node.protocols.amqp091.wire import methods as m
 from tests.amqp_client import ChannelGone, ClientEvent, ConnectionGone, ConnectionReady, Received, Replied
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.history import Violation

@@ -4,8 +4,8 @@ import struct
 
 import pytest
 
-from node.wire import methods
-from node.wire.properties import BasicProperties, decode_header
+from node.message.properties import BasicProperties, decode_header
+from node.protocols.amqp091.wire import methods
 from tests.amqp_client import ChannelGone, Received, Replied
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.test_cluster import ready_cluster, step

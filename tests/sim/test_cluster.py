@@ -83,7 +83,7 @@ def test_node_without_clients_knows_a_new_queue_when_the_first_one_comes() -> No
 
 def test_a_replica_that_lost_a_message_gets_it_back(monkeypatch: pytest.MonkeyPatch) -> None:
     """The others find out that its state is wrong; it gives up its store, and has what they have."""
-    monkeypatch.setattr("cluster.replicas.comparison.COMPARE_MS", 500)
+    monkeypatch.setattr("cluster.repair.consistency_check.COMPARE_MS", 500)
     cluster = ready_cluster()
     world, wrong = cluster.world, 2
     begun: list[int] = []

@@ -2,7 +2,7 @@
 
 import pytest
 
-from node.wire import methods as m
+from node.protocols.amqp091.wire import methods as m
 from tests.amqp_client import ConnectionGone, Received, Replied
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.test_cluster import step

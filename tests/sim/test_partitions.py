@@ -2,11 +2,11 @@
 
 import pytest
 
-from cluster.availability import Readiness
-from cluster.envelope import Health
+from cluster.membership.availability import Readiness
+from cluster.replication.envelope import Health
 from node.session.frontend import CUT_OFF
 from tests.amqp_client import Confirmed, ConnectionGone, ConnectionReady, Received
-from tests.node.test_status import status_of
+from tests.management.test_status import status_of
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.test_cluster import step
 

@@ -2,10 +2,10 @@
 
 import pytest
 
-from node.session.delivery import stock
+from node.session.delivery import read_ahead
 from tests.sim.cluster import SimCluster
+from tests.sim.test_backpressure import JOB_MS, Worker, connected, set_delay
 from tests.sim.test_cluster import ready_cluster, step
-from tests.sim.test_making_way import JOB_MS, Worker, connected, set_delay
 
 MEASURED_MS = 1000
 
@@ -36,14 +36,14 @@ def test_worker_stays_busy_behind_a_slow_network(work_at: int, round_trip_ms: in
 
 def test_stock_is_used_up_before_it_is_stale_even_after_a_very_long_round() -> None:
     """A round can take many seconds, for example while the group has no leader."""
-    count = stock.AckRate(0).ahead(500, 500 * JOB_MS, round_ms=10_000)
-    assert stock.READ_AHEAD_MS_MAX <= count * JOB_MS < stock.AGE_MS_MAX
+    count = read_ahead.AckRate(0).ahead(500, 500 * JOB_MS, round_ms=10_000)
+    assert read_ahead.READ_AHEAD_MS_MAX <= count * JOB_MS < read_ahead.AGE_MS_MAX
 
 
 def test_stock_shrinks_when_the_network_is_fast_again() -> None:
     cluster, worker = _working(2, 40)
     (consumer,) = cluster.cores[2].frontend._shared.consumers.by_id.values()
-    usual_count = stock.READ_AHEAD_MS_MIN // JOB_MS + 2 * stock.SPARE
+    usual_count = read_ahead.READ_AHEAD_MS_MIN // JOB_MS + 2 * read_ahead.SPARE
     assert consumer._ahead > usual_count
     set_delay(cluster, 1)
     assert _busy_ms(cluster, worker) == MEASURED_MS

@@ -4,7 +4,8 @@ import hashlib
 from collections.abc import Iterable
 from typing import Any
 
-from cluster.envelope import (
+from cluster.raft import rpc
+from cluster.replication.envelope import (
     Envelope,
     HealthReport,
     Rare,
@@ -14,7 +15,6 @@ from cluster.envelope import (
     SnapshotPart,
     SnapshotPartReply,
 )
-from cluster.raft import rpc
 
 LINES_KEPT = 40
 

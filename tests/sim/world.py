@@ -11,9 +11,9 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
-from cluster.envelope import Envelope, SnapshotPart
 from cluster.ports import DamagedRow
-from cluster.version import FIRST, NewerVersion, incompatibility
+from cluster.replication.envelope import Envelope, SnapshotPart
+from cluster.replication.version import FIRST, NewerVersion, incompatibility
 from tests.sim.disk import Disk
 from tests.sim.trace import LINES_KEPT, Line
 

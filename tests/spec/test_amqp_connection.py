@@ -7,9 +7,9 @@ import struct
 
 import pytest
 
-from node.amqp import AmqpOptions, Connection
-from node.amqp.events import ConnectionClosing
-from node.wire.methods import (
+from node.protocols.amqp091.connection import AmqpOptions, Connection
+from node.protocols.amqp091.connection.events import ConnectionClosing
+from node.protocols.amqp091.wire.methods import (
     BasicAck,
     BasicNack,
     BasicPublish,

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.wire.methods import Method, all_methods
+from node.protocols.amqp091.wire.methods import Method, all_methods
 
 SPECIFICATION = """
 10 10 connection.start* ooTXX

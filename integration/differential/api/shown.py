@@ -12,9 +12,15 @@ from integration.differential.api.requests import ODD, Request
 from integration.differential.lockstep import Lockstep
 from integration.differential.odd import KEYS, NOT_UTF_8_TEXT, VALUES
 from integration.differential.steps import Step
-from node.wire.methods import BasicGet, BasicPublish, ExchangeDeclare, QueueBind, QueueDeclare
-from node.wire.primitives import Table
-from node.wire.properties import BasicProperties
+from node.message.field_types import Table
+from node.message.properties import BasicProperties
+from node.protocols.amqp091.wire.methods import (
+    BasicGet,
+    BasicPublish,
+    ExchangeDeclare,
+    QueueBind,
+    QueueDeclare,
+)
 
 Crossing = list[Step | Request]
 GET = {"count": 1, "ackmode": "ack_requeue_false", "encoding": "auto"}

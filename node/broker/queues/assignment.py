@@ -7,9 +7,9 @@ ahead of a fast consumer; see `ahead`. bench/micro/queue.py measures this module
 
 from collections.abc import Callable
 
-from node.broker.queues.ahead import may_read_ahead
 from node.broker.queues.consumer import Consumer
 from node.broker.queues.queue import Queue
+from node.broker.queues.read_ahead import may_read_ahead
 from node.broker.queues.runs import COUNT, FAILURES, Run
 
 Assigned = Callable[[Consumer, Run, int, int], None]

@@ -10,7 +10,7 @@ from heapq import heapify, heappop, heappush
 from itertools import chain
 from typing import NamedTuple
 
-from cluster.machine import Meta, Row
+from cluster.replication.state_machine import Meta, Row
 from node.broker.effects import (
     Cancelled,
     Deliver,
@@ -23,11 +23,18 @@ from node.broker.effects import (
     Reply,
     Slice,
 )
-from node.broker.queues import ahead, columns, gets, online, packed, restoring, saving, sums
+from node.broker.queues import (
+    basic_get,
+    checkpoint,
+    checksums,
+    columns,
+    packed,
+    read_ahead,
+    reconfigure,
+    restore,
+)
 from node.broker.queues.assignment import assign
-from node.broker.queues.consumer import Consumer, ConsumerKey
-from node.broker.queues.live import EntryRefCounts
-from node.broker.queues.looking import (
+from node.broker.queues.browse import (
     BrowsedRun,
     ConsumerInfo,
     MessageState,
@@ -36,9 +43,11 @@ from node.broker.queues.looking import (
     browse,
     first_waiting,
 )
-from node.broker.queues.online import Backfill
-from node.broker.queues.pausing import Pause
+from node.broker.queues.consumer import Consumer, ConsumerKey
+from node.broker.queues.pause import Pause
 from node.broker.queues.queue import DeadLetter, Queue
+from node.broker.queues.reconfigure import Backfill
+from node.broker.queues.refcounts import EntryRefCounts
 from node.broker.queues.runs import COUNT, FIRST, LOG_INDEX, OFFSET, RETURNS, Run, size_of
 from node.broker.version import Behaviour
 
@@ -81,7 +90,7 @@ class QueueBase:
     Attributes:
         has_leader_tasks: whether `leader_tasks` would name anything. It is stored, because each turn asks all groups
             for it.
-        is_save_due: see `cluster.machine.StateMachine`.
+        is_save_due: see `cluster.replication.state_machine.StateMachine`.
         backfill_pending: by uid, the first and last entry that the leader must read again; see `online`.
     """
 
@@ -113,12 +122,12 @@ class QueueBase:
         self._effects: list[QueueEffect] = []
         self._deliveries: dict[int, list[Slice]] = {}
         self._slices_left = 0
-        self._changes = saving.DirtyQueues()
+        self._changes = checkpoint.DirtyQueues()
 
     # --- saved state ---
 
     def checkpoint(self, *, full: bool) -> list[Row]:
-        """Return the rows that changed since the last call, or all rows if `full`. `saving` has the layout."""
+        """Return the rows that changed since the last call, or all rows if `full`. `checkpoint` has the layout."""
         self._unsaved_runs, self.is_save_due = 0, False
         self._all_live.pack()
         in_blocks = self.version >= Behaviour.BLOCKS
@@ -133,7 +142,7 @@ class QueueBase:
             ValueError: a row is of another version, or was not made by this machine.
         """
         stored = list(rows)
-        queues, expired = restoring.read(stored, in_blocks=self.version >= Behaviour.BLOCKS)
+        queues, expired = restore.read(stored, in_blocks=self.version >= Behaviour.BLOCKS)
         self._queues, self._expired = queues, dict.fromkeys(expired)
         self._consumers, self._sessions, self._dead = {}, {}, array("Q")
         self._unsaved_runs, self.is_save_due = 0, False
@@ -151,21 +160,21 @@ class QueueBase:
             for consumer in queue.consumers.values():
                 self._remember(consumer, queue)
         self._begin_timers()
-        self._all_live = saving.live_counts(queues.values())
+        self._all_live = checkpoint.live_counts(queues.values())
         self._live = self._all_live.recent
         self._unfinished = {
             queue.uid: None for queue in queues.values() if queue.ready_count and queue.service
         }
-        self._changes = saving.DirtyQueues(is_started=bool(stored))
+        self._changes = checkpoint.DirtyQueues(is_started=bool(stored))
         self.has_leader_tasks = bool(self._expired or self._unfinished or self._lettered)
 
     def state_bytes(self) -> bytes:
         """Return the whole state as bytes. They are equal on all replicas that applied the same log."""
-        return saving.state_bytes(self._queues, self._expired)
+        return checkpoint.state_bytes(self._queues, self._expired)
 
     def checksums(self, start: int, size: int) -> tuple[dict[int, int], int]:
         """Make checksums of `size` queues, from the uid `start` on; see `sums`."""
-        return sums.checksums(self._queues, self._expired, start, size)
+        return checksums.checksums(self._queues, self._expired, start, size)
 
     def live(self) -> Mapping[int, int]:
         """Return log index -> number of live messages; in two queues, a message counts twice. Do not change it."""
@@ -176,7 +185,7 @@ class QueueBase:
         wanted = list(indexes)
         found = {}
         for uid, queue in self._queues.items():
-            live = saving.live_counts([queue])
+            live = checkpoint.live_counts([queue])
             if count := sum([live.get(index, 0) for index in wanted]):
                 found[uid] = count
         return found
@@ -252,7 +261,7 @@ class QueueBase:
         return queue.pause if queue is not None else None
 
     def browse(self, uid: int, state: MessageState, start: Position) -> Iterator[list[BrowsedRun]]:
-        """Find the messages of a queue in steps; see `looking`."""
+        """Find the messages of a queue in steps; see `browse`."""
         queue = self._queues.get(uid)
         return browse(queue, state, start) if queue is not None else iter(())
 
@@ -274,7 +283,7 @@ class QueueBase:
 
     def to_backfill(self, uid: int, entries_max: int) -> Backfill:
         """Say what the leader must read next for a queue that is in `backfill_pending`."""
-        return online.to_backfill(self._queues[uid], entries_max)
+        return reconfigure.to_backfill(self._queues[uid], entries_max)
 
     def followed(self, uid: int) -> tuple[bytes, int] | None:
         """The arguments that a queue follows, encoded, and their revision. None: the queue is not here."""
@@ -411,7 +420,7 @@ class QueueBase:
         if queue.ready_count and (queue.service or queue.reserve):
             self._changes.touch(uid)
             if self._slices_left > 0:
-                may_fill = may_fill and ahead.is_worth_filling(queue, self.version)
+                may_fill = may_fill and read_ahead.is_worth_filling(queue, self.version)
                 self._slices_left -= assign(queue, self._slices_left, now, self._assigned, may_fill=may_fill)
         if queue.ready_count and queue.service:
             self._unfinished[uid] = None
@@ -440,7 +449,7 @@ class QueueBase:
             if queue.pause is not None:
                 value = None
             elif queue.ready_count:
-                value = gets.take(queue, holder, 0, self._now, self.version)
+                value = basic_get.take(queue, holder, 0, self._now, self.version)
             elif any(other != key for other in queue.loaded):
                 break
             else:
@@ -460,7 +469,7 @@ class QueueBase:
         slices = self._deliveries.get(number)
         if slices is None:
             slices = self._deliveries[number] = []
-            is_ending = ahead.is_near_timeout(consumer, self._now)
+            is_ending = read_ahead.is_near_timeout(consumer, self._now)
             self._effects.append(Deliver(number, slices, consumer is self._late and not is_ending))
             if is_ending and consumer.ahead:
                 self._effects.append(Recall(number, is_asked=True))

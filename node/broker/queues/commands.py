@@ -90,7 +90,7 @@ class CommandKind(IntEnum):
     GET_SOME = 23
     SET_READ_AHEAD = 24
     MESSAGE_OP = 25
-    PAUSE = 26  # `pausing` has its encoder
+    PAUSE = 26  # `pause` has its encoder
 
 
 # Each command needs these numbers. A constant is faster than an attribute of an enum.
@@ -251,7 +251,7 @@ def enqueue(request_id: int, uids: bytes, count: int, packed: Iterable[bytes]) -
         request_id: names the reply. The publisher's confirm follows from it.
         uids: the queues, encoded by `targets`.
         count: messages in the run, at least 1.
-        packed: the messages as `node.wire` packs them, in pieces.
+        packed: the messages as `node.protocols.amqp091.wire` packs them, in pieces.
     """
     body_bytes = ENQUEUE_BODY.size + len(uids)
     for piece in packed:

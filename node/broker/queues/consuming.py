@@ -1,8 +1,8 @@
 """The commands of consumers and their sessions, and the one that pauses all consumers of a queue."""
 
-from cluster.machine import Meta
+from cluster.replication.state_machine import Meta
 from node.broker.effects import Recall, Rejection
-from node.broker.queues import ahead, commands, commands_read, pausing
+from node.broker.queues import commands, commands_read, pause, read_ahead
 from node.broker.queues.base import QueueBase
 from node.broker.queues.commands import UNLIMITED_WINDOW
 from node.broker.queues.consumer import Consumer, ConsumerKey
@@ -60,7 +60,7 @@ class ConsumerCommands(QueueBase):
         number, count = commands_read.decode_pair(data, body, end)
         consumer, queue = self._consumers.get((meta.origin, number), (None, None))
         if consumer is not None and queue is not None and consumer.attached and not consumer.no_ack:
-            consumer.ahead = min(count, ahead.READ_AHEAD_MAX)
+            consumer.ahead = min(count, read_ahead.READ_AHEAD_MAX)
             queue.resize(consumer, consumer.window)
             self._changes.touch(queue.uid)
             self._follow_up(queue)
@@ -120,16 +120,16 @@ class ConsumerCommands(QueueBase):
             queue.serve_next()
 
     def _pause(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        request_id, uid, is_paused, by = pausing.decode_pause(data, body, end)
+        request_id, uid, is_paused, by = pause.decode_pause(data, body, end)
         queue = self._queues.get(uid)
         if queue is not None and is_paused != (queue.pause is not None):
             if is_paused:
-                pausing.pause(queue, meta.ts, by)
+                pause.pause(queue, meta.ts, by)
                 for origin, number in sorted(queue.consumers):
                     if origin == self._local_node:
                         self._effects.append(Recall(number, is_asked=False, is_all=True))
             else:
-                pausing.resume(queue)
+                pause.resume(queue)
             self._changes.touch(uid)
             self._follow_up(queue)
         self._reply(meta, request_id, Rejection.NO_QUEUE if queue is None else None)

@@ -15,10 +15,10 @@ if the kind of a command belongs to a newer version.
 from collections.abc import Callable
 from itertools import chain
 
-from cluster.machine import Meta
+from cluster.replication.state_machine import Meta
 from node.broker.effects import Overflowed, QueueEffect, QueueFlow, Recall, Rejection, Rewound
-from node.broker.queues import commands_read, gets, online, picking
-from node.broker.queues.ahead import allows_read_ahead, needs_more
+from node.broker.queues import basic_get, commands_read, message_ops, reconfigure
+from node.broker.queues.admission import admit, forget_dead_letters, merged, sizes_for
 from node.broker.queues.base import LeaderTasks
 from node.broker.queues.commands import (
     ALL_IDS,
@@ -30,17 +30,17 @@ from node.broker.queues.commands import (
 )
 from node.broker.queues.consumer import Consumer
 from node.broker.queues.consuming import ConsumerCommands
-from node.broker.queues.intake import admit, forget_dead_letters, merged, sizes_for
+from node.broker.queues.dead_letter_sources import DeadLetterSource, Range
 from node.broker.queues.queue import DeathReason, Queue
+from node.broker.queues.read_ahead import allows_read_ahead, needs_more
 from node.broker.queues.runs import COUNT, PLAIN, Run
-from node.broker.queues.sources import DeadLetterSource, Range
 from node.broker.version import NEWEST, Behaviour
 
 __all__ = ["UNLIMITED_WINDOW", "LeaderTasks", "QueueMachine"]
 
 
 class QueueMachine(ConsumerCommands):
-    """See the module. Implements `cluster.machine.StateMachine`."""
+    """See the module. Implements `cluster.replication.state_machine.StateMachine`."""
 
     version: int = NEWEST
 
@@ -72,7 +72,7 @@ class QueueMachine(ConsumerCommands):
             CommandKind.BACKFILL: self._review,
             CommandKind.MESSAGE_OP: self._pick,
             CommandKind.PAUSE: self._pause,
-            # Only the memory groups of nodes handle these two: see `memory_queues`.
+            # Only the memory groups of nodes handle these two: see `transient`.
             CommandKind.PROBE: self._tick,
             CommandKind.ANSWER: self._tick,
         }
@@ -294,7 +294,7 @@ class QueueMachine(ConsumerCommands):
             queue.consumers[key] = holder
             self._remember(holder, queue)
         if queue.ready_count:
-            found = gets.take(queue, holder, more, meta.ts, self.version)
+            found = basic_get.take(queue, holder, more, meta.ts, self.version)
             # Expired messages behind this one are next now. They go, and are not counted.
             self._follow_up(queue)
             remaining = queue.waiting_count - holder.ahead
@@ -325,7 +325,7 @@ class QueueMachine(ConsumerCommands):
         request_id, uid, revision, arguments = commands_read.decode_change_queue(data, body, end)
         queue = self._queues.get(uid)
         if queue is not None and revision > queue.revision:
-            online.change(queue, revision, arguments, meta)
+            reconfigure.change(queue, revision, arguments, meta)
             self._changed_online(queue)
         self._reply(meta, request_id, Rejection.NO_QUEUE if queue is None else None)
 
@@ -333,7 +333,7 @@ class QueueMachine(ConsumerCommands):
         uid, revision, last, facts = commands_read.decode_backfill(data, body, end)
         queue = self._queues.get(uid)
         if queue is not None and revision == queue.revision:
-            online.backfill(queue, last, facts)
+            reconfigure.backfill(queue, last, facts)
             self._note_moved(len(facts))
             self._changed_online(queue)
 
@@ -385,7 +385,7 @@ class QueueMachine(ConsumerCommands):
         if queue is None:
             self._reply(meta, request_id, Rejection.NO_QUEUE)
             return
-        found = picking.apply_action(queue, deed, value, picks, meta.ts)
+        found = message_ops.apply_action(queue, deed, value, picks, meta.ts)
         self._changes.touch(uid)
         self._follow_up(queue)
         self._reply(meta, request_id, found)

@@ -3,7 +3,7 @@
 Each message is in exactly one place: in a lane, in `delayed`, in a dead letter, or in a chunk of one `Consumer`. Runs
 that leave the queue for good go to `gone` or `gone_blocks`, and the machine takes them from there.
 
-Nothing here makes effects. `assignment` moves runs to consumers, and `saving` makes rows of them for the store.
+Nothing here makes effects. `assignment` moves runs to consumers, and `checkpoint` makes rows of them for the store.
 """
 
 from collections import deque
@@ -12,14 +12,15 @@ from dataclasses import dataclass, field
 
 from node.broker.queue_arguments import Settings, settings_of
 from node.broker.queues import packed
-from node.broker.queues.ahead import read_ahead_count
 from node.broker.queues.commands import QueueConfig
 from node.broker.queues.consumer import Consumer, ConsumerKey
+from node.broker.queues.dead_letter_outbox import DeadLetter, DeadLetterOutbox, DeathReason, dead_letters_of
+from node.broker.queues.dead_letter_sources import DeadLetterSource
 from node.broker.queues.dedup import DedupWindow
 from node.broker.queues.delayed import DelayedRuns
 from node.broker.queues.lane import BLOCK_RUNS, Lane, returned_runs
-from node.broker.queues.outbox import DeadLetter, DeadLetterOutbox, DeathReason, dead_letters_of
-from node.broker.queues.pausing import Pause
+from node.broker.queues.pause import Pause
+from node.broker.queues.read_ahead import read_ahead_count
 from node.broker.queues.runs import (
     COUNT,
     EXPIRES_AT,
@@ -34,7 +35,6 @@ from node.broker.queues.runs import (
     TRAITS,
     Run,
 )
-from node.broker.queues.sources import DeadLetterSource
 
 __all__ = ["TIME_MAX", "DeadLetter", "DeathReason", "DelayedKey", "Queue"]
 

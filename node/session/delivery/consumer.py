@@ -4,8 +4,8 @@ Messages for which there is no room wait as slices, which are references into th
 memory.
 
 A group learns of an ack only when it is committed. So it assigns to a fast consumer more than the client may hold
-(`node.broker.queues.ahead`). The rest lies ahead of the consumer here, and an ack lets it go out at once. When others
-could have these messages, or when they have waited for too long, they go back to the queue.
+(`node.broker.queues.read_ahead`). The rest lies ahead of the consumer here, and an ack lets it go out at once. When
+others could have these messages, or when they have waited for too long, they go back to the queue.
 
 If a consumer does not use acks, messages are settled when they are sent. Nobody waits for that, so its group hears of
 many at once.
@@ -19,14 +19,14 @@ from typing import TYPE_CHECKING, Protocol
 from cluster.ports import LostEntry, RepairPending
 from node.broker.queues import commands
 from node.broker.version import Behaviour
-from node.session.delivery.settling import AckBatcher
-from node.session.delivery.stock import AckRate, ReadAheadBuffer
+from node.session.delivery.ack_batcher import AckBatcher
+from node.session.delivery.read_ahead import AckRate, ReadAheadBuffer
 
 if TYPE_CHECKING:
     from node.broker.effects import Recall, Slice
     from node.session.client import ClientSession
     from node.session.delivery.getter import Getter
-    from node.session.delivery.limit import SharedPrefetch
+    from node.session.delivery.shared_prefetch import SharedPrefetch
     from node.session.ports import NodePort
 
 UNLIMITED = 1 << 62

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from node.broker.effects import GetResult
 from node.broker.queues import commands
 from node.broker.version import Behaviour
-from node.session.delivery.stock import AckRate, ReadAheadBuffer
+from node.session.delivery.read_ahead import AckRate, ReadAheadBuffer
 
 if TYPE_CHECKING:
     from node.session.delivery.consumer import Consumers

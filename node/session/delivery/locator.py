@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 
 from cluster.ports import RepairPending
 from node.broker.queues import commands_read
-from node.wire import codec
-from node.wire.primitives import Long
-from node.wire.records import with_header
+from node.message.field_types import Long
+from node.message.records import with_header
+from node.protocols.amqp091.wire import codec
 
 if TYPE_CHECKING:
     from collections.abc import Container
@@ -29,7 +29,7 @@ class Locator:
     """See the module. All consumers of a node share one locator.
 
     Attributes:
-        fenced: groups in which the node has no lease now (cluster/leases.py). Their messages wait.
+        fenced: groups in which the node has no lease now (cluster/membership/leases.py). Their messages wait.
     """
 
     __slots__ = ("_entry", "_node", "_runs", "fenced")

@@ -3,16 +3,16 @@
 import struct
 from typing import TYPE_CHECKING, Any
 
-from node.amqp.content import parse_publish
-from node.broker.topology.message import drawn
-from node.wire import codec
-from node.wire.items import SPECIAL_FLAG
-from node.wire.properties import BasicProperties, decode_header, decode_only_headers
+from node.broker.exchanges.routable import drawn
+from node.message.properties import BasicProperties, decode_header, decode_only_headers
+from node.protocols.amqp091.connection.content import parse_publish
+from node.protocols.amqp091.wire import codec
+from node.protocols.amqp091.wire.scan_items import SPECIAL_FLAG
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from node.wire.codec import PublishedRun
+    from node.protocols.amqp091.wire.codec import PublishedRun
 
 _LENGTHS = struct.Struct(">II")
 _FLAGS_BYTES = 1

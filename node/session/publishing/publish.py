@@ -1,19 +1,19 @@
 """From a burst of messages to commands for the groups of their queues.
 
-A run whose plan is known needs nothing but a look-up; `routing.py` finds the plan of any other. `sorter.py` joins what
+A run whose plan is known needs nothing but a look-up; `routing.py` finds the plan of any other. `bundler.py` joins what
 goes the same way, and `receipt.py` confirms it when the groups have it.
 """
 
 from typing import TYPE_CHECKING
 
-from node.amqp.content import exchange_of
-from node.session.bounds.charges import RUN_BYTES, charged_bytes
+from node.protocols.amqp091.connection.content import exchange_of
+from node.session.flow_control.accounting import RUN_BYTES, charged_bytes
+from node.session.publishing.bundler import Bundler
 from node.session.publishing.routing import route
-from node.session.publishing.sorter import Bundler
 
 if TYPE_CHECKING:
+    from node.protocols.amqp091.wire.codec import PublishedRun
     from node.session.publishing.publisher import Publisher
-    from node.wire.codec import PublishedRun
 
 
 def publish(

@@ -4,8 +4,8 @@ from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
     from node.session.client import ClientSession
-    from node.session.publishing.sorter import Bundle
-    from node.session.traffic import Traffic
+    from node.session.counters import Traffic
+    from node.session.publishing.bundler import Bundle
 
 
 class Keeper(Protocol):

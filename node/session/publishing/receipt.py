@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING
 from node.broker.effects import Overflowed
 
 if TYPE_CHECKING:
-    from node.session.publishing.plans import RoutePlan
+    from node.session.publishing.bundler import Bundle
     from node.session.publishing.publisher import Publisher
-    from node.session.publishing.sorter import Bundle
+    from node.session.publishing.route_cache import RoutePlan
 
 
 class Receipt:

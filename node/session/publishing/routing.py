@@ -1,25 +1,25 @@
 """The way of messages whose plan is not known: from the arguments of basic.publish to the queues.
 
 Single messages are looked at only where a route depends on more than the routing key, and where they are special: what
-such a message asks (`asked.py`) is part of its plan.
+such a message asks (`directives.py`) is part of its plan.
 """
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from node.broker.topology.permissions import resource_name
+from node.broker.metadata.accounts.permissions import resource_name
 from node.errors import AccessRefused, AmqpError, NotFound, PreconditionFailed
 from node.session import direct_reply
-from node.session.bounds.charges import RUN_BYTES
-from node.session.publishing.asked import directives_of, kept_header, with_negated_delay
+from node.session.flow_control.accounting import RUN_BYTES
+from node.session.publishing.directives import directives_of, kept_header, with_negated_delay
 from node.session.publishing.messages import Messages
-from node.session.publishing.plans import BACK, ReplyPlan
+from node.session.publishing.route_cache import BACK, ReplyPlan
 from node.session.rules import check_access, check_topic, ensure, options_for, topic_error
 
 if TYPE_CHECKING:
+    from node.protocols.amqp091.wire.codec import PublishedRun
     from node.session.client import ClientSession
-    from node.session.publishing.plans import RoutePlan
     from node.session.publishing.publisher import Publisher
-    from node.wire.codec import PublishedRun
+    from node.session.publishing.route_cache import RoutePlan
 
 KEPT_KEYS_SIZE_MAX = 512
 """The plan for keys in CC and BCC is kept only if they are this short together, because the keys are kept with it."""

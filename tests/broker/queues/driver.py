@@ -3,12 +3,12 @@
 from collections.abc import Sequence
 from typing import Any
 
-from cluster.machine import Meta
+from cluster.replication.state_machine import Meta
+from node.broker.argument_tables import encode_table
 from node.broker.effects import Deliver, QueueEffect, Reply, Slice
 from node.broker.queues import commands, commands_read
 from node.broker.queues.commands import MessageOptions, Parts, QueueConfig
 from node.broker.queues.machine import QueueMachine
-from node.broker.values import encode_table
 
 HEADER_BYTES = 18
 NODES = (1, 2)

@@ -2,13 +2,13 @@
 
 from collections.abc import Callable, Iterator
 
-from cluster.machine import Meta
+from cluster.replication.state_machine import Meta
 from node.broker.effects import QueueEffect, Slice
 from node.broker.queues import commands, commands_read
 from node.broker.queues.commands import Parts
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.runs import Run
-from node.wire import codec
+from node.protocols.amqp091.wire import codec
 from tests.broker.queues.driver import HEADER_BYTES
 
 START_MS = 1_000_000

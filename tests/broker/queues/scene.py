@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator
 from itertools import groupby
 from typing import Any
 
+from node.broker.argument_tables import encode_table
 from node.broker.effects import (
     Cancelled,
     Deliver,
@@ -16,12 +17,11 @@ from node.broker.effects import (
     Slice,
 )
 from node.broker.queues import commands
-from node.broker.queues.ahead import read_ahead_count
+from node.broker.queues.browse import START, MessageState, cursor_after
 from node.broker.queues.commands import MessageOptions, Parts, QueueConfig
-from node.broker.queues.looking import START, MessageState, cursor_after
-from node.broker.queues.pausing import pause_queue
+from node.broker.queues.pause import pause_queue
+from node.broker.queues.read_ahead import read_ahead_count
 from node.broker.queues.runs import Run
-from node.broker.values import encode_table
 from tests.broker.queues.replicas import Effects, Replicas
 
 REQUEST_ID = 9

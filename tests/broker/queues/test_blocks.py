@@ -6,28 +6,33 @@ from collections.abc import Iterator
 
 import pytest
 
-from cluster.machine import Meta
+from cluster.replication.state_machine import Meta
 from node.broker.queues import (
+    admission,
     base,
+    browse,
+    checkpoint,
     commands,
+    dead_letter_outbox,
     delayed,
-    intake,
     lane,
-    live,
-    looking,
-    online,
-    outbox,
     queue,
-    saving,
+    reconfigure,
+    refcounts,
 )
+from node.broker.queues.browse import START, MessageState
 from node.broker.queues.commands import MessageAction, MessageRange, Parts, QueueConfig
-from node.broker.queues.looking import START, MessageState
 from node.broker.queues.machine import QueueMachine
 from node.broker.version import Behaviour
 from tests.broker.queues.driver import HEADER_BYTES, Driver, config, enqueue, enqueue_with, packed
 
 Q = 7
-BLOCK_SECTIONS = {saving.READY_BLOCK, saving.DELAYED_BLOCK, saving.DELAYED_TAKEN, saving.LETTER_BLOCK}
+BLOCK_SECTIONS = {
+    checkpoint.READY_BLOCK,
+    checkpoint.DELAYED_BLOCK,
+    checkpoint.DELAYED_TAKEN,
+    checkpoint.LETTER_BLOCK,
+}
 CONFIGS = (
     config(x_dead_letter_exchange="dead", x_max_priority=2),
     config(x_dead_letter_exchange="dead", x_max_length=9, x_message_ttl=300),
@@ -39,16 +44,16 @@ CONFIGS = (
 
 def use_tiny_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
     """So that a few messages meet all edges."""
-    for module in (lane, queue, delayed, intake):
+    for module in (lane, queue, delayed, admission):
         monkeypatch.setattr(module, "BLOCK_RUNS", 3)
-    monkeypatch.setattr(outbox, "BLOCK_LETTERS", 2)
-    monkeypatch.setattr(live, "PACK_ENTRIES_MIN", 1)
-    monkeypatch.setattr(live, "PAGE_ENTRIES_MIN", 2)
-    monkeypatch.setattr(online, "COMMANDS_MAX", 4)
-    monkeypatch.setattr(looking, "DELAYED_AT_ONCE", 4)
+    monkeypatch.setattr(dead_letter_outbox, "BLOCK_LETTERS", 2)
+    monkeypatch.setattr(refcounts, "PACK_ENTRIES_MIN", 1)
+    monkeypatch.setattr(refcounts, "PAGE_ENTRIES_MIN", 2)
+    monkeypatch.setattr(reconfigure, "COMMANDS_MAX", 4)
+    monkeypatch.setattr(browse, "DELAYED_AT_ONCE", 4)
 
 
-def seen(machine: QueueMachine, state: MessageState) -> list[looking.BrowsedRun]:
+def seen(machine: QueueMachine, state: MessageState) -> list[browse.BrowsedRun]:
     return [one for step in machine.browse(Q, state, START) for one in step]
 
 
@@ -129,7 +134,7 @@ def test_replicas_agree_however_their_runs_are_packed(seed: int, monkeypatch: py
     assert view(driver.machine) == view(driver.machines[2])
     driver.run(commands.delete_queue(1, Q, if_unused=False, if_empty=False))
     driver.checkpoint()
-    assert (list(driver.store), dict(driver.machine.live())) == ([saving.VERSION_KEY], {})
+    assert (list(driver.store), dict(driver.machine.live())) == ([checkpoint.VERSION_KEY], {})
 
 
 MANY = 4096

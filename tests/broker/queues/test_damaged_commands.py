@@ -6,6 +6,7 @@ import hypothesis.strategies as st
 import pytest
 from hypothesis import given, settings
 
+from node.broker.argument_tables import encode_table
 from node.broker.errors import UnknownCommand
 from node.broker.queues import commands, commands_read
 from node.broker.queues.commands import (
@@ -15,8 +16,7 @@ from node.broker.queues.commands import (
     MessageAction,
     MessageRange,
 )
-from node.broker.queues.pausing import pause_queue
-from node.broker.values import encode_table
+from node.broker.queues.pause import pause_queue
 from tests.broker.queues.driver import (
     HEADER_BYTES,
     NODES,

@@ -1,6 +1,6 @@
 """A machine that began with no saved rows must save enough to be read back."""
 
-from cluster.machine import Meta
+from cluster.replication.state_machine import Meta
 from node.broker.queues import commands
 from node.broker.queues.commands import QueueConfig
 from node.broker.queues.machine import QueueMachine

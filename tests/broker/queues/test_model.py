@@ -9,13 +9,13 @@ import hypothesis.strategies as st
 from hypothesis import settings
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 
+from node.broker.argument_tables import encode_table
 from node.broker.effects import Cancelled, Deliver, GetResult, Rejection, Reply
-from node.broker.queues import base, commands, consumer, lane, saving
-from node.broker.queues.ahead import read_ahead_count
+from node.broker.queues import base, checkpoint, commands, consumer, lane
+from node.broker.queues.browse import START, MessageState, cursor_after
 from node.broker.queues.commands import Parts, QueueConfig
-from node.broker.queues.looking import START, MessageState, cursor_after
-from node.broker.queues.pausing import pause_queue
-from node.broker.values import encode_table
+from node.broker.queues.pause import pause_queue
+from node.broker.queues.read_ahead import read_ahead_count
 from tests.broker.queues.driver import HEADER_BYTES, NODES, REQUEST_ID, Driver, enqueue
 
 Message = tuple[int, int, int]  # log index, command offset, record
@@ -108,13 +108,13 @@ class QueueRules(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
         # Teardown also follows an example that ended before `start`.
-        self.limits = saving.CHUNK_SHIFT, consumer.HELD_SHIFT, base.ASSIGN_SLICES_MAX, lane.BLOCK_RUNS
+        self.limits = checkpoint.CHUNK_SHIFT, consumer.HELD_SHIFT, base.ASSIGN_SLICES_MAX, lane.BLOCK_RUNS
 
     @initialize(shifts=st.tuples(st.integers(0, 3), st.integers(0, 4)), slices=st.sampled_from([2, 999]))
     def start(self, shifts: tuple[int, int], slices: int) -> None:
-        saving.CHUNK_SHIFT, consumer.HELD_SHIFT = shifts
+        checkpoint.CHUNK_SHIFT, consumer.HELD_SHIFT = shifts
         base.ASSIGN_SLICES_MAX = slices
-        lane.BLOCK_RUNS = 1 << saving.CHUNK_SHIFT
+        lane.BLOCK_RUNS = 1 << checkpoint.CHUNK_SHIFT
         self.steps, self.checkpoint_every = 0, 1 + shifts[0]
         self.driver = Driver()
         self.model = Model()
@@ -123,7 +123,7 @@ class QueueRules(RuleBasedStateMachine):
             self.create(uid, auto_delete=uid == 3)
 
     def teardown(self) -> None:
-        saving.CHUNK_SHIFT, consumer.HELD_SHIFT, base.ASSIGN_SLICES_MAX, lane.BLOCK_RUNS = self.limits
+        checkpoint.CHUNK_SHIFT, consumer.HELD_SHIFT, base.ASSIGN_SLICES_MAX, lane.BLOCK_RUNS = self.limits
 
     @rule(uid=st.sampled_from(UIDS), auto_delete=st.booleans())
     def create(self, uid: int, auto_delete: bool) -> None:

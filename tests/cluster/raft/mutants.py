@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from cluster.raft import candidate, core, doubt, follower, leader
+from cluster.raft import candidate, core, follower, leader, recovering
 from cluster.raft.log import RaftLog
 from cluster.raft.quorum import joint_value, majority_value
-from cluster.raft.reads import ReadRounds
+from cluster.raft.read_index import ReadRounds
 from cluster.raft.ready import Role
 from cluster.raft.rpc import AppendEntries, AppendReply, Heartbeat, InstallSnapshot, RequestVote
 
@@ -275,11 +275,11 @@ def member_in_doubt_confirms_reads(patch: Patch) -> None:
 
 
 def doubt_ends_with_whatever_is_applied(patch: Patch) -> None:
-    after(patch, core.Raft, "on_applied", lambda raft, _: doubt.finish(raft))
+    after(patch, core.Raft, "on_applied", lambda raft, _: recovering.finish(raft))
 
 
 def doubt_ends_with_a_leader(patch: Patch) -> None:
-    after(patch, core.Raft, "on_leader_message", lambda raft, _: doubt.finish(raft))
+    after(patch, core.Raft, "on_leader_message", lambda raft, _: recovering.finish(raft))
 
 
 MUTANTS: list[tuple[Mutant, int]] = [

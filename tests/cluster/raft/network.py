@@ -12,7 +12,7 @@ import zlib
 from collections.abc import Callable, Iterable
 
 from cluster.clock import Clock
-from cluster.raft import doubt
+from cluster.raft import recovering
 from cluster.raft.core import Raft, RaftOptions
 from cluster.raft.membership import MembershipChange, Operation
 from cluster.raft.ready import ReadState, Ready, Role
@@ -129,7 +129,7 @@ class Member:
             if entry.kind == EntryKind.MEMBERSHIP:
                 self.raft.apply_membership(entry)
             if entry.data == self.greeting:
-                doubt.finish(self.raft)
+                recovering.finish(self.raft)
                 self.forgotten.clear()
         if batch:
             self.raft.on_applied(batch[-1].index)

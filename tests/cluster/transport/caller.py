@@ -2,8 +2,8 @@
 
 import grpc
 
+from cluster.transport.authentication import CHALLENGE_KEY, CLAIM_KEY, PROOF_KEY, make_claim, prove_call
 from cluster.transport.hello import EXCHANGE, SERVICE
-from cluster.transport.proof import CHALLENGE_KEY, CLAIM_KEY, PROOF_KEY, make_claim, prove_call
 
 SECRET = b"a secret of the tests"
 PATH = f"/{SERVICE}/{EXCHANGE}"

@@ -11,12 +11,12 @@ from dataclasses import replace
 
 import pytest
 
-from cluster.founding import DiscoveryReply
+from cluster.membership.bootstrap import DiscoveryReply
 from cluster.transport import dialer, link, resolver
-from cluster.transport.hints import decode_hints, encode_hints
-from cluster.transport.meeting import Discovery
+from cluster.transport.address_hints import decode_hints, encode_hints
+from cluster.transport.discovery import Discovery
 from tests.cluster.transport.caller import SECRET
-from tests.cluster.transport.test_meeting import identity
+from tests.cluster.transport.test_discovery import identity
 from tests.cluster.transport.test_network import End, free_ports, until
 
 HERE, OTHER = "127.0.0.1", "127.0.0.2"

@@ -9,14 +9,14 @@ from google.protobuf.message import DecodeError
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cluster.envelope import Batch, Envelope
+from cluster.replication.envelope import Batch, Envelope
+from cluster.transport.codec import from_bytes, to_bytes
 from cluster.transport.frames import join, split
 from cluster.transport.hello import BULK, CONTROL, PeerIdentity, hello_frame
-from cluster.transport.translate import from_bytes, to_bytes
 from cluster.wire import peer_pb2 as pb
 from tests.cluster.transport.caller import SECRET, proved_call
+from tests.cluster.transport.test_codec import full_envelope
 from tests.cluster.transport.test_network import End, free_ports, until
-from tests.cluster.transport.test_translate import full_envelope
 
 DATA = st.lists(st.one_of(st.binary(max_size=200), st.sampled_from([127, 128, 16383, 16384]).map(bytes)))
 ENVELOPES = st.builds(

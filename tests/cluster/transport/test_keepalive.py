@@ -8,8 +8,8 @@ import subprocess
 import sys
 from collections.abc import Iterator
 
-from cluster.envelope import Envelope
 from cluster.raft.rpc import Heartbeat
+from cluster.replication.envelope import Envelope
 from cluster.transport.hello import KEEPALIVE_MS, KEEPALIVE_TIMEOUT_MS
 from tests.cluster.transport.test_network import ROOT, End, free_ports, until
 

@@ -5,12 +5,18 @@ import asyncio
 import grpc
 import pytest
 
-from cluster.envelope import Envelope
 from cluster.raft.rpc import AppendEntries, Heartbeat
-from cluster.transport import translate
+from cluster.replication.envelope import Envelope
+from cluster.transport import codec
+from cluster.transport.authentication import (
+    ANSWER_KEY,
+    CHALLENGE_KEY,
+    CLAIM_KEY,
+    PROOF_KEY,
+    PeerAuthenticator,
+)
 from cluster.transport.hello import EXCHANGE, SERVICE, PeerIdentity
 from cluster.transport.link import Link, LinkEvents
-from cluster.transport.proof import ANSWER_KEY, CHALLENGE_KEY, CLAIM_KEY, PROOF_KEY, PeerAuthenticator
 from cluster.types import Entry
 from cluster.wire import peer_pb2 as pb
 from tests.cluster.transport.caller import SECRET
@@ -81,7 +87,7 @@ def test_an_envelope_that_cannot_be_sent_does_not_end_the_link(monkeypatch: pyte
         if not failed:
             failed.append(True)
             raise ValueError("out of range")
-        return translate.to_bytes(envelope)
+        return codec.to_bytes(envelope)
 
     monkeypatch.setattr("cluster.transport.link.to_bytes", to_bytes)
     asyncio.run(life_of_a_link(None, ups_wanted=2))

@@ -10,7 +10,7 @@ from cluster.transport.certificate import PeerCertificate
 from cluster.transport.hello import PeerIdentity
 from cluster.transport.link import LinkEvents
 from cluster.transport.network import Network
-from node.tls.authority import CertificateAuthority
+from node.net.tls.ca import CertificateAuthority
 from tests.cluster.transport.caller import SECRET
 from tests.cluster.transport.test_certificates import make
 from tests.cluster.transport.test_network import free_ports, until

@@ -13,13 +13,13 @@ from pathlib import Path
 
 import pytest
 
-from cluster.envelope import Batch, Envelope
 from cluster.raft.rpc import Heartbeat
-from cluster.transport.asking import Answers, no_answers
+from cluster.replication.envelope import Batch, Envelope
 from cluster.transport.hello import PeerIdentity, TransportError
-from cluster.transport.lane import LinkLane, merge, part
 from cluster.transport.link import LinkEvents
 from cluster.transport.network import Network
+from cluster.transport.query import Answers, no_answers
+from cluster.transport.send_queue import LinkLane, merge, part
 from tests.cluster.transport.caller import SECRET
 
 ROOT = Path(__file__).parents[3]

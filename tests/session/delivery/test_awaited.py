@@ -1,7 +1,7 @@
 """Messages that this node's disk has damaged: who wants them waits until another node has given them back."""
 
 from cluster.ports import LostEntry, RepairPending
-from node.wire import methods as m
+from node.protocols.amqp091.wire import methods as m
 from tests.session.client import Client
 from tests.session.loopback import Loopback
 from tests.session.ready import ready

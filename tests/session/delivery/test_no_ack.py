@@ -3,7 +3,7 @@
 import pytest
 
 from node.broker.queues import commands
-from node.wire import methods as m
+from node.protocols.amqp091.wire import methods as m
 from tests.session.loopback import Loopback
 from tests.session.ready import ready, ready_count, watched
 

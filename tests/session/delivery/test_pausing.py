@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from node.broker.queues.pausing import pause_queue
-from node.wire import methods as m
+from node.broker.queues.pause import pause_queue
+from node.protocols.amqp091.wire import methods as m
 from tests.session.client import Client
 from tests.session.loopback import Loopback
 from tests.session.ready import ready, ready_count, watched

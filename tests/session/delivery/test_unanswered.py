@@ -3,7 +3,7 @@
 import pytest
 
 from cluster.ports import RepairPending
-from node.wire import methods as m
+from node.protocols.amqp091.wire import methods as m
 from tests.session.client import Client
 from tests.session.loopback import Loopback
 from tests.session.ready import ready

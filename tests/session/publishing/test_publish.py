@@ -1,7 +1,7 @@
 """Publishing: routes, returns, confirms, order and back-pressure."""
 
 from node.broker.queues.machine import QueueMachine
-from node.wire import methods as m
+from node.protocols.amqp091.wire import methods as m
 from tests.session.client import Client, Received, content
 from tests.session.loopback import NODE, Loopback
 

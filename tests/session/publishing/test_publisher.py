@@ -2,10 +2,10 @@
 
 from typing import Any
 
-from node.session.bounds.charges import charged_bytes
+from node.protocols.amqp091.wire.codec import PUBLISH, scan
+from node.session.counters import Traffic
+from node.session.flow_control.accounting import charged_bytes
 from node.session.publishing.publish import publish
-from node.session.traffic import Traffic
-from node.wire.codec import PUBLISH, scan
 from tests.session.client import content
 from tests.session.loopback import Loopback
 from tests.session.ready import ready, ready_count, watched

@@ -10,9 +10,9 @@ from tests.sim.features.base import Feature
 from tests.sim.features.dedup import Dedup
 from tests.sim.features.delays import Delays
 from tests.sim.features.lengths import Dropping, Refusing
+from tests.sim.features.message_ops import Picking
 from tests.sim.features.online import Online
 from tests.sim.features.pausing import Pausing
-from tests.sim.features.picking import Picking
 from tests.sim.features.priorities import Priorities
 from tests.sim.features.replies import Replies
 from tests.sim.features.retries import Retries

@@ -4,8 +4,8 @@ import random
 import struct
 from typing import TYPE_CHECKING, Any
 
-from node.wire.primitives import Table
-from node.wire.properties import BasicProperties, decode_header
+from node.message.field_types import Table
+from node.message.properties import BasicProperties, decode_header
 from tests.amqp_client import ClientEvent, Received
 from tests.sim.actors import BODY_BYTES, CHANNEL, Actor, Consumer, Publisher
 from tests.sim.history import Message

@@ -1,6 +1,6 @@
 """A publisher that sends again what was not confirmed, under the same ids: each message is there once."""
 
-from node.wire.properties import BasicProperties
+from node.message.properties import BasicProperties
 from tests.sim.actors import CHANNEL, Actor, Consumer
 from tests.sim.features.base import FeaturePublisher, Plain
 from tests.sim.history import Message

@@ -3,7 +3,7 @@
 import random
 from typing import TYPE_CHECKING
 
-from node.wire.properties import BasicProperties
+from node.message.properties import BasicProperties
 from tests.amqp_client import Received
 from tests.sim.actors import Actor, Consumer
 from tests.sim.features.base import Feature, FeaturePublisher

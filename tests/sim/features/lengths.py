@@ -4,8 +4,8 @@ import random
 from bisect import bisect_right
 from typing import TYPE_CHECKING, Any
 
-from node.wire import methods
-from node.wire.primitives import Table
+from node.message.field_types import Table
+from node.protocols.amqp091.wire import methods
 from tests.amqp_client import ClientEvent, Replied
 from tests.sim.actors import CHANNEL, Actor, Consumer
 from tests.sim.features.base import FeaturePublisher, Plain

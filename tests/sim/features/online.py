@@ -8,10 +8,10 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from cluster.types import METADATA_GROUP, GroupId
-from node.broker.queues import commands_read, online, packed
-from node.broker.topology import changes
-from node.broker.topology.news import PolicyChanged
-from node.broker.topology.records import QueueRecord
+from node.broker.metadata import changes
+from node.broker.metadata.effects import PolicyChanged
+from node.broker.metadata.records import QueueRecord
+from node.broker.queues import commands_read, packed, reconfigure
 from node.core import NodeCore
 from node.errors import AmqpError
 from node.session.rules import follow
@@ -112,7 +112,7 @@ class Administrator(Actor):
             said = commands_read.read_traits(
                 entry.data, run[0], run[1], entry.ts, has_sizes=queue.counts_bytes
             )
-            judged = online._judged(queue, run, said)
+            judged = reconfigure._judged(queue, run, said)
             expected = [(part[6][1], part[6][2] if queue.counts_bytes else 0) for part in judged]
             if expected != [(run[6][1], run[6][2] if queue.counts_bytes else 0)]:
                 self.run.violate("not reviewed", f"n{core.node_id} {run}, by its entry {judged}")

@@ -7,8 +7,8 @@ seen of the answer to a get, because the connection broke, may be one message th
 import random
 from typing import TYPE_CHECKING, Any
 
-from node.wire.primitives import Table
-from node.wire.properties import BasicProperties
+from node.message.field_types import Table
+from node.message.properties import BasicProperties
 from tests.amqp_client import ClientEvent, Received, Replied
 from tests.sim.actors import CHANNEL, Actor, Consumer
 from tests.sim.features.base import Feature, FeaturePublisher

@@ -1,7 +1,7 @@
 """Direct reply-to: an answer comes to whoever asked, and as often as it was sent."""
 
-from node.wire import methods
-from node.wire.properties import BasicProperties
+from node.message.properties import BasicProperties
+from node.protocols.amqp091.wire import methods
 from tests.amqp_client import ClientEvent, Confirmed, Received
 from tests.sim.actors import BODY_BYTES, CHANNEL, UNCONFIRMED_MAX, Actor, Consumer
 from tests.sim.features.base import Feature, properties_of

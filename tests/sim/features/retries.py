@@ -3,7 +3,7 @@
 import random
 from typing import TYPE_CHECKING, Any
 
-from node.wire.primitives import Table
+from node.message.field_types import Table
 from tests.amqp_client import Received
 from tests.sim.actors import CHANNEL, Actor, Consumer
 from tests.sim.features.base import FeaturePublisher, Plain, properties_of

@@ -3,8 +3,8 @@
 import random
 from typing import TYPE_CHECKING
 
-from node.wire import methods
-from node.wire.primitives import Table
+from node.message.field_types import Table
+from node.protocols.amqp091.wire import methods
 from tests.amqp_client import ChannelGone, ClientEvent, Received, Replied
 from tests.sim.actors import CHANNEL, Actor, Consumer
 from tests.sim.features.base import Feature, FeaturePublisher, Plain

@@ -2,8 +2,8 @@
 
 from typing import NamedTuple
 
-from node.wire import methods
-from node.wire.properties import BasicProperties
+from node.message.properties import BasicProperties
+from node.protocols.amqp091.wire import methods
 from tests.amqp_client import ClientEvent, Received, Replied
 from tests.sim.actors import BODY_BYTES, CHANNEL, Actor, Consumer, Publisher
 from tests.sim.features.base import Plain

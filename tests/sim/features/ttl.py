@@ -3,8 +3,8 @@
 import random
 from typing import TYPE_CHECKING, Any
 
-from node.wire.primitives import Table
-from node.wire.properties import BasicProperties
+from node.message.field_types import Table
+from node.message.properties import BasicProperties
 from tests.amqp_client import Received
 from tests.sim.actors import Actor, Consumer
 from tests.sim.features.base import FeaturePublisher, Plain

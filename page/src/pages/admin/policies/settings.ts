@@ -1,4 +1,4 @@
-/** What a policy can set: which kind of value, and for what. tests/admin/test_page_settings.py compares it with a node. */
+/** What a policy can set: which kind of value, and for what. tests/management/http/test_page_settings.py compares it with a node. */
 import { numberOr } from "../../../api/limits";
 import type { PolicyKind } from "../../../api/policies";
 import type { Texts } from "../../../texts/en";

@@ -1,0 +1,1 @@
+"""The nodes of a cluster: bootstrap, failure detection, readiness, leases, placement of replicas and leaders."""

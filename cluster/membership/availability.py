@@ -1,0 +1,108 @@
+"""Whether a node can serve clients, and how many failures its cluster survives.
+
+A node that is alive but cut off must send its clients away, or they wait for ever although other nodes would serve
+them. It is cut off in two ways: it has no contact with a majority of the nodes, or it lacks a leader that a peer has.
+Shards that have no leader anywhere cut nobody off: no other node would do better, and the other shards still work.
+"""
+
+from collections.abc import Mapping
+from enum import Enum
+from itertools import combinations
+
+from cluster.membership.failure_detector import FailureDetector
+from cluster.membership.leases import Leases
+from cluster.replication.envelope import Health
+from cluster.replication.group import Group
+
+
+class Readiness(Enum):
+    """What a node does for clients. From STARTING and SERVING it takes a grace period to be cut off."""
+
+    STARTING = "starting"  # it has not had its leases yet: clients wait
+    SERVING = "serving"
+    NO_MAJORITY = "no majority"
+    NO_LEADER = "no leader"  # for some groups, although a peer has one for each
+
+    @property
+    def is_cut_off(self) -> bool:
+        """Whether clients are to go elsewhere."""
+        return self in (Readiness.NO_MAJORITY, Readiness.NO_LEADER)
+
+
+class Availability:
+    """Judges one node by its cluster.
+
+    Args:
+        nodes: all nodes of the cluster.
+        groups, connectivity, leases: of the host, which keeps them up to date.
+
+    Attributes:
+        service: the present judgement.
+        since_ms: when it was made.
+    """
+
+    def __init__(
+        self,
+        nodes: tuple[int, ...],
+        groups: Mapping[int, Group],
+        connectivity: FailureDetector,
+        leases: Leases,
+        now_ms: int,
+    ) -> None:
+        self._nodes = nodes
+        self._groups = groups
+        self._connectivity = connectivity
+        self._leases = leases
+        self.service = Readiness.STARTING
+        self.since_ms = now_ms
+        self._awake_ms = now_ms  # the node has been running without a pause since then
+        self._level_ms = now_ms  # when last no peer was better off than this node
+        self._minority_ms = now_ms  # when it last had no majority
+
+    def resume(self, now_ms: int) -> None:
+        """This node stood still until now. Perhaps all did, so its silent peers get a new grace period."""
+        self._awake_ms = self._level_ms = now_ms
+
+    def update(self, now_ms: int) -> None:
+        """Judge again."""
+        service = self._judge(now_ms)
+        if service is not self.service:
+            self.service, self.since_ms = service, now_ms
+
+    def _judge(self, now_ms: int) -> Readiness:
+        connectivity = self._connectivity
+        grace_ms = connectivity.grace_ms
+        if not connectivity.has_majority(self._nodes):
+            self._level_ms = self._minority_ms = now_ms
+            is_over = now_ms - max(connectivity.majority_ms(now_ms), self._awake_ms) > grace_ms
+            return Readiness.NO_MAJORITY if is_over else self.service
+        if self._leases.lapsed and any(
+            connectivity.reports_health(n, Health.LEASED) for n in connectivity.contacts
+        ):
+            return Readiness.NO_LEADER if now_ms - self._level_ms > grace_ms else self.service
+        self._level_ms = now_ms
+        may_be_electing = self._leases.lapsed and now_ms - self._minority_ms <= grace_ms
+        return self.service if may_be_electing else Readiness.SERVING
+
+    def failures_tolerated(self) -> int:
+        """How many more nodes may fail now, whichever they are, so that every group still has a quorum."""
+        return min([self._failures_tolerated(voters) for voters in self._voter_sets()])
+
+    def _failures_tolerated(self, voters: tuple[int, ...]) -> int:
+        count = 0
+        while all(self._connectivity.has_quorum(voters, gone) for gone in combinations(voters, count + 1)):
+            count += 1
+        return count
+
+    def groups_that_need(self, node: int) -> list[int]:
+        """The groups that have a quorum only with this node now, and would have one without it if all were well."""
+        has_quorum = self._connectivity.has_quorum
+        critical = [
+            voters
+            for voters in self._voter_sets()
+            if len(voters) > 2 and has_quorum(voters) and not has_quorum(voters, (node,))
+        ]
+        return [gid for gid, group in self._groups.items() if group.raft.configuration.voters in critical]
+
+    def _voter_sets(self) -> list[tuple[int, ...]]:
+        return sorted({group.raft.configuration.voters for group in self._groups.values()})

@@ -1,0 +1,168 @@
+"""The failure detector: which nodes reach each other, as far as this node knows from its links and its peers' reports.
+
+Two nodes are in contact while envelopes pass in both directions. Each node sends each peer a `HealthReport` several
+times in a grace period (`HostOptions.silent_ms_max`). The report echoes the receiver's clock, which proves when the
+receiver was last heard. So a link that works in one direction, or that delivers old envelopes, is no contact. The
+report also names the sender's own contacts. So every node learns of a broken link, also if it is at neither end.
+
+Invariant: a node loses contact with a peer after half a grace period, long before that peer may take it for dead.
+"""
+
+from collections.abc import Container, Mapping
+
+from cluster.membership.peer import Peer
+from cluster.replication.envelope import Health, HealthReport
+
+REPORT_MS_MAX = 500
+REPORTS_PER_GRACE = 10
+CONFIRM_REPORTS = 3
+"""A link is broken once it was missing for so many reports: peers notice at different times that a node has gone."""
+
+
+class FailureDetector:
+    """The links between all nodes, as one node sees them.
+
+    Args:
+        node: this node.
+        peers: of the host, which keeps them up to date.
+        grace_ms: a peer that is silent for longer is taken for dead.
+
+    Attributes:
+        contacts: the peers that this node is in contact with, ascending.
+        broken: since when two nodes that are both alive have no contact, by the pair of them, ascending.
+        health: of this node, for its reports.
+    """
+
+    def __init__(self, node: int, peers: Mapping[int, Peer], grace_ms: int) -> None:
+        self._node = node
+        self._peers = peers
+        self.grace_ms = grace_ms
+        self.report_ms = min(grace_ms // REPORTS_PER_GRACE, REPORT_MS_MAX)
+        self.contacts: tuple[int, ...] = ()
+        self.broken: dict[tuple[int, int], int] = {}
+        self.health = Health(0)
+        self._reports: dict[
+            int, HealthReport
+        ] = {}  # the newest one of each contact; those of other peers are out of date
+        self._alive = {node}  # this node, its contacts, and theirs
+        self._missing: dict[
+            tuple[int, int], int
+        ] = {}  # as `broken`, with the links that are not confirmed yet
+        self._suspected_ms: dict[int, int] = {}  # when a link of a node was last missing
+        self._reported: dict[
+            int, tuple[int, HealthReport]
+        ] = {}  # when each peer got its last report, and which
+
+    # -- inputs ----------------------------------------------------------------------------------------
+
+    def receive(self, node: int, report: HealthReport, now_ms: int) -> None:
+        """Take the report of a peer."""
+        peer = self._peers[node]
+        peer.report = report
+        peer.contact_ms = max(peer.contact_ms, min(report.echo_ms, now_ms))
+        self.update(now_ms)
+
+    def update(self, now_ms: int) -> None:
+        """Judge all links again, because time has passed or a link has changed."""
+        self.contacts = tuple(
+            [
+                node
+                for node, peer in self._peers.items()
+                if peer.up and now_ms - peer.contact_ms <= self.grace_ms // 2
+            ]
+        )
+        self._reports = {n: report for n in self.contacts if (report := self._peers[n].report) is not None}
+        known = {self._node: self.contacts} | {node: each.contacts for node, each in self._reports.items()}
+        alive = self._alive = set(known).union(*known.values())
+        pairs = {(min(a, b), max(a, b)) for a in known for b in alive if a != b and b not in known[a]}
+        if pairs or self._missing:
+            self._missing = {pair: self._missing.get(pair, now_ms) for pair in sorted(pairs)}
+            self._suspected_ms.update((node, now_ms) for pair in self._missing for node in pair)
+            confirmed_ms = now_ms - CONFIRM_REPORTS * self.report_ms
+            self.broken = {pair: since for pair, since in self._missing.items() if since <= confirmed_ms}
+
+    def reset_reported(self, node: int) -> None:
+        """The link to a peer is new: the peer may lack the last report."""
+        self._reported.pop(node, None)
+
+    # -- reports ---------------------------------------------------------------------------------------
+
+    def due_reports(self, now_ms: int, addressed: Container[int]) -> list[tuple[int, HealthReport]]:
+        """The reports to send now, by peer: those that are periodic, and those that have news.
+
+        Args:
+            addressed: peers that get an envelope now anyway. Their reports go early, and save an envelope later.
+        """
+        due = []
+        shortages = tuple(self._shortages_at_first_hand())
+        for node, peer in self._peers.items():
+            report = HealthReport(peer.clock_ms, self.contacts, self.health, shortages)
+            sent_ms, sent = self._reported.get(node, (0, None))
+            period_ms = self.report_ms // 2 if node in addressed else self.report_ms
+            if sent is None or now_ms - sent_ms >= period_ms or sent[1:] != report[1:]:
+                self._reported[node] = (now_ms, report)
+                due.append((node, report))
+        return due
+
+    def _shortages_at_first_hand(self) -> list[tuple[int, Health]]:
+        return [
+            (node, report.health & Health.SHORTAGE)
+            for node, report in self._reports.items()
+            if report.health & Health.SHORTAGE
+        ]
+
+    # -- what follows from them ------------------------------------------------------------------------
+
+    def reports_health(self, node: int, health: Health) -> bool:
+        """Whether this node, or a peer that it is in contact with, says this of itself."""
+        if node == self._node:
+            return health in self.health
+        report = self._reports.get(node)
+        return report is not None and health in report.health
+
+    def shortages(self) -> dict[int, Health]:
+        """The other nodes that are low on disk or memory, ascending. A contact tells of those behind a broken link."""
+        found = {
+            node: shortage
+            for report in self._reports.values()
+            for node, shortage in report.shortages
+            if node != self._node and node not in self.contacts
+        }
+        return dict(sorted([*found.items(), *self._shortages_at_first_hand()]))
+
+    def relay_to(self, node: int) -> int:
+        """A contact that is in contact with a node; 0: there is none, so nobody vouches that the node is alive."""
+        return next((other for other, each in self._reports.items() if node in each.contacts), 0)
+
+    def has_majority(self, voters: tuple[int, ...]) -> bool:
+        """Whether this node and its contacts are a majority of these nodes."""
+        return sum([voter == self._node or voter in self.contacts for voter in voters]) * 2 > len(voters)
+
+    def majority_ms(self, now_ms: int) -> int:
+        """When this node last was in contact with a majority of all nodes; 0: never."""
+        times = sorted([now_ms, *(peer.contact_ms for peer in self._peers.values())], reverse=True)
+        return times[len(times) // 2]
+
+    def broken_count(self, node: int) -> int:
+        """How many nodes that are alive a node does not reach."""
+        return sum([node in pair for pair in self.broken])
+
+    def suspected_ms(self, node: int) -> int:
+        """When a link between this node and another one that is alive was last missing; 0: never."""
+        return self._suspected_ms.get(node, 0)
+
+    def has_quorum(self, voters: tuple[int, ...], without: Container[int] = ()) -> bool:
+        """Whether one of these voters could lead them now, if the nodes `without` failed.
+
+        A node that is recovering does not count.
+        """
+        able = [
+            v
+            for v in voters
+            if v in self._alive and v not in without and not self.reports_health(v, Health.RECOVERING)
+        ]
+        return any(
+            sum([(min(leader, other), max(leader, other)) not in self._missing for other in able]) * 2
+            > len(voters)
+            for leader in able
+        )

@@ -1,0 +1,99 @@
+"""Which node leads each group: a rule spreads the leaders over the nodes, and one group moves at a time.
+
+A node that was away leads its groups again when it has been well for a while. A node that stops first hands its groups
+over to others, so nobody has to wait for an election.
+
+Every node needs the leader of every group. Raft keeps a leader that reaches a majority, so a leader at one end of a
+broken link hands over to a voter that reaches more nodes.
+"""
+
+from collections.abc import Mapping
+
+from cluster.membership.failure_detector import FailureDetector
+from cluster.membership.peer import Peer
+from cluster.replication.group import Group
+
+SETTLED_MS = 5_000
+"""A peer must have been up, with all its links, for this long before leadership is handed back to it."""
+REBALANCE_MS = 30_000
+"""After a hand-back that failed, the next try waits this long: each try can block the group for an election timeout."""
+
+
+class LeaderBalancer:
+    """The leaderships of one node."""
+
+    def __init__(
+        self, node: int, groups: Mapping[int, Group], peers: Mapping[int, Peer], connectivity: FailureDetector
+    ) -> None:
+        """Args: groups, peers, connectivity: of the host, which keeps them up to date."""
+        self._node = node
+        self._groups = groups
+        self._peers = peers
+        self._connectivity = connectivity
+        self._yielded_ms: dict[int, int] = {}  # when each group was last offered to a better connected voter
+
+    def preferred_leader(self, group: Group) -> int:
+        """The node that should lead a group. This rule spreads the leaders over the nodes."""
+        voters = group.raft.configuration.voters
+        return voters[group.id % len(voters)]
+
+    def rebalance(self, now_ms: int) -> None:
+        """Give the lead of one group back to the node that should have it, once that node is well.
+
+        If this node should lead a group that has no leader, it campaigns.
+        """
+        for group in self._groups.values():
+            preferred = self.preferred_leader(group)
+            if preferred == self._node:
+                # Only if no campaign is under way: one may still wait for votes, or for the own vote to be durable.
+                if group.raft.is_idle and self._connectivity.has_majority(group.raft.configuration.voters):
+                    group.raft.campaign()
+                    group.touch()
+                continue
+            if not group.leads or not self._is_settled(preferred, now_ms):
+                continue
+            if now_ms - group.offered_ms >= REBALANCE_MS and group.raft.keeps_up(preferred):
+                group.offered_ms = now_ms
+                group.raft.transfer_leader(preferred)
+                group.touch()
+                return
+
+    def _is_settled(self, node: int, now_ms: int) -> bool:
+        if node not in self._connectivity.contacts:
+            return False
+        return now_ms - max(self._peers[node].since_ms, self._connectivity.suspected_ms(node)) >= SETTLED_MS
+
+    def avoid_broken_links(self, now_ms: int) -> None:
+        """Offer each group that this node leads to a voter with fewer broken links, if there is one."""
+        connectivity = self._connectivity
+        own = connectivity.broken_count(self._node)
+        if not own:
+            return
+        for gid, group in self._groups.items():
+            # An offer that fails blocks the group for an election timeout.
+            if not group.leads or now_ms - self._yielded_ms.get(gid, 0) < connectivity.grace_ms:
+                continue
+            best = self._successor(group)
+            if best and connectivity.broken_count(best) < own and group.raft.keeps_up(best):
+                self._yielded_ms[gid] = now_ms
+                group.raft.transfer_leader(best)
+                group.touch()
+
+    def transfer_leadership(self) -> bool:
+        """This node will stop: offer each group that it leads to another voter. False when nothing is left to offer."""
+        leads = False
+        for group in self._groups.values():
+            raft = group.raft
+            if raft.is_leader and (best := self._successor(group)):
+                leads = True
+                if not raft.transferee:
+                    raft.transfer_leader(best)
+                    group.touch()
+        return leads
+
+    def _successor(self, group: Group) -> int:
+        """The voter in contact with the fewest broken links and, among those, the longest log; 0: there is none."""
+        connectivity, progress = self._connectivity, group.raft.progress
+        voters = group.raft.configuration.voters
+        able = [node for node in connectivity.contacts if node in voters and not progress[node].recovering]
+        return max(able, key=lambda n: (-connectivity.broken_count(n), progress[n].match_index), default=0)

@@ -1,0 +1,68 @@
+"""Leases: whether a node may still act on what a group has assigned to it.
+
+A leader ends the sessions of a node that it does not hear (session_expiry.py), and their messages go to other
+consumers. The node learns of this only when it applies that entry. Until then it would deliver its old assignments,
+and they would be duplicates without the mark `redelivered`. So its lease in a group lapses as soon as it loses
+contact with the leader or with a majority, which is before any leader may give up on it for its silence
+(failure_detector.py). A barrier renews the lease: when it has passed, the node has applied whatever was decided about
+it meanwhile.
+
+No confirm and no read depends on a lease.
+"""
+
+from collections.abc import Mapping
+
+from cluster.membership.failure_detector import FailureDetector
+from cluster.replication.group import Group
+
+
+class Leases:
+    """The leases of one node in all its groups. They begin as lapsed.
+
+    Args:
+        nodes: all nodes of the cluster.
+        groups, connectivity: of the host, which keeps them up to date.
+
+    Attributes:
+        lapsed: the groups without a lease, each with the ticket of the barrier that renews it, or 0.
+    """
+
+    def __init__(
+        self, nodes: tuple[int, ...], groups: Mapping[int, Group], connectivity: FailureDetector
+    ) -> None:
+        self._nodes = nodes
+        self._groups = groups
+        self._connectivity = connectivity
+        self._ticket = 0  # negative, so that they differ from the tickets of the host's caller
+        self.lapsed: dict[int, int] = dict.fromkeys(groups, 0)
+
+    def update(self) -> None:
+        """Let leases lapse, and ask for those that can be renewed."""
+        has_majority = self._connectivity.has_majority(self._nodes)
+        for gid, group in self._groups.items():
+            if group.throttle.is_backing_off:  # it falls behind, and its clients had better go elsewhere
+                self.lapsed.setdefault(gid, 0)
+            if not (has_majority and self._follows_leader(group)):
+                self.lapsed[gid] = 0
+            elif self.lapsed.get(gid) == 0:
+                self._ticket -= 1
+                self.lapsed[gid] = self._ticket
+                group.barrier(self._ticket)
+
+    def revoke(self, group: int) -> None:
+        """This node's epoch in a group has ended, and with it all barriers."""
+        self.lapsed[group] = 0
+
+    def renew(self, group: int, passed: list[int]) -> list[int]:
+        """Take the tickets of a group's barriers that have passed. Returns those that are not for leases."""
+        if self.lapsed.get(group) in passed:
+            del self.lapsed[group]
+        return [request_id for request_id in passed if request_id > 0]
+
+    def _follows_leader(self, group: Group) -> bool:
+        raft = group.raft
+        if raft.is_leader:
+            return self._connectivity.has_majority(raft.configuration.voters)
+        return (
+            raft.leader in self._connectivity.contacts and raft.election_elapsed < raft.options.election_ticks
+        )

@@ -1,0 +1,261 @@
+"""The edge of a node: it checks what a peer says, before a group hears it.
+
+A peer knows the secret of the cluster. But the peer may be damaged, run another version, or not be what it seems. If it
+says something that no sound peer can say, the edge raises `PeerProtocolError`: the link to the peer ends, and this
+node goes on. Behind the edge, a failed `assert` means a fault of our own.
+
+As Raft does, the edge believes what a leader says about its log. But it lets only entries pass that every member can
+apply.
+"""
+
+import struct
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any
+
+from cluster.ports import MARK_MAX
+from cluster.raft.membership import decode_change, members
+from cluster.raft.rpc import (
+    AppendEntries,
+    AppendReply,
+    Heartbeat,
+    HeartbeatReply,
+    InstallSnapshot,
+    RaftMessage,
+)
+from cluster.replication import version
+from cluster.replication.checksums import ChecksumReport, is_checksum_request
+from cluster.replication.envelope import (
+    Batch,
+    Envelope,
+    Expect,
+    HealthReport,
+    PeerProtocolError,
+    Rare,
+    RepairReply,
+    RepairRequest,
+    SnapshotAccept,
+    SnapshotOffer,
+    SnapshotPart,
+    SnapshotPartReply,
+)
+from cluster.replication.group import Group
+from cluster.replication.origin import BOOT_MAX, EPOCH_SHIFT, GONE, HEADER
+from cluster.replication.state_machine import StateMachine
+from cluster.replication.transient_group import TransientGroup, TransientLink
+from cluster.types import Entry, EntryKind, owner_of, transient_group_of
+
+LEAP_MAX = 1 << 40
+"""No sound peer names a term or an index further ahead than this. If a group took one over, it could exceed a u64."""
+TS_MAX = 1 << 48
+"""The latest time in ms, some nine thousand years away. State machines add to times and store them."""
+
+
+class PeerValidator:
+    """Judges what peers say to the groups of one node.
+
+    Args:
+        nodes: all nodes of the cluster.
+        groups, memory, links: of the host.
+        newest: the newest version that this program knows.
+    """
+
+    def __init__(
+        self,
+        nodes: Iterable[int],
+        groups: Mapping[int, Group],
+        memory: TransientGroup,
+        links: Mapping[int, TransientLink],
+        newest: int,
+    ) -> None:
+        self._nodes = frozenset(nodes)
+        self._groups = groups
+        self._memory = memory
+        self._links = links
+        self._newest = newest
+        self._checks: dict[type, Callable[[Group, Any], None]] = {
+            AppendEntries: self._append,
+            AppendReply: _check_append_reply,
+            Heartbeat: _check_heartbeat,
+            HeartbeatReply: _check_heartbeat_reply,
+            InstallSnapshot: _refuse_snapshot,
+        }
+        self._rare: dict[type, Callable[[Any], object]] = {
+            SnapshotOffer: self._offer,
+            SnapshotAccept: lambda accept: self.check_group(accept.group, accept.term),
+            SnapshotPart: self._part,
+            SnapshotPartReply: lambda reply: self.check_group(reply.group, reply.term),
+            ChecksumReport: self._sum,
+            RepairRequest: lambda wanted: self.check_group(wanted.group, 0),
+            RepairReply: self._found,
+            HealthReport: self._report,
+        }
+
+    def check_process(self, envelope: Envelope) -> None:
+        """Check what a peer says about its process, its store and its clock."""
+        if envelope.boot > BOOT_MAX:
+            raise PeerProtocolError(f"a node cannot have started {envelope.boot} times")
+        if envelope.mark > MARK_MAX:
+            raise PeerProtocolError(f"a store cannot have come to mark {envelope.mark}")
+        if envelope.clock_ms > TS_MAX:
+            raise PeerProtocolError(f"no clock shows {envelope.clock_ms} ms")
+
+    def check_group(self, number: int, term: int) -> Group:
+        """Check that a group exists and can have come to a term. Returns the group."""
+        group = self._groups.get(number)
+        if group is None:
+            raise PeerProtocolError(f"there is no group {number}")
+        if term > group.raft.term + LEAP_MAX:
+            raise PeerProtocolError(f"group {number} cannot have come to term {term}")
+        return group
+
+    def check_message(self, number: int, message: RaftMessage) -> Group:
+        """Check a Raft message. Returns its group."""
+        group = self.check_group(number, message.term)
+        check = self._checks.get(message.__class__)
+        if check is not None:
+            check(group, message)
+        return group
+
+    def _append(self, group: Group, message: AppendEntries) -> None:
+        _check_leader(group, message)
+        index, term = message.prev_log_index, message.prev_log_term
+        for entry in message.entries:
+            index += 1
+            if entry.index != index or not term <= entry.term <= message.term:
+                raise PeerProtocolError(f"entries of group {group.id} that do not follow each other")
+            term = entry.term
+            self._entry(group, entry)
+
+    def _entry(self, group: Group, entry: Entry) -> None:
+        """Check that every member can apply an entry. A bad one would end the process of each member, at each start."""
+        kind, data = entry.kind, entry.data
+        if kind == EntryKind.BATCH:
+            is_valid = len(data) >= HEADER.size and HEADER.unpack_from(data)[0] in self._nodes
+            is_valid = is_valid and group.machine.understands(data, HEADER.size)
+        elif kind == EntryKind.MEMBERSHIP:
+            is_valid = self._is_change(data)
+        elif kind == EntryKind.COMPARE:
+            is_valid = is_checksum_request(data)
+        elif kind == EntryKind.VERSION:
+            is_valid = 0 < version.decode(data) <= self._newest
+        elif kind == EntryKind.ORIGIN_GONE:
+            is_valid = len(data) == GONE.size and GONE.unpack(data)[0] in self._nodes
+        else:
+            is_valid = kind == EntryKind.NOOP
+        if not is_valid or entry.ts > TS_MAX:
+            raise PeerProtocolError(f"an entry of group {group.id} that nobody can apply")
+
+    def _is_change(self, data: bytes) -> bool:
+        try:
+            change = decode_change(data)
+        except (ValueError, struct.error):
+            return False
+        return all(node in self._nodes for _, node in change.operations)
+
+    def check_batch(self, sender: int, boot: int, batch: Batch) -> None:
+        """Check commands of a peer's stream into a group of the cluster, or into the memory of a node."""
+        is_for_memory = batch.group == self._memory.id or batch.group in self._links
+        machine: StateMachine = (
+            self._memory.machine if is_for_memory else self.check_group(batch.group, 0).machine
+        )
+        if len(batch.data) < HEADER.size:
+            raise PeerProtocolError("a batch without a head")
+        node, epoch, _ = HEADER.unpack_from(batch.data)
+        is_relayed = (
+            batch.group == self._memory.id and node != sender and transient_group_of(node) in self._links
+        )
+        if not is_relayed and (node != sender or epoch >> EPOCH_SHIFT != boot):
+            raise PeerProtocolError(f"a batch of node {node} in epoch {epoch}, from another process")
+        if owner_of(batch.group) == sender:
+            raise PeerProtocolError(f"a batch of node {sender} for its own memory")
+        if not machine.understands(batch.data, HEADER.size):
+            raise PeerProtocolError(f"commands that group {batch.group} does not know")
+
+    def check_expect(self, sender: int, expect: Expect) -> None:
+        """Check what a leader wants next, or what the owner of a memory group has done."""
+        owner, link = owner_of(expect.group), self._links.get(expect.group)
+        if not owner:
+            self.check_group(expect.group, expect.term)
+            return
+        is_relayed = expect.origin == self._memory.node
+        if link is None or (owner != sender and not is_relayed):
+            raise PeerProtocolError(f"group {expect.group} is not the memory of node {sender}")
+        if expect.origin and not is_relayed:
+            if expect.origin not in self._nodes or expect.origin == sender:
+                raise PeerProtocolError(f"nothing can be passed on to node {expect.origin}")
+        elif expect.epoch == link.stream.epoch and expect.seq > link.stream.next_seq:
+            raise PeerProtocolError(f"group {expect.group} had no batch {expect.seq - 1}")
+
+    def check_rare(self, said: Rare) -> None:
+        """Check what a peer says about snapshots, comparisons, damaged rows and its links."""
+        check = self._rare.get(said.__class__)
+        if check is not None:
+            check(said)
+
+    def _report(self, report: HealthReport) -> None:
+        if not self._nodes.issuperset([*report.contacts, *(node for node, _ in report.shortages)]):
+            raise PeerProtocolError("a report of nodes that the cluster does not have")
+
+    def _sum(self, told: ChecksumReport) -> None:
+        self.check_group(told.group, 0)
+        if not told.is_valid:
+            raise PeerProtocolError(f"checksums of group {told.group} that are none")
+
+    def _found(self, found: RepairReply) -> None:
+        group = self.check_group(found.group, 0)
+        for entry in found.entries:
+            if entry.index != found.index:
+                raise PeerProtocolError(f"another entry of group {found.group} than {found.index}")
+            self._entry(group, entry)
+
+    def _offer(self, offer: SnapshotOffer) -> None:
+        group, meta = self.check_group(offer.group, offer.term), offer.meta
+        if meta.term > offer.term or meta.index > group.raft.last_index + LEAP_MAX or meta.ts > TS_MAX:
+            raise PeerProtocolError(
+                f"group {offer.group} cannot have come to entry {meta.index} of term {meta.term}"
+            )
+        if not meta.configuration.voters or not self._nodes.issuperset(members(meta.configuration)):
+            raise PeerProtocolError(f"group {offer.group} cannot have members {members(meta.configuration)}")
+        if meta.machine_version > self._newest:
+            raise PeerProtocolError(
+                f"the state of group {offer.group} is of the newer version {meta.machine_version}"
+            )
+
+    def _part(self, part: SnapshotPart) -> None:
+        group = self.check_group(part.group, part.term)
+        index = 0
+        for entry in part.entries:
+            if not index < entry.index <= part.index or entry.term > part.term:
+                raise PeerProtocolError(f"entries of group {part.group} that its snapshot cannot hold")
+            index = entry.index
+            self._entry(group, entry)
+
+
+def _check_leader(group: Group, message: AppendEntries | Heartbeat) -> None:
+    raft = group.raft
+    if message.term == raft.term and raft.leader not in (0, message.source):
+        raise PeerProtocolError(f"group {group.id} has another leader in term {message.term}")
+
+
+def _check_heartbeat(group: Group, message: Heartbeat) -> None:
+    _check_leader(group, message)
+    raft = group.raft
+    if message.term >= raft.term and message.leader_commit > raft.last_index and not raft.recovering:
+        raise PeerProtocolError(f"group {group.id} never acknowledged entry {message.leader_commit} here")
+
+
+def _check_append_reply(group: Group, message: AppendReply) -> None:
+    raft = group.raft
+    is_heard = raft.is_leader and message.term == raft.term and not message.rejected
+    if is_heard and message.index > raft.last_index:
+        raise PeerProtocolError(f"group {group.id} has no entry {message.index} in term {message.term}")
+
+
+def _check_heartbeat_reply(group: Group, message: HeartbeatReply) -> None:
+    lead = group.raft.leadership
+    if lead is not None and message.term == group.raft.term and message.token > lead.reads.number:
+        raise PeerProtocolError(f"group {group.id} had no read {message.token} in term {message.term}")
+
+
+def _refuse_snapshot(group: Group, _message: InstallSnapshot) -> None:
+    raise PeerProtocolError(f"a snapshot of group {group.id} that did not come in parts")

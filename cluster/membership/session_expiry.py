@@ -1,0 +1,97 @@
+"""Decides when the process of another node is dead, and ends its sessions and the commands on their way to it."""
+
+from collections.abc import Mapping
+
+from cluster.membership.failure_detector import FailureDetector
+from cluster.membership.peer import Peer
+from cluster.replication.group import Group
+from cluster.replication.origin import ENDED, EPOCH_SHIFT
+from cluster.replication.transient_group import TransientLink
+from cluster.types import METADATA_GROUP
+
+VOUCHED_GRACES = 2
+"""A node that others still reach gets so many grace periods. By then the lead has moved, or it has no clients."""
+
+
+class SessionExpiry:
+    """What one node does about processes that have ended."""
+
+    def __init__(
+        self,
+        groups: Mapping[int, Group],
+        peers: Mapping[int, Peer],
+        links: Mapping[int, TransientLink],
+        connectivity: FailureDetector,
+    ) -> None:
+        """Args: all of the host, which keeps them up to date."""
+        self._groups = groups
+        self._peers = peers
+        self._links = links
+        self._connectivity = connectivity
+        self._proposed: dict[tuple[int, int], tuple[int, int]] = {}  # (group, node) -> epoch, own term
+        self._led: dict[
+            int, tuple[int, int]
+        ] = {}  # group -> last term in which this node has led it, and since when
+
+    def end_origins(self, now_ms: int) -> list[tuple[int, int, str]]:
+        """As a leader, end the streams of processes that have ended, or were silent for too long.
+
+        Returns:
+            (group, node, reason) of each stream whose end was proposed.
+        """
+        ended: list[tuple[int, int, str]] = []
+        for group in self._groups.values():
+            if not group.leads:
+                continue
+            if self._led.get(group.id, (0, 0))[0] != group.raft.term:
+                self._led[group.id] = (group.raft.term, now_ms)
+            led_ms = now_ms - self._led[group.id][1]
+            for node, epoch in group.origins.alive():
+                reason = (
+                    self._end_of(node, epoch >> EPOCH_SHIFT, now_ms, led_ms) if node in self._peers else ""
+                )
+                if not reason:
+                    continue
+                mark = (epoch, group.raft.term)
+                if self._proposed.get((group.id, node)) != mark and group.propose_gone(node, epoch):
+                    self._proposed[(group.id, node)] = mark
+                    ended.append((group.id, node, reason))
+        return ended
+
+    def give_up_links(self, now_ms: int) -> tuple[list[int], list[int]]:
+        """Give up the commands for memory groups that are out of reach: nobody will answer them.
+
+        Only the metadata says whether the queues of such a group have ended. This node may be the one that is cut off.
+
+        Returns:
+            The memory groups whose queues have ended, and those that may still have them.
+        """
+        lost: list[int] = []
+        unreachable: list[int] = []
+        connectivity = self._connectivity
+        for link in self._links.values():
+            if not link.stream.pending or link.owner in connectivity.contacts:
+                continue
+            if self._groups[METADATA_GROUP].origins.get(link.owner)[1] == ENDED:
+                lost.append(link.id)
+            elif now_ms - link.progress_ms > VOUCHED_GRACES * connectivity.grace_ms:
+                unreachable.append(link.id)
+            else:
+                continue
+            link.stream.restart()
+        return lost, unreachable
+
+    def _end_of(self, node: int, boot: int, now_ms: int, led_ms: int) -> str:
+        """Why this node, which has led a group for `led_ms`, takes a peer's process for dead. Empty if it does not."""
+        peer, grace_ms = self._peers[node], self._connectivity.grace_ms
+        if boot < peer.boot:
+            return "it has started anew"
+        is_refusing = peer.ended and boot == peer.boot
+        silent_ms = now_ms - peer.heard_ms
+        if not is_refusing and silent_ms <= grace_ms:
+            return ""
+        # A firewall between two nodes may refuse connections, too.
+        if self._connectivity.relay_to(node):
+            is_over = min(silent_ms, led_ms) > VOUCHED_GRACES * grace_ms
+            return "it is silent, though others reach it" if is_over else ""
+        return "its address refuses connections" if is_refusing else "it is silent"

@@ -1,0 +1,37 @@
+"""How the groups of a cluster come to a newer version: by themselves, once every node runs a program that knows it.
+
+All nodes must be up at that moment, because a node that is away may return with an older program. So an operator can
+still go back to the old program on every node while an upgrade is under way.
+"""
+
+from collections.abc import Mapping
+
+from cluster.membership.peer import Peer
+from cluster.replication.group import Group
+
+
+class Upgrade:
+    """The versions of one node's groups."""
+
+    def __init__(self, newest: int, groups: Mapping[int, Group], peers: Mapping[int, Peer]) -> None:
+        """Args: newest: version that this program knows; groups, peers: of the host, which keeps them up to date."""
+        self._newest = newest
+        self._groups = groups
+        self._peers = peers
+        self._proposed: dict[int, tuple[int, int]] = {}  # group -> version, own term
+
+    @property
+    def reached(self) -> int:
+        """The highest version that a group of this node has come to."""
+        return max([group.machine.version for group in self._groups.values()])
+
+    def tick(self) -> None:
+        """As a leader, bring each group to the newest version that every node knows."""
+        known = self._newest
+        for peer in self._peers.values():
+            known = min(known, peer.version if peer.up else 0)
+        for group in self._groups.values():
+            if group.machine.version < known and group.leads:
+                mark = (known, group.raft.term)
+                if self._proposed.get(group.id) != mark and group.propose_version(known):
+                    self._proposed[group.id] = mark

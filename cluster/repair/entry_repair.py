@@ -1,0 +1,227 @@
+"""Entries whose rows on this disk are damaged come back from other members, while everybody else is served.
+
+A row is checked when somebody needs it: a consumer, a member that is sent a snapshot, or Raft. Whoever needs a damaged
+row gets `RepairPending` and tries again later. Meanwhile this node asks the other members for the entry, one by one.
+Only committed entries are asked for, so the entry is the same on all members. The copy is stored beside the log, and
+read in place of the damaged row.
+"""
+
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, field
+from itertools import islice
+
+from cluster.clock import Clock
+from cluster.membership.peer import Peer
+from cluster.ports import DamagedRow, GroupWrite, LogStore, LostEntry, RepairPending
+from cluster.raft import damaged_entries
+from cluster.replication.envelope import Envelope, Handler, RepairReply, RepairRequest
+from cluster.replication.group import Group
+from cluster.replication.turn import GroupOutput
+from cluster.types import Entry
+
+AGAIN_MS = 500
+"""If a member does not answer within this time, the next member is asked."""
+WANTED_MS = 2_000
+"""Whoever waits for an entry tries to read it more often than this. If nobody did, nobody waits for it any more."""
+GIVEN_UP_MS = 10_000
+"""An entry is given up if it has been missing for this long, and all other members have said that they lack it too."""
+ASKED_MAX = 16
+"""This many entries are asked for in one tick, because each may have megabytes."""
+
+
+@dataclass(slots=True)
+class PendingRepair:
+    """An entry that somebody waits for.
+
+    Args:
+        since_ms: when it was missed first.
+        wanted_ms: when it was missed last.
+        asked_ms: when a member was last asked for it; 0: none was.
+        asked: how often members were asked.
+        lacking: members that have no whole copy of it either.
+    """
+
+    since_ms: int
+    wanted_ms: int
+    asked_ms: int = 0
+    asked: int = 0
+    lacking: dict[int, None] = field(default_factory=dict)
+
+
+@dataclass(slots=True, frozen=True)
+class OverdueRepair:
+    """An entry that nobody has given back so far. `away`: members that have not said whether they have it."""
+
+    group: int
+    index: int
+    since_ms: int
+    away: tuple[int, ...]
+
+
+class EntryRepair:
+    """The damaged entries of all groups of one node.
+
+    Attributes:
+        mended: how many entries came back.
+        lost: entries that no member has: (group, index) -> time at which the entry was given up.
+    """
+
+    def __init__(
+        self,
+        node: int,
+        groups: Mapping[int, Group],
+        peers: Mapping[int, Peer],
+        store: LogStore,
+        clock: Clock,
+        *,
+        envelope: Callable[[int], Envelope],
+        dispatch: Callable[[Group, GroupOutput], None],
+    ) -> None:
+        """Begin without a damaged entry.
+
+        Args:
+            groups, peers: of the host, which keeps them up to date.
+            envelope: returns this turn's envelope to a peer.
+            dispatch: puts an outcome into the turn.
+        """
+        self._node = node
+        self._groups = groups
+        self._peers = peers
+        self._store = store
+        self._clock = clock
+        self._envelope = envelope
+        self._dispatch = dispatch
+        self._open: dict[tuple[int, int], PendingRepair] = {}
+        self._given: list[tuple[int, int]] = []  # to be stored with this turn
+        self.repaired = 0
+        self.lost: dict[tuple[int, int], int] = {}
+
+    def entry(self, gid: int, index: int) -> Entry:
+        """Read an entry with live messages.
+
+        Raises:
+            RepairPending: its row is damaged or missing, and other members are asked for the entry.
+            LostEntry: no member has the entry, or its last message has gone while somebody waited for it.
+            KeyError: there is no whole row, and no message in it is live. So the others may have deleted the entry
+                already.
+        """
+        try:
+            return self._store.entry(gid, index)
+        except (KeyError, DamagedRow) as failure:
+            if index not in self._groups[gid].machine.live():
+                if (gid, index) in self._open:
+                    raise LostEntry from failure  # its last message has gone while somebody waited for it
+                raise KeyError(
+                    f"group {gid} index {index}: no whole row, and nothing in it is live"
+                ) from failure
+            if (gid, index) in self.lost:
+                raise LostEntry from failure
+            self._want(gid, index)
+            raise RepairPending from failure
+
+    def overdue(self) -> Iterator[OverdueRepair]:
+        """Entries that were asked for more often than there are peers, and have not come."""
+        for (gid, index), want in self._open.items():
+            if want.asked > len(self._peers):
+                away = tuple(node for node in self._others(self._groups[gid]) if node not in want.lacking)
+                yield OverdueRepair(gid, index, want.since_ms, away)
+
+    def tick(self) -> None:
+        """Ask for the entries that are missing.
+
+        Raises:
+            DamagedRow: Raft needs an entry that no other member has any more, so only a saved state can help.
+        """
+        now_ms = self._clock.now_ms
+        for gid, group in self._groups.items():
+            log = group.raft.log
+            for index in list(log.damaged):
+                if index < log.first_index:
+                    del log.damaged[index]
+                else:
+                    self._want(gid, index)
+        due = [key for key, want in self._open.items() if now_ms - want.asked_ms >= AGAIN_MS]
+        for gid, index in islice(due, ASKED_MAX):
+            # Put it at the end again: then an entry that nobody has does not hold up the others.
+            want = self._open.pop((gid, index))
+            if now_ms - want.wanted_ms <= WANTED_MS:
+                self._open[gid, index] = want
+                self._ask(self._groups[gid], index, want)
+
+    def _want(self, gid: int, index: int) -> None:
+        want = self._open.get((gid, index))
+        if want is None:
+            self._open[gid, index] = PendingRepair(self._clock.now_ms, self._clock.now_ms)
+        else:
+            want.wanted_ms = self._clock.now_ms
+
+    def _others(self, group: Group) -> list[int]:
+        configuration = group.raft.configuration
+        return [node for node in configuration.voters + configuration.learners if node != self._node]
+
+    def _ask(self, group: Group, index: int, want: PendingRepair) -> None:
+        others = self._others(group)
+        hopeful = [node for node in others if node not in want.lacking]
+        if not hopeful and index in group.raft.log.damaged:
+            raise group.raft.log.damaged[index]
+        if not hopeful and self._clock.now_ms - want.since_ms >= GIVEN_UP_MS:
+            del self._open[group.id, index]
+            self.lost[group.id, index] = self._clock.now_ms
+            return
+        if want.lacking and index <= group.applied and index in group.raft.log.damaged:
+            # Only slow members need this entry. The others have applied it, and may have deleted it. A saved state
+            # helps the slow ones.
+            group.checkpoint_soon()
+        # A member that had no whole copy may have one by now.
+        reached = [node for node in hopeful or others if self._peers[node].up]
+        want.asked_ms = self._clock.now_ms
+        want.asked += 1
+        if reached:
+            node = reached[want.asked % len(reached)]
+            self._envelope(node).rare.append(RepairRequest(group.id, index))
+
+    def handlers(self) -> Mapping[type, Handler]:
+        """The functions that take what peers say about damaged rows."""
+        return {RepairRequest: self._receive_wanted, RepairReply: self._receive_found}
+
+    def _receive_wanted(self, node: int, wanted: RepairRequest) -> None:
+        group = self._groups[wanted.group]
+        is_applied = wanted.index <= group.applied
+        copy = self._whole_copy(wanted.group, wanted.index)
+        # A member that may still get the entry does not say that it lacks it.
+        if copy or (is_applied and not group.raft.recovering):
+            self._envelope(node).rare.append(RepairReply(wanted.group, wanted.index, copy, is_applied))
+
+    def _receive_found(self, node: int, found: RepairReply) -> None:
+        want = self._open.get((found.group, found.index))
+        if want is not None:
+            self._take(node, found, want)
+
+    def _whole_copy(self, gid: int, index: int) -> tuple[Entry, ...]:
+        try:
+            return (self._store.entry(gid, index),)
+        except (KeyError, DamagedRow):
+            return ()
+
+    def _take(self, node: int, found: RepairReply, want: PendingRepair) -> None:
+        if not found.entries:
+            want.lacking[node] = None
+            return
+        group, entry = self._groups[found.group], found.entries[0]
+        log = group.raft.log
+        if entry.index < log.first_index:
+            is_committed = found.is_applied  # the own log no longer knows the term of the entry
+        else:
+            is_committed = log.term(entry.index) == entry.term
+        if is_committed:
+            self._dispatch(group, GroupOutput(write=GroupWrite(group.id, live_rows=[entry])))
+            self._given.append((found.group, found.index))
+
+    def noted(self) -> None:
+        """The writes of the turn can be read now, and with them the entries that came back."""
+        for gid, index in self._given:
+            if self._open.pop((gid, index), None) is not None:
+                self.repaired += 1
+            damaged_entries.on_repaired(self._groups[gid].raft, index)
+            self._groups[gid].touch()
+        self._given.clear()

@@ -1,0 +1,137 @@
+"""Moving a group's saved state to a member that lags behind the leader's log.
+
+1. The sender offers its newest checkpoint, and the member says up to where it has applied the log.
+2. The sender sends the stored entries from there up to the checkpoint. They are committed, so they are the same
+   everywhere, and the member can store each part as it comes.
+3. The sender sends the rows of the state. When all parts are there, the member hands the position to Raft.
+
+While a transfer runs, the sender makes no newer checkpoint and trims no row of the group. So all that it reads is of
+one state, without a long read transaction. A transfer that stands still is given up and offered anew.
+"""
+
+from array import array
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+
+from cluster.ports import LogStore, RepairPending
+from cluster.replication.envelope import SnapshotPart
+from cluster.types import Entry, SnapshotMeta
+
+PART_BYTES_MAX = 128 * 1024
+"""The last entry of a part may exceed it. Each part is read, sent and written beside the data that clients wait for."""
+PARTS_IN_FLIGHT_MAX = 2
+STALLED_MS_MAX = 10_000
+
+
+@dataclass(slots=True)
+class SnapshotSender:
+    """One transfer under way from here to `peer`."""
+
+    group: int
+    peer: int
+    term: int
+    meta: SnapshotMeta
+    transfer: int
+    moved_at_ms: int
+    sent: int = 0  # number of parts
+    received: int = 0
+    finished: bool = False  # the last part was sent
+    lacks_entry: bool = False  # the next part waits for an entry that must come from another member first
+    _parts: Iterator[SnapshotPart | None] | None = None
+
+    def begin(self, store: LogStore, entry: Callable[[int, int], Entry], applied: int) -> None:
+        """The member wants the state, and has applied all entries up to `applied`.
+
+        Args:
+            entry: reads an entry of a group; see `EntryRepair.entry`.
+        """
+        if self._parts is None:
+            self._parts = self._make_parts(store, entry, applied)
+
+    def next_parts(self) -> list[SnapshotPart]:
+        """The parts that may be sent now."""
+        parts: list[SnapshotPart] = []
+        while (
+            self._parts is not None and not self.finished and self.sent - self.received < PARTS_IN_FLIGHT_MAX
+        ):
+            part = next(self._parts)
+            self.lacks_entry = part is None
+            if part is None:
+                break
+            self.sent += 1
+            self.finished = part.last
+            parts.append(part)
+        return parts
+
+    def _make_parts(
+        self, store: LogStore, read: Callable[[int, int], Entry], applied: int
+    ) -> Iterator[SnapshotPart | None]:
+        """Yields None as long as the next part is not complete."""
+        number = size = 0
+        entries: list[Entry] = []
+        for index in array("Q", (i for i in store.stored_below(self.group, self.meta.index) if i > applied)):
+            try:
+                while (entry := _read(read, self.group, index)) is None:
+                    yield None
+            except KeyError:
+                continue  # its trim was already on its way to the disk when the transfer began
+            entries.append(entry)
+            size += len(entry.data)
+            if size >= PART_BYTES_MAX:
+                yield self._part(number, tuple(entries), (), last=False)
+                number, size, entries = number + 1, 0, []
+        rows: list[tuple[bytes, bytes]] = []
+        for key, value in list(store.rows(self.group)):
+            rows.append((key, value))
+            size += len(key) + len(value)
+            if size >= PART_BYTES_MAX:
+                yield self._part(number, tuple(entries), tuple(rows), last=False)
+                number, size, entries, rows = number + 1, 0, [], []
+        yield self._part(number, tuple(entries), tuple(rows), last=True)
+
+    def _part(
+        self, number: int, entries: tuple[Entry, ...], rows: tuple[tuple[bytes, bytes], ...], *, last: bool
+    ) -> SnapshotPart:
+        return SnapshotPart(
+            self.group, self.term, self.meta.index, number, entries, rows, last, self.transfer
+        )
+
+
+def _read(read: Callable[[int, int], Entry], group: int, index: int) -> Entry | None:
+    """Read an entry. None: it must come from another member first."""
+    try:
+        return read(group, index)
+    except RepairPending:
+        return None
+
+
+@dataclass(slots=True)
+class SnapshotReceiver:
+    """The parts that have come so far of the state that `sender` offered in `term`."""
+
+    sender: int
+    term: int
+    meta: SnapshotMeta
+    transfer: int
+    parts: int = 0
+    complete: bool = False
+    rows: list[tuple[bytes, bytes]] = field(default_factory=list)
+    entries: list[Entry] = field(default_factory=list)  # not handed to the store yet
+
+    def matches(self, sender: int, part: SnapshotPart) -> bool:
+        """Whether a part belongs to this transfer.
+
+        Another transfer may cut the same state into different parts. A mixture of both would have gaps.
+        """
+        own = (self.sender, self.term, self.meta.index, self.transfer)
+        return own == (sender, part.term, part.index, part.transfer)
+
+    def add(self, part: SnapshotPart) -> bool:
+        """Take the next part; False if it is not the next one."""
+        if self.complete or part.number != self.parts:
+            return False
+        self.parts += 1
+        self.rows.extend(part.rows)
+        self.entries.extend(part.entries)
+        self.complete = part.last
+        return True

@@ -1,0 +1,43 @@
+"""What a group saves: the rows of its streams and of its state machine, and the checksum of its log."""
+
+from cluster.replication.checksums import RollingHash
+from cluster.replication.origin import Origins
+from cluster.replication.state_machine import Row, StateMachine
+from cluster.types import SnapshotMeta
+
+ORIGIN_ROWS = b"o"
+MACHINE_ROWS = b"m"
+TRAIL_ROW = b"t"
+
+
+def changed_rows(origins: Origins, trail: RollingHash, machine: StateMachine) -> list[Row]:
+    """The rows that changed since the last call."""
+    rows: list[Row] = [(ORIGIN_ROWS + k, v) for k, v in origins.rows(full=False)]
+    rows.append((TRAIL_ROW, trail.row()))
+    rows += [(MACHINE_ROWS + k, v) for k, v in machine.checkpoint(full=False)]
+    return rows
+
+
+def restore(
+    rows: list[tuple[bytes, bytes]], applied: int, origins: Origins, trail: RollingHash, machine: StateMachine
+) -> None:
+    """Restore streams, trail and machine from the rows that were saved at `applied`."""
+    cut = len(ORIGIN_ROWS)
+    origins.restore([(k[cut:], v) for k, v in rows if k.startswith(ORIGIN_ROWS)])
+    machine.restore([(k[cut:], v) for k, v in rows if k.startswith(MACHINE_ROWS)])
+    trail.restore([v for k, v in rows if k == TRAIL_ROW], applied)
+
+
+def is_state(rows: list[tuple[bytes, bytes]], meta: SnapshotMeta, machine: StateMachine) -> bool:
+    """Whether rows of another member can be restored as the state at `meta`. Asked before they replace this node's
+    state.
+
+    Args: machine: of the same group; it does not change.
+    """
+    blank = machine.blank()
+    blank.version = meta.machine_version
+    try:
+        restore(rows, meta.index, Origins(), RollingHash(), blank)
+    except Exception:  # noqa: BLE001 - senseless rows may raise anything
+        return False
+    return True

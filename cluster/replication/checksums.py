@@ -1,0 +1,137 @@
+"""What replicas tell each other to see whether they are still the same: checksums as of one position of the log.
+
+A leader writes an entry of kind COMPARE now and then (cluster/repair/consistency_check.py). Each member that applies
+it computes the checksums of its log and of a part of its state, both as of that entry, and tells them to the others.
+
+The state of a group is made of things. In a shard, each queue is a thing. In the metadata, each row is one: a user, an
+exchange, a binding and so on. Every thing has a number, its uid.
+"""
+
+import struct
+from typing import NamedTuple
+
+import xxhash
+
+from cluster.replication.state_machine import StateMachine
+from cluster.types import Entry
+
+_IDENTITY_BYTES = 32
+"""The first bytes of an entry's data tell it from all others: a batch begins with its node, epoch and number."""
+SIZE_MAX = 10_000
+"""How many things a part can have. Members compute the checksums of a part in one turn."""
+_QUESTION = struct.Struct(">QQ?")
+_TRAIL = struct.Struct(">Q")
+_THING = struct.Struct(">QI")
+
+
+class ChecksumRequest(NamedTuple):
+    """What an entry of kind COMPARE asks for.
+
+    Args:
+        start: where the part of the state begins; 0: with the first thing in it.
+        size: how many things the part has at most.
+        trail_anew: every member begins its `RollingHash` anew here, because one of them does not know its trail.
+    """
+
+    start: int
+    size: int
+    trail_anew: bool
+
+    def encode(self) -> bytes:
+        """The data of the entry."""
+        return _QUESTION.pack(*self)
+
+    @classmethod
+    def decode(cls, data: bytes) -> "ChecksumRequest":
+        """Read what `encode` made."""
+        return cls(*_QUESTION.unpack(data))
+
+
+def is_checksum_request(data: bytes) -> bool:
+    """Whether this can be the data of a COMPARE entry."""
+    return len(data) == _QUESTION.size and ChecksumRequest.decode(data).size <= SIZE_MAX
+
+
+class ChecksumReport(NamedTuple):
+    """The checksums that one member computed for a group as of the entry `index`.
+
+    Args:
+        start, size: of the question.
+        following: where the next part begins; 0: this was the last one.
+        trail: checksum of the log up to here; 0: not known.
+        state: uid and checksum of each thing in the part.
+    """
+
+    group: int
+    index: int  # type: ignore[assignment]  # the word of the log; tuple.index is not used
+    start: int
+    size: int
+    following: int
+    rolling_hash: int
+    state: bytes
+
+    @property
+    def is_valid(self) -> bool:
+        """Whether `state` is of the form that `compute_report` gives it."""
+        return len(self.state) % _THING.size == 0
+
+    def entities(self) -> set[tuple[int, int]]:
+        """(uid, checksum) of each thing in `state`."""
+        return set(_THING.iter_unpack(self.state))
+
+
+class Divergence(NamedTuple):
+    """Replicas of a group that should be the same and are not.
+
+    Args:
+        index: they were compared as of this entry.
+        sides: members that agree with each other; the largest side first.
+        wrong: members that a majority contradicts; empty: nobody can tell which side is right.
+        things: uids of what differs, ascending; empty: only the logs differ.
+        since_ms: when it was found.
+    """
+
+    group: int
+    index: int  # type: ignore[assignment]  # the word of the log; tuple.index is not used
+    sides: tuple[tuple[int, ...], ...]
+    wrong: tuple[int, ...]
+    entities: tuple[int, ...]
+    since_ms: int
+
+
+class RollingHash:
+    """A running checksum of all entries that a replica has applied. It is part of the saved state.
+
+    Two logs may have different messages at the same place. The state machine may not notice, because it never sees
+    bodies. But from there on the trails differ.
+    """
+
+    __slots__ = ("value",)
+
+    def __init__(self) -> None:
+        self.value = 1  # 0: not known, because the saved state is of a version without a trail
+
+    def add(self, entry: Entry) -> None:
+        """Count in an entry that this replica has just applied."""
+        if self.value:
+            _, term, _, ts, data = entry
+            seed = self.value + ts + (term << 42)  # xxhash takes the lower 64 bits of it
+            self.value = xxhash.xxh3_64_intdigest(data[:_IDENTITY_BYTES], seed) or 1
+
+    def row(self) -> bytes:
+        """The value as it is saved."""
+        return _TRAIL.pack(self.value)
+
+    def restore(self, rows: list[bytes], applied: int) -> None:
+        """Take the value that was saved at `applied`. Without a row, it is known only if nothing was applied yet."""
+        self.value = _TRAIL.unpack(rows[0])[0] if rows else int(not applied)
+
+
+def compute_report(group: int, entry: Entry, trail: RollingHash, machine: StateMachine) -> ChecksumReport:
+    """Compute the checksums for a COMPARE entry. All entries up to this one are applied, and no later one."""
+    question = ChecksumRequest.decode(entry.data)
+    if question.trail_anew:
+        trail.value = 1
+    sums, following = machine.checksums(question.start, question.size)
+    state = b"".join([_THING.pack(*thing) for thing in sums.items()])
+    return ChecksumReport(group, entry.index, question.start, question.size, following, trail.value, state)

@@ -1,0 +1,187 @@
+"""An envelope: everything that one node says to another in one turn, for all groups.
+
+A link may lose, delay, double or reorder envelopes. The code relies on one thing only: what arrives was sent. `boot`
+tells the processes of a node apart: a node ignores envelopes for an earlier process of its own.
+"""
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from enum import IntFlag
+from typing import Any, NamedTuple
+
+from cluster.raft.rpc import RaftMessage
+from cluster.replication.checksums import ChecksumReport
+from cluster.types import Entry, SnapshotMeta
+
+
+class PeerProtocolError(ValueError):
+    """A peer said what no sound peer says. The part of the envelope before that was taken, the rest was not."""
+
+
+class Batch(NamedTuple):
+    """A batch of an origin stream on its way to the group's leader. `data` becomes the data of an entry (origin.py).
+
+    A batch for a memory group may travel through a third node (transient_group.py). `pending_from` is the oldest
+    batch of such a stream whose `Expect` the origin still lacks; 0: its release does not say, and takes no replies.
+    """
+
+    group: int
+    data: bytes
+    pending_from: int = 0
+
+
+class Expect(NamedTuple):
+    """The leader of `group` in `term` is ready, and wants the receiver's stream from (epoch, seq) on.
+
+    For a memory group its owner says this, in term 0. The owner has then carried out all batches before `seq`.
+
+    Args:
+        replies: of a memory group: (seq, what its machine has replied to this batch), ascending.
+        origin: whose stream is meant, if the message travels through a third node; else 0.
+    """
+
+    group: int
+    term: int
+    epoch: int
+    seq: int
+    replies: tuple[tuple[int, bytes], ...] = ()
+    origin: int = 0
+
+
+class SnapshotOffer(NamedTuple):
+    """A leader offers the saved state at `meta` to a member whose log ends before the leader's begins.
+
+    `transfer` numbers the transfers of the sender's process. A transfer that is begun again may offer the same state.
+    """
+
+    group: int
+    term: int
+    meta: SnapshotMeta
+    transfer: int
+
+
+class SnapshotAccept(NamedTuple):
+    """The member wants the offered state. It has applied all entries up to `applied`."""
+
+    group: int
+    term: int
+    index: int  # type: ignore[assignment]  # the word of the log; tuple.index is not used
+    applied: int
+
+
+class SnapshotPart(NamedTuple):
+    """Part `number` (from 0) of the state at `index`: first stored entries, then rows. `last` ends the state."""
+
+    group: int
+    term: int
+    index: int  # type: ignore[assignment]  # the word of the log; tuple.index is not used
+    number: int
+    entries: tuple[Entry, ...]
+    rows: tuple[tuple[bytes, bytes], ...]
+    last: bool
+    transfer: int
+
+
+class SnapshotPartReply(NamedTuple):
+    """The member has part `number`. `ok` False: it wants no more parts of this snapshot."""
+
+    group: int
+    term: int
+    index: int  # type: ignore[assignment]  # the word of the log; tuple.index is not used
+    number: int
+    ok: bool
+    transfer: int
+
+
+class RepairRequest(NamedTuple):
+    """The sender's row of a committed entry is damaged, and it asks for the entry."""
+
+    group: int
+    index: int  # type: ignore[assignment]  # the word of the log; tuple.index is not used
+
+
+class RepairReply(NamedTuple):
+    """The entry that the receiver wanted. `entries` is empty if the sender has no whole copy either.
+
+    If the sender has not applied the entry, it may be another one with the same index, which was never committed.
+    """
+
+    group: int
+    index: int  # type: ignore[assignment]  # the word of the log; tuple.index is not used
+    entries: tuple[Entry, ...]
+    is_applied: bool = True
+
+
+class ResyncVote(NamedTuple):
+    """`is_consent` True: the receiver may begin anew. False: the sender asks whether it may
+    (cluster/repair/resync.py).
+    """
+
+    is_consent: bool
+
+
+class Health(IntFlag):
+    """What a node says of itself."""
+
+    LOW_ON_DISK = 1
+    LOW_ON_MEMORY = 2
+    RECOVERING = 4  # it lacks data that its disk has lost or has no space for, so no majority can count on it
+    LEASED = 8  # it has its lease in every group (cluster/membership/leases.py)
+    SHORTAGE = LOW_ON_DISK | LOW_ON_MEMORY
+
+
+class HealthReport(NamedTuple):
+    """How the sender and its links are (cluster/membership/failure_detector.py).
+
+    Args:
+        echo_ms: the receiver's clock in the newest envelope that the sender has got from it.
+        contacts: the peers that the sender is in contact with.
+        shortages: (node, what it is low on) of these peers.
+    """
+
+    echo_ms: int
+    contacts: tuple[int, ...]
+    health: Health
+    shortages: tuple[tuple[int, Health], ...]
+
+
+Rare = (
+    SnapshotOffer
+    | SnapshotAccept
+    | SnapshotPart
+    | SnapshotPartReply
+    | ChecksumReport
+    | RepairRequest
+    | RepairReply
+    | ResyncVote
+    | HealthReport
+)
+"""What few envelopes have. A `ChecksumReport` has the checksums of the sender's replica, for a comparison of states."""
+Handler = Callable[[int, Any], None]
+"""Takes one kind of rare message. Its arguments are the node that sent the message, and the message."""
+
+
+@dataclass(slots=True)
+class Envelope:
+    """Everything that one node says to one peer in one turn.
+
+    Args:
+        sender: node that sent it.
+        boot: boot epoch of the sender's process.
+        to_boot: boot epoch of the receiver's process as far as the sender knows, 0 if it does not.
+        mark: the mark of the sender's store. All that the envelope acknowledges was durable when the store had this
+            mark.
+        messages: (group, Raft message) in the order they were made.
+        batches, expects, rare: see their classes. All lists may be empty: an empty envelope says "I am here".
+        clock_ms: the sender's own clock; 0 if it does not say.
+    """
+
+    sender: int
+    boot: int
+    to_boot: int
+    messages: list[tuple[int, RaftMessage]] = field(default_factory=list)
+    batches: list[Batch] = field(default_factory=list)
+    expects: list[Expect] = field(default_factory=list)
+    rare: list[Rare] = field(default_factory=list)
+    mark: int = 0
+    clock_ms: int = 0

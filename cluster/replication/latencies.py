@@ -1,0 +1,75 @@
+"""How long a group takes: to commit what it leads, and to answer the clients of this node. Pure.
+
+These are samples: while one wait lasts, no other one is measured. So a turn costs the same however much is under way.
+"""
+
+from cluster.raft.core import Raft
+from cluster.replication.histogram import LATENCIES_MS, Histogram
+from cluster.replication.origin import OriginStream
+
+
+class Stopwatch:
+    """How long it takes until a count has reached a position.
+
+    Attributes:
+        until: the position; 0: nothing is being measured.
+        spread: of the times, in milliseconds.
+        last_ms: how long the last one took.
+    """
+
+    __slots__ = ("_since_ms", "last_ms", "spread", "until")
+
+    def __init__(self) -> None:
+        self.until = self.last_ms = self._since_ms = 0
+        self.spread = Histogram(LATENCIES_MS)
+
+    def begin(self, until: int, now_ms: int) -> None:
+        """Measure from now on."""
+        self.until, self._since_ms = until, now_ms
+
+    def end(self, now_ms: int) -> None:
+        """The position is reached."""
+        self.until = 0
+        self.last_ms = now_ms - self._since_ms
+        self.spread.add(self.last_ms)
+
+
+class Latencies:
+    """Looks at a group at the end of its share of each turn.
+
+    Args:
+        raft: of the group.
+        stream: of this node into the group.
+
+    Attributes:
+        answers: from a command of this node until the group has carried it out, here too.
+        commits: from an entry until a majority has it, while this node leads.
+    """
+
+    __slots__ = ("_epoch", "_raft", "_stream", "answers", "commits")
+
+    def __init__(self, raft: Raft, stream: OriginStream) -> None:
+        self._raft = raft
+        self._stream = stream
+        self._epoch = stream.epoch
+        self.answers = Stopwatch()
+        self.commits = Stopwatch()
+
+    def observe(self, now_ms: int) -> None:
+        """See what has begun or ended in this turn."""
+        stream, answers = self._stream, self.answers
+        if stream.epoch != self._epoch:  # its commands were lost, and it counts from 0 again
+            self._epoch, answers.until = stream.epoch, 0
+        if answers.until:
+            if stream.applied >= answers.until:
+                answers.end(now_ms)
+        elif stream.pending:
+            answers.begin(stream.submitted if stream.is_awaited else stream.pending[-1].upto, now_ms)
+        raft, commits = self._raft, self.commits
+        if not raft.is_leader:
+            commits.until = 0
+        elif commits.until:
+            if raft.commit >= commits.until:
+                commits.end(now_ms)
+        elif raft.last_index > raft.commit:
+            commits.begin(raft.last_index, now_ms)

@@ -1,0 +1,219 @@
+"""Groups without a log: queues that live in one node's memory and end with its process.
+
+The node that owns such a group applies each command at once. Other nodes send it their commands as they would to a
+leader. It answers with the number of the next batch that it expects. This also tells them what is done, and
+carries the replies of the machine. While the link between two nodes is broken, a third one relays both ways.
+"""
+
+from collections import deque
+from collections.abc import Iterable
+from typing import Any
+
+from cluster.clock import LogTime
+from cluster.replication.envelope import Batch, Expect
+from cluster.replication.origin import BATCH_BYTES_MAX, HEADER, Origins, OriginStream, PendingBatch
+from cluster.replication.state_machine import Meta, RemoteReply, StateMachine
+from cluster.types import owner_of, transient_group_of
+
+RESEND_MS = 1_000
+TURN_BYTES_MAX = 8 * 1024 * 1024
+"""Commands of this node that one turn carries out, in bytes. The last batch may exceed it."""
+FORGET_ENTRIES = 4_096
+"""Nobody saves this group. After this many entries, the machine's notes for a checkpoint are thrown away."""
+
+
+class TransientGroup:
+    """The memory group of this node.
+
+    Commands of the node's own sessions cannot get lost on the way, so their batches need no numbers. Otherwise the
+    group gathers them as an `OriginStream` does, and applies them.
+
+    Attributes:
+        epoch: of this node's commands. It ends only with the process.
+        submitted, applied: how many of this node's commands were submitted, and applied.
+        time: of the group. Its queues go by this time.
+        dirty: there is something to do in a turn.
+        entries: index -> data of the entry, for all entries of this turn and all that have a live message.
+    """
+
+    leads = True
+
+    def __init__(self, machine: StateMachine, node: int, epoch: int, time: LogTime) -> None:
+        self.id = transient_group_of(node)
+        self.time = time
+        self.node = node
+        self.epoch = epoch
+        self.submitted = self.applied = 0
+        self.machine = machine
+        self.dirty = False
+        self.entries: dict[int, bytes] = {}
+        self._origins = Origins()
+        self._index = self._forgotten = 0
+        self._fresh: list[int] = []  # entries that were applied in this turn
+        # Origins to which this node must tell how far their streams are applied, each with the peer to send it to.
+        self._heard: dict[int, int] = {}
+        self._replies: dict[
+            int, list[tuple[int, bytes]]
+        ] = {}  # by origin: (seq, reply) that it may still lack
+        # (number of commands submitted up to its end, data).
+        self._batches: deque[tuple[int, bytes]] = deque()
+        self._parts: list[bytes] = []  # of the batch that is being gathered
+        self._bytes = 0
+
+    @property
+    def stream(self) -> "TransientGroup":
+        """This group itself: it counts this node's commands."""
+        return self
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether the next turn has commands to apply."""
+        return self.dirty
+
+    def submit(self, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:
+        """Submit one command of this node. `is_deferred` is as in `Group.submit`."""
+        size = 0
+        for part in parts:
+            size += len(part)
+        if self._bytes + size > BATCH_BYTES_MAX:
+            self._close()
+        self._parts += parts
+        self._bytes += size
+        self.submitted += 1
+        if not is_deferred:
+            self.dirty = True
+
+    def _close(self) -> None:
+        if self._parts:
+            self._batches.append((self.submitted, b"".join(self._parts)))
+            self._parts, self._bytes = [], 0
+
+    def hurry(self) -> None:
+        """Apply patient commands in the next turn, too: they have waited long enough, or somebody needs them now."""
+        if self._parts:
+            self.dirty = True
+
+    def receive_batch(self, sender: int, batch: Batch, ts: int) -> list[Any]:
+        """Apply a batch of another node's stream, which that node or a relay has sent. Returns its effects here."""
+        node, epoch, seq = HEADER.unpack_from(batch.data)
+        self._heard[node] = sender
+        self.dirty = True
+        if not self._origins.accepts(node, epoch, seq):
+            return []
+        self._origins.advance(node, epoch, seq)
+        effects = self._apply(node, batch.data, HEADER.size, ts)
+        # Number 1 begins a new epoch.
+        replies = [
+            reply for reply in self._replies.pop(node, ()) if seq > 1 and reply[0] >= batch.pending_from
+        ]
+        replies += [(seq, effect.data) for effect in effects if type(effect) is RemoteReply]
+        if replies and batch.pending_from:
+            self._replies[node] = replies
+        return [effect for effect in effects if type(effect) is not RemoteReply]
+
+    def collect(self, ts: int) -> tuple[list[Any], list[tuple[int, Expect]]]:
+        """This turn's effects, and what to tell other nodes."""
+        self._close()
+        effects: list[Any] = []
+        size = 0
+        while self._batches and size < TURN_BYTES_MAX:
+            upto, data = self._batches.popleft()
+            size += len(data)
+            effects += self._apply(self.node, data, 0, ts)
+            self.applied = upto
+        # Go on in the next turn with what was too much for this one: nothing from outside would start it.
+        self.dirty = bool(self._batches)
+        if not self._heard:
+            return effects, []
+        expects = [(sender, self._expect(node, sender)) for node, sender in self._heard.items()]
+        self._heard.clear()
+        return effects, expects
+
+    def _expect(self, node: int, sender: int) -> Expect:
+        replies = tuple(self._replies.get(node, ()))
+        return Expect(self.id, 0, *self._origins.get(node), replies, 0 if sender == node else node)
+
+    def _apply(self, node: int, data: bytes, offset: int, ts: int) -> list[Any]:
+        self._index += 1
+        # Keep the data even if no message outlives the batch: its effects may still deliver what is gone at its end.
+        self.entries[self._index] = data
+        self._fresh.append(self._index)
+        return self.machine.apply(Meta(self._index, ts, node), data, offset)
+
+    def evict_dead(self) -> None:
+        """Drop the data of entries that nobody needs. Called when the effects of a turn have been carried out."""
+        live = self.machine.live()
+        for index in (*self._fresh, *self.machine.take_dead()):
+            if index not in live:
+                self.entries.pop(index, None)
+        self._fresh.clear()
+        if self._index - self._forgotten >= FORGET_ENTRIES or self.machine.is_save_due:
+            self._forgotten = self._index
+            self.machine.checkpoint(full=False)
+
+
+class TransientLink:
+    """This node's stream into the memory group of another node.
+
+    Attributes:
+        via: the peer that gets the batches: the owner, or a relay; 0: there is no way now.
+        progress_ms: when the owner last reported a batch as done, or when a batch came while none was pending.
+    """
+
+    leads = False
+
+    def __init__(self, stream: OriginStream, dirty: "dict[int, TransientLink]") -> None:
+        """Args: dirty: of the host; the links that have something to do in the next turn."""
+        self.id = stream.group
+        self.owner = owner_of(stream.group)
+        self.stream = stream
+        self._dirty = dirty
+        self.via = 0
+        self.progress_ms = 0
+        self._boot = 0  # of the owner's process for which the stream is
+
+    def follow(self, boot: int) -> bool:
+        """Note that the owner has, or had, this process. Returns whether commands for an earlier one were dropped."""
+        is_over = 0 < self._boot < boot and self.stream.submitted > 0
+        self._boot = max(self._boot, boot)
+        if is_over:
+            self.stream.restart()
+        return is_over
+
+    def submit(self, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:  # noqa: ARG002 - here no command is
+        """Submit one command for the owner."""
+        self.stream.submit(parts)
+        self._dirty[self.id] = self
+
+    def collect(self, turn: int, now_ms: int) -> list[Batch]:
+        """Batches to send to `via` now."""
+        if not self.stream.pending:
+            self.progress_ms = now_ms
+        formed = self.stream.form(turn)
+        if formed:
+            self.stream.resent_at_ms = now_ms
+        return self._batches(formed)
+
+    def resend(self, now_ms: int) -> list[Batch]:
+        """The batches that the owner has not reported as carried out, to be sent again."""
+        self.stream.resent_at_ms = now_ms
+        return self._batches(self.stream.pending)
+
+    def _batches(self, batches: Iterable[PendingBatch]) -> list[Batch]:
+        pending = self.stream.pending
+        return [Batch(self.id, batch.data, pending[0].seq) for batch in batches] if self.via else []
+
+    def overdue(self, now_ms: int) -> bool:
+        """Whether the owner has been silent about sent batches for too long."""
+        return bool(self.stream.pending) and now_ms - self.stream.resent_at_ms >= RESEND_MS
+
+    def receive_expect(self, expect: Expect, now_ms: int) -> list[RemoteReply]:
+        """The owner has carried out everything below `expect.seq`. Returns its replies that are new."""
+        stream = self.stream
+        if expect.epoch != stream.epoch or not stream.pending or expect.seq <= stream.pending[0].seq:
+            return []
+        first = stream.pending[0].seq
+        stream.accept_applied(expect.seq - 1)
+        self.progress_ms = now_ms
+        self._dirty[self.id] = self
+        return [RemoteReply(data) for seq, data in expect.replies if seq >= first]

@@ -1,0 +1,74 @@
+"""How the work of one pass of the event loop comes together, from one group up to the whole node.
+
+    Ready    what Raft wants of one group: write, send, apply (cluster/raft/ready.py)
+      |      `Group.collect` applies what was committed
+    Outcome  what the group wants: its write, its messages, and the effects of what it applied
+      |      `Host.collect` puts the outcomes of all groups together
+    Turn     what the node wants: one write for the disk, one envelope for each peer
+      |      `NodeCore.flush` gives the effects to the sessions, and adds what they want done with client sockets
+    the shells carry it out (cluster/driver.py)
+
+Applied entries often lead to new commands at once. These commands should not wait for the next turn. So `Host.collect`
+goes through its groups twice, and `NodeCore.flush` calls it again for what the sessions have submitted in between.
+"""
+
+from dataclasses import dataclass, field
+from typing import Any
+
+from cluster.ports import GroupWrite
+from cluster.raft.rpc import RaftMessage
+from cluster.replication.checksums import ChecksumReport, Divergence
+from cluster.replication.envelope import Batch, Envelope, Expect
+
+
+@dataclass(slots=True)
+class GroupOutput:
+    """What one group wants written, sent and told in a turn."""
+
+    write: GroupWrite | None = None
+    ready_number: int = 0
+    messages: list[RaftMessage] = field(default_factory=list)
+    messages_after_persist: list[RaftMessage] = field(default_factory=list)
+    batches: list[tuple[int, Batch]] = field(default_factory=list)  # (leader, batch)
+    expects: list[tuple[int, Expect]] = field(default_factory=list)
+    effects: list[Any] = field(default_factory=list)
+    passed: list[int] = field(default_factory=list)  # tickets of barriers
+    snapshots_wanted: list[int] = field(default_factory=list)
+    checksums: list[ChecksumReport] = field(default_factory=list)
+    reset: bool = False
+    goes_on: bool = False  # the group has more to do, once all this is carried out
+
+
+@dataclass(slots=True)
+class Turn:
+    """What a node has to do now. `NodeCore.flush` empties the lists that it has carried out itself.
+
+    Args:
+        number: rises by one with each turn.
+        writes: one transaction. Call `Host.persisted(number)` when it is durable, but not if there are no writes.
+        envelopes: to send now, at most one a peer.
+        effects: (group, its effects in order), for the sessions of this node.
+        passed: tickets of barriers that this replica has reached.
+        resets: groups in which this node's epoch has ended. Sessions with state there have lost it.
+        lost: memory groups of other nodes whose queues have ended. Commands for them are not answered.
+        unreachable: memory groups of other nodes that may still have their queues. Commands for them were given up.
+        outputs: what the sessions want done with the sockets of clients.
+        endings: (group, node, reason) of each process that this node, as the group's leader, declared dead.
+        divergences: replicas that turned out to differ.
+        resync: why this node must give up its store and begin anew now. Empty: it need not.
+        more: there is more to do, and nothing to wait for.
+    """
+
+    number: int
+    writes: list[GroupWrite] = field(default_factory=list)
+    envelopes: dict[int, Envelope] = field(default_factory=dict)
+    effects: list[tuple[int, list[Any]]] = field(default_factory=list)
+    passed: list[int] = field(default_factory=list)
+    resets: list[int] = field(default_factory=list)
+    lost: list[int] = field(default_factory=list)
+    unreachable: list[int] = field(default_factory=list)
+    expired_sessions: list[tuple[int, int, str]] = field(default_factory=list)
+    divergences: list[Divergence] = field(default_factory=list)
+    resync: str = ""
+    outputs: list[Any] = field(default_factory=list)
+    more: bool = False

@@ -1,0 +1,63 @@
+"""The version of a group says how its state machine behaves. It stands in the group's log.
+
+A program knows all versions up to its newest one. A group comes to a newer version by an entry of its log. So each
+member changes its behaviour at the same place, also when it applies the entry again after a restart. The group's leader
+writes this entry when every node runs a program that knows the version (cluster/membership/upgrade.py). Afterwards a
+program that does not know the version can take no part: the other nodes refuse it, and it refuses its own data.
+"""
+
+import struct
+
+FIRST = 2
+"""The version of a group whose log names none. A program that does not name its newest version knows this one."""
+
+_VERSION = struct.Struct(">I")
+
+
+class NewerVersion(Exception):
+    """This program is older than the data of its node. The node must stop, and keep them as they are."""
+
+    def __init__(self, group: int, version: int, newest: int) -> None:
+        """Args: version: of the group; newest: the newest one that this program knows."""
+        super().__init__(
+            f"the data of this node are of a newer Warren (group {group} has come to version {version}, this program "
+            f"knows {newest}): install the Warren that ran here before, or a newer one; the data stay as they are"
+        )
+
+
+def encode(version: int) -> bytes:
+    """The data of an entry of kind VERSION."""
+    return _VERSION.pack(version)
+
+
+def decode(data: bytes) -> int:
+    """Read what `encode` made. 0: the data are no version."""
+    return int(_VERSION.unpack(data)[0]) if len(data) == _VERSION.size else 0
+
+
+def to_follow(group: int, number: int, newest: int) -> int:
+    """The version that a group's machine follows from now on: its log or its saved state says `number`.
+
+    Args: newest: version that this program knows.
+
+    Raises:
+        NewerVersion: this program does not know it.
+    """
+    if number > newest:
+        raise NewerVersion(group, number, newest)
+    return max(number, FIRST)
+
+
+def incompatibility(newest: int, reached: int) -> str:
+    """Why a node can take no part in a cluster; empty if it can.
+
+    Args:
+        newest: version that the node's program knows; 0: it does not say.
+        reached: the highest version that a group of the cluster has come to.
+    """
+    if max(newest, FIRST) >= reached:
+        return ""
+    return (
+        f"it runs an older Warren than its cluster needs (it knows version {max(newest, FIRST)}, the cluster has come "
+        f"to {reached}): install the Warren that the other nodes run; its data stay as they are"
+    )

@@ -1,0 +1,130 @@
+"""How a call to a peer begins: both ends prove that they know the secret, then come the hello and its answer."""
+
+import contextlib
+from collections.abc import Callable
+from typing import TypeAlias
+
+import grpc
+
+from cluster.ports import MARK_MAX
+from cluster.replication.origin import BOOT_MAX
+from cluster.replication.version import incompatibility
+from cluster.transport.address_hints import HINTS_KEY, decode_hints
+from cluster.transport.authentication import (
+    ANSWER_KEY,
+    CHALLENGE_BYTES,
+    CHALLENGE_KEY,
+    CLAIM_KEY,
+    PROOF_KEY,
+    make_claim,
+    prove_call,
+    who_answers,
+)
+from cluster.transport.channels import tls_failure
+from cluster.transport.hello import EXCHANGE, SERVICE, PeerIdentity, hello_frame
+from cluster.wire import peer_pb2 as pb
+
+Call = grpc.aio.StreamStreamCall[bytes, pb.Answer]
+Exchange: TypeAlias = (
+    "grpc.aio.StreamStreamMultiCallable[bytes, pb.Answer]"  # older releases cannot subscript it
+)
+"""The gRPC method by which nodes open streams (peer.proto). It has nothing to do with the exchanges of AMQP."""
+
+OnHint = Callable[[int, str], None]
+"""Gets the number of a node, and an IP address at which it may be (address_hints.py)."""
+
+OLDER_RELEASE = (
+    "runs an older release, which has no cluster_secret and cannot talk to this one: "
+    "stop all nodes, then start them together with the new release"
+)
+
+
+class RefusedError(Exception):
+    """The peer does not talk to this node. The text continues a sentence that begins with the name of the peer.
+
+    Args:
+        mark: the highest mark of this node's store that the peer remembers.
+    """
+
+    def __init__(self, text: str, mark: int = 0) -> None:
+        super().__init__(text)
+        self.mark = mark
+
+
+class NotThePeerError(RefusedError):
+    """Whoever listens at this address has not proved to be the peer."""
+
+
+async def handshake(
+    identity: PeerIdentity, node: int, channel: grpc.aio.Channel, lane: pb.Lane, on_hint: OnHint
+) -> tuple[Call, pb.Answer]:
+    """Open a stream to a peer, and say hello. Returns the stream and the peer's answer.
+
+    Args:
+        lane: what the stream is for: control, bulk, or `ASK` if only the answer is wanted.
+
+    Raises:
+        RefusedError, ConnectionError, grpc.aio.AioRpcError
+    """
+    exchange: Exchange = channel.stream_stream(
+        f"/{SERVICE}/{EXCHANGE}", request_serializer=None, response_deserializer=pb.Answer.FromString
+    )
+    call = await _prove(identity, node, exchange, lane)
+    for other, address in decode_hints(_header(await call.initial_metadata(), HINTS_KEY)).items():
+        on_hint(other, address)
+    await call.write(hello_frame(identity, node, lane).SerializeToString())
+    answer = await call.read()
+    if not isinstance(answer, pb.Answer):
+        raise ConnectionResetError("the stream ended before the answer")
+    if max(answer.boot, answer.remembered_boot) > BOOT_MAX or answer.remembered_mark > MARK_MAX:
+        raise RefusedError("answers with impossible numbers: its disk or its memory may be damaged")
+    if answer.refusal:
+        raise RefusedError(f"refuses this node: {answer.refusal}", answer.remembered_mark)
+    if reason := incompatibility(answer.version, identity.reached()):
+        raise RefusedError(f"can take no part: {reason}")
+    return call, answer
+
+
+async def _prove(identity: PeerIdentity, peer: int, exchange: Exchange, lane: pb.Lane) -> Call:
+    """Open a stream on which both ends have proved to know the secret (authentication.py)."""
+    for secret in identity.secrets:
+        if (call := await _prove_with(secret, identity, peer, exchange, lane)) is not None:
+            return call
+    raise NotThePeerError("has another cluster_secret than this node: give the same one to every node")
+
+
+async def _prove_with(
+    secret: bytes, identity: PeerIdentity, peer: int, exchange: Exchange, lane: pb.Lane
+) -> Call | None:
+    """None: the peer does not know this secret."""
+    asked = exchange()
+    # A release without a secret would wait for a hello. If none can come, it ends the call with OK and no challenge.
+    with contextlib.suppress(grpc.aio.AioRpcError, grpc.aio.InternalError):  # the status of the call says why
+        await asked.wait_for_connection()
+        await asked.done_writing()
+    challenge = _header(await asked.trailing_metadata(), CHALLENGE_KEY)
+    if len(challenge) != CHALLENGE_BYTES:
+        if await asked.code() is grpc.StatusCode.OK:
+            raise NotThePeerError(OLDER_RELEASE)
+        if (reason := tls_failure(await asked.details() or "")) and identity.certificate is not None:
+            raise NotThePeerError(reason)
+        raise ConnectionResetError(f"no challenge but {await asked.code()}")
+    claim = make_claim(identity.node, peer, lane)
+    proof = prove_call(secret, challenge, claim)
+    call: Call = exchange(metadata=((CLAIM_KEY, claim), (PROOF_KEY, proof)))
+    headers = await call.initial_metadata()
+    answer, proof = _header(headers, ANSWER_KEY), _header(headers, PROOF_KEY)
+    if not proof and await call.code() is not grpc.StatusCode.UNAUTHENTICATED:
+        raise ConnectionResetError("the stream ended before the proof")
+    node = who_answers(secret, challenge, claim, answer, proof)
+    if node is None:
+        return None
+    if node != peer:
+        raise NotThePeerError(f"is node {node}: correct the addresses in peers")
+    return call
+
+
+def _header(headers: grpc.aio.Metadata | None, key: str) -> bytes:
+    """A header whose value is octets; empty if there is none."""
+    value = headers.get(key) if headers is not None else None
+    return value if isinstance(value, bytes) else b""

@@ -1,0 +1,128 @@
+"""One ordered stream of envelopes to a peer, and the envelopes that wait for it, bounded in bytes.
+
+Each peer has two lanes, on connections of their own. So a vote or a heartbeat never waits behind megabytes of entries.
+All appends, batches and snapshot parts use the bulk lane. Even an append without entries does, because two appends that
+overtake each other cost a round of probing (Raft 5.3).
+"""
+
+import asyncio
+from collections import deque
+from typing import NamedTuple
+
+from cluster.raft.rpc import AppendEntries
+from cluster.replication.envelope import Envelope, RepairReply, SnapshotPart
+
+LANE_BYTES_MAX = 64 << 20
+"""Bytes that may wait for one peer. Further envelopes are dropped: Raft and the origin streams send them again."""
+MERGE_BYTES_MAX = 1 << 20
+"""Waiting envelopes are joined up to this size: a gRPC message costs about 0.1 ms, whatever its size."""
+RIDE_BYTES_MAX = 256 << 10
+"""If the bulk lane is idle, control messages go with a bulk part up to this size: one gRPC message, not two."""
+ITEM_BYTES = 64
+"""How much each item of an envelope counts, beside its data."""
+
+
+class Parted(NamedTuple):
+    """An envelope, divided between the lanes, with the size of each part. An empty part is None."""
+
+    control: Envelope | None
+    control_bytes: int
+    bulk: Envelope | None
+    bulk_bytes: int
+
+
+def part(envelope: Envelope) -> Parted:
+    """Divide an envelope. The given object becomes the control part."""
+    bulky: list[tuple[int, AppendEntries]] = []
+    size = 0
+    for group, message in envelope.messages:
+        if isinstance(message, AppendEntries):
+            bulky.append((group, message))
+            size += ITEM_BYTES + sum([len(entry.data) + ITEM_BYTES for entry in message.entries])
+    large = [said for said in envelope.rare if isinstance(said, SnapshotPart | RepairReply)]
+    if not (bulky or envelope.batches or large):
+        return Parted(envelope, _control_bytes(envelope), None, 0)
+    bulk = Envelope(envelope.sender, envelope.boot, envelope.to_boot)
+    bulk.mark, bulk.clock_ms = envelope.mark, envelope.clock_ms
+    bulk.messages.extend(bulky)
+    bulk.batches, envelope.batches = envelope.batches, []
+    size += sum([len(batch.data) + ITEM_BYTES for batch in bulk.batches])
+    if large:
+        bulk.rare.extend(large)
+        envelope.rare = [said for said in envelope.rare if said not in large]
+        size += sum(map(_size_bytes, large))
+    if bulky:
+        envelope.messages = [item for item in envelope.messages if not isinstance(item[1], AppendEntries)]
+    rest = _control_bytes(envelope)
+    return Parted(envelope if rest else None, rest, bulk, size)
+
+
+def merge(target: Envelope, more: Envelope) -> None:
+    """Append the content of `more` to `target`. Both are from one process to one process."""
+    target.mark = max(target.mark, more.mark)
+    target.messages.extend(more.messages)
+    target.batches.extend(more.batches)
+    target.expects.extend(more.expects)
+    target.rare.extend(more.rare)
+    target.clock_ms = max(target.clock_ms, more.clock_ms)
+
+
+def _size_bytes(said: SnapshotPart | RepairReply) -> int:
+    size = ITEM_BYTES + sum([len(entry.data) + ITEM_BYTES for entry in said.entries])
+    if isinstance(said, SnapshotPart):
+        size += sum([len(key) + len(value) + ITEM_BYTES for key, value in said.rows])
+    return size
+
+
+def _control_bytes(envelope: Envelope) -> int:
+    return ITEM_BYTES * (len(envelope.messages) + len(envelope.expects) + len(envelope.rare))
+
+
+class LinkLane:
+    """Envelopes on their way to one peer."""
+
+    def __init__(self, bytes_max: int = LANE_BYTES_MAX) -> None:
+        self.bytes_max = bytes_max
+        self.bytes = 0
+        self.writing = False  # gRPC does not have the newest envelope yet
+        self._waiting: deque[tuple[int, Envelope]] = deque()
+        self._filled = asyncio.Event()
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether nothing waits and nothing is being written."""
+        return not self._waiting and not self.writing
+
+    def put(self, envelope: Envelope, size: int) -> bool:
+        """Let an envelope wait until it can be written. False: there is no room, and it is dropped."""
+        if self._waiting and self.bytes + size > self.bytes_max:
+            return False
+        self._waiting.append((size, envelope))
+        self.bytes += size
+        self._filled.set()
+        return True
+
+    async def take(self) -> Envelope:
+        """The next envelope, joined with those behind it up to `MERGE_BYTES_MAX`."""
+        self.writing = False
+        while not self._waiting:
+            self._filled.clear()
+            await self._filled.wait()
+        self.writing = True
+        total, envelope = self._waiting.popleft()
+        self.bytes -= total
+        while self._waiting:
+            size, following = self._waiting[0]
+            if total + size > MERGE_BYTES_MAX or following.to_boot != envelope.to_boot:
+                break
+            self._waiting.popleft()
+            self.bytes -= size
+            total += size
+            merge(envelope, following)
+        return envelope
+
+    def clear(self) -> None:
+        """Forget what waits: the link is broken."""
+        self._waiting.clear()
+        self.bytes = 0
+        self.writing = False

@@ -1,0 +1,93 @@
+"""What the claims of a verified token say: who the user is, and which scopes the token has, as RabbitMQ reads them."""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from node.auth.oauth.rich_authorization import scopes_of_details
+
+USER_CLAIMS: Final = ("sub", "client_id")
+KEYCLOAK_SCOPES: Final = "authorization.permissions.scopes"
+"""Where a requesting party token has its scopes. Like `scope`, it is read without a setting."""
+USUAL_SCOPE_CLAIMS: Final = (
+    "roles", "scp", "permissions", "groups", "authorities", "realm_access", "resource_access",
+)  # fmt: skip
+"""Where providers put roles. They count only if the operator names them: they may be meant for another service."""
+SHOWN_SCOPES_MAX: Final = 10
+SHOWN_CHARS_MAX: Final = 80
+
+
+@dataclass(slots=True, frozen=True, kw_only=True)
+class ResourceServer:
+    """This cluster as tokens address it. The settings `oauth_...` of the same names explain the fields."""
+
+    id: str
+    scope_prefix: str
+    type: str = ""
+    verify_audience: bool = True
+    user_claims: tuple[str, ...] = USER_CLAIMS
+    scope_claims: tuple[str, ...] = ()
+    scope_aliases: Mapping[str, str] = field(default_factory=dict)
+
+    def is_audience(self, claims: Mapping[str, Any]) -> bool:
+        """Whether the token is meant for this cluster."""
+        audience = claims.get("aud")
+        return not self.verify_audience or audience == self.id or self.id in _texts(audience)
+
+    def user(self, claims: Mapping[str, Any]) -> str:
+        """The name of the user; "" if the token has none."""
+        names = [claims.get(claim) for claim in (*self.user_claims, *USER_CLAIMS)]
+        return next((name for name in names if isinstance(name, str) and name), "")
+
+    def scopes(self, claims: Mapping[str, Any]) -> list[str]:
+        """All scopes with their prefixes, also those for other services. An alias in an alias is not resolved."""
+        scopes = _texts(claims.get("scope"))
+        for path in (KEYCLOAK_SCOPES, *self.scope_claims):
+            scopes += self._scopes_at(claims, path)
+        scopes = list(dict.fromkeys(scopes))
+        scopes += [scope for alias in scopes for scope in self.scope_aliases.get(alias, "").split()]
+        if self.type:
+            scopes += scopes_of_details(
+                claims.get("authorization_details"), server_id=self.id, server_type=self.type
+            )
+        return scopes
+
+    def explain_no_rights(self, claims: Mapping[str, Any]) -> str:
+        """Why a token allows nothing, and which setting may help."""
+        scopes = [scope[:SHOWN_CHARS_MAX] for scope in self.scopes(claims)[:SHOWN_SCOPES_MAX]]
+        reason = "it has no scopes"
+        if scopes:
+            example = f"{self.scope_prefix}read:*/*"
+            reason = f"none of its scopes {scopes} has the form {example} or is in oauth_scope_aliases"
+        read = {path.partition(".")[0] for path in self.scope_claims}
+        unread = [claim for claim in USUAL_SCOPE_CLAIMS if claims.get(claim) and claim not in read]
+        return (
+            f"{reason}; oauth_scope_claims does not name its claims {', '.join(unread)}" if unread else reason
+        )
+
+    def _scopes_at(self, value: object, path: str, *, is_in_list: bool = False) -> Iterator[str]:
+        """Follow a path of names with dots through objects, and through lists of objects. A name may have dots, too."""
+        if isinstance(value, list):
+            for each in value:
+                yield from self._scopes_at(each, path, is_in_list=True)
+        elif isinstance(value, dict):
+            for name, inner in value.items():
+                if name == path:
+                    yield from self._scopes_in(inner, is_in_list=is_in_list)
+                elif path.startswith(f"{name}."):
+                    yield from self._scopes_at(inner, path.removeprefix(f"{name}."))
+
+    def _scopes_in(self, value: object, *, is_in_list: bool) -> list[str]:
+        """An object has scopes without a prefix, by resource server. Below a list, each text may hold several."""
+        if is_in_list:
+            return [scope for text in _texts(value) for scope in _texts(text)]
+        if isinstance(value, dict):
+            return [f"{self.id}.{scope}" for scope in _texts(value.get(self.id))]
+        return _texts(value)
+
+
+def _texts(value: object) -> list[str]:
+    """The texts of a list, or the words of a text."""
+    if isinstance(value, str):
+        return value.split()
+    return [each for each in value if isinstance(each, str)] if isinstance(value, list) else []

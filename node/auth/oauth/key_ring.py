@@ -1,0 +1,91 @@
+"""The keys that are in use. They are read again when they are old, and when a token names one that is not known."""
+
+import asyncio
+import logging
+import math
+import time
+from collections import deque
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from typing import Final
+
+from node.auth.oauth.key_sources import KeySource
+from node.auth.oauth.keys import Key, KeysError
+
+logger = logging.getLogger(__name__)
+
+READS_PER_PAUSE_MAX: Final = 3
+"""Rate limit for the reads that unknown keys cause. More than one, so that a key is found right after a rotation."""
+BACKOFF_S_MIN: Final = 0.5
+"""After a failed read. It doubles with each further failure, up to the pause of the source."""
+
+
+class KeyRing:
+    """The keys of one source.
+
+    Args:
+        source: has the keys.
+        keys: that were read from it already.
+        clock: monotonic, in seconds.
+
+    Attributes:
+        keys: as they were read last.
+        complaint: why they could not be read again; "": they could.
+    """
+
+    def __init__(
+        self, source: KeySource, keys: Sequence[Key] = (), clock: Callable[[], float] = time.monotonic
+    ) -> None:
+        self.keys = keys
+        self.complaint = ""
+        self._source = source
+        self._clock = clock
+        self._reads_s = deque(
+            [-math.inf] * READS_PER_PAUSE_MAX, READS_PER_PAUSE_MAX
+        )  # when the last good ones began
+        self._backoff_s = 0.0
+        self._retry_s = -math.inf  # no read begins before
+        self._reading: asyncio.Task[None] | None = None
+        self._thread = ThreadPoolExecutor(1, "oauth-keys")
+
+    def close(self) -> None:
+        """Nothing more is read."""
+        self._thread.shutdown(wait=False, cancel_futures=True)
+
+    async def refresh(self) -> None:
+        """Read the keys again if they are older than the source allows. Nobody waits for a source that has failed."""
+        if self._clock() - self._reads_s[-1] >= self._source.fresh_s:
+            self._begin_read()
+            if not self.complaint:
+                await self._wait()
+
+    async def refresh_for_unknown_key(self) -> None:
+        """Read the keys again for a token whose key is unknown, unless the rate limit or the backoff forbids it."""
+        if self._clock() - self._reads_s[0] >= self._source.pause_s:
+            self._begin_read()
+        await self._wait()
+
+    def _begin_read(self) -> None:
+        if self._reading is None and self._clock() >= self._retry_s:
+            self._reading = asyncio.create_task(self._read())
+
+    async def _wait(self) -> None:
+        """All that ask during a read wait for the same answer."""
+        if self._reading is not None:
+            await asyncio.shield(self._reading)
+
+    async def _read(self) -> None:
+        began_s = self._clock()
+        try:
+            self.keys = await asyncio.get_running_loop().run_in_executor(self._thread, self._source.read)
+        except KeysError as error:
+            if str(error) != self.complaint:
+                logger.warning("no new keys for tokens, the old ones stay: %s", error)
+            self.complaint = str(error)
+            self._backoff_s = min(max(BACKOFF_S_MIN, 2 * self._backoff_s), self._source.pause_s)
+            self._retry_s = self._clock() + self._backoff_s
+        else:
+            self.complaint, self._backoff_s = "", 0.0
+            self._reads_s.append(began_s)
+        finally:
+            self._reading = None

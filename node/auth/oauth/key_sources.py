@@ -1,0 +1,160 @@
+"""Where the keys for tokens come from: a file, or an address of the OAuth 2 server. Reading them blocks a thread."""
+
+import asyncio
+import json
+import ssl
+from pathlib import Path
+from typing import Final, Protocol
+
+import aiohttp
+
+from node.auth.oauth.keys import Key, KeysError, read_keys
+from node.config.textfile import TextError
+from node.net.tls.pem import as_file, clean_pem, read_pem
+
+KEYS_BYTES_MAX: Final = 256 << 10
+FETCH_S_MAX: Final = 5.0
+"""Logins wait for the answer, and clients give up after ten seconds."""
+RETRY_DELAYS_S: Final = (0.1, 0.4)
+"""Before the second and the third request. Behind a load balancer, the next one often reaches a healthy server."""
+_TRANSIENT_STATUSES: Final = (408, 429, 500, 502, 503, 504)
+
+
+class KeySource(Protocol):
+    """Has keys.
+
+    Attributes:
+        fresh_s: the keys may be so old when a token is checked. So a key that is gone is refused after that time.
+        pause_s: the same if the token names an unknown key. It limits the reads that made-up keys can cause.
+    """
+
+    fresh_s: float
+    pause_s: float
+
+    def read(self) -> list[Key]:
+        """The keys as they are now. Blocks. Raises KeysError."""
+
+
+class KeyFile:
+    """A file in PEM, or a JSON Web Key Set."""
+
+    fresh_s = pause_s = 1.0
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+
+    def read(self) -> list[Key]:
+        """The keys of the file. Raises KeysError."""
+        try:
+            with self._path.open("rb") as stream:
+                data = stream.read(KEYS_BYTES_MAX + 1)
+        except OSError as error:
+            raise KeysError(f"cannot read {self._path}: {error.strerror or error}") from None
+        return _read(data, str(self._path))
+
+
+class KeyAddress:
+    """An address with a JSON Web Key Set.
+
+    Args:
+        url: begins with https.
+        authority: of the server's certificate, in PEM; None: those that this machine trusts.
+    """
+
+    fresh_s = 600.0
+    pause_s = 30.0
+
+    def __init__(self, url: str, authority: Path | None) -> None:
+        self._url = url
+        self._authority = authority
+
+    def read(self) -> list[Key]:
+        """The keys that the server names. Raises KeysError."""
+        try:
+            # In an event loop of its own: the handshake and the certificates must not hold up the clients of the node.
+            return asyncio.run(self._fetch_keys())
+        except TimeoutError:
+            raise KeysError(f"{self._url} does not answer in {FETCH_S_MAX:.0f} s") from None
+
+    async def _fetch_keys(self) -> list[Key]:
+        connector = aiohttp.TCPConnector(ssl=trust(self._authority))
+        # A packed answer could be much longer than it seems.
+        async with aiohttp.ClientSession(connector=connector, auto_decompress=False) as session:
+            return await asyncio.wait_for(self._request_keys(session), FETCH_S_MAX)
+
+    async def _request_keys(self, session: aiohttp.ClientSession) -> list[Key]:
+        return _read(await _fetch(session, self._url), self._url)
+
+
+class Issuer(KeyAddress):
+    """An OpenID provider. The URL is that of its discovery document, whose `jwks_uri` is the address of the keys."""
+
+    async def _request_keys(self, session: aiohttp.ClientSession) -> list[Key]:
+        document = await _fetch(session, self._url)
+        try:
+            url = json.loads(document)["jwks_uri"]
+        except (ValueError, RecursionError, KeyError, TypeError):
+            raise KeysError(
+                f"{self._url} is no discovery document with a jwks_uri: see oauth_issuer"
+            ) from None
+        if not isinstance(url, str) or not url.startswith("https://") or not url.isprintable():
+            raise KeysError(f"the jwks_uri of {self._url} is no address that begins with https://")
+        return _read(await _fetch(session, url), url)
+
+
+def discovery_url(*, issuer: str, path: str) -> str:
+    """Where an issuer has its discovery document. Both arguments may have a query."""
+    base, _, query = issuer.partition("?")
+    url = f"{base.rstrip('/')}/{path.lstrip('/')}"
+    return f"{url}{'&' if '?' in path else '?'}{query}" if query else url
+
+
+def trust(authority: Path | None) -> ssl.SSLContext:
+    """The TLS context for requests to the server. Raises KeysError."""
+    if authority is None:
+        return ssl.create_default_context()
+    try:
+        with as_file(read_pem(authority)) as path:
+            return ssl.create_default_context(cafile=path)
+    except TextError as error:
+        raise KeysError(str(error)) from None
+    except OSError:
+        raise KeysError(f"{authority} is not a certificate in PEM") from None
+
+
+class _TransientError(KeysError):
+    """The same request may succeed in a moment."""
+
+
+async def _fetch(session: aiohttp.ClientSession, url: str) -> bytes:
+    for delay_s in RETRY_DELAYS_S:
+        try:
+            return await _request(session, url)
+        except _TransientError:
+            await asyncio.sleep(delay_s)
+    return await _request(session, url)
+
+
+async def _request(session: aiohttp.ClientSession, url: str) -> bytes:
+    try:
+        async with session.get(url, allow_redirects=False, headers={"Accept-Encoding": "identity"}) as answer:
+            if answer.status != 200:
+                kind = _TransientError if answer.status in _TRANSIENT_STATUSES else KeysError
+                raise kind(f"{url} answers {answer.status}")
+            try:
+                return await answer.content.readexactly(KEYS_BYTES_MAX + 1)
+            except asyncio.IncompleteReadError as whole:
+                return whole.partial
+    except (aiohttp.ClientSSLError, ValueError) as error:  # ValueError: it cannot be an address
+        raise KeysError(f"cannot fetch {url}: {error}") from None
+    except (aiohttp.ClientError, OSError) as error:
+        raise _TransientError(f"cannot fetch {url}: {error}") from None
+
+
+def _read(data: bytes, where: str) -> list[Key]:
+    if len(data) > KEYS_BYTES_MAX:
+        raise KeysError(f"{where} has more than {KEYS_BYTES_MAX} bytes")
+    try:
+        return read_keys(clean_pem(data, "it"))
+    except (KeysError, TextError) as error:
+        raise KeysError(f"cannot use {where}: {error}") from None

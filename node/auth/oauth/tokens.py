@@ -1,0 +1,188 @@
+"""Checks the tokens that clients log in with: who has signed them, for whom they are, and how long they are valid."""
+
+import asyncio
+import logging
+import time
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any, Final
+
+import jwt
+
+from node.auth.oauth.claims import ResourceServer
+from node.auth.oauth.key_ring import KeyRing
+from node.auth.oauth.key_sources import Issuer, KeyAddress, KeyFile, discovery_url
+from node.auth.oauth.keys import ALGORITHMS, Key
+from node.config.settings import Config
+from node.session.token_scopes import Identity, read_scopes
+
+logger = logging.getLogger(__name__)
+
+TOKEN_CHARS_MAX: Final = 16 << 10
+"""More than any client can log in with; connection.update-secret could bring more."""
+NAME_CHARS_MAX: Final = 255
+"""As for the users whom the cluster knows."""
+UNKNOWN_KEY: Final = "no known key has signed its token"
+WARNED_USERS_MAX: Final = 100
+"""Users whose tokens the log names in one period as giving no rights. It names each of them once."""
+WARNING_PERIOD_S: Final = 600.0
+
+# The library checks the signature and nbf. It would grant the leeway to exp too, and refuse an id that is a number.
+_OPTIONS: Final[Any] = {f"verify_{claim}": False for claim in ("exp", "aud", "iat", "sub", "jti")}
+
+
+def make_tokens(config: Config) -> "TokenVerifier | None":
+    """What checks tokens, as the settings say; None: nobody logs in with a token. Raises KeysError."""
+    audience, prefix = config.oauth_resource_server_id, config.oauth_scope_prefix
+    if not audience:
+        return None
+    if unknown := [name for name in config.oauth_algorithms if name not in ALGORITHMS]:
+        logger.warning(
+            "oauth_algorithms: tokens with %s are refused; possible are %s", unknown, ", ".join(ALGORITHMS)
+        )
+    server = ResourceServer(
+        id=audience,
+        scope_prefix=f"{audience}." if prefix is None else prefix,
+        type=config.oauth_resource_server_type,
+        verify_audience=config.oauth_verify_audience,
+        user_claims=config.oauth_user_claims,
+        scope_claims=config.oauth_scope_claims,
+        scope_aliases=config.oauth_scope_aliases,
+    )
+    algorithms = config.oauth_algorithms or ALGORITHMS
+    return TokenVerifier(_make_rings(config), server, algorithms=algorithms, leeway_s=config.oauth_leeway_s)
+
+
+def _make_rings(config: Config) -> list[KeyRing]:
+    """The file comes first: its tokens never wait for a server."""
+    rings = []
+    if config.oauth_keys_file is not None:
+        source = KeyFile(config.oauth_keys_file)
+        rings.append(KeyRing(source, source.read()))
+    if config.oauth_keys_url:
+        rings.append(KeyRing(KeyAddress(config.oauth_keys_url, config.oauth_authority_file)))
+    elif config.oauth_issuer:
+        url = discovery_url(issuer=config.oauth_issuer, path=config.oauth_discovery_path)
+        rings.append(KeyRing(Issuer(url, config.oauth_authority_file)))
+    return rings
+
+
+class TokenVerifier:
+    """Says who sends a token.
+
+    Args:
+        rings: have the keys.
+        server: reads the claims.
+        algorithms: that tokens may be signed with.
+        leeway_s: by which the clock of the issuer may be ahead.
+    """
+
+    def __init__(
+        self,
+        rings: Sequence[KeyRing],
+        server: ResourceServer,
+        *,
+        algorithms: Sequence[str] = ALGORITHMS,
+        leeway_s: int = 0,
+    ) -> None:
+        self._rings = rings
+        self._server = server
+        self._algorithms = algorithms
+        self._leeway_s = leeway_s
+        self._thread = ThreadPoolExecutor(1, "tokens")
+        self._warned: set[str] = set()  # users; only the thread uses it
+        self._warned_since_s = time.monotonic()
+
+    def close(self) -> None:
+        """Checks that have not begun are never made."""
+        self._thread.shutdown(wait=False, cancel_futures=True)
+        for ring in self._rings:
+            ring.close()
+
+    async def check(self, token: str, user: str) -> Identity | str:
+        """Who it is, or why the token is refused, in the words of the log.
+
+        Args:
+            user: the name that counts if the token has none.
+        """
+        if len(token) > TOKEN_CHARS_MAX:
+            return "its token is too long"
+        for ring in self._rings:
+            answer = await self._check_with(ring, token, user)
+            if answer != UNKNOWN_KEY:
+                return answer
+        ring = self._rings[-1]
+        if ring.complaint:
+            return f"{UNKNOWN_KEY}, and {ring.complaint}" if ring.keys else ring.complaint
+        return UNKNOWN_KEY
+
+    async def _check_with(self, ring: KeyRing, token: str, user: str) -> Identity | str:
+        before = ring.keys
+        await ring.refresh()
+        keys = ring.keys
+        answer = await self._verify(token, user, keys)
+        if answer == UNKNOWN_KEY and keys is before:
+            await ring.refresh_for_unknown_key()
+            if ring.keys is not keys:
+                answer = await self._verify(token, user, ring.keys)
+        return answer
+
+    async def _verify(self, token: str, user: str, keys: Sequence[Key]) -> Identity | str:
+        return await asyncio.get_running_loop().run_in_executor(self._thread, self._read, token, user, keys)
+
+    def _read(self, token: str, user: str, keys: Sequence[Key]) -> Identity | str:
+        try:
+            claims = self._claims(token, keys)
+            if isinstance(claims, str):
+                return claims
+            return self._identity(claims, user)
+        except jwt.ImmatureSignatureError:
+            return "its token is not valid yet: compare the clocks, or raise oauth_leeway_s"
+        except (jwt.PyJWTError, ValueError, TypeError, OverflowError, RecursionError):
+            return "its token is malformed"
+
+    def _claims(self, token: str, keys: Sequence[Key]) -> dict[str, Any] | str:
+        """What a token says that one of the keys has signed, or why it is refused."""
+        # The header alone is enough to choose a key. The library would also decode the rest, which may be long.
+        header = jwt.get_unverified_header(f"{token.partition('.')[0]}.e30.")
+        name, algorithm = header.get("kid"), header.get("alg")
+        for key in keys:
+            if (name is not None and key.id not in (None, name)) or algorithm not in key.algorithms:
+                continue
+            if algorithm not in self._algorithms:
+                return f"its token is signed with {algorithm}, which is not in oauth_algorithms"
+            try:
+                return jwt.decode(token, key.public, [algorithm], options=_OPTIONS, leeway=self._leeway_s)
+            except jwt.InvalidSignatureError:
+                continue
+        return UNKNOWN_KEY
+
+    def _identity(self, claims: dict[str, Any], user: str) -> Identity | str:
+        server = self._server
+        if claims.get("exp") is None or (server.verify_audience and not claims.get("aud")):
+            return "its token lacks the claim exp or aud"
+        ends_s = int(claims["exp"])
+        if ends_s <= time.time():
+            return "its token has expired"
+        if not server.is_audience(claims):
+            return "its token is for another service: see oauth_resource_server_id"
+        name = server.user(claims) or user
+        if not name:
+            return "its token names no user"
+        if len(name) > NAME_CHARS_MAX:
+            return "the name of the user in its token is too long"
+        name.encode()  # raises for what no answer to a client could hold
+        grant = read_scopes(server.scopes(claims), server.scope_prefix, ends_s, claims)
+        if grant.is_empty:
+            self._warn_no_rights(name, claims)
+        return Identity(name, grant)
+
+    def _warn_no_rights(self, user: str, claims: dict[str, Any]) -> None:
+        now_s = time.monotonic()
+        if now_s - self._warned_since_s >= WARNING_PERIOD_S:
+            self._warned, self._warned_since_s = set(), now_s
+        if user not in self._warned and len(self._warned) < WARNED_USERS_MAX:
+            self._warned.add(user)
+            logger.warning(
+                "the token of user %r gives no rights: %s", user, self._server.explain_no_rights(claims)
+            )

@@ -1,0 +1,94 @@
+"""x-consistent-hash: a message follows one binding, which is chosen by a hash and by weights.
+
+If a binding is added or removed, only its own share of the messages goes another way. This is rendezvous hashing: each
+binding gets a number that follows from the hash, and the binding with the greatest number wins.
+"""
+
+import math
+from collections.abc import Collection, Sequence
+from hashlib import blake2b
+from typing import TYPE_CHECKING, Any
+
+from node.broker.argument_tables import Arguments, show
+from node.broker.exchanges.exchange_type import ExchangeType
+from node.broker.exchanges.routable import RoutableMessage
+from node.errors import PreconditionFailed
+
+if TYPE_CHECKING:
+    from node.broker.metadata.graph import Binding
+
+HASH_PROPERTIES = ("message_id", "correlation_id", "timestamp")
+
+_MIX_1, _MIX_2, _ALL_BITS = 0xBF58476D1CE4E5B9, 0x94D049BB133111EB, (1 << 64) - 1
+
+
+class ConsistentHash(ExchangeType, name="x-consistent-hash"):
+    """The routing key of a binding is its weight: a binding with the key 2 gets twice as many messages as one with 1.
+
+    The exchange hashes the routing key of a message. Its arguments hash-header or hash-property can name something
+    else.
+    """
+
+    __slots__ = ("_header", "_property", "_weighed", "uses_message")
+
+    def __init__(self, arguments: Arguments, bindings: Collection["Binding"]) -> None:
+        super().__init__(arguments, bindings)
+        self._weighed: dict[int, tuple[Binding, int]] = {}
+        self._header = arguments.get("hash-header")
+        self._property = arguments.get("hash-property")
+        self.uses_message = self._header is not None or self._property is not None
+
+    @classmethod
+    def check_arguments(cls, arguments: Arguments, version: int) -> None:
+        """Raise 406 if the arguments name something that cannot be hashed, or name two things."""
+        if "hash-header" in arguments and "hash-property" in arguments:
+            raise PreconditionFailed("hash-header and hash-property are mutually exclusive")
+        name = arguments.get("hash-property", HASH_PROPERTIES[0])
+        if name not in HASH_PROPERTIES:
+            raise PreconditionFailed(f"Unsupported property: {show(name)}")
+
+    def check_binding(self, routing_key: str, arguments: Arguments) -> None:
+        """Raise 406 if the routing key of a binding is not a weight."""
+        try:
+            weight = int(routing_key)
+        except ValueError:
+            raise PreconditionFailed(f"The binding key must be an integer: {routing_key}") from None
+        if weight <= 0:
+            raise PreconditionFailed("The binding key must be greater than 0")
+
+    def add(self, binding: "Binding") -> None:
+        """Note a new binding."""
+        self._weighed[binding.uid] = (binding, int(binding.routing_key))
+
+    def remove(self, binding: "Binding") -> None:
+        """Forget a binding."""
+        del self._weighed[binding.uid]
+
+    def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection["Binding"]:
+        """The binding with the greatest number."""
+        weighed = self._weighed
+        if not weighed:
+            return ()
+        value: Any = routing_keys[0]
+        if self._header is not None:
+            # A declaration may have any value there, and only a text names a header.
+            value = message.headers().get(self._header, "") if isinstance(self._header, str) else ""
+        elif self._property is not None:
+            value = getattr(message.properties(), self._property)
+        digest = blake2b(_bytes(value), digest_size=8).digest()
+        seed = int.from_bytes(digest, "big")
+        best = max(weighed, key=lambda uid: (_share(seed, uid, weighed[uid][1]), uid))
+        return (weighed[best][0],)
+
+
+def _bytes(value: Any) -> bytes:
+    return value if isinstance(value, bytes) else str(value).encode("utf-8", "surrogateescape")
+
+
+def _share(seed: int, uid: int, weight: int) -> float:
+    """The number of a binding. How often it is the greatest one is in proportion to `weight`."""
+    mixed = (seed ^ uid * 0x9E3779B97F4A7C15) & _ALL_BITS
+    mixed = (mixed ^ mixed >> 30) * _MIX_1 & _ALL_BITS
+    mixed = (mixed ^ mixed >> 27) * _MIX_2 & _ALL_BITS
+    mixed ^= mixed >> 31
+    return -weight / math.log((mixed + 1) / (_ALL_BITS + 2))

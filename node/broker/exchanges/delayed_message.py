@@ -1,0 +1,37 @@
+"""x-delayed-message: an exchange that routes like another type. Its argument x-delayed-type names that type.
+
+Queues delay messages, whatever exchange the messages came through (node/broker/queues/delayed.py).
+"""
+
+from collections.abc import Collection
+from typing import TYPE_CHECKING
+
+from node.broker.argument_tables import Arguments
+from node.broker.exchanges.exchange_type import ExchangeType
+from node.broker.version import Behaviour
+from node.errors import PreconditionFailed
+
+if TYPE_CHECKING:
+    from node.broker.metadata.graph import Binding
+
+
+class DelayedMessage(ExchangeType, name="x-delayed-message"):
+    """This type never routes a message itself: `matcher` returns a matcher of the other type."""
+
+    __slots__ = ()
+    fixed_arguments = ("x-delayed-type",)
+
+    @classmethod
+    def check_arguments(cls, arguments: Arguments, version: int) -> None:
+        """Raise 406 unless x-delayed-type names another type, and the other arguments suit that type."""
+        name = arguments.get("x-delayed-type")
+        found = cls.by_name.get(name) if isinstance(name, str) else None
+        if found is None or found is cls or version < found.since:
+            raise PreconditionFailed("Invalid argument, 'x-delayed-type' must be an existing exchange type")
+        if version >= Behaviour.REVERSE_TOPICS:
+            found.check_arguments(arguments, version)
+
+    @classmethod
+    def matcher(cls, arguments: Arguments, bindings: Collection["Binding"]) -> ExchangeType:
+        """Make a matcher of the type that x-delayed-type names."""
+        return cls.by_name[arguments["x-delayed-type"]].matcher(arguments, bindings)

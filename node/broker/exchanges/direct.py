@@ -1,0 +1,37 @@
+"""direct: a message follows the bindings whose key is its routing key (AMQP 3.1.3.1)."""
+
+from collections.abc import Collection, Sequence
+from typing import TYPE_CHECKING
+
+from node.broker.argument_tables import Arguments
+from node.broker.exchanges.exchange_type import ExchangeType
+from node.broker.exchanges.routable import RoutableMessage
+
+if TYPE_CHECKING:
+    from node.broker.metadata.graph import Binding
+
+
+class Direct(ExchangeType, name="direct"):
+    """Finds bindings by their routing key."""
+
+    __slots__ = ("_by_key",)
+
+    def __init__(self, arguments: Arguments, bindings: Collection["Binding"]) -> None:
+        super().__init__(arguments, bindings)
+        self._by_key: dict[str, dict[int, Binding]] = {}
+
+    def add(self, binding: "Binding") -> None:
+        """Note a new binding."""
+        self._by_key.setdefault(binding.routing_key, {})[binding.uid] = binding
+
+    def remove(self, binding: "Binding") -> None:
+        """Forget a binding."""
+        bound = self._by_key[binding.routing_key]
+        del bound[binding.uid]
+        if not bound:
+            del self._by_key[binding.routing_key]
+
+    def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection["Binding"]:
+        """The bindings that have one of the routing keys."""
+        by_key = self._by_key
+        return [binding for key in routing_keys if key in by_key for binding in by_key[key].values()]

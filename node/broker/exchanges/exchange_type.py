@@ -1,0 +1,89 @@
+"""What every type of exchange has: a name, checks of arguments, and a way to choose among bindings.
+
+A type chooses only among the bindings of one exchange. node/broker/metadata/vhost.py goes from exchange to exchange,
+and caches routes.
+"""
+
+from collections.abc import Collection, Sequence
+from typing import TYPE_CHECKING, ClassVar
+
+from node.broker.argument_tables import Arguments
+from node.broker.exchanges.routable import RoutableMessage
+from node.broker.version import NEWEST
+from node.errors import PreconditionFailed
+
+if TYPE_CHECKING:
+    from node.broker.metadata.graph import Binding
+
+
+class ExchangeType:
+    """A type of exchange. An instance is the matcher of one exchange: it finds the bindings that a message follows.
+
+    Args:
+        arguments: of the exchange.
+        bindings: a live view of the bindings that leave the exchange, in the order in which they were made.
+
+    Attributes:
+        name: the type that a client names in exchange.declare.
+        since: the first version of the topology that has the type (node/broker/version.py).
+        by_name: all types.
+        fixed_arguments: arguments of the exchange that a second declaration must repeat.
+        uses_routing_key: False: all messages go the same way, whatever their routing key.
+        uses_message: True: two messages with the same routing key may go different ways.
+    """
+
+    __slots__ = ("bindings",)
+
+    name: ClassVar[str]
+    since: ClassVar[int]
+    by_name: ClassVar[dict[str, type["ExchangeType"]]] = {}
+    fixed_arguments: ClassVar[tuple[str, ...]] = ()
+    uses_routing_key = True
+    uses_message = False
+
+    def __init__(self, arguments: Arguments, bindings: Collection["Binding"]) -> None:
+        self.bindings = bindings
+
+    def __init_subclass__(cls, name: str, since: int = 0) -> None:
+        """Register the class under its name. If two classes have the same name, the import fails."""
+        super().__init_subclass__()
+        if name in ExchangeType.by_name:
+            msg = f"exchange type {name} belongs to {ExchangeType.by_name[name].__name__}"
+            raise TypeError(msg)
+        cls.name = name
+        cls.since = since
+        ExchangeType.by_name[name] = cls
+
+    @staticmethod
+    def find(name: str, version: int = NEWEST) -> type["ExchangeType"]:
+        """The type of this name. Raises 406 if this version of the topology does not know it."""
+        found = ExchangeType.by_name.get(name)
+        if found is None or version < found.since:
+            raise PreconditionFailed(f"unknown exchange type '{name}'")
+        return found
+
+    @classmethod
+    def check_arguments(cls, arguments: Arguments, version: int) -> None:
+        """Raise 406 if the arguments of a new exchange make no sense for this type in this version."""
+
+    @classmethod
+    def matcher(cls, arguments: Arguments, bindings: Collection["Binding"]) -> "ExchangeType":
+        """Make the matcher of a new exchange. Its arguments were checked before."""
+        return cls(arguments, bindings)
+
+    def check_binding(self, routing_key: str, arguments: Arguments) -> None:
+        """Raise 406 if a new binding makes no sense for this type."""
+
+    def add(self, binding: "Binding") -> None:
+        """Note a new binding. Types override this if they keep an index of bindings."""
+
+    def remove(self, binding: "Binding") -> None:
+        """Forget a binding that was added."""
+
+    def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection["Binding"]:
+        """The bindings that a message follows, in a fixed order. A binding may be named twice.
+
+        Args:
+            routing_keys: the routing key of the message, then those in its headers CC and BCC.
+        """
+        raise NotImplementedError

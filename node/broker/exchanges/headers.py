@@ -1,0 +1,138 @@
+"""headers: a message follows the bindings whose arguments its headers match (AMQP 3.1.3.4)."""
+
+from collections.abc import Collection, Hashable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any
+
+from node.broker.argument_tables import Arguments, decode_table, term
+from node.broker.exchanges.exchange_type import ExchangeType
+from node.broker.exchanges.routable import RoutableMessage
+from node.errors import PreconditionFailed
+from node.message.field_types import type_name
+
+if TYPE_CHECKING:
+    from node.broker.metadata.graph import Binding
+
+X_MATCH_MODES = ("all", "any", "all-with-x", "any-with-x")
+_ANY_VALUE = None
+"""Stands in the index for a void condition, and for a table or array, which cannot be hashed."""
+
+_Clue = tuple[str, Hashable]
+"""The name of a header, and a value of it."""
+
+
+class Headers(ExchangeType, name="headers"):
+    """Keeps a pattern for each binding, and an index, so that a message is not compared with all of them.
+
+    Invariant: a message that matches a pattern has one of the clues under which the pattern is indexed, or the pattern
+    is in `_unconditional`. The index is no part of the replicated state: it only narrows the search.
+    """
+
+    __slots__ = ("_clues", "_index", "_patterns", "_unconditional")
+    uses_message = True
+
+    def __init__(self, arguments: Arguments, bindings: Collection["Binding"]) -> None:
+        super().__init__(arguments, bindings)
+        self._patterns: dict[int, tuple[Binding, HeadersPattern]] = {}
+        self._index: dict[str, dict[Hashable, set[int]]] = {}  # uids by header and value
+        self._clues: dict[int, list[_Clue]] = {}
+        self._unconditional: set[int] = set()
+
+    def check_binding(self, routing_key: str, arguments: Arguments) -> None:
+        """Raise 406 if x-match has an unknown value."""
+        mode = arguments.get("x-match", "all")
+        if not isinstance(mode, str):
+            kind = type_name(mode)
+            raise PreconditionFailed(
+                f"Invalid x-match field type {kind} (value {term(mode)}); expected longstr"
+            )
+        if mode not in X_MATCH_MODES:
+            raise PreconditionFailed(
+                f"Invalid x-match field value {term(mode)}; expected all, any, all-with-x, or any-with-x"
+            )
+
+    def add(self, binding: "Binding") -> None:
+        """Note a new binding."""
+        pattern = HeadersPattern(decode_table(binding.arguments))
+        clues = pattern.clues()
+        if not pattern.is_any:
+            if not clues:
+                self._unconditional.add(binding.uid)
+            # One condition is enough, because all must be met. The rarest one narrows the search most.
+            clues = sorted(clues, key=lambda clue: len(self._index.get(clue[0], {}).get(clue[1], ())))[:1]
+        for name, value in clues:
+            self._index.setdefault(name, {}).setdefault(value, set()).add(binding.uid)
+        self._patterns[binding.uid] = (binding, pattern)
+        self._clues[binding.uid] = clues
+
+    def remove(self, binding: "Binding") -> None:
+        """Forget a binding."""
+        del self._patterns[binding.uid]
+        self._unconditional.discard(binding.uid)
+        for name, value in self._clues.pop(binding.uid):
+            by_value = self._index[name]
+            by_value[value].remove(binding.uid)
+            if not by_value[value]:
+                del by_value[value]
+            if not by_value:
+                del self._index[name]
+
+    def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection["Binding"]:
+        """The bindings whose pattern matches the headers."""
+        if not self._patterns:
+            return ()
+        table = message.headers()
+        uids = set(self._unconditional)
+        for name in self._index.keys() & table.keys():
+            by_value = self._index[name]
+            uids.update(by_value.get(_ANY_VALUE, ()), by_value.get(_indexed(_comparable(table[name])), ()))
+        candidates = [self._patterns[uid] for uid in sorted(uids)]
+        return [binding for binding, pattern in candidates if pattern.matches(table)]
+
+
+class HeadersPattern:
+    """What a binding of a headers exchange asks of the headers of a message.
+
+    Without any condition, a binding with x-match `all` matches every message, and one with `any` matches none. If a
+    condition has no value (void), the header must only be there. Conditions whose names begin with x- count only in the
+    modes all-with-x and any-with-x. x-match itself never counts.
+    """
+
+    __slots__ = ("_conditions", "is_any")
+
+    def __init__(self, arguments: Mapping[str, Any]) -> None:
+        mode = arguments.get("x-match", "all")
+        self.is_any = mode in ("any", "any-with-x")
+        with_x = mode in ("all-with-x", "any-with-x")
+        self._conditions = {
+            key: _comparable(value)
+            for key, value in arguments.items()
+            if key != "x-match" and (with_x or not key.startswith("x-"))
+        }
+
+    def clues(self) -> list[_Clue]:
+        """The conditions, as the index has them."""
+        return [(name, _indexed(value)) for name, value in self._conditions.items()]
+
+    def matches(self, headers: Mapping[str, Any]) -> bool:
+        """Whether the headers meet the conditions. The steps are bounded by the smaller of the two tables."""
+        is_any, conditions = self.is_any, self._conditions
+        is_wider = is_any and len(conditions) > len(headers)
+        for key in conditions.keys() & headers.keys() if is_wider else conditions:
+            value = conditions[key]
+            met = key in headers and (value is None or _comparable(headers[key]) == value)
+            if met == is_any:
+                return is_any
+        return not is_any
+
+
+def _indexed(value: Any) -> Hashable:
+    return _ANY_VALUE if isinstance(value, (dict, list)) else value
+
+
+def _comparable(value: Any) -> Any:
+    """Make a value comparable. Numbers are compared by value and texts by their bytes, whatever their types in AMQP. A
+    boolean is never equal to a number.
+    """
+    if isinstance(value, bool):
+        return (value,)
+    return value.encode("utf-8", "surrogateescape") if isinstance(value, str) else value

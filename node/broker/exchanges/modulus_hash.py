@@ -1,0 +1,29 @@
+"""x-modulus-hash: a message follows one binding, which is chosen by the hash of the routing key.
+
+The bindings get equal shares. But if a binding is added or removed, most routing keys change to another binding. With
+x-consistent-hash only few do.
+"""
+
+import zlib
+from collections.abc import Collection, Sequence
+from typing import TYPE_CHECKING
+
+from node.broker.exchanges.exchange_type import ExchangeType
+from node.broker.exchanges.routable import RoutableMessage
+
+if TYPE_CHECKING:
+    from node.broker.metadata.graph import Binding
+
+
+class ModulusHash(ExchangeType, name="x-modulus-hash"):
+    """Chooses among the bindings in the order in which they were made."""
+
+    __slots__ = ()
+
+    def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection["Binding"]:
+        """The binding whose number is the hash modulo the number of bindings."""
+        bindings = list(self.bindings)
+        if not bindings:
+            return ()
+        key = routing_keys[0].encode("utf-8", "surrogateescape")
+        return (bindings[zlib.crc32(key) % len(bindings)],)

@@ -1,0 +1,44 @@
+"""x-random and x-local-random: a message follows one binding, which is chosen by chance.
+
+In RabbitMQ, x-local-random prefers queues on the node of the publisher. In Warren every node serves every queue, so
+both types do the same.
+"""
+
+from collections.abc import Collection, Sequence
+from typing import TYPE_CHECKING
+
+from node.broker.argument_tables import Arguments
+from node.broker.exchanges.exchange_type import ExchangeType
+from node.broker.exchanges.routable import RoutableMessage
+
+if TYPE_CHECKING:
+    from node.broker.metadata.graph import Binding
+
+
+class Random(ExchangeType, name="x-random"):
+    """Keeps the bindings in a list, so that it can take any of them at once."""
+
+    __slots__ = ("_bound",)
+    uses_message = True
+
+    def __init__(self, arguments: Arguments, bindings: Collection["Binding"]) -> None:
+        super().__init__(arguments, bindings)
+        self._bound: list[Binding] = []
+
+    def add(self, binding: "Binding") -> None:
+        """Note a new binding."""
+        self._bound.append(binding)
+
+    def remove(self, binding: "Binding") -> None:
+        """Forget a binding."""
+        self._bound.remove(binding)
+
+    def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection["Binding"]:
+        """One binding, which is drawn anew for each message."""
+        return (self._bound[message.random_below(len(self._bound))],) if self._bound else ()
+
+
+class LocalRandom(Random, name="x-local-random"):
+    """The same as x-random."""
+
+    __slots__ = ()

@@ -1,0 +1,53 @@
+"""x-rtopic: the routing key of a message is a pattern. The message follows all bindings whose key fits this pattern.
+
+So the publisher chooses among the queues. In a topic exchange it is the other way round: there the bindings have the
+patterns. The rules for patterns are the same.
+"""
+
+from collections.abc import Collection
+from typing import TYPE_CHECKING
+
+from node.broker.exchanges.topic import Topic, TopicTrie, TrieNode, split_words
+from node.broker.version import Behaviour
+
+if TYPE_CHECKING:
+    from node.broker.metadata.graph import Binding
+
+
+class ReverseTopic(Topic, name="x-rtopic", since=Behaviour.REVERSE_TOPICS):
+    """Keeps the bindings in a trie, by the words of their keys."""
+
+    __slots__ = ()
+
+    def _reached(self, routing_key: str) -> Collection["TrieNode[Binding]"]:
+        return _matching(self.trie, routing_key)
+
+
+def _matching(trie: "TopicTrie[Binding]", pattern: str) -> "Collection[TrieNode[Binding]]":
+    """Follow the pattern word by word, and keep all nodes of the trie that the words so far can reach."""
+    reached = {trie.root: None}
+    before = ""
+    for word in split_words(pattern):
+        following: dict[TrieNode[Binding], None] = {}
+        if word == "#":
+            if before == "#":
+                continue  # all nodes below are reached already
+            for node in reached:
+                _reach_below(following, node)
+        elif word == "*":
+            for node in reached:
+                following.update(dict.fromkeys(node.children.values()))
+        else:
+            following = {node.children[word]: None for node in reached if word in node.children}
+        reached, before = following, word
+    return reached
+
+
+def _reach_below(reached: "dict[TrieNode[Binding], None]", top: "TrieNode[Binding]") -> None:
+    """Add a node and all nodes below it to the reached ones."""
+    work = [top]
+    while work:
+        node = work.pop()
+        if node not in reached:
+            reached[node] = None
+            work.extend(node.children.values())

@@ -1,0 +1,75 @@
+"""Limits of users and vhosts: which there are, and what is said to whoever reaches one.
+
+Connections are counted by the metadata group, for only there all nodes agree on a number. That costs an entry of the
+log for each connection. So a connection is counted only if its user or its vhost has a limit.
+"""
+
+from collections.abc import Mapping
+from typing import Any
+
+from node.broker.metadata.records import Scope
+from node.errors import NotAllowed, PreconditionFailed
+
+CONNECTIONS = "max-connections"
+CHANNELS = "max-channels"
+QUEUES = "max-queues"
+PUBLISH_RATE = "max-publish-rate"
+STORED_BYTES = "max-stored-bytes"
+"""Only for a group that has come to `Behaviour.WEIGHED`."""
+KNOWN: dict[Scope, tuple[str, ...]] = {
+    Scope.USER: (CONNECTIONS, CHANNELS, PUBLISH_RATE),
+    Scope.VHOST: (CONNECTIONS, QUEUES, PUBLISH_RATE, STORED_BYTES),
+}
+LIMIT_MAX = (1 << 63) - 1
+
+
+def check_limits(scope: Scope, limits: Mapping[str, Any]) -> None:
+    """Raise 406 for a limit that a user or a vhost does not have, and for a value that is no whole number."""
+    for name, value in limits.items():
+        if name not in KNOWN[scope]:
+            raise PreconditionFailed(f"unknown limit '{name}': a {scope.value} has {', '.join(KNOWN[scope])}")
+        if value is None:
+            continue
+        if not isinstance(value, int) or isinstance(value, bool) or abs(value) > LIMIT_MAX:
+            raise PreconditionFailed(f"limit '{name}' must be a whole number")
+        if name == PUBLISH_RATE and value == 0:
+            raise PreconditionFailed(
+                f"limit '{name}' must not be 0: take away the permission to write instead"
+            )
+
+
+def is_reached(limits: Mapping[str, int], name: str, count: int) -> bool:
+    """Whether there is no room for one more."""
+    return 0 <= limits.get(name, -1) <= count
+
+
+def check_connection_limit(
+    user: str,
+    vhost: str,
+    limits: tuple[Mapping[str, int], Mapping[str, int]],
+    counts: tuple[int, int],
+) -> None:
+    """Raise 530 if a further connection is one too many. Args: limits, counts: of the user, and of the vhost."""
+    of_user, of_vhost = limits
+    if is_reached(of_user, CONNECTIONS, counts[0]):
+        limit = of_user[CONNECTIONS]
+        raise NotAllowed(f"connection refused for user '{user}': user connection limit ({limit}) is reached")
+    if is_reached(of_vhost, CONNECTIONS, counts[1]):
+        limit = of_vhost[CONNECTIONS]
+        raise NotAllowed(
+            f"access to vhost '{vhost}' refused for user '{user}': connection limit ({limit}) is reached"
+        )
+
+
+def too_many_channels(user: str, limit: int) -> NotAllowed:
+    """530 for a channel beyond the user's limit."""
+    return NotAllowed(
+        f"number of channels opened for user '{user}' has reached the maximum allowed user limit of ({limit})"
+    )
+
+
+def too_many_queues(vhost: str, name: str, limit: int) -> PreconditionFailed:
+    """406 for a queue beyond the vhost's limit."""
+    return PreconditionFailed(
+        f"cannot declare queue '{name}': queue limit in vhost '{vhost}' ({limit}) is reached"
+    )

@@ -1,0 +1,117 @@
+"""May a user configure, write or read a name: the patterns, their bounds, and the answers.
+
+A pattern is found anywhere in a name, as in RabbitMQ. Python's own expressions can take hours for a name that somebody
+has chosen for that. So a pattern with groups or several repetitions becomes a table (node/broker/regex/compiler.py),
+which takes one step for each character of the name. Other patterns are left to Python, which reads them faster. This
+is done where patterns are used, never in `apply`: a later release may read a pattern in another way, and replicas
+must agree.
+"""
+
+import re
+from collections.abc import Callable
+from contextlib import suppress
+from functools import lru_cache
+from typing import Final
+
+from node.broker.regex.automaton import TABLES_KEPT_MAX, Automaton, decode_automaton
+from node.broker.regex.compiler import PATTERN_SIZE_MAX, compile_pattern
+from node.broker.version import Behaviour
+from node.errors import AccessRefused, NotAllowed, PreconditionFailed
+
+OLD_PATTERN_SIZE_MAX: Final = 255
+"""Characters of a pattern before `Behaviour.RABBITMQ_4`."""
+
+_TOKEN: Final = re.compile(r"\\.|\[\^?\]?(?:\\.|[^\]])*\]|\(\?[=!]|\)[*+?{]|.", re.DOTALL)
+_NEW_SYNTAX: Final = re.compile(
+    r"\\(?![dDwWsStnfrAzZ])[0-9A-Za-z]|\[.*\[[:.=]|\(\?(?![:=!])|[*+?}]\+|\{,|\\[dws]-[^\[]*\]"
+)
+_NOT_FOR_PYTHON: Final = re.compile(r"\(|\\(?![dDwWsS])[0-9A-Za-z]|\{,|\[.*(\[|--|&&|~~|\|\|)", re.DOTALL)
+"""Python would be slow with it, or read it in another way than PCRE."""
+
+
+def check_pattern(pattern: str) -> None:
+    """Raise 406 for a pattern that is too long or too complex, or is none."""
+    compile_pattern(pattern)
+
+
+def check_sizes(*patterns: str, version: int) -> None:
+    """Raise 406 for a pattern that is too long in this version of the behaviour. All replicas agree on this."""
+    size_max = PATTERN_SIZE_MAX if version >= Behaviour.RABBITMQ_4 else OLD_PATTERN_SIZE_MAX
+    if any(len(pattern) > size_max for pattern in patterns):
+        raise PreconditionFailed(f"permission pattern longer than {size_max} characters")
+
+
+def needs_new_syntax(*patterns: str) -> bool:
+    """Whether a permission must wait for `Behaviour.RABBITMQ_4`, because older nodes would not understand it.
+
+    A policy never has to wait: its table stands in the log.
+    """
+    return any(
+        len(pattern) > OLD_PATTERN_SIZE_MAX
+        or _NEW_SYNTAX.search(pattern.removeprefix("(?i)").replace("\\\\", "_"))
+        or _has_inner_lookahead(pattern)
+        for pattern in patterns
+    )
+
+
+def read_pattern(pattern: str, *, is_caseless: bool = False) -> Automaton:
+    """What finds the pattern in names. Raises 406 as `check_pattern` does."""
+    table = compile_pattern(pattern, is_caseless=True) if is_caseless else compile_pattern(pattern)
+    return decode_automaton(table)
+
+
+def expand_variables(pattern: str, user: str, vhost: str) -> str:
+    """A topic pattern with the names in it. They match themselves only, whatever characters they have."""
+    return pattern.replace("{username}", re.escape(user)).replace("{vhost}", re.escape(vhost))
+
+
+def resource_name(kind: str, name: str, vhost: str) -> str:
+    """A queue or exchange as error texts name it."""
+    return f"{kind} '{name}' in vhost '{vhost}'"
+
+
+def vhost_access_error(vhost: str, user: str) -> NotAllowed:
+    """530 for a vhost."""
+    return NotAllowed(f"access to vhost '{vhost}' refused for user '{user}'")
+
+
+def resource_access_error(kind: str, name: str, vhost: str, user: str) -> AccessRefused:
+    """403 for a queue or an exchange."""
+    shown = resource_name(kind, name or "amq.default", vhost)
+    return AccessRefused(f"access to {shown} refused for user '{user}'")
+
+
+def topic_access_error(routing_key: str, exchange: str, vhost: str, user: str) -> AccessRefused:
+    """403 for a routing key at a topic exchange."""
+    where = f"in exchange '{exchange}' in vhost '{vhost}'"
+    return AccessRefused(f"access to topic '{routing_key}' {where} refused for user '{user}'")
+
+
+def allows(pattern: str, name: str) -> bool:
+    """Whether the pattern is found in the name. A pattern that cannot be read allows nothing."""
+    if not pattern:
+        return not name  # RabbitMQ takes '' for '^$'
+    find = _finder(pattern)
+    return find is not None and bool(find(name))
+
+
+def _has_inner_lookahead(pattern: str) -> bool:
+    """Whether a lookahead stands inside a group, or is repeated."""
+    groups: list[bool] = []  # for each open group, whether it is a lookahead
+    for piece in _TOKEN.findall(pattern):
+        if piece.startswith("("):
+            groups.append(piece != "(")
+        elif piece.startswith(")") and groups and groups.pop() and (groups or piece != ")"):
+            return True
+    return False
+
+
+@lru_cache(TABLES_KEPT_MAX)
+def _finder(pattern: str) -> Callable[[str], object] | None:
+    if not _NOT_FOR_PYTHON.search(pattern) and sum(pattern.count(sign) for sign in "*+?{") <= 1:
+        with suppress(re.error):
+            return re.compile(pattern, re.ASCII).search
+    try:
+        return read_pattern(pattern).matches
+    except PreconditionFailed:
+        return None

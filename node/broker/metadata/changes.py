@@ -1,0 +1,407 @@
+"""The commands of the metadata group. Each of them changes the topology when `apply` runs it.
+
+The bytes of a command are `kind u8 | body length u32 | body`. The body has the fields that `FIELDS` names, and the
+first one is a ticket. Each function below makes one command, as a tuple of parts that the host joins.
+
+The functions refuse what must never get into a log: tables that nest too deep, and regular expressions that do not
+compile. `apply` checks everything else, because it knows the state. Like RabbitMQ, the functions remove CR and LF from
+the names of exchanges and queues.
+"""
+
+# ruff: noqa: PLR0917 - a command has as many arguments as the method of the protocol, in its order
+
+import struct
+from collections.abc import Mapping
+from enum import IntEnum
+from typing import Any
+
+from node.broker.argument_tables import Arguments, encode_table
+from node.broker.errors import UnknownCommand
+from node.broker.metadata.accounts.limits import check_limits
+from node.broker.metadata.accounts.permissions import check_pattern, expand_variables
+from node.broker.metadata.policies.definition import check_definition
+from node.broker.metadata.policies.parameter import write_value
+from node.broker.metadata.policies.policy import check_apply_to
+from node.broker.metadata.records import Scope, VhostMetadata
+from node.broker.regex.compiler import compile_pattern
+from node.errors import PreconditionFailed
+
+Parts = tuple[bytes, ...]
+
+
+class ChangeKind(IntEnum):
+    """What a command does. The numbers stand in logs, so they are never changed and never used again."""
+
+    DECLARE_EXCHANGE = 1
+    DELETE_EXCHANGE = 2
+    BIND_QUEUE = 3
+    UNBIND_QUEUE = 4
+    BIND_EXCHANGE = 5
+    UNBIND_EXCHANGE = 6
+    DECLARE_QUEUE = 7
+    DELETE_QUEUE = 8
+    CLOSE_SESSION = 9
+    ADD_VHOST = 10
+    DELETE_VHOST = 11
+    ADD_USER = 12
+    DELETE_USER = 13
+    SET_PERMISSIONS = 14
+    CLEAR_PERMISSIONS = 15
+    CHANGE_QUEUE = 16
+    SET_TOPIC_PERMISSION = 17
+    CLEAR_TOPIC_PERMISSIONS = 18
+    SET_LIMITS = 19
+    NOTE_VHOST = 20
+    ENTER = 21
+    SET_POLICY = 32
+    CLEAR_POLICY = 33
+    SET_PARAMETER = 34
+    CLEAR_PARAMETER = 35
+
+
+FIELDS: dict[int, str] = {
+    ChangeKind.DECLARE_EXCHANGE: "QsssBBBx",
+    ChangeKind.DELETE_EXCHANGE: "QssB",
+    ChangeKind.BIND_QUEUE: "QssssxQ",
+    ChangeKind.UNBIND_QUEUE: "QssssxQ",
+    ChangeKind.BIND_EXCHANGE: "Qssssx",
+    ChangeKind.UNBIND_EXCHANGE: "Qssssx",
+    ChangeKind.DECLARE_QUEUE: "QssBBBBxQQ",
+    ChangeKind.DELETE_QUEUE: "QQ",
+    ChangeKind.CLOSE_SESSION: "QQ",
+    ChangeKind.ADD_VHOST: "Qs",
+    ChangeKind.DELETE_VHOST: "Qs",
+    ChangeKind.ADD_USER: "Qsxxs",
+    ChangeKind.DELETE_USER: "Qs",
+    ChangeKind.SET_PERMISSIONS: "Qsssss",
+    ChangeKind.CLEAR_PERMISSIONS: "Qss",
+    ChangeKind.CHANGE_QUEUE: "Qssx",
+    ChangeKind.SET_TOPIC_PERMISSION: "Qsssss",
+    ChangeKind.CLEAR_TOPIC_PERMISSIONS: "Qsss",
+    ChangeKind.SET_LIMITS: "QBsx",
+    ChangeKind.NOTE_VHOST: "Qsss",
+    ChangeKind.ENTER: "QQssB",
+    ChangeKind.SET_POLICY: "QBsssxsQx",
+    ChangeKind.CLEAR_POLICY: "QBss",
+    ChangeKind.SET_PARAMETER: "Qssss",
+    ChangeKind.CLEAR_PARAMETER: "Qsss",
+}
+"""The fields of each kind, one letter for each: Q u64, B bool, s text, x octets (for tables see values.py)."""
+
+PRIORITY_BIAS = 1 << 31
+"""Added to the priority of a policy, which may be negative."""
+
+_HEAD = struct.Struct(">BI")
+_LONG = struct.Struct(">Q")
+_SIZE = struct.Struct(">I")
+
+
+def strip_name(name: str) -> str:
+    """Remove CR and LF from the name of an exchange or queue."""
+    return name.replace("\r", "").replace("\n", "")
+
+
+def declare_exchange(
+    request_id: int,
+    vhost: str,
+    name: str,
+    exchange_type: str,
+    *,
+    durable: bool,
+    auto_delete: bool,
+    internal: bool,
+    arguments: Arguments,
+) -> Parts:
+    """Reply: ExchangeDeclared, or 403, 406."""
+    table = encode_table(arguments)
+    flags = (durable, auto_delete, internal)
+    return _command(
+        ChangeKind.DECLARE_EXCHANGE, request_id, vhost, strip_name(name), exchange_type, *flags, table
+    )
+
+
+def delete_exchange(request_id: int, vhost: str, name: str, *, if_unused: bool) -> Parts:
+    """Reply: None (also if there is no such exchange), or 403, 406 (the exchange is in use)."""
+    return _command(ChangeKind.DELETE_EXCHANGE, request_id, vhost, strip_name(name), if_unused)
+
+
+def bind_queue(
+    request_id: int,
+    vhost: str,
+    queue: str,
+    exchange: str,
+    routing_key: str,
+    arguments: Arguments,
+    session: int,
+) -> Parts:
+    """Reply: None, or 403, 404, 405 (the queue belongs to another session), 406 (x-match)."""
+    names = (vhost, strip_name(queue), strip_name(exchange), routing_key)
+    return _command(ChangeKind.BIND_QUEUE, request_id, *names, encode_table(arguments), session)
+
+
+def unbind_queue(
+    request_id: int,
+    vhost: str,
+    queue: str,
+    exchange: str,
+    routing_key: str,
+    arguments: Arguments,
+    session: int,
+) -> Parts:
+    """Reply: None (also if there is no such binding), or 403, 405."""
+    names = (vhost, strip_name(queue), strip_name(exchange), routing_key)
+    return _command(ChangeKind.UNBIND_QUEUE, request_id, *names, encode_table(arguments), session)
+
+
+def bind_exchange(
+    request_id: int, vhost: str, destination: str, source: str, routing_key: str, arguments: Arguments
+) -> Parts:
+    """Reply: None, or 403, 404, 406 (x-match)."""
+    names = (vhost, strip_name(destination), strip_name(source), routing_key)
+    return _command(ChangeKind.BIND_EXCHANGE, request_id, *names, encode_table(arguments))
+
+
+def unbind_exchange(
+    request_id: int, vhost: str, destination: str, source: str, routing_key: str, arguments: Arguments
+) -> Parts:
+    """Reply: None (also if there is no such binding), or 403."""
+    names = (vhost, strip_name(destination), strip_name(source), routing_key)
+    return _command(ChangeKind.UNBIND_EXCHANGE, request_id, *names, encode_table(arguments))
+
+
+def declare_queue(
+    request_id: int,
+    vhost: str,
+    name: str,
+    *,
+    durable: bool,
+    exclusive: bool,
+    auto_delete: bool,
+    arguments: Arguments,
+    group: int,
+    session: int,
+    server_named: bool = False,
+) -> Parts:
+    """Reply: QueueDeclared, or 403, 405, 406.
+
+    Args:
+        name: never empty. If the client gave no name, the session has made one (`amq.gen-...`).
+        group: the shard for the queue. An exclusive queue goes into the memory group of the submitting node instead.
+        session: the session that declares the queue. It owns the queue if the queue is exclusive.
+        server_named: the session has made the name, so the name may begin with the reserved `amq.`.
+    """
+    flags = (durable, exclusive, auto_delete, server_named)
+    fields = (vhost, strip_name(name), *flags, encode_table(arguments), group, session)
+    return _command(ChangeKind.DECLARE_QUEUE, request_id, *fields)
+
+
+def delete_queue(request_id: int, uid: int) -> Parts:
+    """Reply: None (also if there is no such queue). Delete the queue in its shard first, which checks if-unused."""
+    return _command(ChangeKind.DELETE_QUEUE, request_id, uid)
+
+
+def close_session(request_id: int, session: int) -> Parts:
+    """Delete the exclusive queues of a session of the submitting node. Reply: None."""
+    return _command(ChangeKind.CLOSE_SESSION, request_id, session)
+
+
+def change_queue(request_id: int, vhost: str, name: str, arguments: Arguments) -> Parts:
+    """Change arguments of a queue while it runs. Reply: its QueueRecord, or 404, 405 (the queue is exclusive), 406.
+
+    The group of the queue must be told, too (`node.broker.queues.commands.change_queue`). For `arguments`, see `wanted`
+    of `changed_online`.
+    """
+    return _command(ChangeKind.CHANGE_QUEUE, request_id, vhost, strip_name(name), encode_table(arguments))
+
+
+def add_vhost(request_id: int, name: str) -> Parts:
+    """Reply: None (also if the vhost exists already), or 406 for a bad name."""
+    return _command(ChangeKind.ADD_VHOST, request_id, name)
+
+
+def delete_vhost(request_id: int, name: str) -> Parts:
+    """Delete a vhost with its exchanges, queues and permissions. Reply: None, or 404."""
+    return _command(ChangeKind.DELETE_VHOST, request_id, name)
+
+
+def add_user(
+    request_id: int, name: str, salt: bytes, password_hash: bytes, tags: tuple[str, ...] = ()
+) -> Parts:
+    """Add a user, or change the password and tags of a user. Permissions stay. Reply: None, or 406 for a bad name.
+
+    Args:
+        salt, password_hash: see `passwords.hash_password`. With an empty hash, the user cannot log in.
+        tags: for example administrator or monitoring. A tag that is given twice is kept once.
+    """
+    return _command(ChangeKind.ADD_USER, request_id, name, salt, password_hash, ",".join(dict.fromkeys(tags)))
+
+
+def delete_user(request_id: int, name: str) -> Parts:
+    """Delete a user with all permissions. Reply: None, or 404."""
+    return _command(ChangeKind.DELETE_USER, request_id, name)
+
+
+def set_permissions(request_id: int, user: str, vhost: str, configure: str, write: str, read: str) -> Parts:
+    """Reply: None, or 404. Raises 406 at once for a pattern that is too long or too complex, or is none."""
+    for pattern in (configure, write, read):
+        check_pattern(pattern)
+    return _command(ChangeKind.SET_PERMISSIONS, request_id, user, vhost, configure, write, read)
+
+
+def clear_permissions(request_id: int, user: str, vhost: str) -> Parts:
+    """Reply: None (also if the user has no permissions there), or 404."""
+    return _command(ChangeKind.CLEAR_PERMISSIONS, request_id, user, vhost)
+
+
+def set_topic_permission(
+    request_id: int, user: str, vhost: str, exchange: str, write: str, read: str
+) -> Parts:
+    """Bound the routing keys of a user at a topic exchange, which need not be there. Reply: None, or 404.
+
+    Args:
+        write, read: may contain `{username}` and `{vhost}`. Raises 406 here as `set_permissions` does.
+    """
+    for pattern in (write, read):
+        check_pattern(expand_variables(pattern, user, vhost))
+    return _command(ChangeKind.SET_TOPIC_PERMISSION, request_id, user, vhost, exchange, write, read)
+
+
+def clear_topic_permissions(request_id: int, user: str, vhost: str, exchange: str = "") -> Parts:
+    """Lift the bounds at one exchange, or (empty) at all of the vhost. Reply: None, or 404."""
+    return _command(ChangeKind.CLEAR_TOPIC_PERMISSIONS, request_id, user, vhost, exchange)
+
+
+def set_limits(request_id: int, scope: Scope, name: str, limits: Mapping[str, int | None]) -> Parts:
+    """Set limits of a user or a vhost; None lifts one, and the others stay. Reply: None, or 404.
+
+    Raises 406 here for a limit that does not exist, or has no whole number for its value.
+    """
+    check_limits(scope, limits)
+    return _command(ChangeKind.SET_LIMITS, request_id, scope is Scope.USER, name, encode_table(limits))
+
+
+def set_vhost_metadata(request_id: int, name: str, notes: VhostMetadata) -> Parts:
+    """Keep what people write about a vhost. Reply: None, or 404."""
+    return _command(ChangeKind.NOTE_VHOST, request_id, name, notes.description, ",".join(notes.tags))
+
+
+def enter(request_id: int, session: int, user: str, vhost: str, *, is_in: bool) -> Parts:
+    """Count a connection of the submitting node until `close_session`. Reply: None, or 530 where a limit is reached.
+
+    Args:
+        is_in: it is counted in any case, because it was there before the limit.
+    """
+    return _command(ChangeKind.ENTER, request_id, session, user, vhost, is_in)
+
+
+def set_policy(
+    request_id: int,
+    vhost: str,
+    name: str,
+    *,
+    pattern: str,
+    definition: Arguments,
+    apply_to: str = "all",
+    priority: int = 0,
+    is_operator: bool = False,
+) -> Parts:
+    """Add a policy, or change it. Reply: PolicyChanged, or 404. Raises 406 here for what no policy can be.
+
+    The groups of the queues that it changes must be told, too, as after `change_queue`.
+    """
+    check_apply_to(apply_to)
+    if not -PRIORITY_BIAS <= priority < PRIORITY_BIAS:
+        raise PreconditionFailed(f"{priority} is no valid priority")
+    check_definition(definition, is_operator=is_operator)
+    automaton = compile_pattern(pattern)
+    names = (is_operator, vhost, name)
+    values = (pattern, automaton, apply_to, priority + PRIORITY_BIAS, encode_table(definition))
+    return _command(ChangeKind.SET_POLICY, request_id, *names, *values)
+
+
+def clear_policy(request_id: int, vhost: str, name: str, *, is_operator: bool = False) -> Parts:
+    """Delete a policy. Reply: PolicyChanged, or 404."""
+    return _command(ChangeKind.CLEAR_POLICY, request_id, is_operator, vhost, name)
+
+
+def set_parameter(request_id: int, vhost: str, component: str, name: str, value: Any) -> Parts:
+    """Keep a value for others to read. Reply: whether it is new, or 404. Raises 406 here for a value that is too large.
+
+    Args:
+        vhost: '' for a global parameter, whose component is '', too.
+        value: anything that JSON can say.
+    """
+    return _command(ChangeKind.SET_PARAMETER, request_id, vhost, component, name, write_value(value))
+
+
+def clear_parameter(request_id: int, vhost: str, component: str, name: str) -> Parts:
+    """Reply: None, or 404."""
+    return _command(ChangeKind.CLEAR_PARAMETER, request_id, vhost, component, name)
+
+
+def _command(kind: ChangeKind, *values: Any) -> Parts:
+    body = pack_fields(FIELDS[kind], values)
+    return (_HEAD.pack(kind, len(body)) + body,)
+
+
+def pack_fields(fields: str, values: tuple[Any, ...]) -> bytes:
+    """Encode values one after the other. `fields` has a letter for each value; see `FIELDS`."""
+    parts = []
+    for shape, value in zip(fields, values, strict=True):
+        if shape == "Q":
+            parts.append(_LONG.pack(value))
+        elif shape == "B":
+            parts.append(b"\x01" if value else b"\x00")
+        else:
+            raw = value.encode("utf-8", "surrogateescape") if shape == "s" else value
+            parts.append(_SIZE.pack(len(raw)) + raw)
+    return b"".join(parts)
+
+
+def unpack_fields(fields: str, data: bytes, offset: int) -> list[Any]:
+    """Decode the values that `pack_fields` has encoded."""
+    values: list[Any] = []
+    for shape in fields:
+        if shape == "Q":
+            values.append(_LONG.unpack_from(data, offset)[0])
+            offset += 8
+        elif shape == "B":
+            values.append(data[offset] == 1)
+            offset += 1
+        else:
+            start = offset + 4
+            offset = start + _SIZE.unpack_from(data, offset)[0]
+            raw = data[start:offset]
+            values.append(raw.decode("utf-8", "surrogateescape") if shape == "s" else raw)
+    return values
+
+
+def decode_commands(data: bytes, offset: int) -> list[tuple[int, list[Any]]]:
+    """Decode all commands in `data[offset:]` as (kind, values). Raises UnknownCommand if one of them is unknown."""
+    commands = []
+    while offset < len(data):
+        kind, size = _HEAD.unpack_from(data, offset)
+        fields = FIELDS.get(kind)
+        if fields is None:
+            raise UnknownCommand(f"metadata command kind {kind}")
+        offset += _HEAD.size
+        commands.append((kind, unpack_fields(fields, data, offset)))
+        offset += size
+    return commands
+
+
+def are_valid(data: bytes, offset: int) -> bool:
+    """Whether `data[offset:]` has only commands that the functions above could have encoded."""
+    while offset < len(data):
+        head = data[offset : offset + _HEAD.size]
+        if len(head) < _HEAD.size or head[0] not in FIELDS:
+            return False
+        kind, size = _HEAD.unpack(head)
+        start, offset = offset + _HEAD.size, offset + _HEAD.size + size
+        try:
+            values = unpack_fields(FIELDS[kind], data, start)
+        except (struct.error, IndexError):
+            return False
+        if pack_fields(FIELDS[kind], tuple(values)) != data[start:offset]:
+            return False
+    return offset == len(data)

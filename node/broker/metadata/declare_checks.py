@@ -1,0 +1,185 @@
+"""Checks of declarations: which arguments a queue or an exchange may have, and what a second declaration must repeat.
+
+`node.broker.queue_arguments` lists the arguments of queues. Some of them belong to features that Warren does not have
+yet. These are checked, kept and compared like the others. Unknown arguments are kept, but not compared.
+"""
+
+from node.broker.argument_tables import decode_table, is_same, show
+from node.broker.exchanges.exchange_type import ExchangeType
+from node.broker.metadata.records import ExchangeRecord, Owner, QueueRecord
+from node.broker.queue_arguments import QUEUE_ARGUMENTS, Arguments, read_settings, unsupported_version
+from node.broker.version import NEWEST, Behaviour
+from node.errors import PreconditionFailed, ResourceLocked
+from node.message.field_types import type_name
+
+NAME_PREFIX_BYTES_MAX = 64
+NO_TYPE = "undefined"
+"""What RabbitMQ exports as the x-queue-type of some queues that were declared without one, and reads as none."""
+_NOT_COMPARED_FROM = {
+    "x-queue-type": Behaviour.ONE_KIND,
+    "x-consumer-timeout": Behaviour.RABBITMQ_4,
+    "x-consumer-disconnected-timeout": Behaviour.RABBITMQ_4,
+    "x-quorum-target-group-size": Behaviour.RABBITMQ_4,
+    "x-member-placement-tag": Behaviour.RABBITMQ_4,
+}
+"""From these versions on, a second declaration may differ in the argument. The queue keeps its first value."""
+
+
+def queue_title(vhost: str, name: str) -> str:
+    """The words that stand for a queue in the texts of errors."""
+    return f"queue '{name}' in vhost '{vhost}'"
+
+
+def exchange_title(vhost: str, name: str) -> str:
+    """The words that stand for an exchange in the texts of errors."""
+    return f"exchange '{name}' in vhost '{vhost}'"
+
+
+def check_queue_arguments(
+    vhost: str, name: str, arguments: Arguments, *, durable: bool, exclusive: bool, version: int = NEWEST
+) -> None:
+    """Raise 406 if an argument of a new queue is not valid. The error names the first such argument."""
+    if version >= Behaviour.RABBITMQ_4 and arguments.get("x-queue-type") == NO_TYPE:
+        arguments = {key: value for key, value in arguments.items() if key != "x-queue-type"}
+    title = queue_title(vhost, name)
+    target = arguments.get("x-dead-letter-exchange", "")
+    if not isinstance(target, str):
+        kind = type_name(target)
+        raise PreconditionFailed(f"invalid type '{kind}' for arg 'x-dead-letter-exchange' in {title}")
+    known = [row for key, row in QUEUE_ARGUMENTS.items() if key in arguments]
+    for row in known:
+        wrong = row.check(arguments[row.name], arguments)
+        if version < Behaviour.RABBITMQ_4 and row.name == "x-queue-version" and arguments[row.name] == 1:
+            wrong = wrong or unsupported_version(1)
+        if wrong is not None:
+            raise PreconditionFailed(f"invalid arg '{row.name}' for {title}: {wrong}")
+    kind = read_settings(arguments).type
+    for row in known:
+        if row.streams_only:
+            raise PreconditionFailed(
+                f"invalid arg '{row.name}' for {title} of queue type rabbit_{kind}_queue"
+            )
+    if kind == "quorum" and exclusive:
+        raise PreconditionFailed(f"invalid property 'exclusive-owner' for {title}")
+    if kind == "quorum" and not durable:
+        raise PreconditionFailed(f"invalid property 'non-durable' for {title}")
+
+
+def changed_online(record: QueueRecord, wanted: Arguments) -> Arguments:
+    """Add a change to the arguments of a running queue. Returns all arguments that differ from the declaration.
+
+    Args:
+        record: of the queue.
+        wanted: the new values. None brings an argument back to its declared value.
+
+    Raises:
+        PreconditionFailed: 406: the argument cannot change while the queue runs, or no queue may have this value.
+    """
+    title = queue_title(record.vhost, record.name)
+    for key in wanted:
+        row = QUEUE_ARGUMENTS.get(key)
+        if row is None or not row.online:
+            raise PreconditionFailed(
+                f"invalid arg '{key}' for {title}: it cannot change while the queue runs"
+            )
+    merged = {**decode_table(record.online), **wanted}
+    online = {key: value for key, value in merged.items() if value is not None}
+    arguments = {**record.arguments, **online}
+    check_queue_arguments(
+        record.vhost, record.name, arguments, durable=record.durable, exclusive=record.exclusive
+    )
+    return online
+
+
+def check_name_prefix(arguments: Arguments) -> None:
+    """Raise 406 if x-name-prefix is too long or not a text."""
+    prefix = arguments.get("x-name-prefix", "")
+    if not isinstance(prefix, str) or len(prefix.encode("utf-8", "surrogateescape")) > NAME_PREFIX_BYTES_MAX:
+        raise PreconditionFailed(f"Queue name prefix '{show(prefix)}' exceeds the 64-byte limit")
+
+
+def check_alternate(vhost: str, name: str, arguments: Arguments) -> None:
+    """Raise 406 if the alternate exchange is not the name of an exchange."""
+    alternate = arguments.get("alternate-exchange", "")
+    if not isinstance(alternate, str):
+        kind, title = type_name(alternate), exchange_title(vhost, name)
+        raise PreconditionFailed(f"invalid type '{kind}' for arg 'alternate-exchange' in {title}")
+
+
+def locked(record: QueueRecord) -> ResourceLocked:
+    """The 405 for two cases: the queue belongs to another session, or only one of two declarations is exclusive."""
+    title = queue_title(record.vhost, record.name)
+    return ResourceLocked(
+        f"cannot obtain exclusive access to locked {title}. It could be originally declared on another "
+        "connection or the exclusive property value does not match that of the original declaration."
+    )
+
+
+def check_same_queue(
+    record: QueueRecord,
+    arguments: Arguments,
+    *,
+    durable: bool,
+    auto_delete: bool,
+    owner: Owner | None,
+    version: int,
+) -> None:
+    """Raise 405 or 406 if a declaration does not fit the queue that exists already.
+
+    Args:
+        owner: the session that declares an exclusive queue. None: the declaration is not exclusive.
+        version: of the group.
+    """
+    if record.owner != owner:
+        raise locked(record)
+    title = queue_title(record.vhost, record.name)
+    _check_same(title, "durable", record.durable, durable and owner is None)
+    _check_same(title, "auto_delete", record.auto_delete, auto_delete)
+    for key in QUEUE_ARGUMENTS:
+        if key not in _NOT_COMPARED_FROM or version < _NOT_COMPARED_FROM[key]:
+            _check_same_argument(title, key, record.arguments, arguments)
+
+
+def check_same_exchange(record: ExchangeRecord, wanted: ExchangeRecord) -> None:
+    """Raise 406 if a declaration does not fit the exchange that exists already."""
+    title = exchange_title(record.vhost, record.name)
+    _check_same(title, "type", record.type, wanted.type)
+    _check_same(title, "durable", record.durable, wanted.durable)
+    _check_same(title, "auto_delete", record.auto_delete, wanted.auto_delete)
+    _check_same(title, "internal", record.internal, wanted.internal)
+    for key in ("alternate-exchange", *ExchangeType.by_name[record.type].fixed_arguments):
+        _check_same_argument(title, key, record.arguments, wanted.arguments)
+
+
+def _check_same(title: str, key: str, current: bool | str, received: bool | str) -> None:
+    if current != received:
+        raise _inequivalent(title, key, f"'{show(received)}'", f"'{show(current)}'")
+
+
+def _check_same_argument(title: str, key: str, current: Arguments, received: Arguments) -> None:
+    if key not in current and key not in received:
+        return
+    default = "classic" if key == "x-queue-type" else _ABSENT
+    one, other = current.get(key, default), received.get(key, default)
+    if one is _ABSENT or other is _ABSENT or not is_same(one, other):
+        is_set = key in current and key in received
+        raise _inequivalent(
+            title, key, _shown(received, key, is_set=is_set), _shown(current, key, is_set=is_set)
+        )
+
+
+_ABSENT = object()
+
+
+def _shown(arguments: Arguments, key: str, *, is_set: bool) -> str:
+    """An argument in the text of a 406. The text names its type if one of the two declarations lacks the argument."""
+    if key not in arguments:
+        return "none"
+    value = arguments[key]
+    return f"'{show(value)}'" if is_set else f"the value '{show(value)}' of type '{type_name(value)}'"
+
+
+def _inequivalent(title: str, key: str, received: str, current: str) -> PreconditionFailed:
+    return PreconditionFailed(
+        f"inequivalent arg '{key}' for {title}: received {received} but current is {current}"
+    )

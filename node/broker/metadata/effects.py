@@ -1,0 +1,94 @@
+"""The effects of the metadata group: replies to sessions, and changes on which every node must act.
+
+Only the node that submitted a command gets its `effects.Reply`. The value of the reply is a result below, None, or an
+AmqpError that is not raised. The same holds for `RowsChanged`. Every node gets the other effects, in the order in
+which the changes happened.
+"""
+
+from enum import Enum
+from typing import NamedTuple
+
+from node.broker.metadata.policies.policy import Policy
+from node.broker.metadata.records import ExchangeRecord, QueueRecord, Scope
+from node.broker.metadata.rows import RowChange
+
+
+class QueueDeclared(NamedTuple):
+    """Reply to declare_queue: the queue, and whether this command created it."""
+
+    record: QueueRecord
+    created: bool
+
+
+class ExchangeDeclared(NamedTuple):
+    """Reply to declare_exchange: the exchange, and whether this command created it."""
+
+    record: ExchangeRecord
+    created: bool
+
+
+class PolicyChanged(NamedTuple):
+    """Reply to set_policy and clear_policy.
+
+    Args:
+        created: the policy is new.
+        policies: as it was, and as it is. Other arguments can be in force only for queues that one of them governs.
+    """
+
+    created: bool
+    policies: tuple[Policy, ...]
+
+
+class QueueEnd(Enum):
+    """Why a queue is gone."""
+
+    DELETED = "deleted"  # by delete_queue; the shard has deleted the queue before
+    SESSION_CLOSED = "session closed"  # the queue was exclusive, and its session has ended
+    ORIGIN_GONE = "origin gone"  # the queue was exclusive, and the node of its session has ended
+    VHOST_DELETED = "vhost deleted"
+
+
+class QueueDeleted(NamedTuple):
+    """A queue is gone from the topology, with its bindings.
+
+    Unless the reason is DELETED, the group of the queue must drop it too. For an exclusive queue its owner's node does
+    that, for any other queue the leader of the shard. The group then tells the consumers of the queue.
+    """
+
+    record: QueueRecord
+    reason: QueueEnd
+
+
+class VhostDeleted(NamedTuple):
+    """A vhost is gone. Its connections must be closed. A QueueDeleted for each of its queues comes before."""
+
+    name: str
+
+
+class LimitsChanged(NamedTuple):
+    """A user or a vhost has other limits: count the connections that are open already."""
+
+    scope: Scope
+    name: str
+
+
+class UserChanged(NamedTuple):
+    """The password, tags or permissions of a user have changed, or the user is gone."""
+
+    name: str
+    deleted: bool
+
+
+class RowsChanged(NamedTuple):
+    """What a command has changed, while something is bound to the event exchange. It comes before the reply.
+
+    Args:
+        request_id: of the command; 0: it has none.
+        time_ms: of its log entry.
+        is_everywhere: the end of a node has caused the changes, and every node gets this effect.
+    """
+
+    rows: list[RowChange]
+    request_id: int
+    time_ms: int
+    is_everywhere: bool = False

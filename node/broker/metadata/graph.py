@@ -1,0 +1,71 @@
+"""The topology as a graph. Exchanges and queues are its nodes, and bindings lead from one to another.
+
+vhost.py follows the bindings for a message, and keeps the routes that it has found.
+"""
+
+from node.broker.exchanges.exchange_type import ExchangeType
+from node.broker.metadata.records import ExchangeRecord, QueueRecord
+
+IMPLIED = 0
+"""The uid of a way that nobody has bound: from the default exchange to a queue, or to an alternate exchange."""
+
+BindingKey = tuple[bool, str, str, bytes]
+"""Identifies a binding of an exchange: whether it leads to an exchange, its destination, routing key and arguments."""
+
+
+class QueueNode:
+    """A queue, with the bindings that lead to it."""
+
+    __slots__ = ("incoming", "record", "route")
+
+    def __init__(self, record: QueueRecord) -> None:
+        self.record = record
+        self.incoming: dict[int, Binding] = {}
+        self.route = (record,)
+
+
+class ExchangeNode:
+    """An exchange, with the bindings that leave it and those that lead to it.
+
+    Args:
+        routes: a cache: routing key -> queues. If the type of the exchange ignores routing keys, "" is the only key.
+    """
+
+    __slots__ = ("incoming", "matcher", "outgoing", "record", "routes")
+
+    def __init__(self, record: ExchangeRecord) -> None:
+        self.record = record
+        self.outgoing: dict[BindingKey, Binding] = {}
+        self.matcher = ExchangeType.by_name[record.type].matcher(record.arguments, self.outgoing.values())
+        self.incoming: dict[int, Binding] = {}
+        self.routes: dict[str, tuple[QueueRecord, ...]] = {}
+
+
+class Binding:
+    """A binding leads from an exchange to a queue or to another exchange. `arguments` is encoded by values.py."""
+
+    __slots__ = ("arguments", "destination", "routing_key", "source", "uid")
+
+    def __init__(
+        self,
+        uid: int,
+        source: ExchangeNode,
+        destination: QueueNode | ExchangeNode,
+        routing_key: str,
+        arguments: bytes,
+    ) -> None:
+        self.uid = uid
+        self.source = source
+        self.destination = destination
+        self.routing_key = routing_key
+        self.arguments = arguments
+
+    @property
+    def to_exchange(self) -> bool:
+        """Whether the binding leads to an exchange."""
+        return isinstance(self.destination, ExchangeNode)
+
+    @property
+    def key(self) -> BindingKey:
+        """Identifies this binding among the bindings of its source."""
+        return (self.to_exchange, self.destination.record.name, self.routing_key, self.arguments)

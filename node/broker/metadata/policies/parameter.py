@@ -1,0 +1,59 @@
+"""Parameters: values that the cluster keeps for plugins and tools. No queue or exchange depends on them."""
+
+import json
+from typing import Any, NamedTuple
+
+from node.errors import PreconditionFailed
+from node.limits import PARAMETER_DEPTH_MAX
+from node.message.table_size import is_deeper
+
+VALUE_SIZE_MAX = 64 * 1024
+"""Characters of a value in JSON."""
+
+
+class JsonText(str):
+    """Stands for a value that an earlier release has stored with more levels than are safe to decode: its JSON."""
+
+    __slots__ = ()
+
+
+class Parameter(NamedTuple):
+    """A parameter. `vhost` and `component` of a global one are empty. `text` is the value in JSON."""
+
+    uid: int
+    vhost: str
+    component: str
+    name: str
+    text: str
+
+    @property
+    def value(self) -> Any:
+        """The value."""
+        return _read_value(self.text)
+
+
+def write_value(value: Any) -> str:
+    """The value in JSON. Raises 406 if it is too large, or nests too deep."""
+    if isinstance(value, JsonText):
+        value = _read_value(value)
+    if is_deeper(value, PARAMETER_DEPTH_MAX):
+        raise PreconditionFailed(f"invalid value: nested deeper than {PARAMETER_DEPTH_MAX}")
+    try:
+        text = (
+            value
+            if isinstance(value, JsonText)
+            else json.dumps(value, separators=(",", ":"), allow_nan=False)
+        )
+    except (ValueError, TypeError) as error:
+        raise PreconditionFailed(f"invalid value: {error}") from None
+    if len(text) > VALUE_SIZE_MAX:
+        raise PreconditionFailed(f"value longer than {VALUE_SIZE_MAX} characters")
+    return text
+
+
+def _read_value(text: str) -> Any:
+    try:
+        value = json.loads(text)
+    except (RecursionError, ValueError):
+        return JsonText(text)
+    return JsonText(text) if is_deeper(value, PARAMETER_DEPTH_MAX) else value

@@ -1,0 +1,222 @@
+"""Records of the topology: one for each exchange, queue, binding and user.
+
+A record never changes. But what policies say is not in it: that is found when somebody asks
+(node/broker/metadata/policies/lookup.py).
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from enum import StrEnum
+from functools import lru_cache
+from typing import NamedTuple
+
+from node.broker.argument_tables import EMPTY, KEPT_MAX, Arguments, decode_table, encode_table
+from node.broker.metadata.policies.definition import ALTERNATE, effective_table
+from node.broker.metadata.policies.lookup import PolicyLookup
+from node.broker.metadata.policies.policy import Policy
+from node.broker.queue_arguments import NEVER_REACHED_BYTES, Settings, settings_of
+
+OUTSIDE_METADATA = 1 << 63
+"""If a uid has this bit, the metadata does not know the queue. Such a queue is for direct replies to one consumer."""
+
+
+class Owner(NamedTuple):
+    """The session to which an exclusive queue belongs. The id of a session is unique within its node."""
+
+    node: int
+    session: int
+
+
+@dataclass(slots=True, frozen=True)
+class QueueRecord:
+    """A queue.
+
+    Args:
+        uid: its number. Each new queue gets a higher one, also if it has the name of a deleted queue.
+        group: the shard that holds the queue. For an exclusive queue, the memory group of its node
+            (`transient_group_of`).
+        durable: False for every exclusive queue.
+        table: the declared arguments without x-name-prefix, encoded by values.py.
+        owner: None if the queue is not exclusive.
+        governed: finds the policies that count for the queue. None: there can be none.
+        online: the arguments that were changed while the queue ran, encoded in the same way.
+        changed: the number of the last such change. 0: there was none.
+    """
+
+    uid: int
+    vhost: str
+    name: str
+    group: int
+    durable: bool
+    auto_delete: bool
+    table: bytes
+    owner: Owner | None = None
+    governed: PolicyLookup | None = field(default=None, compare=False, repr=False)
+    online: bytes = EMPTY
+    changed: int = 0
+
+    @property
+    def arguments(self) -> Arguments:
+        """The declared arguments. A second declaration must repeat them."""
+        return decode_table(self.table)
+
+    @property
+    def policy(self) -> Policy | None:
+        """The policy that counts for the queue now."""
+        return self.governed.policies[0] if self.governed is not None else None
+
+    @property
+    def operator_policy(self) -> Policy | None:
+        """The operator policy that counts for the queue now."""
+        return self.governed.policies[1] if self.governed is not None else None
+
+    @property
+    def effective_arguments(self) -> bytes:
+        """The arguments that the queue should follow now, encoded. They change with the policies of the vhost."""
+        table = self.table if self.online == EMPTY else _changed(self.table, self.online)
+        if self.governed is None:
+            return table
+        policy, operator_policy = self.governed.policies
+        if policy is not None or operator_policy is not None:
+            table = effective_table(table, _table(policy), _table(operator_policy))
+        return _weighed(table) if self.governed.rules.has_storage_quota else table
+
+    @property
+    def settings(self) -> Settings:
+        """What the arguments in force mean for the messages."""
+        return settings_of(self.effective_arguments)
+
+    @property
+    def type(self) -> str:
+        """Classic or quorum: it is declared, and never changes."""
+        return settings_of(self.table).type
+
+    @property
+    def exclusive(self) -> bool:
+        """Whether only its owner may use the queue."""
+        return self.owner is not None
+
+
+def _table(policy: Policy | None) -> bytes:
+    return policy.table if policy is not None else EMPTY
+
+
+@lru_cache(KEPT_MAX)
+def _weighed(table: bytes) -> bytes:
+    """A queue counts its bytes if it has a limit for them. So a queue without one gets one that it never reaches."""
+    if settings_of(table).bytes_max >= 0:
+        return table
+    return encode_table({**decode_table(table), "x-max-length-bytes": NEVER_REACHED_BYTES})
+
+
+@lru_cache(KEPT_MAX)
+def _changed(table: bytes, online: bytes) -> bytes:
+    return encode_table({**decode_table(table), **decode_table(online)})
+
+
+@dataclass(slots=True, frozen=True)
+class ExchangeRecord:
+    """An exchange.
+
+    Args:
+        uid: 0 for the exchanges that every vhost has from the start.
+        type: name of its `ExchangeType`.
+        alternate: the exchange that gets the messages which this one cannot route. None: there is no such exchange.
+        arguments: as declared. Do not change the object.
+        governed: finds the policy that counts for the exchange. None: there can be none.
+    """
+
+    uid: int
+    vhost: str
+    name: str
+    type: str
+    durable: bool = True
+    auto_delete: bool = False
+    internal: bool = False
+    arguments: Arguments = field(default_factory=dict, hash=False)
+    governed: PolicyLookup | None = field(default=None, compare=False, repr=False)
+
+    @property
+    def policy(self) -> Policy | None:
+        """The policy that counts for the exchange now."""
+        return self.governed.policies[0] if self.governed is not None else None
+
+    @property
+    def alternate(self) -> str | None:
+        """The name of the alternate exchange."""
+        name = self.arguments.get(ALTERNATE)
+        if name is None and self.governed is not None and self.governed.rules.has_alternates:
+            policy = self.policy
+            name = policy.definition.get(ALTERNATE) if policy is not None else None
+        return name if isinstance(name, str) else None
+
+
+class BindingRecord(NamedTuple):
+    """A binding, for listings."""
+
+    vhost: str
+    source: str
+    destination: str
+    to_exchange: bool
+    routing_key: str
+    arguments: Arguments
+
+
+class RouteTrace(NamedTuple):
+    """What a message would pass.
+
+    Args:
+        queues: that it reaches, each once, by uid.
+        bindings: that it follows. Those of the default exchange, which nobody has made, are among them.
+        alternates: exchanges that cannot route it, each with the alternate exchange that gets it.
+    """
+
+    queues: tuple[QueueRecord, ...]
+    bindings: tuple[BindingRecord, ...]
+    alternates: tuple[tuple[str, str], ...]
+
+
+@dataclass(slots=True, frozen=True)
+class UserRecord:
+    """A user. node/broker/metadata/accounts/passwords.py makes `password_hash`. If it is empty, the user cannot log
+    in.
+    """
+
+    uid: int
+    name: str
+    salt: bytes = field(repr=False)
+    password_hash: bytes = field(repr=False)
+    tags: tuple[str, ...] = ()
+
+
+class Permission(NamedTuple):
+    """What a user may do in a vhost: three regular expressions, which are searched in names of exchanges and queues."""
+
+    configure: str
+    write: str
+    read: str
+
+
+class TopicPermission(NamedTuple):
+    """What routing keys a user may use at a topic exchange, to publish (write) and to bind (read)."""
+
+    write: str
+    read: str
+
+
+class VhostMetadata(NamedTuple):
+    """What people write about a vhost. It has no influence on what the vhost does."""
+
+    description: str = ""
+    tags: tuple[str, ...] = ()
+
+
+class Scope(StrEnum):
+    """What a limit is for."""
+
+    USER = "user"
+    VHOST = "vhost"
+
+
+Limits = Mapping[str, int]
+"""Names of limits and their values; a negative value is no limit."""

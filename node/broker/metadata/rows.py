@@ -1,0 +1,275 @@
+"""The topology as rows for the store: one for each vhost, user, permission, exchange, queue and binding.
+
+The key of a row is its kind and a uid, because names can be too long for a key. The value has the fields of the record,
+encoded like those of commands. So equal states give equal bytes. Records are encoded for a checkpoint, and not when
+they change. So an object that comes and goes between two checkpoints costs nothing.
+"""
+
+import zlib
+from collections.abc import Callable, Iterable
+from enum import IntEnum
+from itertools import islice
+from typing import Any, NamedTuple
+
+from cluster.replication.state_machine import Row
+from node.broker.argument_tables import encode_table
+from node.broker.metadata.changes import PRIORITY_BIAS, pack_fields, unpack_fields
+from node.broker.metadata.graph import Binding
+from node.broker.metadata.policies.policy import Policy
+from node.broker.metadata.records import (
+    ExchangeRecord,
+    Limits,
+    Owner,
+    Permission,
+    QueueRecord,
+    Scope,
+    TopicPermission,
+    UserRecord,
+    VhostMetadata,
+)
+
+
+class RowKind(IntEnum):
+    """What a row describes. Rows are restored in this order."""
+
+    HEADER = 1
+    VHOST = 2
+    USER = 3
+    PERMISSION = 4
+    EXCHANGE = 5
+    QUEUE = 6
+    BINDING = 7
+    ONLINE = 8
+    TOPIC_PERMISSION = 9
+    LIMITS = 10
+    VHOST_NOTES = 11
+    ENTRY = 12
+    POLICY = 32
+    PARAMETER = 33
+
+
+class HeaderRow(NamedTuple):
+    """The version of the layout, and the last uid that was used."""
+
+    format_version: int
+    last_uid: int
+
+
+class PermissionRow(NamedTuple):
+    """A permission, with its user and vhost."""
+
+    uid: int
+    user: str
+    vhost: str
+    permission: Permission
+
+
+class TopicRow(NamedTuple):
+    """A topic permission with whom and where."""
+
+    uid: int
+    user: str
+    vhost: str
+    exchange: str
+    permission: TopicPermission
+
+
+class LimitsRow(NamedTuple):
+    """The limits of a user or a vhost."""
+
+    uid: int
+    scope: Scope
+    name: str
+    limits: Limits
+
+
+class VhostMetadataRow(NamedTuple):
+    """What people wrote about a vhost."""
+
+    uid: int
+    vhost: str
+    notes: VhostMetadata
+
+
+class ConnectionRow(NamedTuple):
+    """A connection that counts for the limits of its user and its vhost."""
+
+    uid: int
+    owner: Owner
+    user: str
+    vhost: str
+
+
+class OnlineRow(NamedTuple):
+    """The arguments of a queue that were changed while it ran. Each change has a new row."""
+
+    queue_uid: int
+    arguments: bytes
+
+
+class RowChange(NamedTuple):
+    """An object as it was and as it is. None: it is new, or it is gone."""
+
+    kind: RowKind
+    old: Any
+    new: Any
+
+
+FORMAT_VERSION = 1
+_UID_MASK = (1 << 64) - 1
+
+FIELDS: dict[int, str] = {
+    RowKind.HEADER: "QQ",
+    RowKind.VHOST: "s",
+    RowKind.USER: "sxxs",
+    RowKind.PERMISSION: "sssss",
+    RowKind.EXCHANGE: "sssBBBx",
+    RowKind.QUEUE: "ssQBBxBQQ",
+    RowKind.BINDING: "ssBssx",
+    RowKind.ONLINE: "Qx",
+    RowKind.TOPIC_PERMISSION: "sssss",
+    RowKind.LIMITS: "Bsx",
+    RowKind.VHOST_NOTES: "sss",
+    RowKind.ENTRY: "QQss",
+    RowKind.POLICY: "BsssxsQx",
+    RowKind.PARAMETER: "ssss",
+}
+"""The fields of each kind of row, in the letters of `changes.FIELDS`."""
+
+
+def _user(record: UserRecord) -> tuple[Any, ...]:
+    return (record.name, record.salt, record.password_hash, ",".join(record.tags))
+
+
+def _permission(row: PermissionRow) -> tuple[Any, ...]:
+    return (row.user, row.vhost, *row.permission)
+
+
+def _exchange(record: ExchangeRecord) -> tuple[Any, ...]:
+    flags = (record.durable, record.auto_delete, record.internal)
+    return (record.vhost, record.name, record.type, *flags, encode_table(record.arguments))
+
+
+def _queue(record: QueueRecord) -> tuple[Any, ...]:
+    owner = record.owner if record.owner is not None else (0, 0)
+    return (
+        record.vhost,
+        record.name,
+        record.group,
+        record.durable,
+        record.auto_delete,
+        record.table,
+        record.owner is not None,
+        *owner,
+    )
+
+
+def _binding(binding: Binding) -> tuple[Any, ...]:
+    source, target = binding.source.record, binding.destination.record
+    ends = (source.vhost, source.name, binding.to_exchange, target.name)
+    return (*ends, binding.routing_key, binding.arguments)
+
+
+def _policy(policy: Policy) -> tuple[Any, ...]:
+    names = (policy.is_operator, policy.vhost, policy.name)
+    meaning = (policy.pattern, policy.automaton, policy.apply_to)
+    return (*names, *meaning, policy.priority + PRIORITY_BIAS, policy.table)
+
+
+_VALUES: dict[int, Callable[[Any], tuple[Any, ...]]] = {
+    RowKind.HEADER: tuple,
+    RowKind.VHOST: lambda name: (name,),
+    RowKind.USER: _user,
+    RowKind.PERMISSION: _permission,
+    RowKind.EXCHANGE: _exchange,
+    RowKind.QUEUE: _queue,
+    RowKind.BINDING: _binding,
+    RowKind.ONLINE: tuple,
+    RowKind.TOPIC_PERMISSION: lambda row: (row.user, row.vhost, row.exchange, *row.permission),
+    RowKind.LIMITS: lambda row: (row.scope is Scope.USER, row.name, encode_table(row.limits)),
+    RowKind.VHOST_NOTES: lambda row: (row.vhost, row.notes.description, ",".join(row.notes.tags)),
+    RowKind.ENTRY: lambda row: (*row.owner, row.user, row.vhost),
+    RowKind.POLICY: _policy,
+    RowKind.PARAMETER: lambda parameter: parameter[1:],
+}
+
+
+class MetadataRows:
+    """All objects of the topology that are saved, and which of them have changed since the last checkpoint.
+
+    `_things` has them in the order of their uids, which is the same on all replicas. `_changed` has the keys of changed
+    objects, and says whether the store has a row for them. An object that came and went since the last checkpoint is
+    not in it, because it may take hours until the next checkpoint.
+
+    Attributes:
+        journal: gets each change, for the events (events.py). None: nobody wants them.
+    """
+
+    __slots__ = ("_changed", "_things", "journal")
+
+    def __init__(self) -> None:
+        self._things: dict[int, Any] = {}
+        self._changed: dict[int, bool] = {}
+        self.journal: list[RowChange] | None = None
+
+    def put(self, table: RowKind, uid: int, thing: Any) -> None:
+        """Save an object, or its new value."""
+        key = table << 64 | uid
+        if self.journal is not None:
+            self.journal.append(RowChange(table, self._things.get(key), thing))
+        self._changed.setdefault(key, key in self._things)
+        self._things[key] = thing
+
+    def drop(self, table: RowKind, uid: int) -> None:
+        """Remove an object."""
+        key = table << 64 | uid
+        thing = self._things.pop(key)
+        if self.journal is not None:
+            self.journal.append(RowChange(table, thing, None))
+        if self._changed.get(key, True):
+            self._changed[key] = True
+        else:
+            del self._changed[key]
+
+    def all(self) -> list[Row]:
+        """Every row, in the order of the keys. It does not count as a checkpoint: the rows may go to another member."""
+        return [(_key(key), _encode(key, self._things[key])) for key in sorted(self._things)]
+
+    def take_changes(self) -> list[Row]:
+        """The rows that have changed since the last call, in the order of the keys. A deleted row has no value."""
+        things = self._things
+        changes: list[Row] = [
+            (_key(key), _encode(key, things[key]) if key in things else None) for key in sorted(self._changed)
+        ]
+        self._changed.clear()
+        return changes
+
+    def settle(self) -> None:
+        """Note that all objects were restored from the store, kind by kind. So none of them has changed."""
+        self._things = dict(sorted(self._things.items(), key=lambda item: item[0] & _UID_MASK))
+        self._changed.clear()
+
+    def checksums(self, start: int, size: int) -> tuple[dict[int, int], int]:
+        """Make checksums of `size` rows, from row number `start` on; see `StateMachine.checksums`."""
+        end = start + size
+        part = islice(self._things.items(), start, end)
+        sums = {key & _UID_MASK: zlib.crc32(_encode(key, thing), key >> 64) for key, thing in part}
+        return sums, end if end < len(self._things) else 0
+
+
+def _key(key: int) -> bytes:
+    return key.to_bytes(9, "big")
+
+
+def _encode(key: int, thing: Any) -> bytes:
+    table = key >> 64
+    return pack_fields(FIELDS[table], _VALUES[table](thing))
+
+
+def decode_rows(rows: Iterable[tuple[bytes, bytes]]) -> list[tuple[RowKind, int, list[Any]]]:
+    """Decode rows as (kind, uid, fields). The header comes first, and each row comes after those that it needs."""
+    decoded = []
+    for key, value in sorted(rows):
+        table = RowKind(key[0])
+        decoded.append((table, int.from_bytes(key[1:], "big"), unpack_fields(FIELDS[table], value, 0)))
+    return decoded

@@ -1,0 +1,310 @@
+"""One virtual host: its exchanges, queues and bindings as a graph, and the way of a message through this graph.
+
+This module does not check whether a change is allowed: machine.py has done so before. Each operation takes time only
+for what it touches. For example, it takes longer to delete a queue if the queue has more bindings.
+"""
+
+from collections.abc import Collection, Iterable, Sequence
+
+from node.broker.argument_tables import EMPTY
+from node.broker.events import EVENT_EXCHANGE, EVENT_VHOST, is_event_exchange
+from node.broker.exchanges.routable import RoutableMessage
+from node.broker.metadata.graph import IMPLIED, Binding, ExchangeNode, QueueNode
+from node.broker.metadata.policies.definition import ALTERNATE
+from node.broker.metadata.policies.lookup import PolicyLookup, VhostPolicies
+from node.broker.metadata.records import ExchangeRecord, QueueRecord
+from node.broker.metadata.rows import MetadataRows, RowKind
+
+ROUTES_WEIGHT_MAX = 1 << 18
+"""The cached routes of a vhost take some 16 MiB at most. This limit counts routes, and the queues in them."""
+
+PREDECLARED = (
+    ("amq.direct", "direct"),
+    ("amq.fanout", "fanout"),
+    ("amq.headers", "headers"),
+    ("amq.match", "headers"),
+    ("amq.topic", "topic"),
+)
+
+
+class Version:
+    """A number that rises with every change. A cache compares it to find out whether its content is out of date."""
+
+    __slots__ = ("value",)
+
+    def __init__(self) -> None:
+        self.value = 0
+
+    def increment(self) -> None:
+        """Note a change: what was read before may be wrong now."""
+        self.value += 1
+
+
+class Vhost:
+    """A virtual host.
+
+    Args:
+        uid, name: of the virtual host.
+        rows: saves each change.
+        version: rises with every change that can alter a route, unless the route led to no queue.
+
+    Attributes:
+        rules: what the vhost sets for its queues and exchanges.
+    """
+
+    __slots__ = (
+        "_cached", "_links", "_rows", "_version", "_weight", "exchanges", "name", "queues", "rules", "uid",
+    )  # fmt: skip
+
+    def __init__(self, uid: int, name: str, rows: MetadataRows, version: Version) -> None:
+        self.uid = uid
+        self.name = name
+        self.queues: dict[str, QueueNode] = {}
+        self.exchanges: dict[str, ExchangeNode] = {}
+        self.rules = VhostPolicies()
+        self._rows = rows
+        self._version = version
+        self._cached: dict[ExchangeNode, None] = {}  # exchanges with cached routes
+        self._weight = 0  # of all cached routes
+        # How many bindings lead to exchanges, and how many exchanges were declared with an alternate one.
+        self._links = 0
+        self.exchanges[""] = ExchangeNode(ExchangeRecord(0, name, "", "direct"))
+        for exchange, kind in PREDECLARED:
+            governed = PolicyLookup(self.rules, "exchange", exchange)
+            self.exchanges[exchange] = ExchangeNode(
+                ExchangeRecord(0, name, exchange, kind, governed=governed)
+            )
+        if name == EVENT_VHOST:
+            # No policy governs it: an alternate exchange would show events to users who may not read them.
+            self.exchanges[EVENT_EXCHANGE] = ExchangeNode(
+                ExchangeRecord(0, name, EVENT_EXCHANGE, "topic", internal=True)
+            )
+
+    @property
+    def _has_links(self) -> bool:
+        """Whether a route can lead through several exchanges."""
+        return self._links > 0 or self.rules.has_alternates
+
+    def add_queue(self, record: QueueRecord) -> QueueNode:
+        """Add a queue. Its name must be free."""
+        node = self.queues[record.name] = QueueNode(record)
+        self._rows.put(RowKind.QUEUE, record.uid, record)
+        self._note_new_name()
+        return node
+
+    def change_queue(self, node: QueueNode, record: QueueRecord) -> None:
+        """Give a queue a new record, also in the cached routes."""
+        node.record, node.route = record, (record,)
+        self.changed()
+
+    def changed(self) -> None:
+        """Something has changed for queues or exchanges, such as a policy: each route is to be found anew."""
+        self._forget_all()
+        self._version.increment()
+
+    def set_storage_quota(self, *, is_needed: bool) -> None:
+        """Whether the queues must count their bytes from now on."""
+        if self.rules.has_storage_quota != is_needed:
+            self.rules.has_storage_quota = is_needed
+            self.changed()
+
+    def remove_queue(self, node: QueueNode) -> None:
+        """Remove a queue and its bindings. Auto-delete exchanges that have no binding then are removed, too."""
+        del self.queues[node.record.name]
+        self._rows.drop(RowKind.QUEUE, node.record.uid)
+        bindings = list(node.incoming.values())
+        for binding in bindings:
+            self._remove_binding(binding)
+        self._forget(None)
+        self._auto_delete(bindings)
+
+    def add_exchange(self, record: ExchangeRecord) -> ExchangeNode:
+        """Add an exchange. Its name must be free."""
+        node = self.exchanges[record.name] = ExchangeNode(record)
+        self._rows.put(RowKind.EXCHANGE, record.uid, record)
+        self._links += ALTERNATE in record.arguments
+        self._note_new_name()
+        return node
+
+    def remove_exchange(self, node: ExchangeNode) -> None:
+        """Remove an exchange and its bindings. Auto-delete exchanges that have no binding then are removed, too."""
+        self._auto_delete(self._take_out(node))
+
+    def clear(self) -> None:
+        """Remove every exchange and binding. The queues must be gone already."""
+        for node in list(self.exchanges.values()):
+            for binding in list(node.outgoing.values()):
+                self._remove_binding(binding)
+        for node in list(self.exchanges.values()):
+            if node.record.uid:
+                self._take_out(node)
+
+    def bind(
+        self,
+        uid: int,
+        source: ExchangeNode,
+        destination: QueueNode | ExchangeNode,
+        key: str,
+        arguments: bytes,
+    ) -> bool:
+        """Add a binding. Returns False if it exists already."""
+        binding = Binding(uid, source, destination, key, arguments)
+        if binding.key in source.outgoing:
+            return False
+        source.outgoing[binding.key] = binding
+        destination.incoming[uid] = binding
+        source.matcher.add(binding)
+        self._links += binding.to_exchange
+        self._rows.put(RowKind.BINDING, uid, binding)
+        self._forget(source)
+        return True
+
+    def unbind(self, binding: Binding) -> None:
+        """Remove a binding. If it was the last one of an auto-delete exchange, remove this exchange too."""
+        self._remove_binding(binding)
+        self._auto_delete([binding])
+
+    def route(
+        self, exchange: str, routing_key: str, message: RoutableMessage
+    ) -> tuple[QueueRecord, ...] | None:
+        """The queues that a message reaches, each once, in the order of their uids. None: there is no such exchange."""
+        if not exchange:
+            queue = self.queues.get(routing_key)
+            return queue.route if queue is not None else ()
+        node = self.exchanges.get(exchange)
+        if node is None:
+            return None
+        key = routing_key if self._has_links or node.matcher.uses_routing_key else ""
+        route = node.routes.get(key)
+        if route is not None:
+            return route
+        route, is_cacheable, _ = self._walk(node, (routing_key,), message)
+        if is_cacheable:
+            self._keep(node, key, route)
+        return route
+
+    def route_all(
+        self, exchange: str, routing_keys: Sequence[str], message: RoutableMessage
+    ) -> tuple[QueueRecord, ...] | None:
+        """Like `route`, for a message with several routing keys."""
+        if not exchange:
+            found = {key: self.queues[key].record for key in routing_keys if key in self.queues}
+            return tuple(sorted(found.values(), key=lambda record: record.uid))
+        node = self.exchanges.get(exchange)
+        return self._walk(node, routing_keys, message)[0] if node is not None else None
+
+    def trace(
+        self, exchange: str, routing_keys: Sequence[str], message: RoutableMessage
+    ) -> tuple[tuple[QueueRecord, ...], list[Binding]] | None:
+        """Like `route_all`, and also the bindings that the message follows, from exchange to exchange."""
+        node = self.exchanges.get(exchange)
+        if node is None:
+            return None
+        route, _, visited = self._walk(node, routing_keys, message)
+        # An exchange may name a binding twice if there are several routing keys.
+        return route, list(dict.fromkeys([binding for bindings in visited.values() for binding in bindings]))
+
+    def _walk(
+        self, start: ExchangeNode, routing_keys: Sequence[str], message: RoutableMessage
+    ) -> tuple[tuple[QueueRecord, ...], bool, dict[ExchangeNode, Collection[Binding]]]:
+        """Follow the bindings from exchange to exchange. Each exchange is visited once, so a cycle of bindings ends.
+
+        Returns:
+            The queues; whether the route depends on nothing but the routing keys; and what was followed from each
+            exchange.
+        """
+        found: dict[int, QueueRecord] = {}
+        visited: dict[ExchangeNode, Collection[Binding]] = {start: ()}
+        work = [start]
+        is_cacheable = True
+        while work:
+            node = work.pop()
+            is_cacheable = is_cacheable and not node.matcher.uses_message
+            visited[node] = following = self._leaving(node, routing_keys, message)
+            for binding in following:
+                target = binding.destination
+                if isinstance(target, QueueNode):
+                    found[target.record.uid] = target.record
+                elif target not in visited:
+                    visited[target] = ()
+                    work.append(target)
+        return tuple(found[uid] for uid in sorted(found)), is_cacheable, visited
+
+    def _leaving(
+        self, node: ExchangeNode, routing_keys: Sequence[str], message: RoutableMessage
+    ) -> Collection[Binding]:
+        """The bindings by which a message leaves an exchange."""
+        if node.record.name:
+            following = node.matcher.match(routing_keys, message)
+        else:  # the default exchange is the alternate exchange of another one, or somebody traces a message
+            known = [key for key in routing_keys if key in self.queues]
+            following = [Binding(IMPLIED, node, self.queues[key], key, EMPTY) for key in known]
+        alternate = node.record.alternate
+        if following or alternate is None or alternate not in self.exchanges:
+            return following
+        if is_event_exchange(self.name, alternate):
+            return ()  # nobody may forge events
+        return (Binding(IMPLIED, node, self.exchanges[alternate], "", EMPTY),)
+
+    def _keep(self, node: ExchangeNode, key: str, route: tuple[QueueRecord, ...]) -> None:
+        weight = len(route) + 4
+        if self._weight + weight > ROUTES_WEIGHT_MAX:
+            self._forget_all()
+        node.routes[key] = route
+        self._cached[node] = None
+        self._weight += weight
+
+    def _note_new_name(self) -> None:
+        """A new queue or exchange has taken a name that was free: drop the cached routes that this can alter.
+
+        Only a route through several exchanges can have looked for this name in vain: for a missing alternate exchange,
+        or for a missing queue of the default exchange.
+        """
+        if self._has_links:
+            self._forget(None)
+
+    def _forget(self, node: ExchangeNode | None) -> None:
+        """Drop the cached routes that a change of this exchange can alter. None: a name was taken or became free."""
+        self._version.increment()
+        if self._has_links:
+            self._forget_all()
+        elif node is not None and node.routes:
+            self._weight -= sum(len(route) + 4 for route in node.routes.values())
+            node.routes.clear()
+            del self._cached[node]
+
+    def _forget_all(self) -> None:
+        for node in self._cached:
+            node.routes.clear()
+        self._cached.clear()
+        self._weight = 0
+
+    def _remove_binding(self, binding: Binding) -> None:
+        del binding.source.outgoing[binding.key]
+        del binding.destination.incoming[binding.uid]
+        binding.source.matcher.remove(binding)
+        self._rows.drop(RowKind.BINDING, binding.uid)
+        self._forget(binding.source)
+        self._links -= binding.to_exchange
+
+    def _take_out(self, node: ExchangeNode) -> list[Binding]:
+        """Remove an exchange and its bindings. Returns those that led to it."""
+        for binding in list(node.outgoing.values()):
+            self._remove_binding(binding)
+        bindings = list(node.incoming.values())
+        for binding in bindings:
+            self._remove_binding(binding)
+        self._forget(node)
+        del self.exchanges[node.record.name]
+        self._rows.drop(RowKind.EXCHANGE, node.record.uid)
+        self._links -= ALTERNATE in node.record.arguments
+        return bindings
+
+    def _auto_delete(self, removed: Iterable[Binding]) -> None:
+        """Remove auto-delete exchanges that have lost their last binding, and go on with those that this affects."""
+        work = [binding.source for binding in removed]
+        while work:
+            node = work.pop()
+            is_here = self.exchanges.get(node.record.name) is node
+            if node.record.auto_delete and not node.outgoing and is_here:
+                work.extend(binding.source for binding in self._take_out(node))

@@ -1,0 +1,210 @@
+"""What the topology says: the read side of the metadata group, for sessions and administration.
+
+Reading changes nothing but caches. It needs no majority: it is as current as what this node has applied. The topology
+may change while a caller takes one thing after the other out of a list.
+"""
+
+from collections.abc import Iterator, KeysView, Sequence
+from itertools import chain, islice
+
+from node.broker.argument_tables import decode_table
+from node.broker.exchanges.routable import RoutableMessage
+from node.broker.metadata.declare_checks import exchange_title, locked, queue_title
+from node.broker.metadata.graph import IMPLIED, Binding, BindingKey, ExchangeNode, QueueNode
+from node.broker.metadata.policies.view import PoliciesView
+from node.broker.metadata.records import BindingRecord, ExchangeRecord, Owner, QueueRecord, RouteTrace
+from node.errors import NotFound, SoftError
+
+
+class MetadataView(PoliciesView):
+    """The state of the topology, and how to read it. Only state.py changes it."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._queues: dict[int, QueueNode] = {}
+        self._by_group: dict[int, dict[int, None]] = {}  # group, uid
+        self._owned: dict[int, dict[int, dict[int, QueueNode]]] = {}  # node, session, uid
+
+    # exchanges, queues, bindings
+
+    @property
+    def routes_version(self) -> int:
+        """Rises with every change of what `route`, `exchange` or `check_access` answer, with one exception.
+
+        It may stay where they named nothing before: who was told that there is no queue, or no exchange, asks anew.
+        Otherwise each declaration would have every publisher of the node look for its routes again.
+        """
+        return self._version.value
+
+    def exchange(self, vhost: str, name: str) -> ExchangeRecord | None:
+        """The exchange of this name; '' is the default exchange."""
+        found = self._vhosts.get(vhost)
+        node = found.exchanges.get(name) if found is not None else None
+        return node.record if node is not None else None
+
+    def exchanges(self, vhost: str) -> Iterator[ExchangeRecord]:
+        """All exchanges of a vhost, the default exchange first."""
+        found = self._vhosts.get(vhost)
+        return (node.record for node in (list(found.exchanges.values()) if found is not None else ()))
+
+    def queue(self, vhost: str, name: str) -> QueueRecord | None:
+        """The queue of this name."""
+        found = self._vhosts.get(vhost)
+        node = found.queues.get(name) if found is not None else None
+        return node.record if node is not None else None
+
+    def queue_by_uid(self, uid: int) -> QueueRecord | None:
+        """The queue with this uid, in whatever vhost."""
+        node = self._queues.get(uid)
+        return node.record if node is not None else None
+
+    def uids_in(self, group: int) -> KeysView[int]:
+        """The uids of the queues that live in a group, in no order. A live view, for comparisons and counts."""
+        return self._by_group.get(group, {}).keys()
+
+    @property
+    def revision(self) -> int:
+        """Rises with each change of the arguments that are in force for a queue, whatever brought it."""
+        return self._last_uid
+
+    @property
+    def queue_count(self) -> int:
+        """How many queues there are, in all vhosts."""
+        return len(self._queues)
+
+    def queues(self, vhost: str | None = None) -> Iterator[QueueRecord]:
+        """All queues of a vhost, or of all vhosts, by uid."""
+        if vhost is None:
+            return (node.record for node in list(self._queues.values()))
+        found = self._vhosts.get(vhost)
+        return (node.record for node in (list(found.queues.values()) if found is not None else ()))
+
+    def bindings(self, vhost: str) -> Iterator[BindingRecord]:
+        """All bindings of a vhost; first those that every queue has to the default exchange."""
+        found = self._vhosts.get(vhost)
+        names = list(found.queues) if found is not None else []
+        implied = (BindingRecord(vhost, "", name, False, name, {}) for name in names)
+        return chain(implied, self.explicit_bindings(vhost))
+
+    def explicit_bindings(self, vhost: str, most: int | None = None) -> Iterator[BindingRecord]:
+        """The bindings of a vhost that somebody has made. Args: most: of each exchange."""
+        return map(_record, self._made(vhost, most))
+
+    def bindings_at(
+        self, vhost: str, name: str, most: int | None = None, *, is_exchange: bool
+    ) -> Iterator[BindingRecord]:
+        """The same of one queue, or of one exchange in both directions."""
+        return map(_record, self._at(vhost, name, most, is_exchange=is_exchange))
+
+    def has_binding(self, vhost: str, source: str, key: BindingKey) -> bool:
+        """Whether an exchange has this binding."""
+        found = self._vhosts.get(vhost)
+        exchange = found.exchanges.get(source) if found is not None else None
+        return exchange is not None and key in exchange.outgoing
+
+    def search_bindings(
+        self, vhost: str, text: str, name: str | None = None, *, is_exchange: bool = False
+    ) -> Iterator[BindingRecord | None]:
+        """Those of them whose names or routing key contain a text. None stands for each of the others.
+
+        Args:
+            vhost: the vhost.
+            text: in small letters.
+            name: only the bindings at this queue, or exchange, are wanted. Its own name does not count.
+            is_exchange: what the name is.
+        """
+        found = self._made(vhost) if name is None else self._at(vhost, name, is_exchange=is_exchange)
+        for binding in found:
+            source, destination = binding.source.record.name, binding.destination.record.name
+            words = f"{'' if source == name else source}\n{'' if destination == name else destination}"
+            yield _record(binding) if text in f"{words}\n{binding.routing_key}".lower() else None
+
+    def _made(self, vhost: str, most: int | None = None) -> Iterator[Binding]:
+        found = self._vhosts.get(vhost)
+        if found is None:
+            return
+        if most is not None:
+            for node in list(found.exchanges.values()):
+                yield from list(islice(node.outgoing.values(), most))
+            return
+        # An exchange may have 100,000 bindings, and a queue has few. It takes long to copy a long list in one go.
+        targets: list[QueueNode | ExchangeNode] = [*found.queues.values(), *found.exchanges.values()]
+        for target in targets:
+            yield from list(target.incoming.values())
+
+    def _at(self, vhost: str, name: str, most: int | None = None, *, is_exchange: bool) -> Iterator[Binding]:
+        found = self._vhosts.get(vhost)
+        if found is None:
+            return iter(())
+        node: ExchangeNode | QueueNode | None = (found.exchanges if is_exchange else found.queues).get(name)
+        leaving = list(islice(node.outgoing.values(), most)) if isinstance(node, ExchangeNode) else []
+        coming = list(islice(node.incoming.values(), most)) if node is not None else []
+        return chain(leaving, (binding for binding in coming if binding.source is not node))
+
+    def route(
+        self, vhost: str, exchange: str, routing_key: str, message: RoutableMessage
+    ) -> tuple[QueueRecord, ...] | None:
+        """The queues that a message reaches, each once, by uid; () if none.
+
+        None if there is no such exchange. `headers` is called once for each headers exchange on the way.
+        Internal exchanges and permissions are the caller's to check.
+        """
+        found = self._vhosts.get(vhost)
+        return found.route(exchange, routing_key, message) if found is not None else None
+
+    def route_all(
+        self, vhost: str, exchange: str, routing_keys: Sequence[str], message: RoutableMessage
+    ) -> tuple[QueueRecord, ...] | None:
+        """As `route`, for a message with several routing keys (CC, BCC); not kept."""
+        found = self._vhosts.get(vhost)
+        return found.route_all(exchange, routing_keys, message) if found is not None else None
+
+    def trace(
+        self,
+        vhost: str,
+        exchange: str,
+        routing_keys: Sequence[str],
+        message: RoutableMessage,
+        *,
+        bindings_max: int,
+    ) -> RouteTrace | None:
+        """As `route_all`, with the first `bindings_max` bindings that the message would follow."""
+        found = self._vhosts.get(vhost)
+        traced = found.trace(exchange, routing_keys, message) if found is not None else None
+        if traced is None:
+            return None
+        queues, followed = traced[0], traced[1][:bindings_max]
+        alternates = [binding for binding in followed if binding.uid == IMPLIED and binding.to_exchange]
+        return RouteTrace(
+            queues,
+            tuple([_record(binding) for binding in followed if binding not in alternates]),
+            tuple([(binding.source.record.name, binding.destination.record.name) for binding in alternates]),
+        )
+
+    # the checks that apply makes, for answers that need no command
+
+    def find_queue(self, vhost: str, name: str, owner: Owner) -> QueueRecord | SoftError:
+        """The queue, if there is one and `owner` may use it (passive declare, consume, get, purge, delete);
+        404, 405.
+        """
+        record = self.queue(vhost, name)
+        if record is None:
+            return NotFound(f"no {queue_title(vhost, name)}")
+        if record.owner is not None and record.owner != owner:
+            return locked(record)
+        return record
+
+    def find_exchange(self, vhost: str, name: str) -> ExchangeRecord | SoftError:
+        """The exchange, if there is one (passive declare, publish); 404."""
+        return self.exchange(vhost, name) or NotFound(f"no {exchange_title(vhost, name)}")
+
+
+def _record(binding: Binding) -> BindingRecord:
+    return BindingRecord(
+        binding.source.record.vhost,
+        binding.source.record.name,
+        binding.destination.record.name,
+        binding.to_exchange,
+        binding.routing_key,
+        decode_table(binding.arguments),
+    )

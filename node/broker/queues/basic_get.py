@@ -1,0 +1,30 @@
+"""basic.get: a client gets one message. If it asks again and again, some more lie ahead of it."""
+
+from node.broker.effects import GetResult, Slice
+from node.broker.queues.consumer import Consumer
+from node.broker.queues.queue import Queue
+from node.broker.queues.read_ahead import allows_read_ahead, may_read_ahead
+from node.broker.queues.runs import COUNT, FAILURES, FIRST, LOG_INDEX, OFFSET, RETURNS
+
+
+def take(queue: Queue, holder: Consumer, more: int, now: int, version: int) -> GetResult:
+    """Take the next message, and let up to `more` lie ahead of the holder. The queue must have a ready message."""
+    if more or holder.ahead:
+        holder.window = holder.unacked
+    first = _take_slice(queue, holder, 1)
+    ahead: list[Slice] = []
+    while more and allows_read_ahead(queue, version) and may_read_ahead(queue, now):
+        ahead.append(_take_slice(queue, holder, more))
+        more -= ahead[-1].count
+    holder.ahead = sum([piece.count for piece in ahead])
+    queue.note_load(holder)
+    queue.dirty_consumers[holder.key] = None
+    return GetResult(first, queue.waiting_count - holder.ahead, tuple(ahead))
+
+
+def _take_slice(queue: Queue, holder: Consumer, count_max: int) -> Slice:
+    run = queue.take(count_max)
+    queue.unacked_count += run[COUNT]
+    first_id = holder.hold(run)
+    attempts = run[FAILURES] if queue.settings.counts_attempts else 0
+    return Slice(run[LOG_INDEX], run[OFFSET], run[FIRST], run[COUNT], first_id, run[RETURNS] > 0, attempts)

@@ -1,0 +1,299 @@
+"""Looks into a queue and changes nothing: which messages it has, in their order, and who has them.
+
+A queue may have millions of messages, and clients wait while somebody looks. So a look is a generator that does a
+little at a time. The queue may change in between: each step finds its place again by a `RowLocation`.
+"""
+
+from bisect import bisect_right, insort
+from collections.abc import Iterator
+from enum import IntEnum
+from heapq import nsmallest
+from typing import NamedTuple
+
+from node.broker.queues.commands import UNLIMITED_WINDOW
+from node.broker.queues.consumer import HELD_SHIFT, Consumer
+from node.broker.queues.delayed import Item, Remainder
+from node.broker.queues.lane import Lane
+from node.broker.queues.queue import TIME_MAX, Queue
+from node.broker.queues.read_ahead import read_ahead_count
+from node.broker.queues.runs import (
+    COUNT,
+    EXPIRES_AT,
+    FIRST,
+    LOG_INDEX,
+    RETURNS,
+    TRAITS,
+    Run,
+    first_part,
+    last_part,
+)
+
+Position = tuple[int, int, int, int, int, int]
+"""The place of a message among all that have the same state. A look finds messages in the order of their spots.
+
+The last three numbers name the message: log index, command offset, record. Before them stand
+
+- held messages: origin and id of the consumer, delivery id
+- ready messages: 255 - priority, then 0 and 0 if they came back from a consumer, else 1 and the position in the lane
+- delayed messages: when they are due, 0, 0
+"""
+START: Position = (0, 0, 0, 0, 0, 0)
+RUNS_AT_ONCE = 250
+"""Ready runs that one step finds."""
+DELAYED_AT_ONCE = 1000
+"""Delayed runs that one search finds."""
+BLOCKS_AT_ONCE = 100
+"""Blocks of delayed runs that one step looks at."""
+
+
+class MessageState(IntEnum):
+    """Where a message is."""
+
+    HELD = 0  # a client has it
+    AHEAD = 1  # it is assigned to a consumer, and was not sent yet
+    READY = 2
+    DELAYED = 3
+
+
+class BrowsedRun(NamedTuple):
+    """Consecutive messages of a run.
+
+    Args:
+        spot: of the first message.
+        state: of all of them.
+        messages: how many they are.
+        returns: how often they came back from a consumer.
+        expires_ms: when they expire, 0: never.
+        since_ms: when the consumer got them. 0: nobody knows, because the consumer may hold them as long as it likes.
+    """
+
+    position: Position
+    state: MessageState
+    messages: int
+    returns: int
+    expires_ms: int
+    since_ms: int = 0
+
+
+class ConsumerInfo(NamedTuple):
+    """An attached consumer as the admin sees it.
+
+    Args:
+        prefetch: 0: no limit.
+        is_active: False: it waits until another one leaves (single active consumer).
+    """
+
+    origin: int
+    session: int
+    consumer: int
+    prefetch: int
+    no_ack: bool
+    exclusive: bool
+    priority: int
+    unacked: int
+    is_active: bool
+
+
+def cursor_after(seen: BrowsedRun, skipped: int) -> Position:
+    """The spot of the message that comes `skipped` messages after the first one."""
+    first, second, third, index, offset, record = seen.position
+    if seen.state <= MessageState.AHEAD:
+        third += skipped
+    return first, second, third, index, offset, record + skipped
+
+
+def browse(queue: Queue, state: MessageState, start: Position) -> Iterator[list[BrowsedRun]]:
+    """Find messages from a spot on, in steps. A step may find nothing. HELD also finds messages that lie ahead."""
+    if state == MessageState.DELAYED:
+        yield from _delayed(queue, start)
+        return
+    find = _ready if state == MessageState.READY else _held
+    while found := find(queue, start):
+        start = cursor_after(found[-1], found[-1].messages)
+        yield found
+
+
+def first_waiting(queue: Queue) -> int:
+    """Return the log index of the oldest message that stands first in a lane. 0: no message waits.
+
+    What lies ahead of a consumer was in the queue a moment ago. So it counts only if nothing else waits.
+    """
+    if queue.ready_count:
+        return min([index for lane in queue.in_order if (index := lane.first_index)])
+    return min([_first_ahead(consumer)[1] for consumer in queue.loaded.values()], default=0)
+
+
+def attached(queue: Queue) -> list[ConsumerInfo]:
+    """Return the attached consumers of a queue, by origin and id."""
+    return [
+        ConsumerInfo(
+            origin=key[0],
+            session=consumer.session[1],
+            consumer=key[1],
+            prefetch=0 if consumer.window == UNLIMITED_WINDOW else consumer.window,
+            no_ack=consumer.no_ack,
+            exclusive=consumer.exclusive,
+            priority=consumer.priority,
+            unacked=consumer.unacked - read_ahead_count([consumer])
+            if key in queue.loaded
+            else consumer.unacked,
+            is_active=not queue.settings.single_active or queue.active is consumer,
+        )
+        for key, consumer in sorted(queue.consumers.items(), key=lambda item: item[0])
+        if consumer.attached
+    ]
+
+
+def _seen(spot: Position, state: MessageState, run: Run, since_ms: int = 0) -> BrowsedRun:
+    return BrowsedRun(spot, state, run[COUNT], run[RETURNS], run[TRAITS][EXPIRES_AT], since_ms)
+
+
+# --- ready messages ----------------------------------------------------------------------------------
+
+
+def _ready(queue: Queue, start: Position) -> list[BrowsedRun]:
+    for lane in queue.in_order:
+        rank = 255 - lane.priority
+        if rank < start[0]:
+            continue
+        begin = start if rank == start[0] else START
+        if not begin[1]:
+            runs = lane.returned_from(begin[3:], RUNS_AT_ONCE)
+            if runs:
+                return [_seen((rank, 0, 0, *run[:3]), MessageState.READY, run) for run in runs]
+            begin = START
+        found = _never_delivered(lane, rank, begin)
+        if found:
+            return found
+    return []
+
+
+def _never_delivered(lane: Lane, rank: int, start: Position) -> list[BrowsedRun]:
+    """Find runs from a spot on."""
+    message = start[3:]
+    place = _place_of(lane, max(start[2] - lane.head, 0), message)
+    found = []
+    for at, run in enumerate(lane.part(place, RUNS_AT_ONCE), lane.head + place):
+        if run[:2] == message[:2] and run[FIRST] < message[2]:
+            skipped = message[2] - run[FIRST]
+            if skipped >= run[COUNT]:
+                continue
+            run = last_part(run, skipped)
+        found.append(_seen((rank, 1, at, *run[:3]), MessageState.READY, run))
+    return found
+
+
+def _place_of(lane: Lane, place: int, message: tuple[int, int, int]) -> int:
+    """Return where to look for a message that was at `place`. If others were removed, it may have moved.
+
+    The search needs runs in the order of the log. Messages that were delayed may stand elsewhere. So a lane in which
+    nothing has moved must not be searched.
+    """
+    if message == START[3:] or any(run[:2] == message[:2] for run in lane.part(place, 1)):
+        return place
+    low, high = 0, lane.end - lane.head
+    while low < high:
+        middle = (low + high) // 2
+        if _is_behind(lane, middle, message):
+            high = middle
+        else:
+            low = middle + 1
+    return low
+
+
+def _is_behind(lane: Lane, place: int, message: tuple[int, int, int]) -> bool:
+    """Whether the run at a place ends behind the message."""
+    (run,) = lane.part(place, 1)
+    return (*run[:2], run[FIRST] + run[COUNT]) > message
+
+
+# --- messages of consumers ---------------------------------------------------------------------------
+
+
+def _held(queue: Queue, start: Position) -> list[BrowsedRun]:
+    for key in sorted(queue.consumers):
+        if key < start[:2]:
+            continue
+        first_id = start[2] if key == start[:2] else 0
+        consumer = queue.consumers[key]
+        ahead_id = _first_ahead(consumer)[0] if key in queue.loaded else consumer.next_id
+        for number, chunk in consumer.chunks.items():
+            found: list[BrowsedRun] = []
+            for run_id, run in chunk if number >= first_id >> HELD_SHIFT else ():
+                found += _seen_held(consumer, max(run_id, first_id), ahead_id, run_id, run)
+            if found:
+                return found
+    return []
+
+
+def _seen_held(consumer: Consumer, low: int, ahead_id: int, run_id: int, run: Run) -> Iterator[BrowsedRun]:
+    """What is seen of a run from the delivery id `low` on: what the client has, and what lies ahead of it."""
+    end = run_id + run[COUNT]
+    middle = min(max(ahead_id, low), end)
+    for state, first, last in ((MessageState.HELD, low, middle), (MessageState.AHEAD, middle, end)):
+        if first < last:
+            part = first_part(last_part(run, first - run_id), last - first)
+            yield _seen((*consumer.key, first, *part[:3]), state, part, _since(consumer, first))
+
+
+def _since(consumer: Consumer, delivery_id: int) -> int:
+    place = bisect_right(consumer.given, (delivery_id, TIME_MAX))
+    return consumer.given[place - 1][1] if place else 0
+
+
+def _first_ahead(consumer: Consumer) -> tuple[int, int]:
+    """Return the first delivery id of the messages that lie ahead, and the log index of this message.
+
+    These are the newest messages of the consumer.
+    """
+    left = read_ahead_count([consumer])
+    for chunk in reversed(consumer.chunks.values()):
+        for run_id, run in reversed(chunk):
+            if left <= run[COUNT]:
+                return run_id + run[COUNT] - left, run[LOG_INDEX]
+            left -= run[COUNT]
+    return 0, 0
+
+
+# --- delayed messages --------------------------------------------------------------------------------
+
+
+def _delayed(queue: Queue, start: Position) -> Iterator[list[BrowsedRun]]:
+    """Find what is due first. For this, the beginning of each block is looked at."""
+    begin = (start[0], *start[3:])
+    while True:
+        found = nsmallest(DELAYED_AT_ONCE, [item for item in queue.delayed.fresh if _is_after(item, begin)])
+        # Blocks never change, so this list stays whole while the queue goes on.
+        for number, remainder in enumerate(list(queue.delayed.blocks.values()), 1):
+            _merge_earliest(found, remainder, begin)
+            if number % BLOCKS_AT_ONCE == 0:
+                yield []
+        if not found:
+            return
+        yield [_seen_delayed(due, run, begin) for due, run in found]
+        due, run = found[-1]
+        begin = (due, *_end(run))
+
+
+def _merge_earliest(found: list[Item], remainder: Remainder, begin: tuple[int, ...]) -> None:
+    """Merge the runs of a block from `begin` on into the sorted list `found`, and keep its first `DELAYED_AT_ONCE`."""
+    for item in remainder.items_from(begin[0]):
+        if len(found) == DELAYED_AT_ONCE and item > found[-1]:
+            return
+        if _is_after(item, begin):
+            insort(found, item)
+            del found[DELAYED_AT_ONCE:]
+
+
+def _is_after(item: Item, begin: tuple[int, ...]) -> bool:
+    return (item[0], *_end(item[1])) > begin
+
+
+def _end(run: Run) -> tuple[int, int, int]:
+    return run[0], run[1], run[FIRST] + run[COUNT]
+
+
+def _seen_delayed(due: int, run: Run, begin: tuple[int, ...]) -> BrowsedRun:
+    if (due, *run[:2]) == begin[:3] and run[FIRST] < begin[3]:
+        run = last_part(run, begin[3] - run[FIRST])
+    return _seen((due, 0, 0, *run[:3]), MessageState.DELAYED, run)

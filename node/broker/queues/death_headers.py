@@ -1,0 +1,132 @@
+"""The headers that tell how a dead letter died: x-death and others. They also show whether dead letters go in a cycle.
+
+Names and rules are those of RabbitMQ (docs/dlx). Like RabbitMQ 4, this module ignores an x-death that a client wrote,
+and reads only what a broker wrote.
+"""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Any
+
+from node.broker.queues.queue import DeadLetter, DeathReason
+from node.message.field_types import FieldValue, Long, LongstrBytes, Table, Timestamp
+from node.message.properties import BasicProperties
+
+REASONS = {
+    DeathReason.REJECTED: "rejected",
+    DeathReason.EXPIRED: "expired",
+    DeathReason.MAXLEN: "maxlen",
+    DeathReason.DELIVERY_LIMIT: "delivery_limit",
+}
+
+Deaths = list[Any]
+"""The value of x-death: a table for each queue and reason, the newest first."""
+
+
+def routing_keys_of(routing_key: str, properties: BasicProperties) -> list[str]:
+    """The keys by which a message was routed: its routing key and those in the header CC."""
+    copies = (properties.headers or {}).get("CC")
+    return [routing_key, *keys_in(copies)] if isinstance(copies, list) else [routing_key]
+
+
+def keys_in(header: Sequence[FieldValue]) -> list[str]:
+    """The routing keys in the array of a header CC or BCC. An entry that is no longstr is ignored."""
+    return [
+        key if isinstance(key, str) else key.decode("utf-8", "surrogateescape")
+        for key in header
+        if isinstance(key, (str, LongstrBytes))
+    ]
+
+
+def with_death_headers(
+    properties: BasicProperties,
+    letter: DeadLetter,
+    *,
+    queue: str,
+    exchange: str,
+    routing_keys: Sequence[str],
+    is_dead_letter: bool,
+    has_key: bool,
+) -> BasicProperties:
+    """Return the properties of a message after its death.
+
+    Args:
+        properties: the properties of the message before its death.
+        letter: says why and when the message died.
+        queue: the queue in which it died.
+        exchange, routing_keys: how it came into that queue.
+        is_dead_letter: the message was a dead letter before. So a broker wrote its x-death.
+        has_key: the queue gives its dead letters a routing key, which replaces the keys in CC.
+    """
+    headers: Table = dict(properties.headers or {})
+    reason = REASONS[letter.reason]
+    death: dict[str, Any] = {
+        "count": Long(1),
+        "reason": reason,
+        "queue": queue,
+        "time": Timestamp(letter.ts // 1000),
+        "exchange": exchange,
+        "routing-keys": list(routing_keys),
+    }
+    if properties.expiration is not None:
+        death["original-expiration"] = properties.expiration
+    known: Any = headers.get("x-death") if is_dead_letter else None
+    others: Deaths = []
+    for table in known or ():
+        if table.get("queue") == queue and table.get("reason") == reason:
+            death = {**table, "count": Long(table["count"] + 1)}
+        else:
+            others.append(table)
+    if not known:
+        headers |= {
+            "x-first-death-reason": reason,
+            "x-first-death-queue": queue,
+            "x-first-death-exchange": exchange,
+        }
+    headers |= {"x-last-death-reason": reason, "x-last-death-queue": queue, "x-last-death-exchange": exchange}
+    headers["x-death"] = [death, *others]
+    if has_key:
+        headers.pop("CC", None)
+    return replace(properties, headers=headers, expiration=None)
+
+
+def origin_of(properties: BasicProperties, queue: str) -> tuple[str, str, str] | None:
+    """Return the queue from which a dead letter came to `queue`, and the exchange and key by which it was there.
+
+    None: it died nowhere else. Only a broker may have written the x-death that this reads.
+    """
+    deaths: Any = (properties.headers or {}).get("x-death")
+    for table in deaths or ():
+        if table["queue"] != queue:
+            return table["queue"], table["exchange"], table["routing-keys"][0]
+    return None
+
+
+def moved(
+    properties: BasicProperties, *, queue: str, is_dead_letter: bool, way: tuple[str, str], is_redriven: bool
+) -> tuple[BasicProperties, tuple[str, str]]:
+    """Return the properties of a message that somebody sends to another queue, and its exchange and routing key.
+
+    Args:
+        queue: where it is.
+        is_dead_letter: it came there as a dead letter.
+        way: its present exchange and routing key.
+        is_redriven: it gets back those that it had before it died.
+    """
+    if not is_dead_letter:
+        # In its next queue it will look like a dead letter. Then its x-death must not be that of a client.
+        headers = {name: value for name, value in (properties.headers or {}).items() if name != "x-death"}
+        return replace(properties, headers=headers if properties.headers is not None else None), way
+    origin = origin_of(properties, queue) if is_redriven else None
+    return properties, (origin[1], origin[2]) if origin is not None else way
+
+
+def is_cycle(queue: str, properties: BasicProperties) -> bool:
+    """Whether a dead letter that goes to `queue` was there before, and no client has rejected it since."""
+    deaths: Any = (properties.headers or {}).get("x-death")
+    for table in deaths or ():
+        if table["reason"] == REASONS[DeathReason.REJECTED]:
+            return False
+        if table["queue"] == queue:
+            return True
+    return False

@@ -1,0 +1,171 @@
+"""The states of the deterministic automaton of a pattern, and the step from one to the next.
+
+A thread is a node that reads a character, with the goal that it is on its way to. Each thread is a variable that means
+"the rest of the name takes this thread to its goal". A state is a formula of these variables:
+
+- A choice is OR, a lookahead is AND, and a negative one is AND NOT.
+- In an atomic group, a branch counts only if no earlier branch reaches the end of the group.
+- A lookbehind has a tracker: a second formula, to which a thread is added at each position. The lookbehind holds
+  where one of them stands at its goal.
+
+To read a character, each variable is replaced by the formula of what follows it. At the end of the name all variables
+are false. Equal formulas are one state, so the number of states is finite.
+"""
+
+from typing import Final, NamedTuple
+
+from node.broker.regex.bdd import FALSE, TRUE, Formula, Formulas
+from node.broker.regex.nfa import Assert, Consume, Goal, Iterate, LoopBack, Nfa, Node, Split
+from node.broker.regex.syntax_tree import TOO_COMPLEX, PatternError
+
+WORK_MAX: Final = 100_000
+"""Bounds the time of one compilation: steps that no cache has answered."""
+
+Behind = tuple[Formula, ...]
+"""For each lookbehind, under which condition it holds at a position. It can depend on what follows."""
+
+
+class DfaState(NamedTuple):
+    """Args: formula: whether the pattern is found; trackers: of the lookbehinds."""
+
+    formula: Formula
+    trackers: tuple[Formula, ...]
+
+
+class States:
+    """See the module. Methods raise PatternError when `WORK_MAX` is spent.
+
+    A character is given as the bits of all charsets of the automaton that contain it.
+    """
+
+    def __init__(self, nfa: Nfa) -> None:
+        self._nfa = nfa
+        self._work = 0
+        self._formulas = Formulas(self._spend)
+        self._lookbehinds = {goal: index for index, (_, goal) in enumerate(nfa.lookbehinds.values())}
+        self._threads: list[tuple[Consume | Goal, Goal]] = []  # by variable
+        self._variables: dict[tuple[Consume | Goal, Goal], Formula] = {}
+        self._closures: dict[tuple[Node, Goal, Behind, frozenset[Split]], Formula] = {}
+        self._advanced: dict[tuple[Formula, int, Behind], Formula] = {}
+        self._arrivals: dict[tuple[Formula, Goal], Formula] = {}
+
+    def first(self) -> DfaState:
+        """The state before the first character."""
+        trackers, behind = self._track((FALSE,) * len(self._lookbehinds), 0)
+        return DfaState(self._closure(self._nfa.start, self._nfa.goal, behind), trackers)
+
+    def after(self, state: DfaState, character: int) -> DfaState:
+        """The state after one more character."""
+        if state.formula in (FALSE, TRUE):
+            return DfaState(state.formula, ())
+        self._spend()
+        trackers, behind = self._track(state.trackers, character)
+        formula = self._advance(state.formula, character, behind)
+        return DfaState(formula, () if formula in (FALSE, TRUE) else trackers)
+
+    def charsets_read(self, state: DfaState) -> int:
+        """The bits of a character that the next state depends on."""
+        bits = 0
+        for formula in (state.formula, *state.trackers):
+            bits |= self._formulas.tags[formula]
+        return bits
+
+    def is_accepting(self, state: DfaState) -> bool:
+        """Whether a name that ends here matches."""
+        return self._formulas.holds_without_variables(state.formula)
+
+    def _track(self, trackers: tuple[Formula, ...], character: int) -> tuple[tuple[Formula, ...], Behind]:
+        """Advance the lookbehinds. Each depends only on those before it."""
+        advanced: list[Formula] = []
+        behind: Behind = ()
+        for tracker, (start, goal) in zip(trackers, self._nfa.lookbehinds.values(), strict=True):
+            self._spend()
+            running = self._advance(tracker, character, behind)
+            advanced.append(self._formulas.choose(running, TRUE, self._closure(start, goal, behind)))
+            behind += (self._arrival(advanced[-1], goal),)
+        return tuple(advanced), behind
+
+    def _advance(self, formula: Formula, character: int, behind: Behind) -> Formula:
+        if formula in (FALSE, TRUE):
+            return formula
+        key = (formula, character & self._formulas.tags[formula], behind)
+        if key not in self._advanced:
+            self._spend()
+            variable, if_true, if_false = self._formulas.nodes[formula]
+            node, goal = self._threads[variable]
+            advanced = self._advance(if_false, character, behind)
+            if isinstance(node, Consume) and character & node.bit:
+                going_on = self._closure(node.following, goal, behind)
+                advanced = self._formulas.choose(
+                    going_on, self._advance(if_true, character, behind), advanced
+                )
+            self._advanced[key] = advanced
+        return self._advanced[key]
+
+    def _arrival(self, tracker: Formula, goal: Goal) -> Formula:
+        """Under which condition a thread of a lookbehind stands at its goal."""
+        if tracker in (FALSE, TRUE):
+            return tracker
+        if (tracker, goal) not in self._arrivals:
+            self._spend()
+            variable, if_true, if_false = self._formulas.nodes[tracker]
+            node, its_goal = self._threads[variable]
+            # Threads with other goals belong to lookaheads and atomic groups inside the lookbehind.
+            value = (
+                self._variables[node, its_goal] if its_goal is not goal else TRUE if node is goal else FALSE
+            )
+            self._arrivals[tracker, goal] = self._formulas.choose(
+                value, self._arrival(if_true, goal), self._arrival(if_false, goal)
+            )
+        return self._arrivals[tracker, goal]
+
+    def _closure(
+        self, node: Node, goal: Goal, behind: Behind, begun: frozenset[Split] = frozenset()
+    ) -> Formula:
+        """The formula of "this node leads to the goal". Args: begun: loops whose iteration has read nothing yet."""
+        if isinstance(node, Consume):
+            return self._variable(node, goal)
+        key = (node, goal, behind, begun)
+        if key in self._closures:
+            return self._closures[key]
+        self._spend()
+        choose, formula = self._formulas.choose, FALSE
+        match node:
+            case Goal(following) if following is not None and node is not goal:
+                formula = self._closure(following, goal, behind, begun)
+            case Goal():
+                formula = self._variable(node, goal) if node.is_behind else TRUE
+            case Iterate(loop, following):
+                formula = self._closure(following, goal, behind, begun | {loop})
+            case LoopBack(loop, following):
+                formula = self._closure(following if loop in begun else loop, goal, behind, begun - {loop})
+            case Assert(start, inner, is_negated, following):
+                holds = (
+                    behind[self._lookbehinds[inner]]
+                    if inner.is_behind
+                    else self._closure(start, inner, behind)
+                )
+                holds = choose(holds, FALSE, TRUE) if is_negated else holds
+                formula = holds and choose(holds, self._closure(following, goal, behind, begun), FALSE)
+            case Split(branches, inner):
+                for branch in reversed(branches):
+                    self._spend()
+                    taken = self._closure(branch, goal, behind, begun)
+                    if inner is goal:
+                        formula = choose(taken, TRUE, formula)
+                    else:  # in an atomic group
+                        formula = choose(self._closure(branch, inner, behind, begun), taken, formula)
+        self._closures[key] = formula
+        return formula
+
+    def _variable(self, node: Consume | Goal, goal: Goal) -> Formula:
+        if (node, goal) not in self._variables:
+            self._threads.append((node, goal))
+            tag = node.bit if isinstance(node, Consume) else 0
+            self._variables[node, goal] = self._formulas.new_variable(tag)
+        return self._variables[node, goal]
+
+    def _spend(self) -> None:
+        self._work += 1
+        if self._work > WORK_MAX:
+            raise PatternError(TOO_COMPLEX)

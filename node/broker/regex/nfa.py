@@ -1,0 +1,134 @@
+"""Makes a graph of a syntax tree: a nondeterministic automaton (after Thompson) with assertions.
+
+The pattern, each lookaround and each atomic group ends in a `Goal` of its own. Nodes are equal only to themselves.
+"""
+
+from dataclasses import dataclass
+from typing import Final, TypeAlias
+
+from node.broker.regex import syntax_tree
+from node.broker.regex.charsets import ANY, Charset
+from node.broker.regex.syntax_tree import PatternError, Tree
+
+SIZE_MAX: Final = 10_000
+"""Parts of a pattern, with its counted repetitions written out."""
+
+
+@dataclass(slots=True, eq=False)
+class Goal:
+    """Args: following: where the pattern goes on behind an atomic group."""
+
+    following: "Node | None" = None
+    is_behind: bool = False
+
+
+@dataclass(slots=True, eq=False)
+class Consume:
+    """Reads one character. Args: bit: of its charset in `Nfa.charsets`."""
+
+    bit: int
+    following: "Node"
+
+
+@dataclass(slots=True, eq=False)
+class Split:
+    """Args: branches: the preferred one first; goal: the innermost one around this node."""
+
+    branches: list["Node"]
+    goal: Goal
+
+
+@dataclass(slots=True, eq=False)
+class Iterate:
+    """Begins an iteration of a loop."""
+
+    loop: Split
+    following: "Node"
+
+
+@dataclass(slots=True, eq=False)
+class LoopBack:
+    """Ends an iteration. One that has read nothing leaves the loop, as in PCRE."""
+
+    loop: Split
+    following: "Node"
+
+
+@dataclass(slots=True, eq=False)
+class Assert:
+    """Goes on if a lookaround matches here, or (`is_negated`) if it does not."""
+
+    start: "Node"
+    goal: Goal
+    is_negated: bool
+    following: "Node"
+
+
+Node: TypeAlias = Goal | Consume | Split | Iterate | LoopBack | Assert
+
+
+class Nfa:
+    """Finds a pattern anywhere in a name. Raises PatternError if it would be too large.
+
+    Attributes:
+        lookbehinds: the start and the goal of each. One that is inside another comes before it.
+        charsets: all that are read, each with a bit of its own.
+    """
+
+    def __init__(self, tree: Tree) -> None:
+        self.lookbehinds: dict[Tree, tuple[Node, Goal]] = {}
+        self.charsets: dict[Charset, int] = {}
+        self._size = 0
+        # By the identity of a tree: to hash a large one again for each repetition would take long.
+        self._bits: dict[int, int] = {}
+        self._behind: dict[int, tuple[Node, Goal]] = {}
+        self.goal = Goal()
+        anywhere = syntax_tree.Repeat(syntax_tree.Character(ANY), 0, None)
+        self.start = self._build(syntax_tree.Series((anywhere, tree)), self.goal, self.goal)
+
+    def _build(self, tree: Tree, following: Node, goal: Goal) -> Node:
+        self._size += 1
+        if self._size > SIZE_MAX:
+            raise PatternError("its repetitions are too long")
+        match tree:
+            case syntax_tree.Character(charset):
+                if id(tree) not in self._bits:
+                    self._bits[id(tree)] = self.charsets.setdefault(charset, 1 << len(self.charsets))
+                return Consume(self._bits[id(tree)], following)
+            case syntax_tree.Series(items):
+                for item in reversed(items):
+                    following = self._build(item, following, goal)
+                return following
+            case syntax_tree.Choice(options):
+                return Split([self._build(option, following, goal) for option in options], goal)
+            case syntax_tree.Repeat():
+                return self._repeat(tree, following, goal)
+            case syntax_tree.Atomic(body):
+                end = Goal(following)
+                return self._build(body, end, end)
+            case syntax_tree.Lookaround():
+                return Assert(*self._lookaround(tree), tree.is_negated, following)
+
+    def _lookaround(self, tree: syntax_tree.Lookaround) -> tuple[Node, Goal]:
+        if id(tree) in self._behind:
+            return self._behind[id(tree)]
+        goal = Goal(is_behind=tree.is_behind)
+        built = self._build(tree.body, goal, goal), goal
+        if tree.is_behind:
+            built = self._behind[id(tree)] = self.lookbehinds.setdefault(tree.body, built)
+        return built
+
+    def _repeat(self, tree: syntax_tree.Repeat, following: Node, goal: Goal) -> Node:
+        def ordered(more: Node) -> list[Node]:
+            return [following, more] if tree.is_lazy else [more, following]
+
+        start = following
+        if tree.most is None:
+            start = loop = Split([], goal)
+            loop.branches = ordered(Iterate(loop, self._build(tree.body, LoopBack(loop, following), goal)))
+        else:
+            for _ in range(tree.most - tree.least):
+                start = Split(ordered(self._build(tree.body, start, goal)), goal)
+        for _ in range(tree.least):
+            start = self._build(tree.body, start, goal)
+        return start

@@ -1,0 +1,148 @@
+"""How a command is written down: its words, the options that all commands have, an example, and completion."""
+
+import argparse
+import json
+from collections.abc import Callable, Sequence
+from typing import Any, TypeAlias
+
+from node.cli.api_client import VARIABLE, ApiClient
+from node.cli.http_client import RequestError
+from node.limits import JSON_DEPTH_MAX
+from node.message.table_size import is_deeper
+
+Commands: TypeAlias = "argparse._SubParsersAction[argparse.ArgumentParser]"
+"""What `add_subparsers` returns; argparse has no public name for it."""
+
+Run = Callable[[ApiClient, argparse.Namespace], None]
+COMPLETE_S_MAX = 2.0
+"""Whoever presses Tab does not wait longer for names."""
+
+
+def add_command(
+    commands: Commands, word: str, run: Run, text: str, example: str, *, has_vhost: bool = False
+) -> argparse.ArgumentParser:
+    """Add a command; the caller adds what only this command has.
+
+    Args:
+        commands: `warren` itself, or a group.
+        word: the name of the command.
+        run: does it.
+        text: what it does, in a few words.
+        example: a command line that can be copied.
+        has_vhost: whether it works in one virtual host.
+    """
+    parser = commands.add_parser(
+        word,
+        help=text,
+        description=f"{text[0].upper()}{text[1:]}.",
+        epilog=f"example:\n  {example}",
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+        allow_abbrev=False,
+    )
+    # A default here would hide what stands before the last word: `warren queues --vhost shop list`.
+    parser.add_argument(
+        "--url",
+        default=argparse.SUPPRESS,
+        help=f"any node, as http://user:password@host:port (default: {VARIABLE}, then this machine)",
+    )
+    if has_vhost:
+        vhost = parser.add_argument(
+            "--vhost", default=argparse.SUPPRESS, metavar="NAME", help="virtual host (default: /)"
+        )
+        complete(vhost, "vhosts")
+    parser.set_defaults(run=lambda options: _call(run, options))
+    return parser
+
+
+def _call(run: Run, options: argparse.Namespace) -> int:
+    run(ApiClient(options.url), options)
+    return 0
+
+
+def add_list(
+    commands: Commands, word: str, run: Run, text: str, example: str, *, has_vhost: bool = False
+) -> argparse.ArgumentParser:
+    """Add a command that lists things."""
+    parser = add_command(commands, word, run, text, example, has_vhost=has_vhost)
+    add_json(parser)
+    parser.add_argument(
+        "--columns",
+        default=argparse.SUPPRESS,
+        metavar="FIELD,...",
+        help="fields to show, by their names in the API, such as name,messages",
+    )
+    return parser
+
+
+def add_group(
+    commands: Commands, word: str, run: Run, text: str, example: str, *, has_vhost: bool = False
+) -> Commands:
+    """Add a word that lists things by itself, and that other commands may follow."""
+    parser = add_list(commands, word, run, text, example, has_vhost=has_vhost)
+    group = parser.add_subparsers(title="commands", metavar="COMMAND")
+    add_list(
+        group, "list", run, f"list {word}, as without a command", f"{example} --json", has_vhost=has_vhost
+    )
+    return group
+
+
+def add_json(parser: argparse.ArgumentParser) -> None:
+    """Let the user ask for JSON."""
+    parser.add_argument(
+        "--json", action="store_true", default=argparse.SUPPRESS, help="print the answer as JSON"
+    )
+
+
+def add_pairs(parser: argparse.ArgumentParser, name: str, text: str) -> None:
+    """Add an argument or an option that takes `name=value`, any number of times."""
+    if name.startswith("-"):
+        parser.add_argument(name, type=pair, action="append", default=[], metavar="NAME=VALUE", help=text)
+    else:
+        parser.add_argument(name, type=pair, nargs="+", metavar="NAME=VALUE", help=text)
+
+
+def pair(text: str) -> tuple[str, Any]:
+    """Read `name=value`. The value is JSON, or else a text: 5 and true are no texts, "5" is one."""
+    name, equals, value = text.partition("=")
+    if not name or not equals:
+        raise argparse.ArgumentTypeError(f"{text!r} is not name=value")
+    too_deep = argparse.ArgumentTypeError(
+        f"the value of {name} is nested deeper than {JSON_DEPTH_MAX} levels"
+    )
+    try:
+        read = json.loads(value, parse_constant=_refuse)
+    except ValueError:
+        return name, value
+    except RecursionError:
+        raise too_deep from None
+    if is_deeper(read, JSON_DEPTH_MAX):
+        raise too_deep
+    return name, read
+
+
+def _refuse(word: str) -> None:
+    """Infinity and NaN are no JSON, though Python reads them."""
+    raise ValueError(word)
+
+
+def count(text: str) -> int:
+    """Read a number of things, from 1."""
+    number = int(text) if text.isascii() and text.isdigit() else 0
+    if not number:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a number from 1")
+    return number
+
+
+def complete(argument: argparse.Action, things: str) -> None:
+    """Have the shell complete the names of things that the cluster has."""
+
+    def names(parsed_args: argparse.Namespace, **_: object) -> Sequence[str]:
+        vhost = getattr(parsed_args, "vhost", None)
+        path = (things,) if things in ("users", "vhosts") else (things, vhost or "/")
+        try:
+            api = ApiClient(getattr(parsed_args, "url", None), timeout_s=COMPLETE_S_MAX)
+            return [item["name"] for item in api.get(*path, columns="name")]
+        except RequestError:
+            return []
+
+    argument.completer = names  # type: ignore[attr-defined]  # where argcomplete looks for it

@@ -1,0 +1,120 @@
+"""`warren browse`: look into a queue without taking or marking anything."""
+
+import argparse
+import time
+from typing import Any
+
+from node.cli.api_client import ApiClient
+from node.cli.arguments import Commands, add_command, add_json, complete, count
+from node.cli.output import print_note, show_json, show_list
+
+BEGINNING_BYTES = 60
+"""So much of a message is in the table."""
+PAGE_MAX = 500
+"""Messages that the API shows at once."""
+_COLUMNS = {
+    "ID": "id",
+    "STATE": "state",
+    "AGE": "age",
+    "EXCHANGE": "exchange",
+    "KEY": "routing_key",
+    "BYTES": "payload_bytes",
+    "MESSAGE": "payload",
+}
+
+
+def add_browse(commands: Commands) -> None:
+    """Add the command."""
+    browse = add_command(
+        commands, "browse", _browse, "look into a queue without taking or marking messages",
+        "warren browse orders --header customer=anna", has_vhost=True,
+    )  # fmt: skip
+    complete(browse.add_argument("queue", help="name of the queue"), "queues")
+    browse.add_argument("--count", type=count, default=20, help="how many at most (20)")
+    browse.add_argument(
+        "--position", type=count, help="begin at this ready message; 1 is the next one that a consumer gets"
+    )
+    add_filters(browse)
+    add_json(browse)
+
+
+def add_filters(parser: argparse.ArgumentParser) -> None:
+    """Add options that say which messages of a queue are meant."""
+    parser.add_argument(
+        "--id",
+        action="append",
+        help="a message, as the first column of warren browse names it; may be repeated",
+    )
+    parser.add_argument("--state", choices=("ready", "held", "delayed"), help="only messages in this state")
+    parser.add_argument("--key", metavar="KEY", help="only messages with this routing key")
+    exchange = parser.add_argument(
+        "--exchange", metavar="NAME", help="only messages that came by this exchange"
+    )
+    complete(exchange, "exchanges")
+    parser.add_argument(
+        "--header", metavar="NAME[=VALUE]", help="only messages that have this header, or this value of it"
+    )
+    parser.add_argument("--text", help="only messages with this text in them")
+    parser.add_argument(
+        "--older", type=count, metavar="SECONDS", help="only messages that came so long ago, or before"
+    )
+    parser.add_argument("--newer", type=count, metavar="SECONDS", help="only messages that came since then")
+
+
+def filters_of(options: argparse.Namespace) -> dict[str, str]:
+    """What the user has said, in the words of the API."""
+    said = {
+        "state": options.state,
+        "routing_key": options.key,
+        "exchange": options.exchange,
+        "header": options.header,
+        "text": options.text,
+        "age_s_min": options.older,
+        "age_s_max": options.newer,
+    }
+    return {name: str(value) for name, value in said.items() if value is not None}
+
+
+def _browse(api: ApiClient, options: argparse.Namespace) -> None:
+    query = filters_of(options)
+    if options.position:
+        query["position"] = str(options.position)
+    if options.id:
+        query["ids"] = ",".join(options.id)
+    if not options.json:
+        query["truncate"] = str(BEGINNING_BYTES)
+    messages: list[dict[str, Any]] = []
+    place: str | None = ""
+    unreadable = 0
+    while place is not None and len(messages) < options.count:
+        query["count"] = str(min(options.count - len(messages), PAGE_MAX))
+        page = api.get("queues", options.vhost or "/", options.queue, "messages", **query, **{"from": place})
+        messages += page["messages"]
+        place, unreadable = page["next"], unreadable + page["unreadable"]
+    if options.json:
+        show_json(messages)
+    else:
+        rows = [
+            {**message, "state": _state(message), "age": _duration(message["age_ms"] // 1000)}
+            for message in messages
+        ]
+        show_list(rows, _COLUMNS, of="messages")
+    if unreadable:
+        print_note(f"{unreadable} messages cannot be read now")
+    if place is not None:
+        print_note("there are more: see --count")
+
+
+def _state(message: dict[str, Any]) -> str:
+    """A delayed message also tells how long it has to wait."""
+    state: str = message["state"]
+    if "deliver_at_ms" not in message:
+        return state
+    return f"{state} {_duration(max(message['deliver_at_ms'] // 1000 - int(time.time()), 0))}"
+
+
+def _duration(seconds: int) -> str:
+    for size, unit in ((86_400, "d"), (3600, "h"), (60, "min")):
+        if seconds >= 2 * size:
+            return f"{seconds // size} {unit}"
+    return f"{seconds} s"

@@ -1,0 +1,85 @@
+"""`warren connections`, `channels` and `consumers`: who is there, and how to make them go."""
+
+import argparse
+
+from node.cli.api_client import ApiClient
+from node.cli.arguments import Commands, add_command, add_group, add_list, complete
+from node.cli.http_client import RequestError
+from node.cli.listing import list_entities
+from node.cli.output import print_line
+
+_CONNECTIONS = {
+    "CONNECTION": "name",
+    "USER": "user",
+    "VHOST": "vhost",
+    "NODE": "node",
+    "CHANNELS": "channels",
+    "IN B/S": "recv_oct_details.rate",
+    "OUT B/S": "send_oct_details.rate",
+    "STATE": "state",
+}
+_CHANNELS = {
+    "CHANNEL": "name",
+    "USER": "user",
+    "VHOST": "vhost",
+    "CONSUMERS": "consumer_count",
+    "PREFETCH": "prefetch_count",
+    "UNACKED": "messages_unacknowledged",
+    "UNCONFIRMED": "messages_unconfirmed",
+    "STATE": "state",
+}
+_CONSUMERS = {
+    "CONSUMER": "consumer_tag",
+    "QUEUE": "queue.name",
+    "VHOST": "queue.vhost",
+    "CHANNEL": "channel_details.name",
+    "PREFETCH": "prefetch_count",
+    "ACKS": "ack_required",
+    "ACTIVE": "active",
+}
+
+
+def add_connections(commands: Commands) -> None:
+    """Add the three groups."""
+    group = add_group(
+        commands, "connections", _list, "list connections of clients, or close them", "warren connections"
+    )
+    close = add_command(
+        group,
+        "close",
+        _close,
+        "close connections",
+        "warren connections close --user anna --reason maintenance",
+    )
+    close.add_argument("connection", nargs="?", help="name of the connection, as in the list")
+    complete(close.add_argument("--user", metavar="NAME", help="close all connections of this user"), "users")
+    close.add_argument("--reason", metavar="TEXT", help="what the clients are told")
+    add_list(commands, "channels", _list_channels, "list the channels of all connections", "warren channels")
+    add_list(commands, "consumers", _list_consumers, "list who consumes which queue", "warren consumers")
+
+
+def _list(api: ApiClient, options: argparse.Namespace) -> None:
+    list_entities(api, options, "connections", _CONNECTIONS)
+
+
+def _list_channels(api: ApiClient, options: argparse.Namespace) -> None:
+    list_entities(api, options, "channels", _CHANNELS)
+
+
+def _list_consumers(api: ApiClient, options: argparse.Namespace) -> None:
+    list_entities(api, options, "consumers", _CONSUMERS)
+
+
+def _close(api: ApiClient, options: argparse.Namespace) -> None:
+    if (options.connection is None) == (options.user is None):
+        raise RequestError("say which connection to close, or with --user whose: see warren connections")
+    if options.user is None:
+        names = [options.connection]
+    else:
+        connections = api.get("connections", columns="name,user")
+        names = [each["name"] for each in connections if each["user"] == options.user]
+    for name in names:
+        api.delete("connections", name, reason=options.reason)
+        print_line(f"connection {name} closed")
+    if not names:
+        print_line(f"{options.user} has no connection")

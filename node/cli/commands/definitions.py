@@ -1,0 +1,148 @@
+"""`warren definitions`: all that was declared, as one JSON file that RabbitMQ can read too."""
+
+import argparse
+import json
+import sys
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from node.cli.api_client import ApiClient
+from node.cli.arguments import Commands, add_command, add_json
+from node.cli.http_client import RequestError
+from node.cli.output import cell, print_line, print_note, show_json, table
+from node.cli.split_definitions import ORDER, split_definitions
+from node.config.textfile import TextError
+from node.management.definitions.files import parse_definitions
+
+STANDARD = Path("-")
+TIMEOUT_S = 3600.0
+"""The time of an export or import grows with the definitions, and the node is silent until it is done."""
+REMARKS = {"left_out": "left out", "no_effect": "no effect"}
+SECRETS = ("password_hash", "hashing_algorithm")
+"""Fields of a user of which only the first is named if they change."""
+
+
+def add_definitions(commands: Commands) -> None:
+    """Add both commands."""
+    parser = commands.add_parser(
+        "definitions", help="export or import all that was declared", allow_abbrev=False
+    )
+    group = parser.add_subparsers(title="commands", metavar="export | import", required=True)
+    words = (
+        ("export", _export, "write users, permissions, policies, queues, exchanges and bindings"),
+        ("import", _import, "have all that a file holds; what else there is stays"),
+    )
+    for word, run, text in words:
+        example = f"warren definitions {word} definitions.json"
+        command = add_command(group, word, run, text, example, has_vhost=True)
+        command.add_argument(
+            "file", type=Path, nargs="?", default=STANDARD, help="the file (standard input or output)"
+        )
+        if word == "import":
+            command.add_argument(
+                "--dry-run", action="store_true", help="show what would change, and change nothing"
+            )
+            add_json(command)
+
+
+def _path(options: argparse.Namespace) -> tuple[str, ...]:
+    return ("definitions", options.vhost) if options.vhost else ("definitions",)
+
+
+def _export(api: ApiClient, options: argparse.Namespace) -> None:
+    api.timeout_s = TIMEOUT_S
+    definitions = api.get(*_path(options))
+    for text in definitions.get("notes", ()):
+        print_note(text)
+    if options.file == STANDARD:
+        show_json(definitions)
+        return
+    options.file.write_text(json.dumps(definitions, indent=2) + "\n", encoding="utf-8")
+    print_note(f"written to {options.file}: {_count(definitions)}")
+
+
+def _import(api: ApiClient, options: argparse.Namespace) -> None:
+    definitions = _read(options.file)
+    api.timeout_s = TIMEOUT_S
+    if options.dry_run:
+        _show_plan(api, options, definitions)
+        return
+    left_out: list[dict[str, Any]] = []
+    for part in split_definitions(definitions):
+        # Nodes of earlier releases name what they leave out only in a dry run. It goes first, because the import may
+        # change the password of whoever asks.
+        plan = _plan(api, options, part)
+        remarks = api.post(*_path(options), body=part) or plan or {}
+        left_out += remarks.get("left_out", ())
+        for key, label in REMARKS.items():
+            for each in remarks.get(key, ()):
+                kind, vhost, name = _name(each)
+                place = f" in the virtual host {vhost}" if "vhost" in each else ""
+                print_note(f"{label}: {kind} {name}{place}: {cell(each['reason'])}")
+    print_line(f"imported: {_count(definitions, left_out)}")
+
+
+def _read(file: Path) -> dict[str, Any]:
+    try:
+        if file == STANDARD:
+            return parse_definitions(sys.stdin.buffer.read(), "standard input")
+        return parse_definitions(file.read_bytes(), str(file))
+    except TextError as error:
+        raise RequestError(str(error)) from None
+
+
+def _plan(api: ApiClient, options: argparse.Namespace, definitions: dict[str, Any]) -> dict[str, Any] | None:
+    """What an import would change. None: the node is RabbitMQ, which would pass over the question, and import."""
+    if api.get("overview").get("product_name") != "Warren":
+        return None
+    plan: dict[str, Any] = api.post(*_path(options), body=definitions, dry_run="true")
+    return plan
+
+
+def _show_plan(api: ApiClient, options: argparse.Namespace, definitions: dict[str, Any]) -> None:
+    plan = _plan(api, options, definitions)
+    if plan is None:
+        raise RequestError("only Warren can say what an import would change, and this node is RabbitMQ")
+    if options.json:
+        show_json(plan)
+        return
+    rows = [(step["action"], *_name(step), _difference(step)) for step in plan["changes"]]
+    rows += [("leave out", *_name(each), each["reason"]) for each in plan["left_out"]]
+    rows += [("no effect", *_name(each), each["reason"]) for each in plan.get("no_effect", ())]
+    if rows:
+        print(table(("ACTION", "KIND", "VHOST", "NAME", "WHAT"), rows), flush=True)
+    else:
+        print_line("nothing would change")
+
+
+def _name(step: Mapping[str, Any]) -> tuple[str, str, str]:
+    """Kind, vhost and name; a binding has several names."""
+    others = {"action", "kind", "vhost", "before", "after", "reason", "destination_type"}
+    names = [cell(value) for key, value in step.items() if key not in others and value not in ("", {})]
+    return step["kind"], cell(step.get("vhost")), " ".join(names)
+
+
+def _difference(step: Mapping[str, Any]) -> str:
+    """What would change in a thing that is there."""
+    before, after = step["before"] or {}, step["after"]
+    changed = [key for key in after if key in before and before[key] != after[key]]
+    shown = [f"{key}: {cell(before[key])} -> {cell(after[key])}" for key in changed if key not in SECRETS]
+    return ", ".join([*(["password"] if SECRETS[0] in changed else []), *shown]) or "-"
+
+
+def _count(definitions: dict[str, object], left_out: Sequence[Mapping[str, Any]] = ()) -> str:
+    """Say how many there are of each kind, without those that were left out: 3 queues, 1 users."""
+    missing = Counter(_section_of(each["kind"]) for each in left_out)
+    unread = {each["name"] for each in left_out if each["kind"] == "section"}
+    counts = {
+        name.replace("_", " "): len(part) - missing[name]
+        for name, part in definitions.items()
+        if isinstance(part, list) and name in ORDER and name not in unread
+    }
+    return ", ".join(f"{count} {name}" for name, count in counts.items() if count > 0) or "nothing"
+
+
+def _section_of(kind: str) -> str:
+    return "policies" if kind == "policy" else f"{kind.replace(' ', '_')}s"

@@ -1,0 +1,124 @@
+"""`warren exchanges` and `warren bindings`: where messages go."""
+
+import argparse
+
+from node.cli.api_client import ApiClient
+from node.cli.arguments import Commands, add_command, add_group, add_pairs, complete
+from node.cli.http_client import RequestError
+from node.cli.listing import list_entities
+from node.cli.output import print_line
+
+_EXCHANGES = {
+    "EXCHANGE": "name",
+    "VHOST": "vhost",
+    "TYPE": "type",
+    "DURABLE": "durable",
+    "IN/S": "message_stats.publish_in_details.rate",
+    "POLICY": "policy",
+    "ARGUMENTS": "arguments",
+}
+_BINDINGS = {
+    "SOURCE": "source",
+    "DESTINATION": "destination",
+    "KIND": "destination_type",
+    "VHOST": "vhost",
+    "KEY": "routing_key",
+    "ARGUMENTS": "arguments",
+}
+
+
+def add_exchanges(commands: Commands) -> None:
+    """Add the group of exchanges."""
+    group = add_group(
+        commands, "exchanges", _list, "list exchanges, or change them", "warren exchanges", has_vhost=True
+    )
+    declare = add_command(
+        group, "declare", _declare, "make an exchange", "warren exchanges declare shop --type topic",
+        has_vhost=True,
+    )  # fmt: skip
+    declare.add_argument("exchange", help="name of the exchange")
+    declare.add_argument(
+        "--type", default="direct", help="direct, fanout, topic, headers or another (direct)"
+    )
+    declare.add_argument("--transient", action="store_true", help="the exchange does not outlive a restart")
+    declare.add_argument("--auto-delete", action="store_true", help="delete it after its last binding")
+    declare.add_argument("--internal", action="store_true", help="only other exchanges may send to it")
+    add_pairs(declare, "--argument", "argument of the exchange, such as alternate-exchange=lost")
+    delete = add_command(
+        group, "delete", _delete, "delete an exchange", "warren exchanges delete shop", has_vhost=True
+    )
+    complete(delete.add_argument("exchange", help="name of the exchange"), "exchanges")
+    delete.add_argument("--if-unused", action="store_true", help="only if nothing is bound to it")
+
+
+def _list(api: ApiClient, options: argparse.Namespace) -> None:
+    list_entities(api, options, "exchanges", _EXCHANGES)
+
+
+def _declare(api: ApiClient, options: argparse.Namespace) -> None:
+    body = {
+        "type": options.type,
+        "durable": not options.transient,
+        "auto_delete": options.auto_delete,
+        "internal": options.internal,
+        "arguments": dict(options.argument),
+    }
+    is_new = api.put("exchanges", options.vhost or "/", options.exchange, body=body)
+    print_line(f"exchange {options.exchange} {'declared' if is_new else 'was there already'}")
+
+
+def _delete(api: ApiClient, options: argparse.Namespace) -> None:
+    query = {"if-unused": "true"} if options.if_unused else {}
+    api.delete("exchanges", options.vhost or "/", options.exchange, **query)
+    print_line(f"exchange {options.exchange} deleted")
+
+
+def add_bindings(commands: Commands) -> None:
+    """Add the group of bindings."""
+    group = add_group(
+        commands,
+        "bindings",
+        _list_bindings,
+        "list bindings, or change them",
+        "warren bindings",
+        has_vhost=True,
+    )
+    words = (
+        ("add", _bind, "bind a queue to an exchange"),
+        ("delete", _unbind, "delete a binding"),
+    )
+    for word, run, text in words:
+        example = f'warren bindings {word} shop invoices --key "invoice.*"'
+        parser = add_command(group, word, run, text, example, has_vhost=True)
+        complete(parser.add_argument("exchange", help="where the messages come from"), "exchanges")
+        complete(parser.add_argument("destination", help="the queue that gets them"), "queues")
+        parser.add_argument("--to-exchange", action="store_true", help="the destination is an exchange")
+        parser.add_argument("--key", default="", help="routing key or pattern (empty)")
+        add_pairs(parser, "--argument", "argument of the binding, such as x-match=any")
+
+
+def _list_bindings(api: ApiClient, options: argparse.Namespace) -> None:
+    list_entities(api, options, "bindings", _BINDINGS)
+
+
+def _path(options: argparse.Namespace) -> tuple[str, ...]:
+    kind = "e" if options.to_exchange else "q"
+    return "bindings", options.vhost or "/", "e", options.exchange, kind, options.destination
+
+
+def _bind(api: ApiClient, options: argparse.Namespace) -> None:
+    api.post(*_path(options), body={"routing_key": options.key, "arguments": dict(options.argument)})
+    print_line(f"{options.destination} is bound to {options.exchange}")
+
+
+def _unbind(api: ApiClient, options: argparse.Namespace) -> None:
+    wanted = (options.key, dict(options.argument))
+    for binding in api.get(*_path(options)):
+        if (binding["routing_key"], binding["arguments"]) == wanted:
+            api.delete(*_path(options), binding["properties_key"])
+            print_line(f"{options.destination} is no longer bound to {options.exchange}")
+            return
+    raise RequestError(
+        f"{options.destination} is not bound to {options.exchange} with this key and these arguments: "
+        "see warren bindings"
+    )

@@ -1,0 +1,57 @@
+"""`warren logs`: how much the nodes write to their logs, for each area."""
+
+import argparse
+from typing import Any
+
+from node.cli.api_client import ApiClient
+from node.cli.arguments import Commands, add_command, add_group
+from node.cli.output import print_line, show_json, show_list
+from node.system.logs import AREAS, LEVELS, PARAMETER
+
+_COLUMNS = {"AREA": "area", "LEVEL": "level", "TELLS": "tells"}
+
+
+def add_logs(commands: Commands) -> None:
+    """Add the group."""
+    group = add_group(
+        commands, "logs", _list, "list the areas of the log, or change their levels", "warren logs"
+    )
+    set_ = add_command(
+        group, "set", _set, "write more or less of an area on all nodes", "warren logs set logins debug"
+    )
+    set_.add_argument("area", choices=list(AREAS), help="as `warren logs` lists them")
+    set_.add_argument("level", choices=LEVELS, help="the lowest level of the lines that are written")
+    clear = add_command(
+        group, "clear", _clear, "use the level of the configuration again", "warren logs clear logins"
+    )
+    clear.add_argument("area", choices=list(AREAS), help="as `warren logs` lists them")
+
+
+def _levels(api: ApiClient) -> dict[str, Any]:
+    for parameter in api.get("global-parameters"):
+        if parameter["name"] == PARAMETER:
+            return dict(parameter["value"])
+    return {}
+
+
+def _list(api: ApiClient, options: argparse.Namespace) -> None:
+    levels = _levels(api)
+    areas = [
+        {"area": name, "level": levels.get(name), "tells": area.description} for name, area in AREAS.items()
+    ]
+    if options.json:
+        show_json(areas)
+    else:
+        show_list(areas, _COLUMNS, of="areas")
+
+
+def _set(api: ApiClient, options: argparse.Namespace) -> None:
+    api.put("global-parameters", PARAMETER, body={"value": {**_levels(api), options.area: options.level}})
+    print_line(f"all nodes write {options.area} from level {options.level} on")
+
+
+def _clear(api: ApiClient, options: argparse.Namespace) -> None:
+    levels = _levels(api)
+    levels.pop(options.area, None)
+    api.put("global-parameters", PARAMETER, body={"value": levels})
+    print_line(f"{options.area} has the level of the configuration again")

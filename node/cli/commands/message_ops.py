@@ -1,0 +1,117 @@
+"""`warren remove`, `move`, `redrive` and `reschedule`: change single messages of a queue."""
+
+import argparse
+import re
+from typing import Any
+
+from node.cli.api_client import ApiClient
+from node.cli.arguments import Commands, Run, add_command, complete, count
+from node.cli.commands.browse import add_filters, filters_of
+from node.cli.http_client import RequestError
+from node.cli.output import print_line, print_note
+
+SECONDS = {"s": 1, "min": 60, "h": 3600, "d": 86_400}
+_DURATION = re.compile("([0-9]{1,9})(s|min|h|d)")
+
+
+def add_picking(commands: Commands) -> None:
+    """Add the four commands."""
+    _add(commands, "remove", _remove, "remove messages from a queue", "warren remove orders --text test")
+    move = _add(
+        commands, "move", _move, "move messages to another queue", "warren move orders --to tests --text test"
+    )
+    complete(move.add_argument("--to", required=True, metavar="QUEUE", help="where they go"), "queues")
+    _add(
+        commands, "redrive", _redrive, "send dead letters back to the queues they came from",
+        "warren redrive dead --all",
+    )  # fmt: skip
+    reschedule = _add(
+        commands, "reschedule", _reschedule, "let delayed messages come at another time",
+        "warren reschedule orders --in 10min --header customer=anna",
+    )  # fmt: skip
+    reschedule.add_argument(
+        "--in",
+        dest="delay_ms",
+        type=duration_ms,
+        required=True,
+        metavar="TIME",
+        help="such as 0s, 10min, 2h or 1d",
+    )
+
+
+def duration_ms(text: str) -> int:
+    """Read a time such as 10min."""
+    found = _DURATION.fullmatch(text)
+    if found is None:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a time such as 30s, 10min, 2h or 1d")
+    return 1000 * int(found[1]) * SECONDS[found[2]]
+
+
+def _add(commands: Commands, word: str, run: Run, text: str, example: str) -> argparse.ArgumentParser:
+    parser = add_command(commands, word, run, text, example, has_vhost=True)
+    complete(parser.add_argument("queue", help="name of the queue"), "queues")
+    parser.add_argument(
+        "--all", action="store_true", help="all messages, or all that the other options leave"
+    )
+    parser.add_argument("--count", type=count, help="how many at most")
+    add_filters(parser)
+    return parser
+
+
+def _remove(api: ApiClient, options: argparse.Namespace) -> None:
+    done = _carry_out(api, options, "delete", {})
+    print_line(f"{_messages(done['deleted'])} removed from {options.queue}")
+
+
+def _move(api: ApiClient, options: argparse.Namespace) -> None:
+    done = _carry_out(api, options, "move", {"to": options.to})
+    print_line(f"{_messages(done['moved'])} moved from {options.queue} to {options.to}")
+
+
+def _redrive(api: ApiClient, options: argparse.Namespace) -> None:
+    done = _carry_out(api, options, "redrive", {})
+    print_line(f"{_messages(done['redriven'])} sent back from {options.queue}")
+    if done["left"]:
+        print_note(f"{_messages(done['left'])} stay: they came from no other queue, or it is gone")
+
+
+def _reschedule(api: ApiClient, options: argparse.Namespace) -> None:
+    # One request: the next one would find the same messages again, at their new time.
+    done = _carry_out(api, options, "reschedule", {"delay_ms": options.delay_ms}, is_repeated=False)
+    print_line(f"{_messages(done['rescheduled'])} of {options.queue} rescheduled")
+
+
+def _carry_out(
+    api: ApiClient, options: argparse.Namespace, deed: str, body: dict[str, Any], *, is_repeated: bool = True
+) -> dict[str, int]:
+    """Ask until all messages are done, or as many as the user wants. Returns the sums of what the API counts."""
+    body = {**body, **filters_of(options)}
+    if options.id:
+        body["ids"] = options.id
+    if options.all:
+        body["all"] = True
+    elif not body.keys() - {"to", "delay_ms", "state"}:
+        raise RequestError("say which messages: --all, --id, or an option such as --text")
+    sums: dict[str, int] = {}
+    left = options.count
+    while True:
+        if left is not None:
+            body["limit"] = left
+        answer = api.post("queues", options.vhost or "/", options.queue, "messages", deed, body=body)
+        place = answer.pop("next")
+        for name, number in answer.items():
+            sums[name] = sums.get(name, 0) + number
+        if left is not None:
+            left -= sum(answer.values()) - answer["unreadable"]
+        if place is None or not is_repeated or (left is not None and left <= 0):
+            break
+        body["from"] = place
+    if place is not None and left is None:
+        print_note("there are more: repeat the command")
+    if sums["unreadable"]:
+        print_note(f"{_messages(sums['unreadable'])} cannot be read now, and stay")
+    return sums
+
+
+def _messages(number: int) -> str:
+    return "1 message" if number == 1 else f"{number} messages"

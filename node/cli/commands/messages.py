@@ -1,0 +1,125 @@
+"""`warren publish`, `get` and `consume`: messages over HTTP, for trying and for mending.
+
+Programs use AMQP: here a message that was taken and not printed is lost.
+"""
+
+import argparse
+import os
+import sys
+import time
+from base64 import b64decode, b64encode
+from dataclasses import fields
+from typing import Any
+
+from node.cli.api_client import ApiClient
+from node.cli.arguments import Commands, add_command, add_json, add_pairs, complete, count
+from node.cli.http_client import RequestError
+from node.cli.output import print_line, print_note, printable, show_json
+from node.message.properties import BasicProperties
+
+DEFAULT_EXCHANGE = "amq.default"
+"""How the API calls the exchange without a name."""
+PERSISTENT = 2
+WAIT_S = 0.5
+"""The API cannot wait for a message."""
+
+
+def add_messages(commands: Commands) -> None:
+    """Add the three commands."""
+    publish = add_command(
+        commands, "publish", _publish, "send a message to a queue", 'warren publish orders "two cups"',
+        has_vhost=True,
+    )  # fmt: skip
+    complete(publish.add_argument("queue", help="the queue; with --exchange, the routing key"), "queues")
+    publish.add_argument("text", nargs="?", help="the message (default: all of standard input)")
+    exchange = publish.add_argument(
+        "--exchange", default=DEFAULT_EXCHANGE, metavar="NAME", help="send to this exchange instead"
+    )
+    complete(exchange, "exchanges")
+    add_pairs(publish, "--header", "header of the message")
+    add_pairs(publish, "--property", "property, such as priority=5 or content_type=text/plain")
+    get = add_command(
+        commands, "get", _get, "show messages of a queue", "warren get orders --count 10", has_vhost=True
+    )
+    complete(get.add_argument("queue", help="name of the queue"), "queues")
+    get.add_argument("--count", type=count, default=1, help="how many at most (1)")
+    get.add_argument("--take", action="store_true", help="remove them from the queue")
+    add_json(get)
+    consume = add_command(
+        commands, "consume", _consume, "take messages as they come, until Ctrl-C", "warren consume orders",
+        has_vhost=True,
+    )  # fmt: skip
+    complete(consume.add_argument("queue", help="name of the queue"), "queues")
+    consume.add_argument("--count", type=count, help="end after this many")
+
+
+def _publish(api: ApiClient, options: argparse.Namespace) -> None:
+    known = [each.name for each in fields(BasicProperties)]
+    for name, _ in options.property:
+        if name not in known:  # the API would ignore it
+            raise RequestError(f"there is no property {name!r}, only {', '.join(known)}")
+    body = sys.stdin.buffer.read() if options.text is None else os.fsencode(options.text)
+    properties = {"delivery_mode": PERSISTENT, **dict(options.property)}
+    if options.header:
+        properties["headers"] = dict(options.header)
+    message = {
+        "properties": properties,
+        "routing_key": options.queue,
+        "payload": b64encode(body).decode(),
+        "payload_encoding": "base64",
+    }
+    answer = api.post("exchanges", options.vhost or "/", options.exchange, "publish", body=message)
+    if answer["routed"]:
+        print_line("message sent")
+    elif options.exchange == DEFAULT_EXCHANGE:
+        raise RequestError(
+            f"there is no queue {options.queue!r} for the message: make it with warren queues declare"
+        )
+    else:
+        raise RequestError(
+            f"no queue is bound to {options.exchange} for {options.queue!r}: see warren bindings"
+        )
+
+
+def _get(api: ApiClient, options: argparse.Namespace) -> None:
+    messages = _fetch(api, options, options.count, take=options.take)
+    if options.json:
+        show_json(messages)
+        return
+    for message in messages:
+        _print(message)
+    if not messages:
+        print_note(f"no message is ready in {options.queue}")
+
+
+def _consume(api: ApiClient, options: argparse.Namespace) -> None:
+    taken = 0
+    while taken != options.count:
+        # One at a time: whoever ends the command in between loses no more than this one.
+        messages = _fetch(api, options, 1, take=True)
+        for message in messages:
+            _print(message)
+        taken += len(messages)
+        if not messages:
+            time.sleep(WAIT_S)
+
+
+def _fetch(api: ApiClient, options: argparse.Namespace, number: int, *, take: bool) -> list[dict[str, Any]]:
+    mode = "ack_requeue_false" if take else "ack_requeue_true"
+    asked = {"count": number, "ackmode": mode, "encoding": "auto"}
+    messages: list[dict[str, Any]] = api.post(
+        "queues", options.vhost or "/", options.queue, "get", body=asked
+    )
+    return messages
+
+
+def _print(message: dict[str, Any]) -> None:
+    """Print the body of a message, one a line; a terminal gets nothing that could steer it."""
+    payload = message["payload"]
+    body = b64decode(payload) if message["payload_encoding"] == "base64" else payload.encode()
+    if sys.stdout.isatty():
+        lines = body.decode("utf-8", "backslashreplace").splitlines()
+        print("\n".join(map(printable, lines)), flush=True)
+    else:
+        sys.stdout.buffer.write(body + b"\n")
+        sys.stdout.buffer.flush()

@@ -1,0 +1,98 @@
+"""`warren permissions` and `warren topic-permissions`: what users may do."""
+
+import argparse
+
+from node.cli.api_client import ApiClient
+from node.cli.arguments import Commands, add_command, add_group, complete
+from node.cli.http_client import RequestError
+from node.cli.listing import list_entities
+from node.cli.output import print_line
+
+_COLUMNS = {"USER": "user", "VHOST": "vhost", "CONFIGURE": "configure", "WRITE": "write", "READ": "read"}
+_TOPIC_COLUMNS = {"USER": "user", "VHOST": "vhost", "EXCHANGE": "exchange", "WRITE": "write", "READ": "read"}
+
+
+def add_permissions(commands: Commands) -> None:
+    """Add both groups."""
+    group = add_group(
+        commands,
+        "permissions",
+        _list,
+        "list permissions, or change them",
+        "warren permissions",
+        has_vhost=True,
+    )
+    set_ = add_command(
+        group, "set", _set, "say which queues and exchanges a user may use, by patterns",
+        'warren permissions set anna --read ".*" --write "^orders"', has_vhost=True,
+    )  # fmt: skip
+    complete(set_.add_argument("user", help="name of the user"), "users")
+    set_.add_argument("--configure", metavar="PATTERN", help="may declare and delete these (none)")
+    set_.add_argument("--write", metavar="PATTERN", help="may publish to these, and bind them (none)")
+    set_.add_argument(
+        "--read", metavar="PATTERN", help="may consume and purge these, and bind to them (none)"
+    )
+    clear = add_command(
+        group, "clear", _clear, "take a virtual host away from a user", "warren permissions clear anna",
+        has_vhost=True,
+    )  # fmt: skip
+    complete(clear.add_argument("user", help="name of the user"), "users")
+    _add_topics(commands)
+
+
+def _add_topics(commands: Commands) -> None:
+    group = add_group(
+        commands, "topic-permissions", _list_topics, "list permissions for routing keys, or change them",
+        "warren topic-permissions", has_vhost=True,
+    )  # fmt: skip
+    set_ = add_command(
+        group, "set", _set_topic, "say which routing keys a user may use at a topic exchange",
+        'warren topic-permissions set anna amq.topic --write "^{username}[.]" --read ".*"', has_vhost=True,
+    )  # fmt: skip
+    clear = add_command(
+        group, "clear", _clear_topics, "let a user use all routing keys again",
+        "warren topic-permissions clear anna", has_vhost=True,
+    )  # fmt: skip
+    for parser in (set_, clear):
+        complete(parser.add_argument("user", help="name of the user"), "users")
+    complete(set_.add_argument("exchange", help="name of the exchange"), "exchanges")
+    set_.add_argument("--write", metavar="PATTERN", help="may publish with these keys (none)")
+    set_.add_argument("--read", metavar="PATTERN", help="may bind with these keys (none)")
+
+
+def _list(api: ApiClient, options: argparse.Namespace) -> None:
+    list_entities(api, options, "permissions", _COLUMNS)
+
+
+def _patterns(options: argparse.Namespace, *names: str) -> dict[str, str]:
+    given: dict[str, str | None] = {name: getattr(options, name) for name in names}
+    if not any(pattern is not None for pattern in given.values()):
+        flags = " or ".join(f"--{name}" for name in names)
+        raise RequestError(f'say what {options.user} may do, with {flags}; the pattern ".*" allows all')
+    return {name: pattern or "" for name, pattern in given.items()}
+
+
+def _set(api: ApiClient, options: argparse.Namespace) -> None:
+    patterns = _patterns(options, "configure", "write", "read")
+    api.put("permissions", options.vhost or "/", options.user, body=patterns)
+    print_line(f"permissions of {options.user} set in {options.vhost or '/'}")
+
+
+def _clear(api: ApiClient, options: argparse.Namespace) -> None:
+    api.delete("permissions", options.vhost or "/", options.user)
+    print_line(f"{options.user} may no longer use {options.vhost or '/'}")
+
+
+def _list_topics(api: ApiClient, options: argparse.Namespace) -> None:
+    list_entities(api, options, "topic-permissions", _TOPIC_COLUMNS)
+
+
+def _set_topic(api: ApiClient, options: argparse.Namespace) -> None:
+    body = {"exchange": options.exchange, **_patterns(options, "write", "read")}
+    api.put("topic-permissions", options.vhost or "/", options.user, body=body)
+    print_line(f"topic permissions of {options.user} set for {options.exchange}")
+
+
+def _clear_topics(api: ApiClient, options: argparse.Namespace) -> None:
+    api.delete("topic-permissions", options.vhost or "/", options.user)
+    print_line(f"topic permissions of {options.user} cleared in {options.vhost or '/'}")

@@ -1,0 +1,66 @@
+"""`warren policies`: settings for all queues and exchanges whose names fit a pattern."""
+
+import argparse
+
+from node.cli.api_client import ApiClient
+from node.cli.arguments import Commands, add_command, add_group, add_pairs
+from node.cli.listing import list_entities
+from node.cli.output import print_line
+
+_COLUMNS = {
+    "POLICY": "name",
+    "VHOST": "vhost",
+    "PATTERN": "pattern",
+    "APPLIES TO": "apply-to",
+    "PRIORITY": "priority",
+    "DEFINITION": "definition",
+}
+APPLY_TO = ("all", "queues", "exchanges", "classic_queues", "quorum_queues", "streams")
+
+
+def add_policies(commands: Commands) -> None:
+    """Add the group."""
+    group = add_group(
+        commands, "policies", _list, "list policies, or change them", "warren policies", has_vhost=True
+    )
+    set_ = add_command(
+        group, "set", _set, "make a policy, or change it",
+        'warren policies set short-lived "^temporary" message-ttl=60000 --apply-to queues', has_vhost=True,
+    )  # fmt: skip
+    set_.add_argument("policy", help="name of the policy")
+    set_.add_argument("pattern", help="regular expression for the names of queues or exchanges")
+    add_pairs(set_, "definition", "what the policy sets, such as max-length=1000")
+    set_.add_argument("--apply-to", choices=APPLY_TO, default="all", help="what it is for (all)")
+    set_.add_argument("--priority", type=int, default=0, help="of several that fit, the highest counts (0)")
+    delete = add_command(
+        group, "delete", _delete, "delete a policy", "warren policies delete short-lived", has_vhost=True
+    )
+    delete.add_argument("policy", help="name of the policy")
+    for parser in (*group.choices.values(), commands.choices["policies"]):
+        parser.add_argument(
+            "--operator", action="store_true", default=argparse.SUPPRESS, help="operator policies instead"
+        )
+
+
+def _kind(options: argparse.Namespace) -> str:
+    return "operator-policies" if getattr(options, "operator", False) else "policies"
+
+
+def _list(api: ApiClient, options: argparse.Namespace) -> None:
+    list_entities(api, options, _kind(options), _COLUMNS)
+
+
+def _set(api: ApiClient, options: argparse.Namespace) -> None:
+    body = {
+        "pattern": options.pattern,
+        "definition": dict(options.definition),
+        "apply-to": options.apply_to,
+        "priority": options.priority,
+    }
+    api.put(_kind(options), options.vhost or "/", options.policy, body=body)
+    print_line(f"policy {options.policy} set")
+
+
+def _delete(api: ApiClient, options: argparse.Namespace) -> None:
+    api.delete(_kind(options), options.vhost or "/", options.policy)
+    print_line(f"policy {options.policy} deleted")

@@ -1,0 +1,104 @@
+"""`warren queues`: list, declare, show, pause, purge and delete queues."""
+
+import argparse
+
+from node.cli.api_client import ApiClient
+from node.cli.arguments import Commands, add_command, add_group, add_json, add_pairs, complete
+from node.cli.listing import list_entities
+from node.cli.output import print_line, show_item, show_json
+
+_COLUMNS = {
+    "QUEUE": "name",
+    "VHOST": "vhost",
+    "READY": "messages_ready",
+    "UNACKED": "messages_unacknowledged",
+    "CONSUMERS": "consumers",
+    "IN/S": "message_stats.publish_details.rate",
+    "OUT/S": "message_stats.deliver_get_details.rate",
+    "POLICY": "policy",
+    "STATE": "state",
+}
+
+
+def add_queues(commands: Commands) -> None:
+    """Add the group, and `warren purge`."""
+    group = add_group(
+        commands, "queues", _list, "list queues, or change them", "warren queues --vhost /", has_vhost=True
+    )
+    declare = add_command(
+        group, "declare", _declare, "make a queue", "warren queues declare orders --argument x-max-length=1000",
+        has_vhost=True,
+    )  # fmt: skip
+    declare.add_argument("queue", help="name of the queue")
+    declare.add_argument("--transient", action="store_true", help="the queue does not outlive a restart")
+    declare.add_argument("--auto-delete", action="store_true", help="delete it after its last consumer")
+    add_pairs(declare, "--argument", "argument of the queue, such as x-message-ttl=60000")
+    show = add_command(
+        group, "show", _show, "show all facts of a queue", "warren queues show orders", has_vhost=True
+    )
+    _add_queue(show)
+    add_json(show)
+    delete = add_command(
+        group, "delete", _delete, "delete a queue with its messages", "warren queues delete orders --if-empty",
+        has_vhost=True,
+    )  # fmt: skip
+    _add_queue(delete)
+    delete.add_argument("--if-empty", action="store_true", help="only if no message is in it")
+    delete.add_argument("--if-unused", action="store_true", help="only if it has no consumer")
+    pause = "let no consumer of a queue have messages; they stay connected"
+    _add_queue(add_command(group, "pause", _pause, pause, "warren queues pause orders", has_vhost=True))
+    go_on = "let the consumers of a paused queue have messages again"
+    _add_queue(
+        add_command(group, "continue", _continue, go_on, "warren queues continue orders", has_vhost=True)
+    )
+    for place, example in ((group, "warren queues purge orders"), (commands, "warren purge orders")):
+        text = "remove all ready messages of a queue"
+        _add_queue(add_command(place, "purge", _purge, text, example, has_vhost=True))
+
+
+def _add_queue(parser: argparse.ArgumentParser) -> None:
+    complete(parser.add_argument("queue", help="name of the queue"), "queues")
+
+
+def _list(api: ApiClient, options: argparse.Namespace) -> None:
+    list_entities(api, options, "queues", _COLUMNS)
+
+
+def _declare(api: ApiClient, options: argparse.Namespace) -> None:
+    body = {
+        "durable": not options.transient,
+        "auto_delete": options.auto_delete,
+        "arguments": dict(options.argument),
+    }
+    is_new = api.put("queues", options.vhost or "/", options.queue, body=body)
+    print_line(f"queue {options.queue} {'declared' if is_new else 'was there already'}")
+
+
+def _show(api: ApiClient, options: argparse.Namespace) -> None:
+    queue = api.get("queues", options.vhost or "/", options.queue)
+    (show_json if options.json else show_item)(queue)
+
+
+def _delete(api: ApiClient, options: argparse.Namespace) -> None:
+    query = {}
+    if options.if_empty:
+        query["if-empty"] = "true"
+    if options.if_unused:
+        query["if-unused"] = "true"
+    api.delete("queues", options.vhost or "/", options.queue, **query)
+    print_line(f"queue {options.queue} deleted")
+
+
+def _pause(api: ApiClient, options: argparse.Namespace) -> None:
+    api.put("queues", options.vhost or "/", options.queue, "pause", body=None)
+    print_line(f"the consumers of queue {options.queue} pause")
+
+
+def _continue(api: ApiClient, options: argparse.Namespace) -> None:
+    api.delete("queues", options.vhost or "/", options.queue, "pause")
+    print_line(f"the consumers of queue {options.queue} go on")
+
+
+def _purge(api: ApiClient, options: argparse.Namespace) -> None:
+    api.delete("queues", options.vhost or "/", options.queue, "contents")
+    print_line(f"queue {options.queue} purged")

@@ -1,0 +1,110 @@
+"""`warren top`: a live view of the busiest queues in the terminal."""
+
+import argparse
+import curses
+import sys
+from collections.abc import Sequence
+
+from node.cli.api_client import ApiClient
+from node.cli.arguments import Commands, add_command
+from node.cli.http_client import RequestError
+from node.cli.output import Item, cell, find, printable, table
+
+RENEW_MS = 2000
+HEAD_LINES = 5
+QUEUES_MAX = 500
+"""The API gives no longer page."""
+SORTS = {
+    "r": ("rate", "message_stats.publish_details.rate"),
+    "m": ("messages", "messages"),
+    "u": ("unacked", "messages_unacknowledged"),
+    "n": ("name", "name"),
+}
+_COLUMNS = {
+    "QUEUE": "name",
+    "VHOST": "vhost",
+    "READY": "messages_ready",
+    "UNACKED": "messages_unacknowledged",
+    "CONSUMERS": "consumers",
+    "IN/S": "message_stats.publish_details.rate",
+    "OUT/S": "message_stats.deliver_get_details.rate",
+}
+
+
+def add_top(commands: Commands) -> None:
+    """Add the command."""
+    add_command(commands, "top", _top, "watch messages and rates, busiest queues first", "warren top")
+
+
+def _top(api: ApiClient, _options: argparse.Namespace) -> None:
+    if not (sys.stdin.isatty() and sys.stdout.isatty()):
+        raise RequestError("top needs a terminal: see warren queues --json")
+    _look(api, "r", 1)  # before the screen changes, so that a refusal stands on the usual one
+    curses.wrapper(_watch, api)
+
+
+def _watch(screen: curses.window, api: ApiClient) -> None:
+    curses.use_default_colors()
+    curses.curs_set(0)
+    screen.timeout(RENEW_MS)
+    key = "r"
+    while True:
+        height, width = screen.getmaxyx()
+        try:
+            lines = render(*_look(api, key, height - HEAD_LINES), key)
+        except RequestError as error:
+            # Old figures stay, with what is wrong above them: the node may be back in a moment.
+            screen.addnstr(0, 0, printable(str(error)).ljust(width), width - 1, curses.A_REVERSE)
+        else:
+            screen.erase()
+            for number, line in enumerate(lines[:height]):
+                screen.addnstr(number, 0, line, width - 1, curses.A_BOLD if number == HEAD_LINES - 1 else 0)
+        pressed = screen.getch()
+        if pressed == ord("q"):
+            return
+        if 0 < pressed < 128 and chr(pressed) in SORTS:
+            key = chr(pressed)
+
+
+def _look(api: ApiClient, key: str, lines: int) -> tuple[Item, Sequence[Item]]:
+    """Get the totals and the first queues. The node sorts, so that ten thousand queues need not travel."""
+    size = min(max(lines, 1), QUEUES_MAX)
+    queues = api.get(
+        "queues",
+        page="1",
+        page_size=str(size),
+        sort=SORTS[key][1],
+        sort_reverse="false" if key == "n" else "true",
+        columns=",".join(_COLUMNS.values()),
+    )
+    return api.get("overview"), queues["items"]
+
+
+def render(overview: Item, queues: Sequence[Item], key: str) -> list[str]:
+    """Write the lines of the screen; the header of the table is the last of the first `HEAD_LINES`."""
+    totals = {
+        name: cell(find(overview, f"object_totals.{name}")) for name in ("connections", "queues", "consumers")
+    }
+    rates = {
+        name: cell(find(overview, f"message_stats.{field}_details.rate"))
+        for name, field in (("in", "publish"), ("out", "deliver_get"), ("acked", "ack"))
+    }
+    ready, unacked = (
+        cell(find(overview, f"queue_totals.messages_{name}")) for name in ("ready", "unacknowledged")
+    )
+    order = ", ".join(
+        f"[{each}] {name}" if each == key else f"{each} {name}" for each, (name, _) in SORTS.items()
+    )
+    return [
+        printable(
+            f"{overview.get('cluster_name')}: "
+            + ", ".join(f"{count} {name}" for name, count in totals.items())
+        ),
+        f"messages: {ready} ready, {unacked} unacked; a second: "
+        + ", ".join(f"{rate} {name}" for name, rate in rates.items()),
+        f"sorted by {order}; q ends",
+        "",
+        *table(
+            list(_COLUMNS), [[cell(find(queue, field)) for field in _COLUMNS.values()] for queue in queues]
+        ).split("\n"),
+    ]

@@ -1,0 +1,106 @@
+"""`warren users`: who may log in."""
+
+import argparse
+import sys
+from codecs import BOM_UTF16_BE, BOM_UTF16_LE
+from getpass import getpass
+
+from node.cli.api_client import ApiClient
+from node.cli.arguments import Commands, add_command, add_group, complete
+from node.cli.http_client import RequestError
+from node.cli.listing import list_entities
+from node.cli.output import print_line, print_note
+from node.config.textfile import TextError, decode
+
+TAGS = ("administrator", "monitoring", "policymaker", "management", "impersonator")
+_COLUMNS = {"USER": "name", "TAGS": "tags", "LIMITS": "limits"}
+
+
+def add_users(commands: Commands) -> None:
+    """Add the group."""
+    group = add_group(commands, "users", _list, "list users, or change them", "warren users")
+    add = add_command(
+        group,
+        "add",
+        _add,
+        "make a user, whose password is asked for",
+        "warren users add anna --tag monitoring",
+    )
+    add.add_argument("user", help="name of the user")
+    change = add_command(
+        group, "change", _change, "give a user a new password; or with --tag, other tags",
+        "warren users change anna --tag monitoring --tag policymaker",
+    )  # fmt: skip
+    complete(change.add_argument("user", help="name of the user"), "users")
+    tags = f"{', '.join(TAGS)}; may be repeated"
+    add.add_argument("--tag", action="append", default=[], help=tags)
+    change.add_argument("--tag", action="append", help=f"{tags}; the user keeps no others, and with '' none")
+    for parser in (add, change):
+        parser.add_argument(
+            "--password", help="the password; others on this machine can see it while the command runs"
+        )
+    delete = add_command(group, "delete", _delete, "delete a user", "warren users delete anna")
+    complete(delete.add_argument("user", help="name of the user"), "users")
+
+
+def _list(api: ApiClient, options: argparse.Namespace) -> None:
+    list_entities(api, options, "users", _COLUMNS)
+
+
+def _add(api: ApiClient, options: argparse.Namespace) -> None:
+    if options.user in [user["name"] for user in api.get("users")]:
+        raise RequestError(f"there is a user {options.user!r} already: see warren users change --help")
+    password = options.password or _read_password(options.user)
+    api.put("users", options.user, body={"password": password, "tags": ",".join(options.tag)})
+    print_line(f"user {options.user} added")
+    print_note(f"{options.user} may use nothing yet: see warren permissions set --help")
+
+
+def _change(api: ApiClient, options: argparse.Namespace) -> None:
+    """Change a user. The API wants the password and the tags together, so what stays the same is sent as well."""
+    user = api.get("users", options.user)  # who is not there is not made by a slip of the pen
+    tags = user["tags"] if options.tag is None else [tag for tag in options.tag if tag]
+    if "administrator" not in tags:
+        _keep_an_administrator(api, options.user)
+    if options.tag is None or options.password:
+        password = {"password": options.password or _read_password(options.user)}
+    else:
+        password = {key: user[key] for key in ("password_hash", "hashing_algorithm")}
+    api.put("users", options.user, body={**password, "tags": tags})
+    print_line(f"user {options.user} changed")
+
+
+def _keep_an_administrator(api: ApiClient, user: str) -> None:
+    """Whoever asks stays an administrator, so there is always one who can put things right."""
+    if user == api.target.user:
+        raise RequestError(f"you ask as {user!r}: let another administrator do this")
+
+
+def _read_password(user: str) -> str:
+    """Ask twice at a terminal; a pipe is read once."""
+    if not sys.stdin.isatty():
+        password = _read_piped_password()
+    elif (password := getpass(f"password for {user}: ")) != getpass("once more: "):
+        raise RequestError("the two passwords differ")
+    if not password:
+        raise RequestError("the password is empty")
+    if password != password.strip():
+        print_note("the password begins or ends with white space, which is part of it")
+    return password
+
+
+def _read_piped_password() -> str:
+    """The first line. Nothing behind it is waited for, because the writer may keep the pipe open."""
+    raw = sys.stdin.buffer.readline()
+    if b"\0" in raw or raw.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):
+        raw += sys.stdin.buffer.read()  # in UTF-16 and UTF-32, the byte of a line feed does not end a line
+    try:
+        return decode(raw, "the password").partition("\n")[0]
+    except TextError as error:
+        raise RequestError(str(error)) from None
+
+
+def _delete(api: ApiClient, options: argparse.Namespace) -> None:
+    _keep_an_administrator(api, options.user)
+    api.delete("users", options.user)
+    print_line(f"user {options.user} deleted")

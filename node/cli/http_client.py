@@ -1,0 +1,86 @@
+"""One HTTP request to a node, as `warren status`, `warren dev` and all other commands make it."""
+
+import http.client
+import urllib.error
+import urllib.parse
+import urllib.request
+from base64 import b64encode
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from node.config.settings import ConfigError
+
+
+class RequestError(Exception):
+    """A node gave no answer, or refused; the text is the one line that the user sees. Exit code 1."""
+
+
+class Target(NamedTuple):
+    """The HTTP port of a node, and who asks."""
+
+    where: str
+    """`http://host:port`, without the user."""
+    user: str | None
+    password: str
+
+    @classmethod
+    def parse(cls, url: str, option: str) -> "Target":
+        """Read `http://[user:password@]host:port`; a bare `host:port` is taken as HTTP.
+
+        Args:
+            url: what the user wrote.
+            option: where the user wrote it, for the complaint.
+
+        Raises:
+            ConfigError: the URL is none.
+        """
+        try:
+            parts = urllib.parse.urlsplit(url if "://" in url else f"http://{url}")
+            if parts.scheme not in ("http", "https") or not parts.hostname or parts.port == 0:
+                raise ValueError(url)
+        except ValueError:
+            raise ConfigError(f"{option}: {url!r} is not http://host:port") from None
+        user = None if parts.username is None else urllib.parse.unquote(parts.username)
+        where = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}"
+        return cls(where, user, urllib.parse.unquote(parts.password or ""))
+
+
+class Response(NamedTuple):
+    """What the node said, be it good or bad."""
+
+    status: int
+    body: bytes
+
+
+def send_request(
+    target: Target,
+    method: str,
+    path: str,
+    *,
+    timeout_s: float,
+    body: bytes | None = None,
+    headers: Mapping[str, str] | None = None,
+) -> Response:
+    """Send a request and wait for the whole answer.
+
+    Raises:
+        RequestError: no answer, or none in HTTP.
+    """
+    request = urllib.request.Request(  # noqa: S310  # `Target.parse` checks the scheme
+        f"{target.where}{path}", data=body, headers=dict(headers or {}), method=method
+    )
+    if target.user is not None:
+        login = f"{target.user}:{target.password}".encode()
+        request.add_header("Authorization", f"Basic {b64encode(login).decode()}")
+    # A node is reached directly: a proxy of the environment would be asked for 127.0.0.1.
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    try:
+        with opener.open(request, timeout=timeout_s) as answer:
+            return Response(answer.status, answer.read())
+    except urllib.error.HTTPError as error:
+        with error:
+            return Response(error.code, error.read())
+    except (OSError, ValueError, http.client.HTTPException) as error:
+        # Whatever answers on the port: what it says may end with a line feed.
+        reason = str(getattr(error, "reason", error)).strip()
+        raise RequestError(f"no node answers at {target.where}: {reason}") from error

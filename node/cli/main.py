@@ -1,0 +1,218 @@
+"""The command `warren`: reads its arguments, calls what does the work, and turns errors into one line.
+
+Exit codes: 0 done, 2 bad usage or configuration, 1 anything else.
+"""
+
+import argparse
+import os
+import sys
+from collections.abc import Sequence
+from importlib.util import find_spec
+from pathlib import Path
+from typing import NoReturn
+
+import node
+from node.cli.commands.registry import add_commands
+from node.cli.http_client import RequestError
+from node.cli.output import printable
+from node.cli.status import run_status
+from node.config.settings import ENV_PREFIX, RETIRED, SECRETS, Config, ConfigError, setting_names
+from node.runtime.rabbitmq_compat.settings import load_settings
+from node.storage.data_directory import StartupError, describe
+from node.system.platforms import platform_error
+
+DEV_NODES_MAX = 9
+
+
+class _Parser(argparse.ArgumentParser):
+    """Complains in one line instead of with the whole usage."""
+
+    def error(self, message: str) -> NoReturn:
+        self.exit(2, f"warren: {message} (see {self.prog} --help)\n")
+
+
+def main(arguments: Sequence[str] | None = None) -> int:
+    """Run the command and return its exit code."""
+    parser = _parser()
+    if "_ARGCOMPLETE" in os.environ:
+        # Imported here: only a shell that completes a line needs it.
+        from argcomplete import autocomplete
+
+        autocomplete(parser)  # ends the process
+    options = parser.parse_args(arguments)
+    try:
+        code: int = options.run(options)
+    except ConfigError as error:
+        return _fail(str(error), 2)
+    except (StartupError, RequestError) as error:
+        return _fail(printable(str(error)), 1)
+    except BrokenPipeError:
+        # Who read the output has seen enough. Python would complain once more when it closes it.
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+        return 0
+    except OSError as error:
+        return _fail(f"{error.filename}: {describe(error)}" if error.filename else describe(error), 1)
+    except KeyboardInterrupt:
+        return 130
+    return code
+
+
+def _fail(text: str, code: int) -> int:
+    print(f"warren: {text}", file=sys.stderr, flush=True)
+    return code
+
+
+def _parser() -> argparse.ArgumentParser:
+    parser: argparse.ArgumentParser = _Parser(
+        prog="warren", description="Warren, a clustered AMQP 0-9-1 broker.", allow_abbrev=False
+    )
+    parser.add_argument("--version", action="version", version=f"warren {node.__version__}")
+    commands = parser.add_subparsers(title="commands", required=True, metavar="COMMAND")
+    _add_dev(commands.add_parser("dev", help="run a whole cluster on this machine", allow_abbrev=False))
+    _add_serve(commands.add_parser("serve", help="run one node", allow_abbrev=False))
+    _add_status(
+        commands.add_parser("status", help="show members, shards, queues and alarms", allow_abbrev=False)
+    )
+    _add_certs(commands.add_parser("certs", help="make certificates for TLS", allow_abbrev=False))
+    add_commands(parser, commands)
+    return parser
+
+
+def _add_dev(parser: argparse.ArgumentParser) -> None:
+    parser.description = (
+        "Run a cluster on 127.0.0.1, with one process for each node. "
+        "Start it again with the same data, and it continues."
+    )
+    parser.add_argument(
+        "--nodes",
+        type=int,
+        help=f"number of nodes, 1 to {DEV_NODES_MAX} (default: 3, or as at the last start)",
+    )
+    parser.add_argument(
+        "--data", type=Path, default=Path("warren-data"), help="directory of the data (warren-data)"
+    )
+    parser.add_argument("--amqp-port", type=_port, default=5672, help="AMQP port of the first node (5672)")
+    parser.add_argument("--http-port", type=_port, default=15672, help="HTTP port of the first node (15672)")
+    parser.add_argument(
+        "--cluster-port", type=_port, default=7672, help="cluster port of the first node (7672)"
+    )
+    parser.add_argument(
+        "--tls",
+        action="store_true",
+        help="make certificates, and speak TLS with clients and between the nodes, too",
+    )
+    parser.add_argument(
+        "--restart", metavar="NAME", help="start a node that has died; --data says where its cluster is"
+    )
+    parser.set_defaults(run=_dev)
+
+
+def _port(text: str) -> int:
+    port = int(text) if text.isascii() and text.isdigit() else 0
+    if not 0 < port < 65536 - DEV_NODES_MAX:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a port")
+    return port
+
+
+def _require_linux() -> None:
+    if error := platform_error():
+        raise StartupError(error)
+
+
+def _dev(options: argparse.Namespace) -> int:
+    _require_linux()
+    if options.nodes is not None and not 1 <= options.nodes <= DEV_NODES_MAX:
+        raise ConfigError(f"--nodes: must be 1 to {DEV_NODES_MAX}, not {options.nodes}")
+    # Imported here, so that `warren status` does not load what makes certificates.
+    from node.cli.dev import DevOptions, run_dev
+
+    return run_dev(
+        DevOptions(
+            data=options.data,
+            nodes=options.nodes,
+            amqp_port=options.amqp_port,
+            http_port=options.http_port,
+            cluster_port=options.cluster_port,
+            restart=options.restart,
+            tls=options.tls,
+        )
+    )
+
+
+def _add_serve(parser: argparse.ArgumentParser) -> None:
+    parser.description = (
+        f"Run one node. Each setting can be a flag, a variable (such as {ENV_PREFIX}DATA) or a line of the file. "
+        "If there are several, the flag counts, then the variable, then the file."
+    )
+    parser.add_argument("--config", type=Path, metavar="FILE", help="TOML file with settings")
+    for name, field in Config.model_fields.items():
+        default = f" (default: {field.default})" if field.default not in ((), "", None) else ""
+        text = f"{field.description}{default}".replace("%", "%%")
+        _add_setting(parser, name, text)
+    for name in SECRETS:
+        _add_setting(parser, f"{name}_file", f"file that holds {name}")
+    for name, reason in RETIRED.items():
+        _add_setting(parser, name, f"has no effect any more: {reason}")
+    parser.set_defaults(run=_serve)
+
+
+def _add_setting(parser: argparse.ArgumentParser, name: str, text: str) -> None:
+    parser.add_argument(f"--{name.replace('_', '-')}", dest=f"setting_{name}", metavar="VALUE", help=text)
+
+
+def _serve(options: argparse.Namespace) -> int:
+    _require_linux()
+    given = vars(options)
+    flags = {
+        name: given[f"setting_{name}"] for name in setting_names() if given[f"setting_{name}"] is not None
+    }
+    variable = os.environ.get(f"{ENV_PREFIX}CONFIG")
+    config = load_settings(options.config or (Path(variable) if variable else None), flags)
+    # Imported here, so that `warren status` does not load gRPC, LMDB and the broker.
+    from node.app import run
+
+    return run(config)
+
+
+def _add_status(parser: argparse.ArgumentParser) -> None:
+    parser.description = "Ask one node about the cluster."
+    parser.add_argument(
+        "--url", "--http", metavar="URL",
+        help="any node, as http://user:password@host:port (default: WARREN_URL, then this machine)",
+    )  # fmt: skip
+    parser.add_argument("--json", action="store_true", help="print the answer as JSON")
+    parser.set_defaults(run=_status)
+
+
+def _status(options: argparse.Namespace) -> int:
+    return run_status(options.url, as_json=options.json)
+
+
+def _add_certs(parser: argparse.ArgumentParser) -> None:
+    parser.description = (
+        "Make an authority, unless the directory has one, and a certificate from it. "
+        "Example: warren certs n1 --hosts n1.example.com,10.0.0.1"
+    )
+    parser.add_argument("name", help="name of the node, or of the user who logs in with the certificate")
+    parser.add_argument(
+        "--hosts", default="", metavar="HOST,...",
+        help="names and addresses at which clients reach the node; without them, the certificate is for a user",
+    )  # fmt: skip
+    parser.add_argument(
+        "--directory", type=Path, default=Path("certs"), help="where the files are written (certs)"
+    )
+    parser.set_defaults(run=_certs)
+
+
+def _certs(options: argparse.Namespace) -> int:
+    if find_spec("cryptography") is None:
+        raise StartupError("certs needs the package cryptography: pip install cryptography")
+    from node.net.tls.ca import CertificateAuthority
+
+    try:
+        authority = CertificateAuthority(options.directory)
+        certificate, key = authority.make(options.name, [host for host in options.hosts.split(",") if host])
+    except ValueError as error:
+        raise ConfigError(str(error)) from None
+    print(f"certificate  {certificate}\nkey          {key}\nauthority    {authority.file}")
+    return 0

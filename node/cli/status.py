@@ -1,0 +1,133 @@
+"""`warren status`: asks a node over HTTP and prints tables for a person, or the JSON as it came."""
+
+import json
+import os
+from collections.abc import Iterable, Mapping, Sequence
+from typing import cast
+
+from node.cli.api_client import DEFAULT_URL, VARIABLE
+from node.cli.http_client import RequestError, Target, send_request
+from node.cli.output import table
+
+TIMEOUT_S = 10.0
+QUEUES_SHOWN_MAX = 50
+
+Json = Mapping[str, "str | int | float | bool | list[Json] | None"]
+
+
+def run_status(url: str | None, *, as_json: bool) -> int:
+    """Print the status as the node at `url` sees it. None: the node that the variable names, or this machine."""
+    option = "--url" if url else VARIABLE
+    status = fetch(
+        url or os.environ.get(VARIABLE) or DEFAULT_URL, "/status", timeout_s=TIMEOUT_S, option=option
+    )
+    print(json.dumps(status, indent=2) if as_json else render(status), flush=True)
+    return 0
+
+
+def fetch(url: str, path: str, *, timeout_s: float, option: str = "--url") -> Json:
+    """Get JSON from a node.
+
+    Args:
+        url: `http://[user:password@]host:port`; a bare `host:port` is taken as HTTP.
+        path: what to ask for.
+        timeout_s: how long to wait for the answer.
+        option: where the user wrote the URL, for the complaint.
+
+    Raises:
+        ConfigError: the URL is none.
+        RequestError: no answer, or not that of a node.
+    """
+    target = Target.parse(url, option)
+    answer = send_request(target, "GET", path, timeout_s=timeout_s)
+    if answer.status >= 300:
+        raise RequestError(
+            f"{target.where}{path}: {answer.status} {answer.body[:200].decode('utf-8', 'replace').strip()}"
+        )
+    try:
+        return cast("Json", json.loads(answer.body))
+    except ValueError as error:
+        raise RequestError(f"no node answers at {target.where}: {error}") from error
+
+
+def render(status: Json) -> str:
+    """Format the answer of `/status` as tables."""
+    state = "ready" if status["is_ready"] else "not ready"
+    here = f"cluster {status['cluster']}, seen by {status['node']} ({state})"
+    clients = f"{status['connections']} connections, {status['channels']} channels, up {status['uptime_s']} s"
+    queues = _list(status, "queues")
+    shown = queues[:QUEUES_SHOWN_MAX]
+    parts = [
+        f"{here}, version {status['version']}",
+        clients,
+        *_tolerance(status),
+        "",
+        _table("MEMBER ID ADDRESS STATE RTT_MS", [_member(member) for member in _list(status, "members")]),
+        "",
+        _table("SHARD LEADER REPLICAS TERM COMMIT APPLIED LAG QUEUES LOG_BYTES",
+               [_shard(shard) for shard in _list(status, "shards")]),
+        "",
+        _table("QUEUE VHOST SHARD READY UNACKED DELAYED LETTERS CONSUMERS", [_queue(queue) for queue in shown])
+        if shown else "no queues",
+    ]  # fmt: skip
+    if isinstance(count := status["queue_count"], int) and count > len(shown):
+        parts.append(f"... and {count - len(shown)} more queues (--json shows the first {len(queues)})")
+    alarms = _list(status, "alarms")
+    parts += (
+        ["", "alarms"] + [f"  {alarm['name']}: {alarm['text']}" for alarm in alarms]
+        if alarms
+        else ["", "no alarms"]
+    )
+    return "\n".join(parts)
+
+
+def _tolerance(status: Json) -> list[str]:
+    """A node of an older release does not say."""
+    count = status.get("failures_tolerated")
+    return [] if count is None else [f"nodes that may still fail while all queues go on: {count}"]
+
+
+def _list(status: Json, key: str) -> list[Json]:
+    return cast("list[Json]", status[key])
+
+
+def _member(member: Json) -> list[str]:
+    rtt = "-" if member["rtt_ms"] is None else f"{member['rtt_ms']}"
+    return [
+        f"{member['name']}",
+        f"{member['id']}",
+        f"{member['address']}",
+        "up" if member["is_up"] else "DOWN",
+        rtt,
+    ]
+
+
+def _shard(shard: Json) -> list[str]:
+    replicas = _list(shard, "replicas")
+    voters = ",".join(str(replica["node"]) for replica in replicas if replica["role"] != "learner")
+    lags = [f"{replica['node']}:{replica['lag']}" for replica in replicas if replica["lag"]]
+    group = "meta" if shard["group"] == 0 else f"{shard['group']}"
+    numbers = [f"{shard[key]}" for key in ("term", "commit", "applied")]
+    return [
+        group,
+        f"{shard['leader'] or 'NONE'}",
+        voters,
+        *numbers,
+        ",".join(lags) or "0",
+        f"{shard['queues']}",
+        f"{shard['log_bytes']}",
+    ]
+
+
+def _queue(queue: Json) -> list[str]:
+    where = f"{queue['node']}" if queue["node"] else f"{queue['shard']}"
+    return [
+        f"{queue['name']}",
+        f"{queue['vhost']}",
+        where,
+        *[f"{queue[key]}" for key in ("ready", "unacked", "delayed", "letters", "consumers")],
+    ]
+
+
+def _table(header: str, rows: Iterable[Sequence[str]]) -> str:
+    return table(header.split(), rows)

@@ -1,0 +1,121 @@
+"""The `*_details` beside a number: its rate, and its samples if the query asks for a range of time.
+
+As in RabbitMQ, `lengths_age=60&lengths_incr=5` asks for the numbers of messages of the last minute, five seconds apart.
+The prefixes "msg_rates" and "node_stats" do the same for counters of messages and for the numbers of a node.
+"""
+
+import re
+import time
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import accumulate
+from typing import Any, Final
+
+from node.management.api import errors
+from node.management.api.request import ApiRequest
+from node.management.api.schemas import COUNT, Schema
+from node.management.stats.cluster import Changes
+from node.management.stats.message_stats import DELIVERIES
+from node.management.stats.time_series import LENGTHS, SAMPLE_S, Key
+
+INTERVALS_MAX: Final = 500
+"""Age divided by increment, as in RabbitMQ."""
+SAMPLES_MAX: Final = 50_000
+"""Rows of an answer, times the samples of a range."""
+LAG_S: Final = 1
+"""A range ends at least so long ago, because a round of sampling takes a moment."""
+
+_PARTS: Final = {"messages": LENGTHS, "deliver_get": DELIVERIES, "publish_in": ("publish",)}
+"""Numbers that are not sampled under their own names."""
+_INTEGER: Final = re.compile(r"[-+]?[0-9]{1,18}")
+
+
+def range_query(*prefixes: str) -> dict[str, Schema]:
+    """The parameters of these ranges, for the description of the API."""
+    return {f"{prefix}_{name}": COUNT for prefix in prefixes for name in ("age", "incr")}
+
+
+def show_lengths(ready: int, unacked: int, rates: Iterable[Mapping[str, float]]) -> dict[str, Any]:
+    """Numbers of messages, and how fast they change. Args: rates: parts that are added."""
+    ready_rate = unacked_rate = 0.0
+    for part in rates:
+        ready_rate += part.get(LENGTHS[0], 0)
+        unacked_rate += part.get(LENGTHS[1], 0)
+    return {
+        "messages": ready + unacked,
+        "messages_details": {"rate": round(ready_rate + unacked_rate, 2)},
+        "messages_ready": ready,
+        "messages_ready_details": {"rate": round(ready_rate, 2)},
+        "messages_unacknowledged": unacked,
+        "messages_unacknowledged_details": {"rate": round(unacked_rate, 2)},
+    }
+
+
+class SampleRange:
+    """One range of a request. If the query does not have it, the methods do nothing.
+
+    Args:
+        call: the request. Raises 400 if its range is empty or has too many samples.
+        prefix: of the parameters, such as "lengths".
+        ends_ahead: the newest sample is the number as it is now, with the time of the next increment.
+    """
+
+    def __init__(self, call: ApiRequest, prefix: str, *, ends_ahead: bool = False) -> None:
+        self._facts = call.node.stats
+        self._times_s: Sequence[int] = ()
+        self._is_ahead = False
+        self._changes: Changes = {}
+        age, increment = call.query.get(f"{prefix}_age", ""), call.query.get(f"{prefix}_incr", "")
+        if not (_INTEGER.fullmatch(age) and _INTEGER.fullmatch(increment)):
+            return  # RabbitMQ, too, takes it for no range
+        age_s, step_s = int(age), int(increment)
+        if age_s <= 0 or step_s <= 0 or age_s // step_s > INTERVALS_MAX:
+            raise errors.bad_request(f"Invalid range parameters: age {age_s}, incr {step_s}")
+        last_s = (int(time.time()) - LAG_S) // step_s * step_s + (step_s if ends_ahead else 0)
+        self._times_s = range(last_s - age_s, last_s + 1, step_s)
+        self._is_ahead = ends_ahead
+
+    async def load(self, keys: Iterable[Key], *, rows: int = 1) -> None:
+        """Ask the nodes for these series. Raises 400 if the answer, which has so many rows, would be too large."""
+        if not self._times_s:
+            return
+        if rows * len(self._times_s) > SAMPLES_MAX:
+            text = f"{rows} rows with {len(self._times_s)} samples each are more than {SAMPLES_MAX}"
+            raise errors.bad_request(f"{text}: ask for a page, or for a larger increment")
+        self._changes = await self._facts.samples(list(keys), self._times_s)
+
+    def add_to(self, shown: dict[str, Any], keys: Iterable[Key]) -> dict[str, Any]:
+        """Put the sum of these series into all details of `shown`, and return it."""
+        if not self._times_s:
+            return shown
+        parts = [self._changes[key] for key in keys if key in self._changes]
+        for name in [name for name in shown if f"{name}_details" in shown]:
+            steps = [0] * len(self._times_s)
+            for part in parts:
+                for column in _PARTS.get(name, (name,)):
+                    for index, change in part.get(column, ()):
+                        steps[index] += change
+            values = list(accumulate(steps))
+            if self._is_ahead:
+                values[-1] = shown[name]
+            shown[f"{name}_details"] = shown[f"{name}_details"] | self._details(values)
+        return shown
+
+    async def fill(self, shown: dict[str, Any], keys: Sequence[Key]) -> dict[str, Any]:
+        """`load` and `add_to`, for an answer that is no list."""
+        await self.load(keys)
+        return self.add_to(shown, keys)
+
+    def _details(self, values: list[int]) -> dict[str, Any]:
+        times_s = self._times_s
+        samples = [
+            {"sample": value, "timestamp": at_s * 1000} for value, at_s in zip(values, times_s, strict=True)
+        ]
+        details: dict[str, Any] = {"samples": samples[::-1]}
+        if len(values) > 1:
+            details["avg"] = sum(values) / len(values)
+            details["avg_rate"] = (values[-1] - values[0]) / (times_s[-1] - times_s[0])
+        # An increment that has only begun says too little about a rate, and one between two samples nothing.
+        past = values[:-1] if self._is_ahead else values
+        if len(past) > 1 and times_s[1] - times_s[0] >= SAMPLE_S:
+            details["rate"] = round((past[-1] - past[-2]) / (times_s[1] - times_s[0]), 2)
+        return details

@@ -1,0 +1,130 @@
+"""`/api/users`: users, their passwords and their tags."""
+
+import asyncio
+import secrets
+from typing import Any
+
+from node.broker.metadata import changes
+from node.broker.metadata.accounts.passwords import (
+    SALT_SIZE_BYTES,
+    algorithm_of,
+    export_hash,
+    hash_password,
+    import_hash,
+)
+from node.broker.metadata.records import Scope, UserRecord
+from node.broker.version import Behaviour
+from node.limits import PASSWORD_BYTES_MAX
+from node.management.api import errors
+from node.management.api.pagination import Listing
+from node.management.api.request import ApiRequest, Tag
+from node.management.api.resource import Created, Resource
+from node.management.api.schemas import TAGS, TEXT, TEXTS, takes
+from node.management.api.values import check_unicode, tags_of
+
+ONLY = Tag.ADMINISTRATOR
+
+
+class Users(Resource, path="users", sees=ONLY):
+    """All users."""
+
+    async def get(self, call: ApiRequest) -> Listing[Any]:
+        """A list."""
+        return _list(call, list(call.node.core.metadata.users()))
+
+
+class UsersWithoutPermissions(Resource, path="users/without-permissions", sees=ONLY):
+    """The users that may enter no virtual host."""
+
+    async def get(self, call: ApiRequest) -> Listing[Any]:
+        """A list."""
+        topology = call.node.core.metadata
+        return _list(call, [user for user in topology.users() if not topology.vhosts_of(user.name)])
+
+
+class BulkDelete(Resource, path="users/bulk-delete", changes=ONLY):
+    """Many users at once."""
+
+    @takes({"users": TEXTS})
+    async def post(self, call: ApiRequest) -> None:
+        """Delete the users in `{"users": [...]}`; one that is absent is deleted already."""
+        names = call.body().get("users")
+        if not isinstance(names, list) or not all(isinstance(name, str) for name in names):
+            raise errors.bad_request('the body must be like {"users": ["name"]}')
+        known = [name for name in dict.fromkeys(names) if call.node.core.metadata.user(name) is not None]
+        for name in known:
+            await _delete(call, name)
+
+
+class OneUser(Resource, path="users/{user}", sees=ONLY, changes=ONLY):
+    """One user."""
+
+    async def get(self, call: ApiRequest) -> dict[str, Any]:
+        """The same as in the list."""
+        return show_user(call, find_user(call))
+
+    @takes({"tags": TAGS}, {"password": TEXT, "password_hash": TEXT, "hashing_algorithm": TEXT})
+    async def put(self, call: ApiRequest) -> Created | None:
+        """Add a user, or change the password and the tags of one. Without a password, none is right."""
+        name, body = call["user"], call.body()
+        await call.require(Behaviour.GOVERNED)  # older nodes cannot check a password that was hashed here
+        if "tags" not in body:
+            raise errors.bad_request("tags_not_present")
+        tags = tags_of(body["tags"])
+        salt, password_hash = await read_password(body)
+        is_new = call.node.core.metadata.user(name) is None
+        await call.change(
+            f"user {name!r}: {'added' if is_new else 'changed'}, with the tags {list(tags)}",
+            lambda request_id: changes.add_user(request_id, name, salt, password_hash, tags),
+        )
+        return Created() if is_new else None
+
+    async def delete(self, call: ApiRequest) -> None:
+        """Delete a user, and close the user's connections."""
+        await _delete(call, find_user(call).name)
+
+
+def find_user(call: ApiRequest) -> UserRecord:
+    """The user of the path. Raises 404."""
+    user = call.node.core.metadata.user(call["user"])
+    if user is None:
+        raise errors.not_found()
+    return user
+
+
+async def read_password(body: dict[str, Any]) -> tuple[bytes, bytes]:
+    """Salt and hash of `password`, or those of `password_hash`; both empty if there is neither."""
+    if "password" in body and "password_hash" in body:
+        raise errors.bad_request("both_password_and_password_hash_are_provided")
+    password, exported = body.get("password") or "", body.get("password_hash") or ""
+    algorithm = body.get("hashing_algorithm") or ""
+    if not all(isinstance(value, str) for value in (password, exported, algorithm)):
+        raise errors.bad_request("password, password_hash and hashing_algorithm must be texts")
+    if not password:
+        return import_hash(exported, algorithm or algorithm_of(exported))
+    if len(check_unicode("the password", password)) > PASSWORD_BYTES_MAX:
+        raise errors.bad_request(f"the password has more than {PASSWORD_BYTES_MAX} bytes")
+    salt = secrets.token_bytes(SALT_SIZE_BYTES)
+    return salt, await asyncio.to_thread(hash_password, password, salt)
+
+
+def show_user(call: ApiRequest, user: UserRecord) -> dict[str, Any]:
+    """A user."""
+    topology = call.node.core.metadata
+    password_hash, algorithm = export_hash(user)
+    return {
+        "name": user.name,
+        "password_hash": password_hash,
+        "hashing_algorithm": algorithm,
+        "tags": list(user.tags),
+        "limits": dict(topology.limits(Scope.USER, user.name)),
+        "vhosts": sorted(topology.vhosts_of(user.name)),
+    }
+
+
+def _list(call: ApiRequest, users: list[UserRecord]) -> Listing[UserRecord]:
+    return Listing(users, lambda user: show_user(call, user), lambda user: ("", user.name))
+
+
+async def _delete(call: ApiRequest, name: str) -> None:
+    await call.change(f"user {name!r}: deleted", lambda request_id: changes.delete_user(request_id, name))

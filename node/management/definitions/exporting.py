@@ -1,0 +1,28 @@
+"""The notes of an export: what keeps RabbitMQ 4.2 from importing it. The export itself stays whole, for Warren."""
+
+from collections.abc import Iterator
+
+from node.broker.metadata.accounts.limits import PUBLISH_RATE, STORED_BYTES
+from node.broker.metadata.machine import MetadataMachine
+from node.broker.metadata.records import Scope
+
+_OWN_KEYS = ("ha-", "delayed-retry-", "consumer-disconnected-timeout", "quorum-target-group-size")
+"""How the policy keys begin that RabbitMQ 4.2 refuses with any plugins: those of older and of newer releases."""
+_OWN_LIMITS = (PUBLISH_RATE, STORED_BYTES)
+REFUSED = "RabbitMQ 4.2 refuses this file unless you remove"
+
+
+def refused_by_rabbitmq(topology: MetadataMachine, vhost: str | None) -> Iterator[str]:
+    """A line about each policy key and limit. Args: vhost: only what is in it."""
+    for name in topology.vhosts() if vhost is None else (vhost,):
+        for policy in topology.policies(name, is_operator=False):
+            if keys := [key for key in policy.definition if key.startswith(_OWN_KEYS)]:
+                yield f"{REFUSED} {', '.join(keys)} from the policy {policy.name!r} in the vhost {name!r}"
+        yield from _limits(topology, Scope.VHOST, name)
+    for user in topology.users() if vhost is None else ():
+        yield from _limits(topology, Scope.USER, user.name)
+
+
+def _limits(topology: MetadataMachine, scope: Scope, name: str) -> Iterator[str]:
+    if keys := [key for key in topology.limits(scope, name) if key in _OWN_LIMITS]:
+        yield f"{REFUSED} {', '.join(keys)} from the limits of the {scope.value} {name!r}"

@@ -1,0 +1,43 @@
+"""Has the cluster carry out a plan, and says what came of it."""
+
+import logging
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any
+
+from node.errors import AmqpError
+from node.management.definitions.plan import ImportPlan, Remark
+from node.management.definitions.section import Command
+from node.system.cooperative import yield_if_due
+
+ChangeAll = Callable[[Sequence[Command]], Awaitable[list[Any]]]
+"""Has the metadata group carry out commands in their order; see `node.management.administration`."""
+
+logger = logging.getLogger(__name__)
+
+
+async def run_import(plan: ImportPlan, change_all: ChangeAll, logged_max: int | None = None) -> list[Remark]:
+    """Import what is planned, and log the remarks. Returns what the cluster has refused in spite of the plan.
+
+    Args:
+        logged_max: lines of each kind. None: all, because nobody gets an answer with them.
+    """
+    await _log(plan.left_out, "left out", logged_max)
+    await _log(plan.no_effect, "no effect", logged_max)
+    steps = [(step, command) for step in plan.steps for command in step.commands]
+    replies = await change_all([command for _, command in steps])
+    refused = [
+        Remark.on(step.section, step.entity, reply.text)
+        for (step, _), reply in zip(steps, replies, strict=True)
+        if isinstance(reply, AmqpError)
+    ]
+    await _log(refused, "left out", logged_max)
+    return refused
+
+
+async def _log(remarks: list[Remark], label: str, logged_max: int | None) -> None:
+    logged = remarks[:logged_max]
+    for each in logged:
+        logger.warning("definitions: %s: %s: %s", label, each.subject, each.reason)
+        await yield_if_due()
+    if len(remarks) > len(logged):
+        logger.warning("definitions: %s: %d more, which the answer names", label, len(remarks) - len(logged))

@@ -1,0 +1,276 @@
+"""The HTTP server of a node: the management page, `/status`, the probes under `/health`, `/metrics` and `/api`.
+
+The page has no data of its own (page.py). access.py says who needs a login for the rest. A shell: it asks a
+`StatusSource` and formats.
+"""
+
+import asyncio
+import math
+import socket
+from collections.abc import Callable, Sequence
+from dataclasses import asdict, replace
+from functools import partial
+from typing import Final, cast
+
+from aiohttp import web
+from aiohttp.typedefs import Middleware
+
+from node.auth.failed_logins import FailedLoginLog, RejectionLog
+from node.config.addresses import Address
+from node.errors import drop_traceback
+from node.management.api.json_writer import encode_json
+from node.management.api.request import ManagedNode
+from node.management.api.server import UNTIMED, Api
+from node.management.http import malformed_requests
+from node.management.http.access import AccessGuard, Handler, reject_cross_site
+from node.management.http.page import Page
+from node.management.metrics.endpoints import VISIBLE_VHOSTS, Scrapes
+from node.management.ports import StatusSource
+from node.net.tls.transport import Make, Protect
+from node.system.cooperative import filter_cooperatively, map_cooperatively, yield_to_loop
+from node.system.file_descriptors import Budget, budget
+
+PROBED: Final = frozenset({"/health/live", "/health/ready", "/health/stoppable"})
+QUEUES_USUAL: Final = 1000
+QUEUES_MAX: Final = 10_000
+SHUTDOWN_S: Final = 1.0
+CONNECTION_S_MAX: Final = 30.0
+"""A connection has so long for its one request and the answer, and is cut then."""
+SWEEP_S: Final = 1.0
+SHARE: Final = web.AppKey[Callable[[Budget], int]]("share")
+"""Says how many connections the server of an application may have."""
+BODY_BYTES_MAX: Final = 32 << 20
+"""A message may be published over HTTP, and takes a third more there."""
+
+
+class AdminServer:
+    """Serves one node's HTTP on a socket that listens already."""
+
+    def __init__(self, app: web.Application) -> None:
+        """Args: app: see `build` and `build_metrics`."""
+        app[UNTIMED] = self._lift_time_limit
+        # A body is never unpacked, not even to throw it away: a megabyte can become a gigabyte, and clients would wait.
+        self._runner = web.AppRunner(
+            app,
+            access_log=None,
+            logger=malformed_requests.logger,
+            shutdown_timeout=SHUTDOWN_S,
+            auto_decompress=False,
+        )
+        self._servers: list[asyncio.Server] = []
+        self._share = app[SHARE]
+        self._connections: dict[_Socket, float] = {}  # since when each is open
+        self._refusals = RejectionLog("HTTP connections")
+        self._sweeping: asyncio.TimerHandle | None = None
+
+    async def start(
+        self,
+        listening: list[socket.socket],
+        protected: Sequence[socket.socket] = (),
+        protect: Protect | None = None,
+    ) -> None:
+        """Begin to serve; the sockets come from `node.net.sockets.listen` and are the server's from now on.
+
+        Args:
+            protected: those with TLS.
+            protect: puts TLS before each connection.
+        """
+        await self._runner.setup()
+        # Not by a site of aiohttp: that would wait for the rest of a request for ever.
+        loop = asyncio.get_running_loop()
+        accept = partial(self._accept, self._serve)
+        self._servers = [await loop.create_server(accept, sock=each) for each in listening]
+        if protect is not None:
+            accept = partial(self._accept, protect(self._serve))
+            self._servers += [await loop.create_server(accept, sock=each) for each in protected]
+        self._sweep()
+
+    async def close(self) -> None:
+        """Stop serving."""
+        for server in self._servers:
+            server.close()
+        if self._sweeping is not None:
+            self._sweeping.cancel()
+        await self._runner.cleanup()
+
+    def _accept(self, make: Make) -> asyncio.Protocol:
+        """Above the bound the oldest is cut: half requests must not keep out a probe, or the node is killed."""
+        most = self._share(budget())
+        while len(self._connections) >= most:
+            oldest = next(iter(self._connections))
+            reason = f"it is the oldest of {most}, and a new one needs its file descriptor"
+            self._refusals.log(f"the HTTP connection of {oldest.peer}", reason)
+            oldest.cut()
+        return _Socket(make(), self._connections)
+
+    def _serve(self) -> asyncio.Protocol:
+        server = self._runner.server
+        assert server is not None, "it is made by setup"
+        return _Connection(server())
+
+    def _lift_time_limit(self, request: web.Request) -> None:
+        peer = str(Address(*request.get_extra_info("peername", ("", 0))[:2]))
+        for connection in self._connections:
+            if connection.peer == peer:
+                self._connections[connection] = math.inf
+
+    def _sweep(self) -> None:
+        loop = asyncio.get_running_loop()
+        for connection, since_s in list(self._connections.items()):
+            if loop.time() - since_s >= CONNECTION_S_MAX:
+                connection.cut()
+        self._sweeping = loop.call_later(SWEEP_S, self._sweep)
+
+
+class _Socket(asyncio.Protocol):
+    """One socket, from before its TLS handshake. While it is open, it is in `opened`, which has the oldest first."""
+
+    def __init__(self, inner: asyncio.Protocol, opened: "dict[_Socket, float]") -> None:
+        self._inner = inner
+        self._opened = opened
+        self._transport: asyncio.Transport | None = None
+        self.peer = ""
+        self.data_received = inner.data_received  # type: ignore[method-assign]  # it gets these directly
+        self.eof_received = inner.eof_received  # type: ignore[method-assign]
+        self.pause_writing = inner.pause_writing  # type: ignore[method-assign]
+        self.resume_writing = inner.resume_writing  # type: ignore[method-assign]
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast("asyncio.Transport", transport)  # uvloop's do not derive from asyncio's
+        self.peer = str(Address(*(transport.get_extra_info("peername") or ("", 0))[:2]))
+        self._opened[self] = asyncio.get_running_loop().time()
+        self._inner.connection_made(transport)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._opened.pop(self, None)
+        self._transport = None
+        self._inner.connection_lost(exc)
+
+    def cut(self) -> None:
+        """Close at once."""
+        self._opened.pop(self, None)
+        if self._transport is not None:
+            self._transport.abort()
+
+
+class _Connection(asyncio.Protocol):
+    """One HTTP connection.
+
+    When a client disconnects or sends invalid HTTP, aiohttp makes an error that refers to itself through its traceback.
+    Such an error would keep the request and its answer in memory. This class prevents that; see `drop_traceback`.
+    """
+
+    def __init__(self, handler: web.RequestHandler) -> None:
+        self._handler = handler
+        self.eof_received = handler.eof_received  # type: ignore[method-assign]  # aiohttp gets these directly
+        self.pause_writing = handler.pause_writing  # type: ignore[method-assign]
+        self.resume_writing = handler.resume_writing  # type: ignore[method-assign]
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._handler.connection_made(transport)
+
+    def data_received(self, data: bytes) -> None:
+        self._handler.data_received(data)
+        # If a request is not valid HTTP, aiohttp keeps an error in a private list. No public function returns it.
+        for request, _ in self._handler._messages:
+            if error := getattr(request, "exc", None):
+                drop_traceback(error)
+
+    def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002
+        # Do not pass `exc` on: aiohttp would then keep the answer in memory. Its next write fails anyway.
+        self._handler.connection_lost(None)
+
+
+def build_metrics(source: StatusSource, managed: ManagedNode | None = None) -> web.Application:
+    """Make the application of the port that serves nothing but metrics."""
+    app = web.Application(middlewares=[reject_cross_site])
+    app[SHARE] = lambda shares: shares.metrics
+    Scrapes(source, managed).add_to(app)
+    return app
+
+
+def build(source: StatusSource, managed: ManagedNode | None = None) -> web.Application:
+    """Make the application of the port for HTTP. Args: managed: None while the node has no groups yet."""
+    refused_logins = FailedLoginLog()
+    page = Page()
+    resources = _Resources(source)
+    guard = AccessGuard(source, refused_logins, PROBED | page.paths, managed)
+    app = web.Application(middlewares=[resources.one_request, guard.check], client_max_size=BODY_BYTES_MAX)
+    app[SHARE] = lambda shares: shares.http
+    app.router.add_get("/status", resources.status)
+    app.router.add_get("/health/live", resources.live)
+    app.router.add_get("/health/ready", resources.ready)
+    app.router.add_get("/health/stoppable", resources.stoppable)
+    Scrapes(source, managed).add_to(app)
+    page.add_to(app)
+    if managed is not None:
+        # The startup probe of RabbitMQ's operator, without a login. A node that has groups knows all members.
+        app.router.add_get("/api/health/checks/reached-target-cluster-size", _is_formed)
+    api = resources.too_early if managed is None else Api(managed, refused_logins).answer
+    # A name in the path may contain a line break. The dot of a pattern does not match line breaks.
+    app.router.add_route("*", r"/api/{path:[\s\S]+}", api)
+    return app
+
+
+async def _is_formed(_request: web.Request) -> web.Response:
+    return web.json_response({"status": "ok"})
+
+
+class _Resources:
+    def __init__(self, source: StatusSource) -> None:
+        self._source = source
+
+    @property
+    def one_request(self) -> Middleware:
+        """The connection ends with the answer: none is cut between two requests, which its client might not notice."""
+
+        @web.middleware
+        async def end(request: web.Request, handler: Handler) -> web.StreamResponse:
+            response = await handler(request)
+            response.force_close()
+            # A browser must not take a name or a message for a page.
+            response.headers["X-Content-Type-Options"] = "nosniff"
+            return response
+
+        return end
+
+    async def status(self, request: web.Request) -> web.Response:
+        try:
+            start = int(request.query.get("start", "0"))
+            count = int(request.query.get("queues", str(QUEUES_USUAL)))
+        except ValueError:
+            return web.Response(status=400, text="start and queues are numbers\n")
+        if start < 0 or not 0 <= count <= QUEUES_MAX:
+            return web.Response(status=400, text=f"start is not negative, queues is at most {QUEUES_MAX}\n")
+        status, vhosts = self._source.status(), VISIBLE_VHOSTS.get()
+        if vhosts is None:
+            queues = await self._source.queues(start, count)
+        else:
+            everybodys = await self._source.queues(0, status.queue_count)
+            visible = await filter_cooperatively(lambda queue: queue.vhost in vhosts, everybodys)
+            status, queues = replace(status, queue_count=len(visible)), visible[start : start + count]
+        rows = await map_cooperatively(asdict, queues)
+        await yield_to_loop()  # the status of all shards is a piece of work by itself
+        told = {**asdict(status), "queues": rows}
+        return web.Response(body=await encode_json(told), content_type="application/json", charset="utf-8")
+
+    async def live(self, _request: web.Request) -> web.Response:
+        return web.Response(text="live\n")
+
+    async def ready(self, _request: web.Request) -> web.Response:
+        return _verdict("ready", self._source.unready_reason())
+
+    async def stoppable(self, _request: web.Request) -> web.Response:
+        return _verdict("stoppable", self._source.unstoppable_reason())
+
+    async def too_early(self, _request: web.Request) -> web.Response:
+        """No 404: whoever changes a queue would believe that there is none."""
+        reason = f"this node {self._source.unready_reason()}"
+        return web.json_response({"error": "unanswered", "reason": reason}, status=503)
+
+
+def _verdict(word: str, objection: str | None) -> web.Response:
+    """The answer to a probe: 200 with the word, or 503 with the objection."""
+    if objection is None:
+        return web.Response(text=f"{word}\n")
+    return web.Response(status=503, text=f"{objection}\n")

@@ -1,0 +1,1 @@
+"""Prometheus metrics, by Warren's names and by RabbitMQ's."""

@@ -1,0 +1,110 @@
+"""Metrics in Prometheus' text format, made from the status when they are asked for.
+
+Nothing is counted here and nothing is kept between two calls: the parts of the node count, this module names and
+formats. These are Warren's own metrics of the node; `rabbitmq.py` and `queues.py` have the others.
+"""
+
+import math
+from collections.abc import Iterable, Iterator
+
+from prometheus_client import generate_latest
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
+from prometheus_client.metrics_core import Metric as Family
+from prometheus_client.registry import Collector, CollectorRegistry
+from prometheus_client.utils import floatToGoString
+
+from cluster.replication.histogram import Histogram
+from node.management.ports import Metric, NodeStatus, StatusSource
+from node.system.cooperative import map_cooperatively
+
+
+def node_families(source: StatusSource) -> Iterator[Family]:
+    """What a node tells about itself."""
+    yield from _families(source.status())
+    yield from map(_family, source.metrics())
+
+
+async def render(families: Iterable[Family]) -> bytes:
+    """Format metrics as Prometheus reads them."""
+    return b"".join(await map_cooperatively(_render, families, at_once=1))
+
+
+def histogram(name: str, text: str, spread: Histogram, *, scale: float = 1.0) -> Family:
+    """A histogram. Args: scale: by what its bounds and its sum are multiplied, such as 0.001 for seconds."""
+    count, buckets = 0, []
+    for bound, more in zip((*spread.bounds, math.inf), spread.counts, strict=True):
+        count += more
+        buckets.append((_bound(bound * scale), count))
+    return HistogramMetricFamily(name, text, buckets=buckets, sum_value=spread.total * scale)
+
+
+def _render(family: Family) -> bytes:
+    registry = CollectorRegistry(auto_describe=False)
+    registry.register(_One(family))
+    return generate_latest(registry)
+
+
+class _One(Collector):
+    def __init__(self, family: Family) -> None:
+        self._family = family
+
+    def collect(self) -> Iterator[Family]:
+        yield self._family
+
+
+def _bound(value: float) -> str:
+    text: str = floatToGoString(value)  # type: ignore[no-untyped-call]  # the library's own text for values, too
+    return text
+
+
+def _gauge(
+    name: str, help_text: str, labels: list[str], samples: Iterable[tuple[list[str], float]]
+) -> Family:
+    family = GaugeMetricFamily(f"warren_{name}", help_text, labels=labels)
+    for values, value in samples:
+        family.add_metric(values, value)
+    return family
+
+
+def _families(status: NodeStatus) -> list[Family]:
+    shards = [(str(shard.group), shard) for shard in status.shards]
+    here = status.node
+    return [
+        _gauge("ready", "1 if the node serves clients.", [], [([], float(status.is_ready))]),
+        _gauge("failures_tolerated", "How many more nodes may fail now while all queues go on.", [],
+               [([], status.failures_tolerated)]),
+        _gauge("uptime_seconds", "Seconds since the node started.", [], [([], status.uptime_s)]),
+        _gauge("connections", "Open client connections.", [], [([], status.connections)]),
+        _gauge("channels", "Open channels.", [], [([], status.channels)]),
+        _gauge("queues", "Queues of the cluster.", [], [([], status.queue_count)]),
+        _gauge("member_up", "1 if the member is reachable from here.", ["member"],
+               [([member.name], float(member.is_up)) for member in status.members]),
+        _gauge("alarm", "1 for each alarm that is on.", ["alarm"],
+               [([alarm.name], 1.0) for alarm in status.alarms]),
+        _gauge("shard_leader", "1 if this node leads the shard.", ["shard"],
+               [([group], float(shard.leader == here)) for group, shard in shards]),
+        _gauge("shard_has_leader", "1 if this node knows a leader.", ["shard"],
+               [([group], float(shard.leader is not None)) for group, shard in shards]),
+        _gauge("shard_term", "Raft term.", ["shard"], [([group], shard.term) for group, shard in shards]),
+        _gauge("shard_commit_index", "Commit index.", ["shard"],
+               [([group], shard.commit) for group, shard in shards]),
+        _gauge("shard_applied_index", "Index of the last applied entry.", ["shard"],
+               [([group], shard.applied) for group, shard in shards]),
+        _gauge("raft_log_bytes", "Bytes that the log of a shard holds here.", ["shard"],
+               [([group], shard.log_bytes) for group, shard in shards]),
+        _gauge("replica_lag_entries", "Entries that a replica is behind (those of 100 ms are usual), by its leader.",
+               ["shard", "member"],
+               [([group, replica.node], replica.lag)
+                for group, shard in shards for replica in shard.replicas if replica.lag is not None]),
+    ]  # fmt: skip
+
+
+def _family(metric: Metric) -> Family:
+    if metric.spread_ms is not None:
+        return histogram(f"warren_{metric.name}", metric.help, metric.spread_ms, scale=0.001)
+    labels = list(metric.samples[0][0]) if metric.samples else []
+    make = CounterMetricFamily if metric.kind == "counter" else GaugeMetricFamily
+    family = make(f"warren_{metric.name}", metric.help, labels=labels)
+    for values, value in metric.samples:
+        family.add_metric([values[label] for label in labels], value)
+    return family

@@ -1,0 +1,178 @@
+"""What this node knows of its own clients, and what it has counted: as rows, some at a time."""
+
+from collections.abc import AsyncIterator, Callable, Iterator
+from typing import Any, Final
+
+from cluster.types import transient_group_of
+from node.core import NodeCore
+from node.management.stats.history import History
+from node.management.stats.message_stats import churn_rates
+from node.management.stats.time_series import PROCESS, Key, Samples, key_of
+from node.management.stats.totals import own_totals
+from node.session.client import Kind, Row
+from node.system.cooperative import yield_if_due
+from node.system.log_buffer import LogBuffer, LogQuery
+
+ROWS_MAX: Final = 100
+"""Rows of one part. It becomes JSON for another node in one go, which takes less than a millisecond."""
+CLOSED: Final = "Closed via management plugin"
+"""What RabbitMQ tells a client whose connection somebody closes without a reason."""
+
+
+class LocalStats:
+    """Answers questions about this node.
+
+    Args:
+        name: of the node.
+        core: of the node.
+        socket_of: what people are shown of the socket of a connection; None: it is gone.
+        name_of: only its name, which takes much less time.
+        wake: lets the driver carry out what was asked.
+        describe: tells about the process and its machine. Also an attribute.
+        lines: of the log.
+
+    Attributes:
+        history: what this node remembers of the cluster.
+        samples: the time series of what it counts itself.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        core: NodeCore,
+        *,
+        socket_of: Callable[[int], Row | None],
+        name_of: Callable[[int], str],
+        wake: Callable[[], None],
+        describe: Callable[[], Row],
+        lines: LogBuffer,
+    ) -> None:
+        self._name = name
+        self._core = core
+        self._socket_of = socket_of
+        self._name_of = name_of
+        self._wake = wake
+        self.describe = describe
+        self._lines = lines
+        self.history = History()
+        self.samples = Samples()
+
+    async def answer(self, question: dict[str, Any]) -> AsyncIterator[list[Any]]:
+        """The rows that answer a question, in parts. A question that this release does not know has none."""
+        if question == {"about": "totals"}:
+            yield [await own_totals(self._core)]
+            return
+        part: list[Any] = []
+        for row in self._rows(question):
+            if row is not None:
+                part.append(row)
+            if len(part) == ROWS_MAX:
+                yield part
+                part = []
+            await yield_if_due()
+        yield part
+
+    def _rows(self, question: dict[str, Any]) -> Iterator[Any]:
+        """The rows of an answer. None stands for something that was looked at, and is not asked for."""
+        match question:
+            case {"about": "consumers", "queue": [str(vhost), str(name)]}:
+                return self._of_clients("consumers", queue={"vhost": vhost, "name": name})
+            case {"about": "connections" | "channels" | "consumers" as kind}:
+                return self._of_clients(kind, question.get("connection"))
+            case {"about": "traffic"}:
+                return self._traffic(question.get("queues"))
+            case {"about": "node"}:
+                return iter([self._node()])
+            case {"about": "samples", "keys": list(keys), "times": list(times_s)}:
+                return self._changes(keys, times_s)
+            case {"about": "history"}:
+                return iter([(self._name, *row) for row in self.history.rows()])
+            case {"about": "log", "node": node, "wanted": wanted}:
+                found = self._lines.find(LogQuery(*wanted)) if node in ("", self._name) else []
+                return iter([{"node": self._name, **line} for line in found])
+            case {"close": str(name), "reason": str(reason)}:
+                return self._close(name, reason)
+        return iter(())
+
+    def _node(self) -> Row:
+        rates = self.samples.rates(("node", self._name))
+        details = {f"{name}_details": {"rate": round(rates.get(name, 0.0), 2)} for name in PROCESS}
+        churn = self._core.frontend.ledger.churn.counted(self._core.now_ms())
+        return self.describe() | details | churn_rates(churn)
+
+    def _changes(self, keys: list[Any], times_s: list[int]) -> Iterator[Any]:
+        """Rows with the index of a key, the index of a time, and what has changed then."""
+        for number, (kind, name) in enumerate(keys):
+            yield None
+            for index, changes in self.samples.changes(key_of(kind, name), times_s):
+                yield [number, index, changes]
+
+    def _of_clients(
+        self, kind: Kind, connection: str | None = None, queue: dict[str, str] | None = None
+    ) -> Iterator[Row | None]:
+        """Args: connection: only what belongs to it; queue: only its consumers."""
+        for session in self._core.frontend.sessions():
+            yield None  # thousands of sessions may have no row
+            if connection is not None and self._name_of(session.conn) != connection:
+                continue
+            # A client that has not come to a vhost is no connection yet, as in RabbitMQ.
+            socket = self._socket_of(session.conn)
+            if session.ended or not session.vhost or socket is None:
+                continue
+            for row in session.rows(kind):
+                yield self._complete(kind, row, socket) if queue in (None, row.get("queue")) else None
+
+    def _complete(self, kind: Kind, row: Row, socket: Row) -> Row:
+        """Add what the session does not know: the node, and names that are made of the addresses of the socket."""
+        name = socket["name"]
+        peer = {"peer_host": socket["peer_host"], "peer_port": socket["peer_port"]}
+        if kind == "connections":
+            return {**row, **socket, "node": self._name, "type": "network"}
+        if kind == "channels":
+            name_of_channel = f"{name} ({row['number']})"
+            return {
+                **row,
+                "name": name_of_channel,
+                "node": self._name,
+                "connection_details": {"name": name, **peer},
+            }
+        number = row.pop("channel_number")
+        details = {"name": f"{name} ({number})", "number": number, "connection_name": name, **peer}
+        return {**row, "channel_details": {**details, "node": self._name, "user": row.pop("user")}}
+
+    def _traffic(self, uids: list[int] | None) -> Iterator[Any]:
+        """All counters that have counted something, each with what it belongs to. Args: uids: only of these queues."""
+        ledger, now_ms = self._core.frontend.ledger, self._core.now_ms()
+        yield ["churn", "", ledger.churn.counted(now_ms)]
+        frontend = self._core.frontend
+        yield ["open", "connections", frontend.connection_count]
+        yield ["open", "channels", frontend.channel_count]
+        queues = ledger.queues
+        if uids is not None:
+            queues = {uid: queues[uid] for uid in uids if uid in queues}
+        for kind, known in (("vhost", ledger.vhosts), ("exchange", ledger.exchanges), ("queue", queues)):
+            for key, traffic in list(known.items()):
+                counted = traffic.counted(now_ms)
+                yield [kind, key, counted] if counted else None
+        # The other nodes know of the exclusive queues of this one, but not what is in them.
+        machine = self._core.queues[transient_group_of(self._core.node_id)]
+        for uid in list(machine.queue_uids()):
+            yield ["held", uid, machine.counts(uid)]
+            yield from self._growth(("exclusive queue", uid))
+        for vhost in list(self._core.metadata.vhosts()):
+            yield from self._growth(("exclusive vhost", vhost))
+
+    def _growth(self, key: Key) -> Iterator[Any]:
+        """How fast numbers of messages change, in the shape of counters: older nodes take it, and never read it."""
+        rates = self.samples.rates(key)
+        yield [*key, {name: (0, rate) for name, rate in rates.items()}] if rates else None
+
+    def _close(self, name: str, reason: str) -> Iterator[bool | None]:
+        """Close a connection by its name; a row says that it was here."""
+        for session in self._core.frontend.sessions():
+            if self._name_of(session.conn) == name:
+                self._core.frontend.close(session.conn, reason or CLOSED)
+                self._wake()
+                yield True
+            else:
+                yield None

@@ -1,0 +1,114 @@
+"""This node's process and its machine, as RabbitMQ's management API tells of a node."""
+
+import gc
+import os
+import resource
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Final
+
+from cluster.replication.envelope import Health
+from node import __version__
+from node.core import NodeCore
+from node.protocols.amqp091.connection.handshake import AmqpOptions
+from node.session.client import Row
+
+_PROC: Final = Path("/proc/self")
+_THREADS_MAX: Final = Path("/proc/sys/kernel/threads-max")
+_PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")
+PLUGINS: Final = (
+    "rabbitmq_auth_backend_oauth2",
+    "rabbitmq_auth_mechanism_ssl",
+    "rabbitmq_consistent_hash_exchange",
+    "rabbitmq_delayed_message_exchange",
+    "rabbitmq_management",
+    "rabbitmq_prometheus",
+)
+"""Plugins of RabbitMQ whose features are built in here. Tools look here for what they need."""
+
+
+class ProcessStats:
+    """See the module.
+
+    Args:
+        name: of the node.
+        core: of the node.
+        sockets_max: clients that it serves at the same time.
+        memory_bytes_max: what the process may take.
+        disk_bytes_min: what must be free on the disk.
+        disk_free_bytes: what is.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        core: NodeCore,
+        *,
+        sockets_max: int,
+        memory_bytes_max: int,
+        disk_bytes_min: int,
+        disk_free_bytes: Callable[[], int],
+    ) -> None:
+        self._name = name
+        self._core = core
+        self._sockets_max = sockets_max
+        self._memory_bytes_max = memory_bytes_max
+        self._disk_bytes_min = disk_bytes_min
+        self._disk_free_bytes = disk_free_bytes
+        self._started_s = time.monotonic()
+
+    def row(self) -> Row:
+        """What is to be told now."""
+        frontend, disk_free_bytes = self._core.frontend, self._disk_free_bytes()
+        shortage = self._core.host.shortage
+        return {
+            "name": self._name,
+            "type": "disc",
+            "running": True,
+            "being_drained": False,
+            "uptime": int((time.monotonic() - self._started_s) * 1000),
+            "os_pid": str(os.getpid()),
+            "fd_total": resource.getrlimit(resource.RLIMIT_NOFILE)[0],
+            "fd_used": len(os.listdir(_PROC / "fd")),
+            "sockets_total": self._sockets_max,
+            "sockets_used": frontend.connection_count,
+            "mem_limit": self._memory_bytes_max,
+            "mem_used": resident_bytes(),
+            "mem_alarm": frontend.waiting_count > 0 or Health.LOW_ON_MEMORY in shortage,
+            "disk_free_limit": self._disk_bytes_min,
+            "disk_free": disk_free_bytes,
+            "disk_free_alarm": Health.LOW_ON_DISK in shortage,
+            "proc_total": threads_max(resource.getrlimit(resource.RLIMIT_NPROC)[0]),
+            "proc_used": sum(1 for _ in (_PROC / "task").iterdir()),
+            "processors": os.cpu_count() or 1,
+            "run_queue": 0,
+            "gc_num": sum([each["collections"] for each in gc.get_stats()]),
+            "rates_mode": "basic",
+            "applications": [
+                {"name": "warren", "description": "Warren", "version": __version__},
+                # Tools look here for the version of RabbitMQ that they have to do with.
+                {"name": "rabbit", "description": "RabbitMQ", "version": AmqpOptions().version},
+            ],
+            "auth_mechanisms": [],
+            "cluster_links": [],
+            "contexts": [],
+            "enabled_plugins": list(PLUGINS),
+            "exchange_types": [],
+            "partitions": [],
+        }
+
+
+def threads_max(limit: int) -> int:
+    """How many threads there may be. Args: limit: of the user; if there is none, the kernel has one all the same."""
+    return limit if limit != resource.RLIM_INFINITY else int(_THREADS_MAX.read_text())
+
+
+def resident_bytes() -> int:
+    """The memory that this process takes."""
+    return int((_PROC / "statm").read_text().split()[1]) * _PAGE_BYTES
+
+
+def absent(name: str) -> Row:
+    """A node that does not answer."""
+    return {"name": name, "type": "disc", "running": False, "partitions": [], "being_drained": False}

@@ -1,0 +1,60 @@
+"""Fills the time series of a node, every few seconds."""
+
+import asyncio
+import time
+from contextlib import suppress
+
+from cluster.types import transient_group_of
+from node.core import NodeCore
+from node.management.stats.local import LocalStats
+from node.management.stats.time_series import PROCESS, SAMPLE_S, Key, Samples
+from node.management.stats.totals import Queues, queues_in
+from node.session.counters import Traffic
+from node.system.cooperative import map_cooperatively
+
+
+async def sample_forever(core: NodeCore, here: LocalStats) -> None:
+    """Sample at each multiple of `SAMPLE_S`, so that the samples of all nodes can be added."""
+    last_s = 0
+    while True:
+        await asyncio.sleep(SAMPLE_S - time.time() % SAMPLE_S)
+        now_s = round(time.time() / SAMPLE_S) * SAMPLE_S
+        if now_s != last_s:  # a sleep can end a moment early by the wall clock
+            await sample(core, here, now_s)
+        last_s = now_s
+
+
+async def sample(core: NodeCore, here: LocalStats, now_s: int) -> None:
+    """One round, in pieces."""
+    samples, ledger = here.samples, core.frontend.ledger
+    samples.begin(now_s)
+    with suppress(OSError):  # no descriptor is left to read /proc with; the series of the node begins anew
+        process, churn = here.describe(), ledger.churn.read(ledger.churn)
+        samples.note(("node", process["name"]), (*[process[name] for name in PROCESS], *churn))
+    ledger.collect()
+
+    def note(counters: tuple[Key, Traffic]) -> None:
+        samples.note(counters[0], Traffic.read(counters[1]))
+
+    for kind, counted in (("vhost", ledger.vhosts), ("exchange", ledger.exchanges), ("queue", ledger.queues)):
+        await map_cooperatively(note, (((kind, name), traffic) for name, traffic in counted.copy().items()))
+    await _sample_lengths(core, samples, "replicated", queues_in(core, core.shards))
+    await _sample_lengths(core, samples, "exclusive", queues_in(core, [transient_group_of(core.node_id)]))
+    samples.end()
+
+
+async def _sample_lengths(core: NodeCore, samples: Samples, place: str, queues: Queues) -> None:
+    totals = dict.fromkeys(core.metadata.vhosts(), (0, 0))
+    kind = f"{place} queue"
+
+    def note(uid: int, ready: int, unacked: int, _consumers: int) -> None:
+        samples.note((kind, uid), (ready, unacked))
+        record = core.metadata.queue_by_uid(uid) if ready or unacked else None
+        if record is not None:
+            before = totals.get(record.vhost, (0, 0))
+            totals[record.vhost] = (before[0] + ready, before[1] + unacked)
+
+    await map_cooperatively(lambda queue: note(queue[1], *queue[0].counts(queue[1])), queues)
+    await map_cooperatively(
+        lambda total: samples.note((f"{place} vhost", total[0]), total[1]), totals.items()
+    )

@@ -1,0 +1,1 @@
+"""The stored form of a message, whatever protocol it came by."""

@@ -1,0 +1,175 @@
+"""The properties of a message (AMQP 1.8.1, 4.2.6.1), decoded from its content header.
+
+Most messages keep their header as bytes, and nobody decodes it. This module is for those who need properties: headers
+exchanges, special messages, dead letters and administration. Text that is not UTF-8 keeps its bytes when it is decoded
+and encoded again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+from node.message import field_types
+from node.message.content_header import ASKING_HEADERS
+from node.message.field_types import Reader, Table
+from node.protocols.amqp091.wire.codec import check_header, read_table, write_table
+
+_HEADER_BYTES_MIN: Final = 14
+_HEADERS_FLAG: Final = 0x2000
+_ASKING_NAMES: Final = tuple(sorted(name.decode() for name in ASKING_HEADERS))
+
+
+@dataclass(slots=True)
+class BasicProperties:
+    """The properties, with the names of the specification. None: the publisher has not set the property."""
+
+    content_type: str | None = None
+    content_encoding: str | None = None
+    headers: Table | None = None
+    delivery_mode: int | None = None
+    """2: the message is persistent."""
+    priority: int | None = None
+    correlation_id: str | None = None
+    reply_to: str | None = None
+    expiration: str | None = None
+    """Milliseconds, as text."""
+    message_id: str | None = None
+    timestamp: int | None = None
+    """Seconds since 1970."""
+    type: str | None = None
+    user_id: str | None = None
+    app_id: str | None = None
+    cluster_id: str | None = None
+
+
+def _encode_octet(value: int) -> bytes:
+    if not 0 <= value <= 255:
+        msg = f"octet {value} out of range"
+        raise ValueError(msg)
+    return bytes((value,))
+
+
+_Decoder = Callable[[Reader], object]
+_Encoder = Callable[..., bytes]
+
+_KINDS: Final[dict[str, tuple[_Decoder, _Encoder]]] = {
+    "headers": (Reader.table, write_table),
+    "delivery_mode": (Reader.octet, _encode_octet),
+    "priority": (Reader.octet, _encode_octet),
+    "timestamp": (Reader.longlong, field_types.encode_longlong),
+}
+_TEXT: Final[tuple[_Decoder, _Encoder]] = (Reader.shortstr, field_types.encode_shortstr)
+
+_PROPERTIES: Final[tuple[tuple[int, str, _Decoder, _Encoder], ...]] = tuple(
+    (0x8000 >> number, name, *_KINDS.get(name, _TEXT))
+    for number, name in enumerate(BasicProperties.__dataclass_fields__)
+)
+"""Flag, name, decoder and encoder of each property, in the order in which they are encoded."""
+
+
+def decode_header(payload: bytes) -> tuple[int, BasicProperties]:
+    """Return the size of the body in bytes, and the properties of a content header.
+
+    Raises:
+        FrameError, UnexpectedFrame, AmqpSyntaxError: in the same cases as `check_header`.
+    """
+    body_size = check_header(payload)
+    flags = int.from_bytes(payload[12:14], "big")
+    reader = Reader(payload, _HEADER_BYTES_MIN, text_errors="surrogateescape")
+    properties = BasicProperties()
+    for flag, name, decode, _ in _PROPERTIES:
+        if flags & flag == _HEADERS_FLAG:
+            properties.headers, reader.offset = read_table(payload, reader.offset, "surrogateescape")
+        elif flags & flag:
+            setattr(properties, name, decode(reader))
+    return body_size, properties
+
+
+def decode_only_headers(payload: bytes) -> Table:
+    """Return the property `headers` of a content header, {} if it is not set. Raises the errors of `decode_header`."""
+    check_header(payload)
+    if not payload[12] << 8 & _HEADERS_FLAG:
+        return {}
+    reader = Reader(payload, _HEADER_BYTES_MIN, text_errors="surrogateescape")
+    for flag in (0x8000, 0x4000):  # content_type and content_encoding stand before it
+        if payload[12] << 8 & flag:
+            reader.take(reader.octet())
+    return read_table(payload, reader.offset, "surrogateescape")[0]
+
+
+class DirectiveProperties(NamedTuple):
+    """The properties that may ask something of the broker. None: the publisher has not set the property.
+
+    Args:
+        headers: only the headers in ASKING_HEADERS.
+        priority, reply_to, expiration, user_id: as in `BasicProperties`.
+    """
+
+    headers: Table | None
+    priority: int | None
+    reply_to: str | None
+    expiration: str | None
+    user_id: str | None
+
+
+def decode_directives(properties: bytes) -> DirectiveProperties:
+    """Decode only the properties that may ask something of the broker.
+
+    Args:
+        properties: a valid content header, from its flags on.
+    """
+    flags = properties[0] << 8 | properties[1]
+    pos = 2
+    if flags & 0x8000:  # content_type
+        pos += 1 + properties[pos]
+    if flags & 0x4000:  # content_encoding
+        pos += 1 + properties[pos]
+    headers, pos = _asking_headers(properties, pos) if flags & _HEADERS_FLAG else (None, pos)
+    pos += bool(flags & 0x1000)  # delivery_mode
+    priority = properties[pos] if flags & 0x0800 else None
+    pos += bool(flags & 0x0800)
+    if flags & 0x0400:  # correlation_id
+        pos += 1 + properties[pos]
+    reply_to, pos = _text(properties, pos) if flags & 0x0200 else (None, pos)
+    expiration, pos = _text(properties, pos) if flags & 0x0100 else (None, pos)
+    if not flags & 0x0010:  # user_id
+        return DirectiveProperties(headers, priority, reply_to, expiration, None)
+    if flags & 0x0080:  # message_id
+        pos += 1 + properties[pos]
+    pos += 8 * bool(flags & 0x0040)  # timestamp
+    if flags & 0x0020:  # type
+        pos += 1 + properties[pos]
+    return DirectiveProperties(headers, priority, reply_to, expiration, _text(properties, pos)[0])
+
+
+def _text(data: bytes, pos: int) -> tuple[str, int]:
+    end = pos + 1 + data[pos]
+    return data[pos + 1 : end].decode("utf-8", "surrogateescape"), end
+
+
+def _asking_headers(data: bytes, pos: int) -> tuple[Table, int]:
+    headers, end = read_table(data, pos, "surrogateescape")
+    return {name: headers[name] for name in _ASKING_NAMES if name in headers}, end
+
+
+def encode_header(body_size: int, properties: BasicProperties) -> bytes:
+    """Encode the payload of a content header.
+
+    Args:
+        body_size: size of the body in bytes.
+        properties: a property that is None is left out.
+
+    Raises:
+        ValueError: a value does not fit its field.
+    """
+    flags = 0
+    parts: list[bytes] = []
+    for flag, name, _, encode in _PROPERTIES:
+        value = getattr(properties, name)
+        if value is not None:
+            flags |= flag
+            parts.append(encode(value))
+    head = b"\x00\x3c\x00\x00" + field_types.encode_longlong(body_size) + field_types.encode_short(flags)
+    return head + b"".join(parts)

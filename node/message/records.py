@@ -1,0 +1,109 @@
+"""Functions that take a packed message apart, and put it together again. Only few messages need that: those whose
+properties the broker changes.
+
+A packed message is a record: `u32 head length | u32 body length | exchange | routing key | content header payload |
+body`.
+"""
+
+from __future__ import annotations
+
+import struct
+from typing import NamedTuple
+
+from node.message.field_types import Reader, encode_longstr, encode_shortstr, encode_value
+from node.message.properties import BasicProperties, decode_header, encode_header
+
+_LENGTHS = struct.Struct(">II")
+_CLASS_BASIC = 60
+_HEADER_START = struct.Struct(">HHQ")  # class, weight, bytes of the body
+_PROPERTIES_AT = _HEADER_START.size
+_BEFORE_HEADERS, _HEADERS = (0x80, 0x40), 0x20
+"""In the first octet of the flags: content-type and content-encoding, and headers."""
+
+
+class Record(NamedTuple):
+    """A message. `header` is the payload of its content header frame."""
+
+    exchange: str
+    routing_key: str
+    header: bytes
+    body: bytes
+
+    @property
+    def properties(self) -> BasicProperties:
+        """The decoded properties."""
+        return decode_header(self.header)[1]
+
+
+def read_record(data: bytes, offset: int) -> tuple[Record, int]:
+    """Return the record at `offset`, and the offset after it. It is valid, because the codec has packed it."""
+    head_bytes, body_bytes = _LENGTHS.unpack_from(data, offset)
+    start = offset + _LENGTHS.size
+    body_start = start + head_bytes
+    reader = Reader(data, start, text_errors="surrogateescape")
+    exchange, routing_key = reader.shortstr(), reader.shortstr()
+    end = body_start + body_bytes
+    return Record(exchange, routing_key, data[reader.offset : body_start], data[body_start:end]), end
+
+
+def pack_record(exchange: str, routing_key: str, properties: BasicProperties, body: bytes) -> bytes:
+    """Pack a message.
+
+    Raises:
+        ValueError: a property does not fit its field.
+    """
+    header = encode_header(len(body), properties)
+    head = encode_shortstr(exchange) + encode_shortstr(routing_key) + header
+    return _LENGTHS.pack(len(head), len(body)) + head + body
+
+
+def parts_of(data: bytes, offset: int) -> tuple[bytes, bytes, bytes, int]:
+    """Return the parts of the record at `offset`, and the offset after it.
+
+    The parts are: exchange and routing key, encoded properties, body.
+    """
+    head_bytes, body_bytes = _LENGTHS.unpack_from(data, offset)
+    start = offset + _LENGTHS.size
+    key_at = start + 1 + data[start]
+    header_at = key_at + 1 + data[key_at]
+    body_at = start + head_bytes
+    end = body_at + body_bytes
+    return data[start:header_at], data[header_at + _PROPERTIES_AT : body_at], data[body_at:end], end
+
+
+def joined_record(head: bytes, properties: bytes, body: bytes) -> bytes:
+    """Pack a message from the parts that `parts_of` returns."""
+    size = _HEADER_START.size + len(properties)
+    lengths = _LENGTHS.pack(len(head) + size, len(body))
+    return b"".join((lengths, head, _HEADER_START.pack(_CLASS_BASIC, 0, len(body)), properties, body))
+
+
+def with_header(data: bytes, offset: int, count: int, name: str, value: int) -> bytes:
+    """Set one header of `count` records, and return the records."""
+    packed: list[bytes] = []
+    encoded_name = encode_shortstr(name)
+    field = encoded_name + encode_value(value)
+    for _ in range(count):
+        head, properties, body, end = parts_of(data, offset)
+        if encoded_name in properties:  # it may have this header already
+            record, _ = read_record(data, offset)
+            decoded = record.properties
+            decoded.headers = {**(decoded.headers or {}), name: value}
+            packed.append(pack_record(record.exchange, record.routing_key, decoded, body))
+        else:
+            packed.append(joined_record(head, _with_field(properties, field), body))
+        offset = end
+    return b"".join(packed)
+
+
+def _with_field(properties: bytes, field: bytes) -> bytes:
+    """Append an encoded name and value to the headers in encoded properties, without decoding the others."""
+    flags, start = properties[0], 2
+    for flag in _BEFORE_HEADERS:
+        if flags & flag:
+            start += 1 + properties[start]
+    end = start
+    if flags & _HEADERS:
+        end += 4 + int.from_bytes(properties[start : start + 4], "big")
+    table = encode_longstr(properties[start + 4 : end] + field)
+    return b"".join((bytes((flags | _HEADERS,)), properties[1:start], table, properties[end:]))

@@ -1,0 +1,206 @@
+"""The socket of one client. Its bytes go to the frontend as they come. The output of a turn goes out in one call."""
+
+import asyncio
+from time import perf_counter
+from typing import TYPE_CHECKING, cast
+
+from node.auth.failed_logins import PROXY_SIGNATURES, UNTRUSTED_PROXY, is_loopback
+from node.config.addresses import Address
+from node.net.byte_counter import ByteCounter
+from node.session.ports import NO_SOCKET, LocalEnd
+
+if TYPE_CHECKING:
+    from node.net.listener import Listener
+    from node.session.client import Row
+
+READ_BYTES_MAX = 1 << 20
+"""Most bytes that are read from one client in a turn. It is less than one client may be sent in a turn
+(`output_bytes_max`). Otherwise a publisher without confirms would be faster than the consumers."""
+READ_S_MAX = 0.05
+"""Most time that the reads of one client take in a turn: 1 MiB can be 50,000 small requests. After a single read that
+takes longer, the client is not read for as long again, because the request of another client needs several turns."""
+BEHIND_BYTES = 64 << 10
+"""If more bytes than this wait for a client to read them, the client is behind. A fast client has less in one turn."""
+GRACE_S = 3.0
+"""After close-ok, the client has so much time to close the socket before it sees the end of the stream. The reader of
+amqp091-go takes an end that comes before its own close for a broken connection."""
+LINGER_S = 5.0
+"""After a close, the client has so much time to read the output and to close its side. Then the socket is cut."""
+
+
+class ClientSocket(asyncio.Protocol):
+    """The socket of one client, as a protocol of asyncio."""
+
+    __slots__ = (
+        "_is_behind", "_is_ending", "_listener", "_read_bytes", "_read_s", "_received", "_sent", "_transport",
+        "_waiting", "conn", "is_paused", "local", "name", "peer",
+    )  # fmt: skip
+
+    def __init__(self, listener: "Listener", conn: int) -> None:
+        self._listener = listener
+        self._transport: asyncio.Transport | None = None
+        self._is_ending = False  # True: the node sends no more, and drops what still comes
+        self._is_behind = False  # True: more than `BEHIND_BYTES` wait for the client to read
+        self._read_bytes = 0
+        self._read_s = 0.0
+        now_s = asyncio.get_running_loop().time()
+        self._received, self._sent = ByteCounter(now_s), ByteCounter(now_s)
+        self._waiting: asyncio.TimerHandle | None = None  # runs until the client closes its side, too
+        self.conn = conn
+        self.peer = ""  # address and port of the client
+        self.local = NO_SOCKET
+        self.name = ""  # of the connection, as people are shown it; "": the client is this node
+        self.is_paused = False
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Begin: a client has connected."""
+        # A cast and no isinstance, because the transports of uvloop do not derive from those of asyncio.
+        self._transport = transport = cast("asyncio.Transport", transport)
+        transport.set_write_buffer_limits(high=BEHIND_BYTES)
+        peer = transport.get_extra_info("peername") or ("", 0)
+        self.peer = str(Address(*peer[:2]))
+        own = transport.get_extra_info("sockname")
+        if own and peer[1]:
+            tls = transport.get_extra_info("ssl_object")
+            self.local = LocalEnd(Address(*own[:2]), *((tls.version(), tls.cipher()[0]) if tls else ()))
+            self.name = f"{self.peer} -> {self.local.address}"
+        self._listener.opened(
+            self,
+            self.peer,
+            # What a proxy on another machine calls loopback is not this machine.
+            loopback=is_loopback(str(peer[0]))
+            and is_loopback(transport.get_extra_info("proxy_host", str(peer[0]))),
+            certified_user=transport.get_extra_info("certified_user"),
+        )
+
+    def data_received(self, data: bytes) -> None:
+        """Give the bytes of the client to the frontend."""
+        if self._is_ending:
+            return
+        if not self._received.count and data.startswith(PROXY_SIGNATURES):
+            self._listener.refuse(self, UNTRUSTED_PROXY)
+            return
+        self._received.add(len(data))
+        began_s = perf_counter()
+        self._listener.received(self.conn, data)
+        spent_s = perf_counter() - began_s
+        self._read_bytes += len(data)
+        self._read_s += spent_s
+        if self._read_bytes >= READ_BYTES_MAX or self._read_s >= READ_S_MAX:
+            self._rest(spent_s if spent_s >= READ_S_MAX else 0.0)
+
+    def socket_stats(self) -> "Row | None":
+        """What people are shown of the socket, by RabbitMQ's names; None: it is gone, or the client is this node."""
+        if self._transport is None:
+            return None
+        ends = [self._transport.get_extra_info(end) for end in ("sockname", "peername")]
+        if not all(ends):
+            return None
+        tls = self._transport.get_extra_info("ssl_object")
+        (host, port), (peer_host, peer_port) = [end[:2] for end in ends]
+        now_s = asyncio.get_running_loop().time()
+        return {
+            "name": self.name,
+            "host": host,
+            "port": port,
+            "peer_host": peer_host,
+            "peer_port": peer_port,
+            "recv_oct": self._received.total,
+            "recv_oct_details": {"rate": round(self._received.rate(now_s), 1)},
+            "recv_cnt": self._received.count,
+            "send_oct": self._sent.total,
+            "send_oct_details": {"rate": round(self._sent.rate(now_s), 1)},
+            "send_cnt": self._sent.count,
+            "send_pend": self.unread_bytes,
+            "ssl": tls is not None,
+            "ssl_protocol": tls.version() if tls else None,
+            "ssl_cipher": tls.cipher()[0] if tls else None,
+        }
+
+    def _rest(self, rest_s: float) -> None:
+        """Stop reading for a time, or until the next turn. Otherwise uvloop would read up to 32 times in a row."""
+        self._read_bytes, self._read_s = 0, 0.0
+        if self._transport is not None and not self.is_paused and not self._transport.is_closing():
+            self._transport.pause_reading()
+            asyncio.get_running_loop().call_later(rest_s, self._read_on)
+
+    def _read_on(self) -> None:
+        if self._transport is not None and not self.is_paused and not self._transport.is_closing():
+            self._transport.resume_reading()
+
+    def pause_writing(self) -> None:
+        """Note that the client is behind with reading."""
+        self._is_behind = True
+        self._listener.unread(self, self.unread_bytes)
+
+    def resume_writing(self) -> None:
+        """Note that the client has caught up with reading."""
+        self._is_behind = False
+        self._listener.unread(self, 0)
+
+    @property
+    def unread_bytes(self) -> int:
+        """Bytes that wait in this process until the client reads. The kernel takes them as fast as the client reads."""
+        return self._transport.get_write_buffer_size() if self._transport is not None else 0
+
+    def eof_received(self) -> bool:
+        """End the connection, because the client has closed its side."""
+        return False
+
+    def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - why does not matter
+        """Tell the listener that the socket is gone."""
+        if self._waiting is not None:
+            self._waiting.cancel()
+        self._waiting = self._transport = None
+        self._listener.closed(self.conn)
+
+    def write(self, chunks: list[bytes]) -> None:
+        """Send chunks in order, with one system call where that is possible."""
+        if self._transport is not None and not self._is_ending and not self._transport.is_closing():
+            self._sent.add(sum(map(len, chunks)))
+            self._transport.writelines(chunks)
+            if self._is_behind:
+                self._listener.unread(self, self.unread_bytes)
+
+    def pause_reading(self) -> None:
+        """Read no more for now."""
+        if self.is_paused or self._is_ending or self._transport is None:
+            return
+        if not self._transport.is_closing():
+            self.is_paused = True
+            self._transport.pause_reading()
+
+    def resume_reading(self) -> None:
+        """Read again."""
+        if self._transport is not None and self.is_paused and not self._transport.is_closing():
+            self.is_paused = False
+            self._transport.resume_reading()
+
+    def close(self, *, client_first: bool = False) -> None:
+        """Close this side when all output is sent, and the socket when the client has closed its side, too.
+
+        Until then, frames of the client are read and dropped. If a socket is closed while it has unread bytes, TCP
+        resets the connection, and the client may never see the close-ok.
+
+        Args:
+            client_first: this side stays open for `GRACE_S`, unless the client closes.
+        """
+        if self._transport is None or self._transport.is_closing():
+            return
+        self.resume_reading()
+        self._is_ending = True
+        if client_first:
+            self._waiting = asyncio.get_running_loop().call_later(GRACE_S, self._end_stream)
+        else:
+            self._end_stream()
+
+    def _end_stream(self) -> None:
+        assert self._transport is not None, "the timer ends with the socket"
+        self._waiting = asyncio.get_running_loop().call_later(LINGER_S, self.abort)
+        if not self._transport.is_closing():
+            self._transport.write_eof()
+
+    def abort(self) -> None:
+        """Close at once."""
+        if self._transport is not None:
+            self._transport.abort()

@@ -1,0 +1,186 @@
+"""The listener accepts the sockets of clients, numbers them, and carries out what the frontend wants done with them."""
+
+import logging
+import socket
+from collections.abc import Callable, Sequence
+from typing import assert_never
+
+from node.auth.failed_logins import FailedLoginLog, RejectionLog
+from node.config.addresses import Network
+from node.net.acceptor import Acceptor
+from node.net.client_socket import ClientSocket
+from node.net.proxy_protocol import Proxies
+from node.net.tls.transport import Protect
+from node.protocols.amqp091.session.session import AmqpSession
+from node.session.client import Row
+from node.session.frontend import Frontend
+from node.session.ports import (
+    Abort,
+    CheckLogin,
+    Close,
+    EventsDropped,
+    Fault,
+    LoginRefused,
+    Output,
+    PauseReading,
+    ResumeReading,
+    Write,
+)
+
+logger = logging.getLogger(__name__)
+
+
+class Listener:
+    """All client sockets of a node."""
+
+    def __init__(
+        self,
+        frontend: Frontend,
+        notice: Callable[[], None],
+        check_login: Callable[[CheckLogin], None],
+        connections_max: int,
+        proxies: Sequence[Network] = (),
+    ) -> None:
+        """Make a listener that does not accept clients yet; see `start`.
+
+        Args:
+            notice: plans a turn if there is something to do.
+            check_login: starts the check of a password.
+            connections_max: further connections are refused.
+            proxies: connections from these networks begin with a header of the PROXY protocol.
+        """
+        self._frontend = frontend
+        self._notice = notice
+        self._check_login = check_login
+        self._connections_max = connections_max
+        self._sockets: dict[int, ClientSocket] = {}
+        self._refused_logins = FailedLoginLog()
+        self._behind: dict[int, ClientSocket] = {}  # clients that are behind with reading
+        self._count = 0
+        self._refusals = RejectionLog("clients")
+        self._acceptor = Acceptor(self._refusals)
+        self._proxies = Proxies(proxies, self._refusals)
+
+    async def start(self, listening: list[socket.socket], protect: Protect | None = None) -> None:
+        """Accept clients on sockets that are bound already. Args: protect: puts TLS before each client."""
+        accept = self.accept if protect is None else protect(self.accept)
+        for each in listening:
+            self._acceptor.start(each, self._proxies.before(accept))
+
+    def stop_accepting(self) -> None:
+        """Refuse new clients. Connected ones stay."""
+        self._acceptor.close()
+        self._proxies.close()
+
+    def alarm(self) -> str | None:
+        """Says that clients are refused for want of file descriptors; None: they are not."""
+        return self._acceptor.alarm()
+
+    def close(self) -> None:
+        """Cut every connection."""
+        self.stop_accepting()
+        for client in list(self._sockets.values()):
+            client.abort()
+
+    def accept(self) -> ClientSocket:
+        """Make the object for a new socket."""
+        self._count += 1
+        return ClientSocket(self, self._count)
+
+    def opened(self, client: ClientSocket, peer: str, *, loopback: bool, certified_user: str | None) -> None:
+        """Take a new client in, or refuse it. Args: certified_user: whom its certificate names; see ClientSession."""
+        if len(self._sockets) >= self._connections_max:
+            self.refuse(client, f"this node has {self._connections_max} connections: raise connections_max")
+            return
+        self._sockets[client.conn] = client
+        self._frontend.connect(
+            AmqpSession,
+            client.conn,
+            peer,
+            loopback=loopback,
+            certified_user=certified_user,
+            local=client.local,
+        )
+
+    def refuse(self, client: ClientSocket, reason: str) -> None:
+        """Cut a client off before its handshake, and log why."""
+        self._refusals.log(f"a client from {client.peer}", reason)
+        client.abort()
+
+    def received(self, conn: int, data: bytes) -> None:
+        """Give the bytes of a client to the frontend."""
+        try:
+            self._frontend.receive(conn, data)
+        except Exception as error:  # noqa: BLE001 - the event loop would cut the client off without a word
+            self._frontend.failed_at(conn, error)
+        self._notice()
+
+    def unread(self, client: ClientSocket, size_bytes: int) -> None:
+        """Note how many bytes wait for a client to read them. 0: the client is not behind."""
+        if size_bytes:
+            self._behind[client.conn] = client
+        else:
+            self._behind.pop(client.conn, None)
+        self._frontend.unread(client.conn, size_bytes)
+        self._notice()
+
+    def name_of(self, conn: int) -> str:
+        """The name of a connection, as `socket_stats` tells it; "": it is gone."""
+        client = self._sockets.get(conn)
+        return client.name if client is not None else ""
+
+    def socket_stats(self, conn: int) -> Row | None:
+        """What people are shown of a client's socket; None: it is gone."""
+        client = self._sockets.get(conn)
+        return client.socket_stats() if client is not None else None
+
+    def poll(self) -> None:
+        """Tell the frontend how far the clients are that are behind with reading. Call this from time to time."""
+        for client in list(self._behind.values()):
+            self.unread(client, client.unread_bytes)
+
+    def closed(self, conn: int) -> None:
+        """Forget a socket that is gone."""
+        self._behind.pop(conn, None)
+        if self._sockets.pop(conn, None) is not None:
+            self._frontend.disconnect(conn)
+            self._notice()
+
+    def carry_out(self, outputs: list[Output]) -> None:
+        """Carry out what the frontend wants done with the sockets."""
+        for output in outputs:
+            if isinstance(output, Write):
+                if (client := self._sockets.get(output.conn)) is not None:
+                    client.write(output.chunks)
+                continue
+            if isinstance(output, CheckLogin):
+                self._check_login(output)
+                continue
+            if isinstance(output, EventsDropped):
+                logger.warning(
+                    "%d events of amq.rabbitmq.event are dropped: their queues did not store them in time, or a node "
+                    "is low on disk or memory",
+                    output.events,
+                )
+                continue
+            if isinstance(output, Fault):
+                logger.error("a client's connection ends by a fault of this node", exc_info=output.error)
+                continue
+            client = self._sockets.get(output.conn)
+            if client is None:
+                continue
+            match output:
+                case Close():
+                    client.close(client_first=output.client_first)
+                case Abort(_, reason):
+                    logger.warning("the client %s is cut off: %s", client.peer, reason)
+                    client.abort()
+                case PauseReading():
+                    client.pause_reading()
+                case ResumeReading():
+                    client.resume_reading()
+                    self.received(output.conn, b"")
+                case LoginRefused():
+                    self._refused_logins.note(output.user, client.peer, output.reason)
+                case _:
+                    assert_never(output)

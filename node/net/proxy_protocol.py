@@ -1,0 +1,138 @@
+"""Connections from trusted proxies: their PROXY protocol header is read first, before TLS and AMQP.
+
+The address of a connection decides whether it has a header, never its bytes. So a client cannot name an address for
+itself, neither directly nor through a proxy that adds no header.
+"""
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from ipaddress import ip_address
+from typing import Any, Final, cast
+
+from node.auth.failed_logins import RejectionLog
+from node.config.addresses import Address, Network
+from node.net.proxy_header import BadHeaderError, parse_header
+from node.net.tls.transport import Make
+
+HEADER_S_MAX: Final = 10.0
+"""A proxy has so much time for the whole header."""
+WAITING_MAX: Final = 2_000
+"""Connections whose header is not complete. One more cuts the oldest."""
+
+
+class Proxies:
+    """The trusted proxies of a node.
+
+    Args:
+        networks: their addresses.
+        refusals: logs each connection that is refused.
+    """
+
+    def __init__(self, networks: Sequence[Network], refusals: RejectionLog) -> None:
+        self._networks = networks
+        self._refusals = refusals
+        self._waiting: dict[_HeaderReader, asyncio.TimerHandle] = {}  # the oldest first
+
+    def before(self, make: Make) -> Make:
+        """Read the header of a proxy before the protocol that `make` makes gets the connection."""
+        return (lambda: _HeaderReader(self, make)) if self._networks else make
+
+    def is_trusted(self, host: str) -> bool:
+        """Whether an IP address is that of a proxy."""
+        address = ip_address(host)
+        return any(address in network for network in self._networks)
+
+    def wait_for(self, reader: "_HeaderReader") -> None:
+        """Begin the time for a header."""
+        if len(self._waiting) >= WAITING_MAX:
+            oldest = next(iter(self._waiting))
+            self.refuse(oldest, f"it is the oldest of {WAITING_MAX} that owe their PROXY protocol header")
+        late = f"its PROXY protocol header has not come within {HEADER_S_MAX:.0f} s"
+        self._waiting[reader] = asyncio.get_running_loop().call_later(HEADER_S_MAX, self.refuse, reader, late)
+
+    def forget(self, reader: "_HeaderReader") -> None:
+        """The header has come, or the connection has ended."""
+        timer = self._waiting.pop(reader, None)
+        if timer is not None:
+            timer.cancel()
+
+    def refuse(self, reader: "_HeaderReader", reason: str) -> None:
+        """Cut a connection, and log why."""
+        self.forget(reader)
+        self._refusals.log(f"a client from {reader.peer}", reason)
+        reader.transport.abort()
+
+    def close(self) -> None:
+        """Cut the connections that wait."""
+        for reader in list(self._waiting):
+            self.forget(reader)
+            reader.transport.abort()
+
+
+class _HeaderReader(asyncio.Protocol):
+    """The first protocol of a connection. It hands the socket over, so later bytes do not pass through it."""
+
+    transport: asyncio.Transport
+    peer: Address
+
+    def __init__(self, proxies: Proxies, make: Make) -> None:
+        self._proxies = proxies
+        self._make = make
+        self._data = bytearray()
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self.transport = cast("asyncio.Transport", transport)  # uvloop's do not derive from asyncio's
+        peer = transport.get_extra_info("peername")
+        if peer is None:  # a health check has reset the connection already
+            self.transport.abort()
+            return
+        self.peer = Address(*peer[:2])
+        if self._proxies.is_trusted(self.peer.host):
+            self._proxies.wait_for(self)
+        else:
+            self._hand_over(self.transport, b"")
+
+    def data_received(self, data: bytes) -> None:
+        self._data += data
+        try:
+            header = parse_header(self._data)
+        except BadHeaderError as error:
+            self._proxies.refuse(self, str(error))
+            return
+        if header is None:
+            return
+        self._proxies.forget(self)
+        transport = self.transport
+        if header.ends is not None:
+            source, target = header.ends
+            # The port 0 marks the node's own connections, for which no limit counts.
+            source = source._replace(port=source.port or self.peer.port)
+            extra = {"peername": source, "sockname": target, "proxy_host": self.peer.host}
+            transport = cast("asyncio.Transport", _Relayed(transport, extra))
+        self._hand_over(transport, bytes(self._data[header.size_bytes :]))
+
+    def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - why does not matter
+        self._proxies.forget(self)
+
+    def _hand_over(self, transport: asyncio.Transport, rest: bytes) -> None:
+        protocol = self._make()
+        self.transport.set_protocol(protocol)
+        protocol.connection_made(transport)
+        if rest and not transport.is_closing():
+            protocol.data_received(rest)
+
+
+class _Relayed:
+    """A transport that shows the addresses of a header in place of those of its socket."""
+
+    __slots__ = ("_extra", "_transport")
+
+    def __init__(self, transport: asyncio.Transport, extra: Mapping[str, object]) -> None:
+        self._transport = transport
+        self._extra = extra
+
+    def get_extra_info(self, name: str, default: Any = None) -> Any:
+        return self._extra.get(name) or self._transport.get_extra_info(name, default)
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._transport, name)

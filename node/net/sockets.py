@@ -1,0 +1,81 @@
+"""The listening sockets of a node, bound before anything else starts."""
+
+import errno
+import logging
+import socket
+from typing import Any
+
+from node.config.addresses import Address
+from node.storage.data_directory import StartupError, describe
+
+logger = logging.getLogger(__name__)
+
+_EVERYWHERE: dict[int, str] = {socket.AF_INET: "0.0.0.0", socket.AF_INET6: "::"}  # noqa: S104 - only if a setting says so
+_Target = tuple[int, tuple[Any, ...]]
+
+
+def listen(address: Address, purpose: str) -> list[socket.socket]:
+    """Take a port for a server that will listen on it later. Claiming all ports first keeps a node from half starting.
+
+    There is a socket for each address of the host: `localhost` leads some clients to ::1 first. Until the server
+    listens, callers are refused: a client then tries another node instead of waiting for this one.
+
+    `0.0.0.0` and `[::]` both mean every address, of IPv4 and of IPv6, as they do for gRPC. Each family has a socket of
+    its own, so that no IPv4 client appears with a mapped address such as `::ffff:10.0.0.9`.
+
+    Args:
+        address: where.
+        purpose: `amqp`, `http` ...: the setting that the message names.
+
+    Raises:
+        StartupError: the port is in use, or the host is not ours.
+    """
+    sockets: list[socket.socket] = []
+    missing: OSError | None = None
+    try:
+        found = socket.getaddrinfo(
+            address.host, address.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
+        )
+        named: list[_Target] = list(dict.fromkeys([(family, target) for family, *_, target in found]))
+        for family, target in named + _other_family(named):
+            try:
+                sockets.append(_bound(family, target))
+            except OSError as error:
+                if error.errno in (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT):
+                    missing = error  # a name may have an IPv6 address on a machine that has none
+                elif sockets and (family, target) not in named and family == socket.AF_INET6:
+                    # Such as a relay from IPv6 to this port.
+                    logger.warning(
+                        "cannot also listen on %s (%s): %s", Address(*target), purpose, describe(error)
+                    )
+                else:
+                    raise
+        if not sockets and missing is not None:
+            raise missing
+    except OSError as error:
+        for opened in sockets:
+            opened.close()
+        raise StartupError(f"cannot listen on {address} ({purpose}): {describe(error)}") from error
+    return sockets
+
+
+def _other_family(named: list[_Target]) -> list[_Target]:
+    """If a host means every address of one family: every address of the other one."""
+    family, (host, port, *_) = named[0]
+    if len(named) > 1 or host != _EVERYWHERE.get(family):
+        return []
+    return [(other, (everywhere, port)) for other, everywhere in _EVERYWHERE.items() if other != family]
+
+
+def _bound(family: int, target: tuple[Any, ...]) -> socket.socket:
+    server = socket.socket(family, socket.SOCK_STREAM)
+    try:
+        server.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        if target[0] == _EVERYWHERE[socket.AF_INET6]:
+            server.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+        server.bind(target)
+    except OSError:
+        server.close()
+        raise
+    server.setblocking(False)
+    return server

@@ -1,0 +1,172 @@
+"""TLS as the settings of a node ask for it. It looks after the files of the certificates while the node runs."""
+
+import datetime as dt
+import logging
+import ssl
+from collections.abc import Callable
+from pathlib import Path
+
+from cluster.transport.certificate import PeerCertificate
+from node.config.settings import Config
+from node.net.tls.certificates import (
+    CertificateError,
+    CertificateFiles,
+    expiry,
+    find_first_to_expire,
+    make_context,
+    read_files,
+)
+from node.net.tls.handshakes import Handshakes
+from node.net.tls.peer_check import find_faults
+from node.net.tls.transport import Make, TlsTransport
+from node.net.tls.user_names import NameRule, certified_user
+
+logger = logging.getLogger(__name__)
+
+CONNECTION_BYTES = 40 << 10
+"""What OpenSSL takes for a connection: more in the handshake, less afterwards."""
+
+
+class _Watched:
+    """A certificate whose files may change.
+
+    Args:
+        files: of the certificate.
+        take: is called at the beginning and after each change. It raises CertificateError if the files are of no use.
+
+    Attributes:
+        certificates: that expire first, with their files.
+    """
+
+    def __init__(self, files: CertificateFiles, take: Callable[[CertificateFiles], None]) -> None:
+        self._files = files
+        self._take = take
+        self._complaint: str | None = None
+        self._stamp = files.stamp()
+        self._load()
+
+    def _load(self) -> None:
+        self._take(self._files)
+        self.certificates = find_first_to_expire(self._files)
+
+    def look(self) -> None:
+        """Take new files, if there are any."""
+        stamp = self._files.stamp()
+        if stamp == self._stamp:
+            return
+        self._stamp = stamp
+        try:
+            self._load()
+        except CertificateError as error:
+            # Perhaps only one of two files is there yet. The next look sees the other one.
+            self._complaint = f"{error}; the node goes on with the old certificate"
+        else:
+            self._complaint = None
+            logger.info("new connections get the new certificate %s", self._files.certificate)
+
+    def alarm(self) -> str | None:
+        """What an operator should know; None: all is well."""
+        if self._complaint is not None:
+            return self._complaint
+        now = dt.datetime.now(dt.UTC)
+        found = [f"{path} {text}" for path, each in self.certificates if (text := expiry(each, now))]
+        return "; ".join(found) or None
+
+
+class TlsContexts:
+    """Connections that begin after a change of the files get the new certificate. Those that are open go on.
+
+    Attributes:
+        for_peers: what this node shows to other nodes; None: the nodes speak without TLS.
+        has_user: whether the cluster has a user of this name. The node sets it before it takes clients.
+
+    Raises:
+        CertificateError: the files cannot be used.
+    """
+
+    def __init__(self, config: Config) -> None:
+        self._is_required = config.tls_client_certificate == "required"
+        self._rule = NameRule(config.tls_login_from, config.tls_login_san_type, config.tls_login_san_index)
+        self.has_user: Callable[[str], bool] = lambda _name: False
+        self._handshakes = Handshakes()
+        self._watched: list[_Watched] = []
+        self.for_peers: PeerCertificate | None = None
+        self._peer_fault: str | None = None
+        certificate, key = config.tls_certificate_file, config.tls_key_file
+        if certificate is not None and key is not None:
+            files = CertificateFiles(certificate, key, config.tls_authority_file)
+            self._watched.append(_Watched(files, self._serve_clients))
+        certificate, key, authority = (
+            config.cluster_certificate_file,
+            config.cluster_key_file,
+            config.cluster_authority_file,
+        )
+        if certificate is not None and key is not None and authority is not None:
+            self._watched.append(_Watched(CertificateFiles(certificate, key, authority), self._show_peers))
+            # Alarms begin when the node has found its cluster, which it may never do with this certificate.
+            if text := self.alarm():
+                logger.error("%s", text)
+
+    def _serve_clients(self, files: CertificateFiles) -> None:
+        amqp = make_context(files, is_required=self._is_required)
+        # A browser would ask its user for a certificate.
+        http = make_context(CertificateFiles(files.certificate, files.key))
+        self._amqp, self._http = amqp, http
+
+    def _show_peers(self, files: CertificateFiles) -> None:
+        make_context(files)  # gRPC is worse at saying what is wrong with them
+        shown = read_files(files)
+        faults = find_faults(shown[0], shown[2])
+        fault = (
+            f"gRPC cannot use {files.certificate} between the nodes: {'; '.join(faults)}" if faults else None
+        )
+        if fault and self.for_peers is not None and not self._peer_fault:
+            raise CertificateError(fault)
+        # At the start there is no better one, and a node that is alone works with it.
+        self._peer_fault = fault
+        if self.for_peers is None:
+            self.for_peers = PeerCertificate(*shown)
+        else:
+            self.for_peers.replace(*shown)
+
+    def _name_of(self, session: ssl.SSLObject) -> str:
+        return certified_user(session, self._rule, self.has_user)
+
+    def for_amqp(self, make: Make) -> Make:
+        """Put TLS between a socket and the protocol that `make` makes."""
+        return lambda: TlsTransport(make, self._amqp, self._name_of, self._handshakes)
+
+    def for_http(self, make: Make) -> Make:
+        """As `for_amqp`, but nobody is asked for a certificate."""
+        return lambda: TlsTransport(make, self._http, _nobody, self._handshakes)
+
+    def reload(self) -> None:
+        """Take new files, if there are any."""
+        for watched in self._watched:
+            watched.look()
+
+    def alarm(self) -> str | None:
+        """What an operator should know of the certificates; None: all is well."""
+        texts = [self._peer_fault, *[watched.alarm() for watched in self._watched]]
+        return "; ".join(filter(None, texts)) or None
+
+    def expiries(self) -> list[tuple[Path, dt.datetime]]:
+        """The files of the certificates that are in use, and when the first one in each expires."""
+        return [
+            (path, certificate.not_valid_after_utc)
+            for watched in self._watched
+            for path, certificate in watched.certificates
+        ]
+
+    @property
+    def held_bytes(self) -> int:
+        """The memory of all connections with TLS, roughly."""
+        return self._handshakes.connections * CONNECTION_BYTES
+
+    def close(self) -> None:
+        """End the handshakes that are under way."""
+        self._handshakes.close()
+
+
+def _nobody(_session: ssl.SSLObject) -> str:
+    return ""

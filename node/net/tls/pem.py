@@ -1,0 +1,39 @@
+"""Reads certificates and keys in PEM as people save them, and gives them to OpenSSL as clean files."""
+
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Final
+
+from node.config.textfile import TextError, decode, encoding_of
+
+_DER: Final = (b"\x30\x81", b"\x30\x82")
+"""How a certificate, a key or a PKCS #12 archive begins: an ASN.1 sequence of more than 127 bytes."""
+
+
+def read_pem(path: Path) -> bytes:
+    """The text of a file in UTF-8. Raises TextError, whose text names the file."""
+    try:
+        raw = path.read_bytes()
+    except OSError as error:
+        raise TextError(f"cannot read {path}: {error.strerror or error}") from None
+    return clean_pem(raw, str(path))
+
+
+def clean_pem(raw: bytes, name: str) -> bytes:
+    """The text in UTF-8, without byte order marks and CR. Args: name: the subject of a TextError."""
+    if raw.startswith(_DER):
+        raise TextError(f"{name} is in DER or PKCS #12: convert it to PEM")
+    if encoding_of(raw) == "UTF-8" and b"-----BEGIN" in raw:
+        raw = raw.decode(errors="replace").encode()  # comments between the blocks may have any encoding
+    return decode(raw, name).encode()
+
+
+@contextmanager
+def as_file(content: bytes) -> Iterator[str]:
+    """A path with this content, for the functions of `ssl` that take no bytes. A private key never reaches a disk."""
+    with open(os.memfd_create("pem"), "wb") as stream:
+        stream.write(content)
+        stream.flush()
+        yield f"/proc/self/fd/{stream.fileno()}"

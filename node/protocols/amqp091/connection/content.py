@@ -1,0 +1,184 @@
+"""Published messages that arrive frame by frame (AMQP 4.2.6), and the arguments of basic.publish.
+
+Most messages never come here, because the codec returns whole runs. This module handles large messages, whose frames
+arrive one by one, and wrong ones, so that each gets the right error.
+"""
+
+import struct
+from typing import Final, NamedTuple
+
+from node.errors import AmqpNotImplemented, FrameError, PreconditionFailed, ResourceError, UnexpectedFrame
+from node.limits import ASSEMBLY_MESSAGES_MAX, MESSAGE_SIZE_BYTES_MAX
+from node.message.field_types import Reader
+from node.protocols.amqp091.wire.codec import check_header, is_special
+from node.protocols.amqp091.wire.scan_items import PublishedRun, publish_args
+
+_RECORD: Final = struct.Struct(">II")
+_BASIC: Final = 60
+_FLAGS_BYTES: Final = 1
+_MANDATORY: Final = 1
+_IMMEDIATE: Final = 2
+PIECE_BYTES_MIN: Final = 1024
+"""A body frame with fewer bytes than this is joined with its neighbours. So thousands of small frames do not become
+thousands of objects."""
+
+
+class Publishing(NamedTuple):
+    """The arguments of basic.publish.
+
+    Args:
+        exchange, routing_key: their names.
+        mandatory: return the messages that no queue takes.
+    """
+
+    exchange: str
+    routing_key: str
+    mandatory: bool
+
+
+def parse_publish(args: bytes) -> Publishing:
+    """Decode the arguments of basic.publish without the ticket.
+
+    Raises:
+        FrameError: 501, the arguments are malformed.
+        AmqpNotImplemented: 540, `immediate` is set.
+    """
+    reader = Reader(args)
+    exchange = reader.shortstr()
+    routing_key = reader.shortstr()
+    flags = reader.octet()
+    reader.finish()
+    if flags & _IMMEDIATE:
+        msg = "immediate=true"
+        raise AmqpNotImplemented(msg)
+    return Publishing(exchange, routing_key, bool(flags & _MANDATORY))
+
+
+def exchange_of(args: bytes) -> str:
+    """The exchange in the arguments of a run, which are right."""
+    return args[1 : 1 + args[0]].decode()
+
+
+def check_publish(args: bytes) -> None:
+    """Raise the errors of `parse_publish` for the arguments of a run. They are not malformed."""
+    if args[-1] & _IMMEDIATE or not args[:-_FLAGS_BYTES].isascii():
+        parse_publish(args)
+
+
+class AssemblyBudget:
+    """Counts the bytes of all unfinished messages of a connection.
+
+    Args:
+        message_size_bytes_max: the largest body that is allowed.
+
+    Attributes:
+        used_bytes: how many of these bytes have come.
+        partial_bytes: how many bytes these messages have when they are finished.
+    """
+
+    __slots__ = ("message_size_bytes_max", "partial_bytes", "used_bytes")
+
+    def __init__(self, message_size_bytes_max: int) -> None:
+        self.message_size_bytes_max = message_size_bytes_max
+        self.used_bytes = 0
+        self.partial_bytes = 0
+
+    def check_size(self, body_bytes: int) -> None:
+        """Raise 406 if a body is too large, and 501 if its size is impossible."""
+        if body_bytes > MESSAGE_SIZE_BYTES_MAX:
+            msg = f"content body size {body_bytes} exceeds maximum allowed size {MESSAGE_SIZE_BYTES_MAX}"
+            raise FrameError(msg)
+        if body_bytes > self.message_size_bytes_max:
+            msg = (
+                f"message size {body_bytes} is larger than configured max size {self.message_size_bytes_max} "
+                "(message_size_bytes_max)"
+            )
+            raise PreconditionFailed(msg)
+
+    def take(self, count: int) -> None:
+        """Count bytes that have come. Raises 506 if they are too many."""
+        bytes_max = self.message_size_bytes_max * ASSEMBLY_MESSAGES_MAX
+        if self.used_bytes + count > bytes_max:
+            msg = f"unfinished contents of this connection exceed {bytes_max} bytes"
+            raise ResourceError(msg)
+        self.used_bytes += count
+
+
+class Assembly:
+    """One unfinished message: its basic.publish has come, and its header or a part of its body is missing.
+
+    Args:
+        args: the arguments of basic.publish without the ticket. They were checked before.
+        budget: the budget of the connection.
+    """
+
+    __slots__ = ("_body_bytes", "_budget", "_came_bytes", "_header", "_pieces", "_taken_bytes", "args")
+
+    def __init__(self, args: bytes, budget: AssemblyBudget) -> None:
+        self.args = args
+        self._budget = budget
+        self._header: bytes | None = None
+        # The pieces of the body. One buffer would be copied each time it grows.
+        self._pieces: list[bytes | bytearray] = []
+        self._came_bytes = 0
+        self._body_bytes = 0
+        self._taken_bytes = 0
+
+    def add_header(self, payload: bytes) -> bool:
+        """Take the header frame. Returns whether the message is complete. Raises 505, 501, 502, 406, 506."""
+        if self._header is not None:
+            raise self.wrong_frame()
+        class_id = int.from_bytes(payload[:2], "big")
+        if len(payload) >= 2 and class_id != _BASIC:
+            msg = f"expected content header for class {_BASIC}, got one for class {class_id} instead"
+            raise UnexpectedFrame(msg)
+        body_bytes = check_header(payload)
+        self._budget.check_size(body_bytes)
+        self._take(len(payload))
+        self._header = payload
+        self._body_bytes = body_bytes
+        self._budget.partial_bytes += body_bytes
+        return body_bytes == 0
+
+    def add_body(self, payload: bytes) -> bool:
+        """Take a body frame. Returns whether the message is complete. Raises 505, 501, 506."""
+        if self._header is None:
+            raise self.wrong_frame()
+        if self._came_bytes + len(payload) > self._body_bytes:
+            msg = "content body frame exceeds remaining content size"
+            raise FrameError(msg)
+        self._take(len(payload))
+        self._came_bytes += len(payload)
+        if len(payload) >= PIECE_BYTES_MIN:
+            self._pieces.append(payload)
+        elif self._pieces and isinstance(self._pieces[-1], bytearray):
+            self._pieces[-1] += payload
+        else:
+            self._pieces.append(bytearray(payload))
+        return self._came_bytes == self._body_bytes
+
+    def wrong_frame(self) -> UnexpectedFrame:
+        """The error for a frame of the wrong kind."""
+        if self._header is None:
+            return UnexpectedFrame(
+                f"expected content header for class {_BASIC}, got non content header frame instead"
+            )
+        return UnexpectedFrame("expected content body, got non content body frame instead")
+
+    def run(self) -> PublishedRun:
+        """Return the complete message as a run."""
+        assert self._header is not None and self._came_bytes == self._body_bytes, "incomplete"
+        exrk = self.args[:-_FLAGS_BYTES]
+        lengths = _RECORD.pack(len(exrk) + len(self._header), self._body_bytes)
+        packed = b"".join((lengths, exrk, self._header, *self._pieces))
+        return publish_args(self.args, special=is_special(self._header)), 1, packed
+
+    def release(self) -> None:
+        """Give the bytes back to the budget, because the message is complete, or its channel has gone."""
+        self._budget.used_bytes -= self._taken_bytes
+        self._budget.partial_bytes -= self._body_bytes
+        self._taken_bytes = self._body_bytes = 0
+
+    def _take(self, count: int) -> None:
+        self._budget.take(count)
+        self._taken_bytes += count

@@ -1,0 +1,188 @@
+"""The events that a `Connection` returns. They say what the client asked for, in its order.
+
+An event of a channel has the `Channel` itself, and not its number. A client may close channel 1 and open it again at
+once, and an answer for the old channel must never reach the new one.
+
+If the session refuses an event of a channel, it calls `event.channel.fail(error)`, and ignores all further events of
+this channel. No `ChannelClosing` follows then.
+
+If the client has asked for the end of a channel, or has made a fault, an event says so, too. The session first answers
+all earlier events.
+"""
+
+from dataclasses import dataclass
+from enum import Enum
+from typing import TYPE_CHECKING
+
+from node.errors import AmqpError
+
+if TYPE_CHECKING:
+    from node.protocols.amqp091.connection.channel import Channel
+    from node.protocols.amqp091.wire.codec import PublishedRun
+    from node.protocols.amqp091.wire.methods import Method
+
+
+class Disposition(Enum):
+    """What a client has done with deliveries."""
+
+    ACK = "ack"
+    REQUEUE = "requeue"  # basic.nack and basic.reject with requeue
+    REJECT = "reject"  # basic.nack and basic.reject without requeue: the messages are dropped, or become dead letters
+
+
+ACKED = Disposition.ACK
+"""For the way of messages: to look up a member of an enum takes as long as to call a function."""
+
+
+@dataclass(slots=True)
+class Login:
+    """The client has sent its name and password. Answer with `login_accepted` or `login_refused`.
+
+    Args:
+        mechanism: `PLAIN`, `AMQPLAIN` or another of `AmqpOptions.mechanisms`.
+        user: the name that the client has sent.
+        password: the password in clear. Empty if the mechanism has none.
+    """
+
+    mechanism: str
+    user: str
+    password: str
+
+
+@dataclass(slots=True)
+class NewSecret:
+    """The client sends a new token. Answer with connection.update-secret-ok, or with `fail` and NotAllowed."""
+
+    secret: bytes
+
+
+@dataclass(slots=True)
+class Open:
+    """The client wants to work in `vhost`. Answer with `open_accepted`, or with `fail` and NotAllowed."""
+
+    vhost: str
+
+
+@dataclass(slots=True)
+class ConnectionClosing:
+    """The connection is about to end. Answer with `finish` when all earlier events of all channels are answered.
+
+    Only the event `ConnectionClosed` may follow.
+
+    Args:
+        error: the fault that ends the connection. None: the client has closed it.
+        reason: a text for the log, for example the reply text of the client.
+    """
+
+    error: AmqpError | None
+    reason: str
+
+
+@dataclass(slots=True)
+class ConnectionClosed:
+    """The connection has ended, with all its channels. No event follows.
+
+    Args:
+        reason: a text for the log. The connection was lost, or `ConnectionClosing` was not answered in time.
+    """
+
+    reason: str
+
+
+@dataclass(slots=True)
+class ChannelOpened:
+    """The client has opened a channel. Answer with channel.open-ok when `before` has ended.
+
+    Args:
+        channel: the new channel.
+        before: an older channel with the same number. The client has closed it, but it has not ended yet. None: there
+            is none.
+    """
+
+    channel: "Channel"
+    before: "Channel | None"
+
+
+@dataclass(slots=True)
+class ChannelClosing:
+    """A channel is about to end. Answer with `channel.finish` when all its earlier events are answered.
+
+    Args:
+        channel: the channel. Only the event `ChannelClosed` may follow for it.
+        error: the fault that ends the channel. None: the client has closed it.
+    """
+
+    channel: "Channel"
+    error: AmqpError | None
+
+
+@dataclass(slots=True)
+class ChannelClosed:
+    """A channel has ended, because `ChannelClosing` was not answered in time.
+
+    `channel.take_all()` still returns its unacknowledged deliveries.
+    """
+
+    channel: "Channel"
+
+
+@dataclass(slots=True)
+class Publish:
+    """A burst: messages that were published on one channel, one after the other, and read together.
+
+    Args:
+        channel: the channel of the messages.
+        runs: (args, count, packed) in order. All messages of a run have the same exchange, routing key and flags.
+            `args` are valid arguments for `content.parse_publish`. `packed` has `count` messages, packed by
+            `node.protocols.amqp091.wire`.
+        first_seq: confirm number of the first message. The others follow without gaps. 0: the client wants no confirms.
+    """
+
+    channel: "Channel"
+    runs: "list[PublishedRun]"
+    first_seq: int
+
+
+@dataclass(slots=True)
+class Settle:
+    """The client has settled deliveries. The protocol core no longer counts them as unacknowledged.
+
+    Args:
+        channel: the channel on which they were delivered.
+        outcome: what the client has done with them. In a transaction, this takes effect with the commit.
+        deliveries: (consumer, first_id, last_id), both ends included, in the order of their delivery tags. The session
+            gave these ids to `UnackedWindow.record`. Never empty.
+    """
+
+    channel: "Channel"
+    outcome: Disposition
+    deliveries: list[tuple[int, int, int]]
+
+
+@dataclass(slots=True)
+class Request:
+    """Any other method of a channel: exchange.*, queue.*, basic.qos/consume/cancel/get/recover/recover-async.
+
+    Also confirm.select, tx.*, channel.flow and access.request. The protocol core has already done its part of these.
+    But the session must answer them, because their answers must come after the answers to earlier methods.
+
+    The session answers with `channel.send`. If the method says no-wait, it does not answer.
+    """
+
+    channel: "Channel"
+    method: "Method"
+
+
+Event = (
+    Login
+    | NewSecret
+    | Open
+    | ConnectionClosing
+    | ConnectionClosed
+    | ChannelOpened
+    | ChannelClosing
+    | ChannelClosed
+    | Publish
+    | Settle
+    | Request
+)

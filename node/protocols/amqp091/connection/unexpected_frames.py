@@ -1,0 +1,34 @@
+"""The errors for frames that come at a wrong time, such as a body without a header."""
+
+from typing import Final
+
+from node.errors import UnexpectedFrame
+from node.message.field_types import erlang_bytes
+from node.protocols.amqp091.connection import states
+from node.protocols.amqp091.wire.codec import ACK, BODY, HEADER, HEARTBEAT, METHOD, PUBLISH, Item
+
+FRAME_TYPES: Final = {METHOD: 1, PUBLISH: 1, ACK: 1, HEADER: 2, BODY: 3, HEARTBEAT: 8}
+"""The first octet of a frame, by the kind of item that `scan` makes of the frame."""
+_OCTETS_SHOWN: Final = 16
+
+
+def unexpected(item: Item) -> UnexpectedFrame:
+    """The error for a frame that comes at a wrong time."""
+    if item[0] == METHOD:
+        payload = item[2].to_bytes(4, "big") + item[3]
+    elif item[0] in (HEADER, BODY, HEARTBEAT):
+        payload = item[2]
+    else:
+        payload = b""
+    extent = "all" if len(payload) <= _OCTETS_SHOWN else f"first {_OCTETS_SHOWN}"
+    shown = erlang_bytes(payload[:_OCTETS_SHOWN])
+    return UnexpectedFrame(f"type {FRAME_TYPES[item[0]]}, {extent} octets = {shown}")
+
+
+def method_of(item: Item) -> tuple[int, int]:
+    """The ids of class and method of an item that is a method."""
+    method_id = {PUBLISH: states.BASIC_PUBLISH, ACK: states.BASIC_ACK}.get(item[0])
+    if method_id is None:
+        assert item[0] == METHOD, "the other kinds are no methods"
+        method_id = item[2]
+    return method_id >> 16, method_id & 0xFFFF

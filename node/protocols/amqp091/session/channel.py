@@ -1,0 +1,410 @@
+"""The broker's side of one channel. All that a client does on a channel takes effect in its order (AMQP 0-9-1, 4.7).
+
+While a channel waits for an answer, other channels go on. A channel is the `Publisher` of its messages, and the
+`DeliveryWriter` of its consumers.
+"""
+
+import struct
+from typing import TYPE_CHECKING
+
+from cluster.ports import LostEntry
+from cluster.types import METADATA_GROUP
+from node.errors import AmqpError, HardError, InternalError, NotFound
+from node.protocols.amqp091.connection.events import ChannelClosed, ChannelClosing, Publish, Request, Settle
+from node.protocols.amqp091.session.dispatch import start, subject_of
+from node.protocols.amqp091.session.events import consumer_deleted
+from node.protocols.amqp091.session.settle import settle
+from node.protocols.amqp091.wire import codec
+from node.protocols.amqp091.wire.methods import (
+    BasicCancel,
+    BasicGet,
+    BasicPublish,
+    ChannelOpenOk,
+    QueueDelete,
+)
+from node.session.counters import Traffic
+from node.session.delivery.delivery_times import DeliveryTimes
+from node.session.flow_control.accounting import EVENT_BYTES, charged_bytes
+from node.session.publishing.publish import publish
+from node.session.sequencer import Script, Sequencer
+
+if TYPE_CHECKING:
+    from node.broker.effects import GetResult, Slice
+    from node.protocols.amqp091.connection.channel import Channel
+    from node.protocols.amqp091.session.holder import Holder
+    from node.protocols.amqp091.session.reply_queue import ReplyConsumer
+    from node.protocols.amqp091.session.session import AmqpSession
+    from node.protocols.amqp091.session.transaction import Transaction
+    from node.protocols.amqp091.wire.codec import PublishedRun
+    from node.protocols.amqp091.wire.methods import Method
+    from node.session.delivery.consumer import ClientConsumer
+    from node.session.delivery.getter import Getter
+    from node.session.delivery.shared_prefetch import SharedPrefetch
+
+ChannelEvent = Publish | Settle | Request | ChannelClosing | ChannelClosed
+
+_RETURN = struct.pack(">HHHB", 60, 50, 312, 8) + b"NO_ROUTE"
+_GET_OK = struct.pack(">HH", 60, 71)
+_NEW = b"\x00"  # the bit `redelivered`
+_MESSAGE_COUNT = struct.Struct(">I")
+
+
+class ChannelSession(Sequencer[ChannelEvent]):
+    """The broker's side of one channel.
+
+    Args:
+        session: the connection to which the channel belongs.
+        amqp: the channel in the protocol core.
+    """
+
+    __slots__ = (
+        "_held_bytes",
+        "_is_leaving",
+        "_notices",
+        "_successor",
+        "amqp",
+        "attaching",
+        "consumers",
+        "getters",
+        "gone",
+        "groups",
+        "holders",
+        "id",
+        "in_flight",
+        "last_queue",
+        "limit",
+        "method",
+        "paid_us",
+        "prefetch",
+        "reply_consumer",
+        "sent_at",
+        "session",
+        "traffic",
+        "transaction",
+    )  # fmt: skip
+
+    session: "AmqpSession"
+
+    def __init__(self, session: "AmqpSession", amqp: "Channel") -> None:
+        super().__init__(session)
+        self.amqp = amqp
+        self.id = session.node.next_id()
+        self.traffic = Traffic(session.node.now_ms())
+        self.gone = False  # True: the client gets no more answers on this channel
+        self.sent_at = DeliveryTimes()
+        self.last_queue = ""
+        self.prefetch = 0
+        self.limit: SharedPrefetch | None = None
+        self.transaction: Transaction | None = None
+        self.reply_consumer: ReplyConsumer | None = None
+        self.consumers: dict[str, ClientConsumer] = {}
+        self.attaching: ClientConsumer | None = None  # a new consumer whose group has not answered yet
+        self.holders: dict[int, Holder] = {}  # by the id of the consumer or getter that holds messages
+        self.getters: dict[int, Getter] = {}  # by the uid of the queue
+        self.groups: dict[int, None] = {}  # the groups that know this session
+        self.in_flight = 0  # number of answers of groups that are missing for publishes, or for the end
+        self.paid_us = 0
+        self._held_bytes = 0  # bytes of the burst that waits for the topology
+        self._is_leaving = False  # True: the channel ends when nothing is under way any more
+        self._successor: ChannelSession | None = None  # a new channel that waits for the number of this one
+        self.method: Method | None = None  # the request that is being carried out; None: a publish
+        self._notices: list[Method] = []  # messages that the client did not ask for; they wait for an answer
+
+    # Events
+
+    def open(self, before: "ChannelSession | None") -> None:
+        """Tell the client that the channel is open. If `before` has the same number, wait until it has ended."""
+        if before is None or not before.precede(self):
+            self.send(ChannelOpenOk())
+        else:
+            self.run(self._open_later())
+
+    def precede(self, successor: "ChannelSession") -> bool:
+        """Let `successor` begin when this channel ends. False: this channel has ended, so `successor` may begin now."""
+        if self.gone:
+            return False
+        self._successor = successor
+        return True
+
+    def lose(self) -> None:
+        """The client has left the channel. Do what it asked for before, answer nothing, and free everything."""
+        if self.gone:
+            return
+        self.silence()
+        if self._is_leaving:
+            self.end()
+            return
+        self._make_way()
+        self.handle(ChannelClosed(self.amqp))
+
+    def fail(self, error: AmqpError) -> None:
+        """Close the channel with an error, and free all that it holds. A hard error closes the connection."""
+        error.drop_traceback()
+        if not error.class_id:
+            method = self.method or BasicPublish
+            error.class_id, error.method_id = method.class_id, method.method_id
+        if isinstance(error, HardError):
+            self.session.fail(error)
+            return
+        if not self.gone:
+            self.session.touch()
+            self.amqp.fail(error)
+        self.end()
+
+    def silence(self) -> None:
+        """Send the client nothing more on this channel, and take no more events from it."""
+        self.gone = True
+        self.amqp.session = None  # otherwise both objects keep each other in memory for a while
+        for consumer in self.consumers.values():
+            consumer.pause()
+
+    def end(self) -> None:
+        """Free everything: waiting events, tickets, consumers, and what the groups hold for this session."""
+        self.silence()
+        self._forget_script()
+        for event in self._waiting:
+            burst_bytes = charged_bytes(event.runs) if type(event) is Publish else 0
+            self.session.release(EVENT_BYTES + burst_bytes)
+        self._waiting.clear()
+        self.session.release(self._held_bytes)
+        self._held_bytes = 0
+        if self.transaction is not None:
+            self.transaction.forget()
+        self.session.channel_closed(self)
+        self._make_way()
+
+    def evict_holders(self) -> None:
+        """Forget ids of ended consumers. Not while events wait: one of them may be an ack for such a consumer."""
+        if self._waiting or self.amqp.unacked_count or (self.transaction and self.transaction.size_bytes):
+            return
+        kept = [consumer.id for consumer in self.consumers.values()]
+        kept += [getter.id for getter in self.getters.values()]
+        self.holders = {holder: self.holders[holder] for holder in kept}
+
+    def return_read_ahead(self) -> None:
+        """Give back the messages ahead of basic.get, because the client may ask how many messages the queue has."""
+        for getter in self.getters.values():
+            getter.return_read_ahead()
+
+    # As a publisher
+
+    @property
+    def reply_to(self) -> str:
+        """The address for direct replies to this channel. "": the channel has no consumer for them."""
+        return self.reply_consumer.address if self.reply_consumer is not None else ""
+
+    def confirm(self, ranges: list[tuple[int, int]], *, ok: bool = True) -> None:
+        """Send basic.ack for published messages, or basic.nack if not `ok`."""
+        count = sum([last - first + 1 for first, last in ranges])
+        self.traffic.confirm += count
+        self.session.traffic.confirm += count
+        if not self.gone:
+            self.amqp.confirm(ranges, ok=ok)
+            self.session.touch()
+
+    def return_unroutable(self, count: int, packed: bytes) -> None:
+        """Send basic.return for messages. In a transaction, wait for its commit."""
+        if self.transaction is not None:
+            self.transaction.keep_returned(count, packed)
+        else:
+            self.send_returned(count, packed)
+
+    def send_returned(self, count: int, packed: bytes) -> None:
+        """Send basic.return for messages, now."""
+        if not self.gone:
+            number, frame_max = self.amqp.number, self.session.amqp.frame_max
+            frames, _ = codec.content_frames(packed, 0, count, number, _RETURN, -1, b"", b"", frame_max)
+            self._send_frames(frames)
+
+    def answer_received(self) -> None:
+        """Count one answer that was under way."""
+        self.in_flight -= 1
+        if self._is_leaving and not self.in_flight and self.is_busy:
+            self.answered(None)
+
+    # As a writer
+
+    def write(self, consumer: "ClientConsumer", piece: "Slice") -> None:
+        """Send messages by basic.deliver."""
+        count = piece.count
+        self._write(consumer.group, piece, consumer.head, b"", 0 if consumer.no_ack else consumer.id)
+        counters = self.holders[consumer.id].traffic
+        if consumer.no_ack:
+            for traffic in counters:
+                traffic.deliver_no_ack += count
+        else:
+            for traffic in counters:
+                traffic.deliver += count
+        if piece.redelivered:
+            for traffic in counters:
+                traffic.redeliver += count
+
+    def write_packed(self, consumer: "ClientConsumer", count: int, packed: bytes) -> None:
+        """Send messages that are in no entry and need no ack, by basic.deliver."""
+        number, tag, frame_max = self.amqp.number, self.amqp.unacked.skip(count), self.session.amqp.frame_max
+        frames, _ = codec.content_frames(packed, 0, count, number, consumer.head, tag, _NEW, b"", frame_max)
+        self._send_frames(frames)
+        for traffic in self.holders[consumer.id].traffic:
+            traffic.deliver_no_ack += count
+
+    def write_got(self, group: int, holder: int, got: "GetResult", *, no_ack: bool) -> None:
+        """Send a message by basic.get-ok. Raises the same errors as `DeliveryWriter.write`."""
+        self._write(group, got.slice, _GET_OK, _MESSAGE_COUNT.pack(got.remaining), 0 if no_ack else holder)
+        for traffic in self.holders[holder].traffic:
+            if no_ack:
+                traffic.get_no_ack += 1
+            else:
+                traffic.get += 1
+            if got.slice.redelivered:
+                traffic.redeliver += 1
+
+    def cancelled(self, consumer: "ClientConsumer") -> None:
+        """End a consumer whose queue is gone. The client is told if it can understand that."""
+        self.forget(consumer)
+        consumer.read_ahead.keep(0)
+        if self.session.amqp.capabilities.get("consumer_cancel_notify"):
+            self.notify(BasicCancel(consumer_tag=consumer.tag, no_wait=True))
+
+    def forget(self, consumer: "ClientConsumer") -> None:
+        """Send no more deliveries to a consumer."""
+        consumer.forget()
+        if self.consumers.get(consumer.tag) is consumer:
+            del self.consumers[consumer.tag]
+            consumer_deleted(self, consumer)
+            if self.reply_consumer is not None and self.reply_consumer.tag == consumer.tag:
+                self.reply_consumer = None
+
+    def _write(self, group: int, piece: "Slice", head: bytes, more: bytes, holder: int) -> None:
+        """Args: holder: the id of who holds the messages until the client settles them; 0: they need no ack."""
+        session, amqp = self.session, self.amqp
+        unacked = amqp.unacked
+        try:
+            frames = session.shared.locator.frames(
+                group, piece, amqp.number, head, unacked.next_tag, more, session.amqp.frame_max
+            )
+        except LostEntry:
+            raise
+        except KeyError as missing:
+            # An entry must stay as long as a consumer holds a message of it. This node is damaged: end the connection.
+            error = InternalError(f"entry {piece.index} of group {group} is missing")
+            error.__cause__ = missing
+            error.add_note(f"channel {amqp.number} was to get {piece}")
+            session.fail(error)
+            return
+        self._send_frames(frames)
+        if not holder:
+            unacked.skip(piece.count)
+            return
+        tag = unacked.record(holder, piece.first_id, piece.count)
+        now_ms = session.node.now_ms()
+        if now_ms >= self.sent_at.next_ms:
+            self.sent_at.note(tag, now_ms, unacked.oldest_tag)
+
+    def _send_frames(self, frames: bytes) -> None:
+        self.amqp.send_content(frames)
+        session = self.session
+        session.budget_bytes -= len(frames)
+        session.shared.output_budget.built_bytes += len(frames)
+        session.shared.dirty[session.conn] = session
+
+    # Answers
+
+    def expired(self) -> None:
+        """Close the channel with 404, because the running request got no answer in time."""
+        subject = subject_of(self, self.method)
+        self.fail(NotFound(f"failed to perform operation on {subject} due to timeout"))
+
+    def send(self, method: "Method") -> None:
+        """Send a method to the client, unless the client has left the channel."""
+        if not self.gone:
+            self.amqp.send(method)
+            self.session.touch()
+
+    def notify(self, method: "Method") -> None:
+        """Send a method that the client did not ask for.
+
+        A client that deletes a queue first hears that it is deleted, and then that its own consumers are gone. In the
+        other order, some clients would leave.
+        """
+        if self.is_busy and type(self.method) is QueueDelete:
+            self._notices.append(method)
+        else:
+            self.send(method)
+
+    def _dispatch(self, event: ChannelEvent) -> None:
+        kind = type(event)
+        try:
+            self.method = None
+            if kind is Publish:
+                # mypy cannot see that `kind` decides the type. isinstance would be slower here.
+                runs, first_seq = event.runs, event.first_seq  # type: ignore[union-attr]
+                done = publish(self, runs, first_seq)
+                if done < len(runs):
+                    self.run(self._publish_when_current(runs, done, first_seq))
+            elif kind is Settle:
+                settle(self, event)  # type: ignore[arg-type]
+            elif kind is Request:
+                if self.getters and type(event.method) is not BasicGet:  # type: ignore[union-attr]
+                    self.return_read_ahead()
+                start(self, event.method)  # type: ignore[union-attr]
+            elif kind is ChannelClosing:
+                self._leave(event.error)  # type: ignore[union-attr]
+            else:
+                self.end()
+            if self.transaction is not None:
+                self.transaction.check()
+        except AmqpError as error:
+            self.fail(error)
+
+    def _publish_when_current(self, runs: "list[PublishedRun]", done: int, first_seq: int) -> Script:
+        """Publish all but the first `done` runs of a burst, when this node knows all bindings that others have made."""
+        if first_seq:
+            first_seq += sum([count for _, count, _ in runs[:done]])
+        runs = runs[done:]
+        self._held_bytes = charged_bytes(runs)
+        # There is no deadline: a slow cluster is no reason to drop or to return a message.
+        self.session.node.barrier(self.request(METADATA_GROUP, has_deadline=False))
+        yield
+        self._held_bytes = 0
+        publish(self, runs, first_seq, is_current=True)
+
+    def _leave(self, error: AmqpError | None) -> None:
+        """End the channel, now that all requests of the client are answered."""
+        if self.gone:
+            self.end()
+        elif error is None:
+            self.run(self._finish_when_done())
+        else:
+            self._finish()
+
+    def _finish_when_done(self) -> Script:
+        """End the channel when the groups have its messages, and those that it gave back.
+
+        So a client that hears of the end finds all these messages in their queues.
+        """
+        self._is_leaving = True
+        self.session.free(self, is_awaited=True)
+        if self.in_flight:
+            yield
+        self._finish()
+
+    def _finish(self) -> None:
+        self.amqp.finish()
+        self.session.touch()
+        self.end()
+
+    def _open_later(self) -> Script:
+        yield
+        self.send(ChannelOpenOk())
+
+    def _make_way(self) -> None:
+        successor, self._successor = self._successor, None
+        if successor is not None and not successor.gone:
+            self.session.begin(successor)
+
+    def _forget_script(self) -> None:
+        super()._forget_script()
+        if self._notices:
+            notices, self._notices = self._notices, []
+            for notice in notices:
+                self.send(notice)

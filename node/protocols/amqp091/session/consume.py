@@ -1,0 +1,224 @@
+"""The requests about deliveries: basic.qos, consume, cancel, get and recover."""
+
+import struct
+from typing import TYPE_CHECKING
+
+from cluster.ports import LostEntry, RepairPending
+from node.broker.effects import GetResult, Rejection
+from node.broker.metadata.accounts.permissions import resource_name
+from node.broker.queues import commands
+from node.errors import AmqpNotImplemented, NotAllowed, PreconditionFailed, ResourceLocked
+from node.message.field_types import type_name
+from node.protocols.amqp091.connection.events import Disposition
+from node.protocols.amqp091.session import reply_queue
+from node.protocols.amqp091.session.events import consumer_created
+from node.protocols.amqp091.session.holder import Holder
+from node.protocols.amqp091.session.lookup import find_queue, generate_name, queue_name, rejection_error
+from node.protocols.amqp091.session.settle import by_consumer, release, resume_deliveries
+from node.protocols.amqp091.wire import methods
+from node.session.counters import Traffic
+from node.session.delivery.consumer import ClientConsumer, window_of
+from node.session.delivery.getter import Getter
+from node.session.delivery.shared_prefetch import SharedPrefetch
+from node.session.direct_reply import QUEUE as REPLY_QUEUE
+from node.session.rules import check_access, ensure
+from node.session.sequencer import Script
+
+if TYPE_CHECKING:
+    from node.protocols.amqp091.session.channel import ChannelSession
+
+CONSUMER_TAG_PREFIX = "amq.ctag-"
+_DELIVER = struct.pack(">HH", 60, 60)
+
+
+def qos(channel: "ChannelSession", method: methods.BasicQos) -> None:
+    """basic.qos: set how many messages the client may hold.
+
+    As in RabbitMQ, `global=false` sets a limit for each consumer that starts later, and removes the limit of the
+    channel. `global=true` sets one limit for all consumers of the channel together. It counts at once.
+    """
+    if method.prefetch_size:
+        raise AmqpNotImplemented(f"prefetch_size!=0 ({method.prefetch_size})")
+    # The answer goes first, then the deliveries that the new limit allows. A client may wait for the answer only.
+    channel.send(methods.BasicQosOk())
+    prefetch = method.prefetch_count
+    if not method.global_:
+        channel.prefetch = prefetch
+        prefetch = 0
+    if channel.limit is None and prefetch:
+        channel.limit = SharedPrefetch(channel.consumers, channel.session.shared.timers)
+    if channel.limit is not None and channel.limit.prefetch != prefetch:
+        channel.limit.set(prefetch)
+
+
+def recover(channel: "ChannelSession", method: methods.BasicRecover | methods.BasicRecoverAsync) -> None:
+    """basic.recover and recover-async: the messages that the client holds go back to their queues."""
+    if not method.requeue:
+        raise AmqpNotImplemented("requeue=false")
+    submit = channel.session.node.submit
+    returned = channel.amqp.take_all()
+    for consumer, ranges in by_consumer(returned).items():
+        submit(channel.holders[consumer].group, commands.requeue(consumer, ranges, failed=True))
+    if isinstance(method, methods.BasicRecover):
+        channel.send(methods.BasicRecoverOk())
+    # Not before the answer: the client takes all deliveries that come before it for returned messages.
+    release(channel, returned, Disposition.REQUEUE)
+    resume_deliveries(channel, returned)
+
+
+def consume(channel: "ChannelSession", method: methods.BasicConsume) -> Script:
+    """basic.consume."""
+    session = channel.session
+    name = queue_name(channel, method.queue)
+    tag = method.consumer_tag or generate_name(session, CONSUMER_TAG_PREFIX)
+    if tag in channel.consumers:
+        raise NotAllowed(f"attempt to reuse consumer tag '{tag}'")
+    if name == REPLY_QUEUE:
+        group, uid = reply_queue.open_queue(channel, method, tag)
+        priority = 0
+        timeout_ms = 0
+        is_single_active = False
+    else:
+        check_access(session, "read", "queue", name)
+        record = yield from find_queue(channel, name)
+        is_single_active = record.settings.single_active
+        if method.exclusive and is_single_active:
+            raise rejection_error(session, Rejection.EXCLUSIVE_USE, name)
+        group, uid = record.group, record.uid
+        priority = _checked(channel, method, name, "x-priority")
+        timeout_ms = _checked(channel, method, name, "x-consumer-timeout")
+    consumer = _consumer(channel, method, tag, group)
+    channel.groups[group] = None
+    command = commands.attach(
+        channel.request(group),
+        channel.id,
+        consumer.id,
+        uid,
+        prefetch=consumer.window,
+        no_ack=method.no_ack,
+        exclusive=method.exclusive,
+        priority=priority,
+        timeout_ms=timeout_ms,
+    )
+    session.node.submit(group, command)
+    channel.attaching = consumer
+    value = yield
+    channel.attaching = None
+    if isinstance(value, Rejection):
+        raise rejection_error(session, value, name)
+    # The first delivery comes after the reply of the group. So none of them was missed.
+    channel.consumers[tag] = consumer
+    of_queue = Traffic(session.node.now_ms()) if name == REPLY_QUEUE else session.shared.ledger.queue(uid)
+    traffic = (channel.traffic, of_queue, session.traffic)
+    channel.holders[consumer.id] = Holder(group, name, traffic, method, is_single_active=is_single_active)
+    session.shared.consumers.by_id[consumer.id] = consumer
+    consumer_created(channel, consumer)
+    if channel.gone:  # without acks, messages that are written to nobody would be lost
+        consumer.pause()
+    if not method.no_wait:
+        channel.send(methods.BasicConsumeOk(consumer_tag=tag))
+
+
+def cancel(channel: "ChannelSession", method: methods.BasicCancel) -> Script:
+    """basic.cancel. If there is no such consumer, the answer is the same."""
+    consumer = channel.consumers.get(method.consumer_tag)
+    if consumer is not None:
+        submit, group = channel.session.node.submit, consumer.group
+        # As in RabbitMQ, the client still gets the messages that came to the queue before its cancel.
+        # Close the window, so that new messages go to other consumers.
+        # The window of a single active consumer stays open, because the next consumer is not active yet.
+        closing = () if channel.holders[consumer.id].is_single_active else consumer.closing()
+        submit(group, closing + commands.fence(channel.request(group)))
+        yield
+        channel.forget(consumer)
+        submit(group, consumer.detaching(channel.request(group)))
+        yield
+        channel.evict_holders()
+    if not method.no_wait:
+        channel.send(methods.BasicCancelOk(consumer_tag=method.consumer_tag))
+
+
+def get(channel: "ChannelSession", method: methods.BasicGet) -> Script:
+    """basic.get."""
+    session = channel.session
+    name = queue_name(channel, method.queue)
+    check_access(session, "read", "queue", name)
+    record = yield from find_queue(channel, name)
+    if record.settings.single_active:
+        raise ResourceLocked(
+            f"cannot obtain access to locked {resource_name('queue', name, session.vhost)}. basic.get operations "
+            f"are not supported by {record.settings.type} queues with single active consumer"
+        )
+    ensure(session.shared, record)
+    getter = channel.getters.get(record.uid)
+    if getter is None:
+        getter = Getter(session.shared.consumers, record.group, record.uid, channel.id)
+        channel.getters[record.uid] = getter
+        traffic = (channel.traffic, session.shared.ledger.queue(record.uid), session.traffic)
+        channel.holders[getter.id] = Holder(record.group, name, traffic, getter=getter)
+    channel.groups[record.group] = None
+    while True:
+        got = getter.take()
+        if got is None:
+            getter.request(channel.request(record.group))
+            value = yield
+            if isinstance(value, Rejection):
+                raise rejection_error(session, value, name)
+            if not isinstance(value, GetResult):
+                for counted in channel.holders[getter.id].traffic:
+                    counted.get_empty += 1
+                channel.send(methods.BasicGetEmpty())
+                return
+            got = getter.keep(value)
+        try:
+            yield from _write_got(channel, getter, got, no_ack=method.no_ack)
+        except LostEntry:
+            session.node.submit(record.group, commands.settle(getter.id, [got.slice.ids]))
+            continue
+        return
+
+
+def _write_got(channel: "ChannelSession", getter: Getter, got: GetResult, *, no_ack: bool) -> Script:
+    """Write the message as soon as its entry can be read. Raises LostEntry if it never can."""
+    while not channel.gone:
+        try:
+            channel.write_got(getter.group, getter.id, got, no_ack=no_ack)
+        except RepairPending:
+            channel.session.shared.getting.append(channel.request(getter.group, has_deadline=False))
+            yield
+        else:
+            if not channel.gone:  # a write that fails ends the connection
+                getter.sent(got, no_ack=no_ack)
+            return
+
+
+def _consumer(
+    channel: "ChannelSession", method: methods.BasicConsume, tag: str, group: int
+) -> ClientConsumer:
+    name = tag.encode()
+    limit = channel.limit.prefetch if channel.limit is not None else 0
+    return ClientConsumer(
+        channel.session.shared.consumers,
+        channel.session.node.next_id(),
+        group,
+        channel,
+        tag,
+        _DELIVER + bytes((len(name),)) + name,
+        no_ack=method.no_ack,
+        # Read from the module `commands`, because a test that changes it there means this place, too.
+        window=commands.NO_ACK_WINDOW if method.no_ack else window_of(channel.prefetch, limit),
+        prefetch=channel.prefetch,
+    )
+
+
+def _checked(channel: "ChannelSession", method: methods.BasicConsume, name: str, argument: str) -> int:
+    """Return a numeric argument of basic.consume, 0 if it is missing. Raises 406 if it has the wrong type."""
+    value = method.arguments.get(argument, 0)
+    if not isinstance(value, int) or isinstance(value, bool):
+        reason = f'"expected integer, got {type_name(value)}"'
+    elif value < 0 and argument != "x-priority":
+        reason = f"{{value_negative,{value}}}"
+    else:
+        return value
+    queue = resource_name("queue", name, channel.session.vhost)
+    raise PreconditionFailed(f"invalid arg '{argument}' for {queue}: {reason}")

@@ -1,0 +1,96 @@
+"""The table that says which function carries out which method of a channel."""
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any
+
+from node.broker.argument_tables import check_extent
+from node.broker.metadata.accounts.permissions import resource_name
+from node.errors import CommandInvalid
+from node.protocols.amqp091.session import consume, declare, transaction
+from node.protocols.amqp091.wire import methods
+from node.session.sequencer import Script
+
+if TYPE_CHECKING:
+    from node.protocols.amqp091.session.channel import ChannelSession
+
+
+def _confirm_select(channel: "ChannelSession", method: methods.ConfirmSelect) -> None:
+    if not method.no_wait:
+        channel.send(methods.ConfirmSelectOk())
+
+
+def _flow(channel: "ChannelSession", method: methods.ChannelFlow) -> None:
+    channel.send(methods.ChannelFlowOk(active=method.active))
+
+
+def _access(channel: "ChannelSession", _method: methods.AccessRequest) -> None:
+    """Answer access.request. It is a method of AMQP 0-8, and the ticket in the answer means nothing."""
+    channel.send(methods.AccessRequestOk(1))
+
+
+_AT_ONCE: dict[type[methods.Method], Callable[..., None]] = {
+    methods.BasicQos: consume.qos,
+    methods.BasicRecover: consume.recover,
+    methods.BasicRecoverAsync: consume.recover,
+    methods.ConfirmSelect: _confirm_select,
+    methods.ChannelFlow: _flow,
+    methods.AccessRequest: _access,
+    methods.TxSelect: transaction.select,
+    methods.TxRollback: transaction.rollback,
+}
+_SCRIPTS: dict[type[methods.Method], Callable[..., Script]] = {
+    methods.ExchangeDeclare: declare.exchange_declare,
+    methods.ExchangeDelete: declare.exchange_delete,
+    methods.ExchangeBind: declare.exchange_bind,
+    methods.ExchangeUnbind: declare.exchange_unbind,
+    methods.QueueDeclare: declare.queue_declare,
+    methods.QueueBind: declare.queue_bind,
+    methods.QueueUnbind: declare.queue_unbind,
+    methods.QueuePurge: declare.queue_purge,
+    methods.QueueDelete: declare.queue_delete,
+    methods.BasicConsume: consume.consume,
+    methods.BasicCancel: consume.cancel,
+    methods.BasicGet: consume.get,
+    methods.TxCommit: transaction.commit,
+}
+
+_KEEPING_ARGUMENTS = (
+    methods.ExchangeDeclare,
+    methods.ExchangeBind,
+    methods.QueueDeclare,
+    methods.QueueBind,
+    methods.BasicConsume,
+)
+"""An unbind is not among them: it must be able to name any binding that an earlier release has stored."""
+
+
+def start(channel: "ChannelSession", method: methods.Method) -> None:
+    """Carry out a request, or begin it if it needs an answer of a group.
+
+    Raises:
+        CommandInvalid: 503, there is no such request.
+        PreconditionFailed: 406, its arguments have too many values.
+    """
+    channel.method = method
+    at_once = _AT_ONCE.get(type(method))
+    if at_once is not None:
+        at_once(channel, method)
+        return
+    script = _SCRIPTS.get(type(method))
+    if script is None:
+        raise CommandInvalid("unimplemented method")
+    if isinstance(method, _KEEPING_ARGUMENTS) and method.arguments:
+        check_extent(method.arguments)
+    channel.run(script(channel, method))
+
+
+def subject_of(channel: "ChannelSession", method: methods.Method | None) -> str:
+    """The words that stand for the queue or exchange of a request in the texts of errors."""
+    fields: Any = method
+    vhost = channel.session.vhost
+    if hasattr(fields, "queue"):
+        return resource_name("queue", fields.queue or channel.last_queue, vhost)
+    if hasattr(fields, "consumer_tag"):
+        return f"consumer '{fields.consumer_tag}' in vhost '{vhost}'"
+    name = fields.destination if hasattr(fields, "destination") else getattr(fields, "exchange", "")
+    return resource_name("exchange", name, vhost)

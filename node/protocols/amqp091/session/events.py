@@ -1,0 +1,163 @@
+"""The events of AMQP clients for `amq.rabbitmq.event`: logins, connections, channels and consumers.
+
+What the node does as its own client, on behalf of the HTTP API, makes none of them.
+"""
+
+from ipaddress import IPv4Address, ip_address
+from typing import TYPE_CHECKING, Any
+
+from node.broker.events import ACTOR, Event, pid, table_terms
+from node.config.addresses import Address
+from node.limits import NAME_BYTES_MAX
+from node.session.ports import WRONG
+
+if TYPE_CHECKING:
+    from node.protocols.amqp091.session.channel import ChannelSession
+    from node.protocols.amqp091.session.session import AmqpSession
+    from node.session.delivery.consumer import ClientConsumer
+
+
+def login_checked(session: "AmqpSession", refusal: str | None = None) -> None:
+    """user.authentication.success or .failure. Args: refusal: why the login is refused, in the words of the log."""
+    if not _is_wanted(session):
+        return
+    user = session.user[:NAME_BYTES_MAX]
+    headers = _socket(session) | {
+        "name": user,
+        "connection_name": _name(session),
+        "connection_type": "network",
+    }
+    if refusal is not None:
+        error = f"user '{user}' - {'invalid credentials' if refusal == WRONG else refusal}"
+        headers["error"] = [ord(character) for character in error]  # an Erlang string is a list of numbers
+    key = "user.authentication.success" if refusal is None else "user.authentication.failure"
+    session.shared.events.publish(Event(key, headers))
+
+
+def connection_created(session: "AmqpSession") -> None:
+    """connection.created: the client has entered its vhost."""
+    if not _is_wanted(session):
+        return
+    amqp, local = session.amqp, session.local
+    headers = {
+        **_connection(session),
+        **_socket(session),
+        "type": "network",
+        "port": local.address.port,
+        "ssl_protocol": local.tls_version.lower(),
+        "ssl_cipher": local.tls_cipher,
+        "timeout": amqp.heartbeat_s,
+        "frame_max": amqp.frame_max,
+        "channel_max": amqp.channel_max,
+        "connected_at": session.connected_ms,
+    }
+    _publish(session, "connection.created", headers)
+
+
+def connection_closed(session: "AmqpSession") -> None:
+    """connection.closed, of a client that had entered its vhost."""
+    if _is_wanted(session):
+        _publish(session, "connection.closed", _connection(session))
+
+
+def channel_created(channel: "ChannelSession") -> None:
+    """channel.created."""
+    if _is_wanted(channel.session):
+        _publish(channel.session, "channel.created", _channel(channel))
+
+
+def channel_closed(channel: "ChannelSession") -> None:
+    """channel.closed."""
+    if _is_wanted(channel.session):
+        _publish(channel.session, "channel.closed", _channel(channel))
+
+
+def consumer_created(channel: "ChannelSession", consumer: "ClientConsumer") -> None:
+    """consumer.created."""
+    if not _is_wanted(channel.session):
+        return
+    method = channel.holders[consumer.id].wish
+    assert method is not None, "it was made by basic.consume"
+    headers = _consumer(channel, consumer) | {
+        "exclusive": method.exclusive,
+        "ack_required": not method.no_ack,
+        "prefetch_count": consumer.prefetch,
+        "arguments": table_terms(method.arguments),
+    }
+    _publish(channel.session, "consumer.created", headers)
+
+
+def consumer_deleted(channel: "ChannelSession", consumer: "ClientConsumer") -> None:
+    """consumer.deleted, however the consumer has ended."""
+    if _is_wanted(channel.session):
+        _publish(channel.session, "consumer.deleted", _consumer(channel, consumer))
+
+
+def _is_wanted(session: "AmqpSession") -> bool:
+    return session.node.metadata.has_event_bindings and not session.is_internal
+
+
+def _publish(session: "AmqpSession", routing_key: str, headers: dict[str, Any]) -> None:
+    session.shared.events.publish(
+        Event(routing_key, {**headers, "vhost": session.vhost, ACTOR: session.user})
+    )
+
+
+def _name(session: "AmqpSession") -> str:
+    return f"{session.peer} -> {session.local.address}"
+
+
+def _socket(session: "AmqpSession") -> dict[str, Any]:
+    host, _, port = session.peer.rpartition(":")
+    peer = Address(host.strip("[]"), int(port) if port.isdigit() else 0)
+    return {
+        "host": _address_term(session.local.address.host),
+        "peer_host": _address_term(peer.host),
+        "peer_port": peer.port,
+        "ssl": bool(session.local.tls_version),
+        "protocol": "{0,9,1}",
+        "auth_mechanism": session.amqp.mechanism,
+    }
+
+
+def _address_term(host: str) -> str:
+    """An IP address as an Erlang tuple: `{127,0,0,1}`, or eight numbers for IPv6."""
+    try:
+        address = ip_address(host)
+    except ValueError:
+        return host
+    step, packed = 1 if isinstance(address, IPv4Address) else 2, address.packed
+    numbers = [int.from_bytes(packed[start : start + step], "big") for start in range(0, len(packed), step)]
+    return f"{{{','.join(map(str, numbers))}}}"
+
+
+def _connection(session: "AmqpSession") -> dict[str, Any]:
+    properties, node_name = session.amqp.client_properties, session.node.node_name
+    name = properties.get("connection_name")
+    return {
+        "name": _name(session),
+        "pid": pid(node_name, session.id),
+        "node": node_name,
+        "user": session.user,
+        "client_properties": table_terms(properties),
+        **({"user_provided_name": name} if isinstance(name, str) else {}),
+    }
+
+
+def _channel(channel: "ChannelSession") -> dict[str, Any]:
+    session, number = channel.session, channel.amqp.number
+    return {
+        "name": f"{_name(session)} ({number})",
+        "number": number,
+        "pid": pid(session.node.node_name, channel.id),
+        "connection": pid(session.node.node_name, session.id),
+        "user": session.user,
+    }
+
+
+def _consumer(channel: "ChannelSession", consumer: "ClientConsumer") -> dict[str, Any]:
+    return {
+        "consumer_tag": consumer.tag,
+        "queue": channel.holders[consumer.id].queue,
+        "channel": pid(channel.session.node.node_name, channel.id),
+    }

@@ -1,0 +1,90 @@
+"""Functions that several requests of a channel need: they make names, and find queues."""
+
+from base64 import urlsafe_b64encode
+from collections.abc import Generator
+from typing import TYPE_CHECKING, Any
+
+from cluster.types import METADATA_GROUP
+from node.broker.effects import QueueState, Rejection
+from node.broker.metadata.accounts.permissions import resource_name
+from node.broker.metadata.changes import strip_name
+from node.broker.metadata.records import Owner, QueueRecord
+from node.errors import AccessRefused, AmqpError, InternalError, NotFound, PreconditionFailed
+from node.session.rules import ensure
+
+if TYPE_CHECKING:
+    from node.protocols.amqp091.session.channel import ChannelSession
+    from node.session.client import ClientSession
+
+RANDOM_BYTES = 17
+"""Random bytes in a name that the server makes. As URL-safe base64, the first 22 characters hold 132 bits of them."""
+
+
+def generate_name(session: "ClientSession", prefix: str) -> str:
+    """Make a name that nobody else has: `prefix` and 22 URL-safe characters."""
+    return prefix + urlsafe_b64encode(session.node.random_bytes(RANDOM_BYTES)).decode("ascii")[:22]
+
+
+def queue_name(channel: "ChannelSession", name: str) -> str:
+    """The name of the queue that a request means. An empty name means the queue that was declared last on the channel.
+
+    Raises:
+        NotFound: 404, no queue was declared on this channel.
+    """
+    name = strip_name(name)
+    if name:
+        return name
+    if not channel.last_queue:
+        raise NotFound("no previously declared queue")
+    return channel.last_queue
+
+
+def await_metadata(channel: "ChannelSession") -> Generator[None, Any, None]:
+    """Wait until the metadata of this node knows everything that was committed before now."""
+    channel.session.node.barrier(channel.request(METADATA_GROUP))
+    yield
+
+
+def state_of(channel: "ChannelSession", group: int, uid: int) -> Generator[None, Any, QueueState | None]:
+    """Ask a group for one of its queues. None: the group does not have it."""
+    channel.session.node.query_queue(group, uid, channel.request(group))
+    value = yield
+    return value if isinstance(value, QueueState) else None
+
+
+def find_queue(channel: "ChannelSession", name: str) -> Generator[None, Any, QueueRecord]:
+    """Find a queue that the connection may use.
+
+    If this node does not know the queue, another node may have declared it a moment ago. So the node first gets its
+    metadata up to date, and then says that there is no such queue.
+
+    Raises:
+        NotFound: 404, there is no such queue.
+        ResourceLocked: 405, the queue belongs to another connection.
+    """
+    session = channel.session
+    owner = Owner(session.node.node_id, session.id)
+    found = session.node.metadata.find_queue(session.vhost, name, owner)
+    if isinstance(found, AmqpError):
+        yield from await_metadata(channel)
+        found = session.node.metadata.find_queue(session.vhost, name, owner)
+        if isinstance(found, AmqpError):
+            raise found
+    ensure(session.shared, found)
+    return found
+
+
+def rejection_error(session: "ClientSession", refusal: Rejection, name: str) -> AmqpError:
+    """The error that a client gets if the group of a queue refuses a command."""
+    queue = resource_name("queue", name, session.vhost)
+    match refusal:
+        case Rejection.NO_QUEUE:
+            return NotFound(f"no {queue}")
+        case Rejection.EXCLUSIVE_USE:
+            return AccessRefused(f"{queue} in exclusive use")
+        case Rejection.IN_USE:
+            return PreconditionFailed(f"{queue} in use")
+        case Rejection.NOT_EMPTY:
+            return PreconditionFailed(f"{queue} not empty")
+        case _:
+            return InternalError(f"{queue}: {refusal.value}")

@@ -1,0 +1,404 @@
+"""The session of one AMQP connection, from its login to its end.
+
+It takes the events of the protocol core, and gives the events of a channel to its `ChannelSession`. It handles itself
+what concerns the whole connection: login, vhost, bounds, exclusive queues, and the end.
+"""
+
+from collections import deque
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from cluster.types import METADATA_GROUP
+from node.broker.metadata import changes
+from node.broker.metadata.accounts.limits import CHANNELS, is_reached, too_many_channels
+from node.broker.metadata.records import Scope
+from node.broker.queues import commands
+from node.errors import AmqpError, InternalError
+from node.protocols.amqp091.connection.connection import Connection
+from node.protocols.amqp091.connection.events import (
+    ChannelClosed,
+    ChannelClosing,
+    ChannelOpened,
+    ConnectionClosed,
+    ConnectionClosing,
+    Event,
+    Login,
+    NewSecret,
+    Open,
+    Publish,
+    Request,
+    Settle,
+)
+from node.protocols.amqp091.session import events as client_events
+from node.protocols.amqp091.session import update_secret
+from node.protocols.amqp091.session.channel import ChannelSession
+from node.protocols.amqp091.session.stats import ROWS
+from node.protocols.amqp091.wire.methods import (
+    ChannelOpen,
+    ConnectionBlocked,
+    ConnectionOpen,
+    ConnectionUnblocked,
+)
+from node.session import connection_limits
+from node.session.client import ClientSession
+from node.session.flow_control.accounting import charged_bytes
+from node.session.ports import NOT_LOOPBACK, CheckLogin, Fault, LoginRefused
+from node.session.rules import vhost_error
+from node.session.token_scopes import Identity, is_token
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from node.session.client import Kind, Row
+    from node.session.context import SessionContext, SessionOptions
+
+
+class PendingRelease:
+    """Waits until a group has freed what it held for a client that closes its connection or a channel.
+
+    Args:
+        session: session of the client.
+        done: is called then.
+    """
+
+    __slots__ = ("_done", "session")
+
+    def __init__(self, session: "AmqpSession", done: Callable[[], None]) -> None:
+        self.session = session
+        self._done = done
+
+    def answered(self, _value: object) -> None:
+        """Go on: the group has freed everything."""
+        self._done()
+
+    def expired(self) -> None:
+        """Never called: the protocol core has a deadline for the whole end instead."""
+        raise AssertionError
+
+    def abandoned(self) -> None:
+        """Do nothing: no answer will come, but the connection is about to be closed anyway."""
+
+
+class AmqpSession(ClientSession):
+    """See the module."""
+
+    __slots__ = ("_beginning", "_closing", "amqp", "channels", "is_renewing")
+
+    def __init__(
+        self,
+        shared: "SessionContext",
+        conn: int,
+        *,
+        peer: str,
+        is_loopback: bool,
+        certified_user: str | None = None,
+    ) -> None:
+        super().__init__(shared, conn, peer=peer, is_loopback=is_loopback, certified_user=certified_user)
+        self.channels: dict[int, ChannelSession] = {}
+        self._closing: ConnectionClosing | None = None
+        self._beginning: deque[ChannelSession] = deque()
+        self.is_renewing = False  # a new token is being checked
+
+    def _make_core(self, options: "SessionOptions", certified_user: str | None) -> Connection:
+        self.amqp = Connection(options.amqp, certified_user)
+        return self.amqp
+
+    @property
+    def host(self) -> str:
+        """Address of the client, without its port."""
+        return self.peer.rpartition(":")[0]
+
+    # Events
+
+    def receive(self, data: bytes) -> None:
+        """Handle bytes from the client. With b"", go on with bytes that came while the core waited for an answer."""
+        self.received_bytes += len(data)
+        events = self.amqp.receive_data(data, self.node.now_ms())
+        partial_bytes = self.amqp.partial_bytes
+        if partial_bytes != self.partial_bytes and not self.ended:
+            self.shared.input_budget.reserve(self, partial_bytes)
+        self.handle(events)
+
+    def handle(self, events: list[Event]) -> None:
+        """Carry out events, in the order of the client."""
+        for event in events:
+            if self.ended:
+                break
+            kind = type(event)
+            if kind is Publish or kind is Settle or kind is Request:
+                channel: ChannelSession | None = event.channel.session  # type: ignore[union-attr]  # narrowed by `kind`
+                if channel is None:
+                    continue
+                if kind is Publish:
+                    self.shared.pressure.charge(self, charged_bytes(event.runs))  # type: ignore[union-attr]
+                else:
+                    self.streak = None
+                channel.handle(event)  # type: ignore[arg-type]
+            else:
+                self.streak = None
+                self._control(event)
+        if self.conn not in self.shared.dirty and self.amqp.has_output:
+            self.touch()
+
+    def on_timer(self, now_ms: int) -> None:
+        """Look at the clock: a heartbeat may be due, or something may have taken too long."""
+        self.handle(self.amqp.tick(now_ms))
+        self._set_timer()
+
+    def login_result(self, answer: Identity | str) -> None:
+        """Go on after the shell has checked the password. Args: answer: see `Frontend.login_result`."""
+        if self.ended:
+            return
+        if self.is_renewing:
+            update_secret.updated(self, answer)
+        elif isinstance(answer, str):
+            self._refuse(answer)
+        else:
+            self.user, self.grant = answer
+            if self._is_from_afar():  # a token names its user only now
+                self._refuse(NOT_LOOPBACK)
+                return
+            client_events.login_checked(self)
+            self.amqp.login_accepted(self.user)
+            self.receive(b"")
+        self.touch()
+
+    def fail(self, error: AmqpError) -> None:
+        """Close the connection with an error, and give up all that is unfinished."""
+        if not self.ended:
+            if isinstance(error, InternalError):
+                error.add_note(f"client {self.peer}, user '{self.user}', vhost '{self.vhost}'")
+                self.shared.outputs.append(Fault(self.conn, error))
+            self.amqp.fail(error)
+            self.touch()
+            self._set_timer()
+        self.end()
+        channels = list(self.channels.values())
+        for channel in channels:
+            channel.silence()
+        for channel in channels:
+            channel.end()
+        self._finish_when_done()
+
+    def lose(self) -> None:
+        """The client has gone. Do what it asked for before, answer nothing, and free everything."""
+        self.shared.timers.drop(self)
+        if self.ended:
+            return
+        self.end()
+        self.amqp.lose()
+        for channel in list(self.channels.values()):
+            channel.lose()
+        self._finish_when_done()
+
+    def end(self) -> None:
+        """See `ClientSession`."""
+        if not self.ended and self.vhost:
+            client_events.connection_closed(self)
+        super().end()
+
+    def channel_closed(self, channel: ChannelSession) -> None:
+        """Forget a channel that has ended, and free what the groups hold for it."""
+        if self.channels.pop(channel.id, None) is None:
+            return
+        self.shared.count_channel(self.user, -1)
+        self.shared.ledger.churn.channel_closed += 1
+        self.shared.ledger.publishers -= channel.traffic.publish > 0
+        self.free(channel, is_awaited=False)
+        client_events.channel_closed(channel)
+        self._finish_when_done()
+
+    def free(self, channel: ChannelSession, *, is_awaited: bool) -> None:
+        """Free what a channel holds, here and in the groups.
+
+        Args:
+            channel: gets no deliveries any more.
+            is_awaited: the channel wants to know when the groups are done. Until then it counts them in `in_flight`.
+        """
+        if channel.limit is not None:
+            self.shared.timers.drop(channel.limit)
+            channel.limit = None
+        leaving: dict[int, list[bytes]] = {}  # by group
+        for consumer in channel.consumers.values():
+            consumer.forget()
+            client_events.consumer_deleted(channel, consumer)
+            leaving.setdefault(consumer.group, []).extend(consumer.leaving())
+        channel.consumers.clear()
+        # These come last, because a request that has no answer yet may get messages that the consumers give back.
+        for taker in (*channel.getters.values(), channel.attaching):
+            if taker is not None:
+                leaving.setdefault(taker.group, []).extend(taker.leaving())
+        for group in channel.groups:
+            self.shared.consumers.submit_settlements(group)
+            request_id = 0
+            if is_awaited:
+                channel.in_flight += 1
+                freeing = PendingRelease(self, channel.answer_received)
+                request_id = self.requests.issue(freeing, group, has_deadline=False)
+            self.node.submit(
+                group, (*leaving.get(group, ()), *commands.close_session(request_id, channel.id))
+            )
+        channel.groups.clear()
+
+    def begin(self, channel: ChannelSession) -> None:
+        """Let a channel begin that has waited until its number was free.
+
+        It may end at once, and so let the next channel begin. The loop keeps such calls from nesting.
+        """
+        self._beginning.append(channel)
+        if len(self._beginning) == 1:
+            while self._beginning:
+                self._beginning[0].answered(None)
+                self._beginning.popleft()
+
+    @property
+    def consumes(self) -> bool:
+        """Whether a channel has a consumer, or has used basic.get."""
+        return any(channel.consumers or channel.getters for channel in self.channels.values())
+
+    def is_known_to(self, group: int) -> bool:
+        """Whether a channel has a session in the group."""
+        return any(group in channel.groups for channel in self.channels.values())
+
+    def rows(self, kind: "Kind") -> "Iterable[Row]":
+        """What people are shown of the connection, its channels or its consumers."""
+        return ROWS[kind](self)
+
+    def notify_blocked(self, reason: str | None) -> bool:
+        """Send connection.blocked or connection.unblocked, if the client knows these methods."""
+        if self.amqp.capabilities.get("connection.blocked") is not True:
+            return False
+        self.amqp.send(0, ConnectionUnblocked() if reason is None else ConnectionBlocked(reason=reason))
+        self.touch()
+        return True
+
+    def _control(self, event: Event) -> None:
+        match event:
+            case ChannelOpened():
+                self._open_channel(event)
+            case ChannelClosing(channel):
+                if channel.session is not None:
+                    channel.session.handle(event)
+            case ChannelClosed(channel):
+                if channel.session is not None:
+                    channel.session.lose()
+            case Login(mechanism, user, password):
+                self._login(mechanism, user, password)
+            case Open(vhost):
+                self._open(vhost)
+            case NewSecret(new):
+                update_secret.update(self, new)
+            case ConnectionClosing():
+                self._leave(event)
+            case ConnectionClosed(reason):
+                if not self.user:
+                    self.shared.outputs.append(LoginRefused(self.conn, "", reason))
+                self.lose()
+            case _:
+                msg = f"unexpected event {event!r}"
+                raise AssertionError(msg)
+        self._set_timer()
+
+    def _open_channel(self, event: ChannelOpened) -> None:
+        limits = self.node.metadata.limits(Scope.USER, self.user)
+        if is_reached(limits, CHANNELS, self.shared.channel_counts.get(self.user, 0)):
+            error = too_many_channels(self.user, limits[CHANNELS])
+            error.class_id, error.method_id = ChannelOpen.class_id, ChannelOpen.method_id
+            self.fail(error)
+            return
+        opened = ChannelSession(self, event.channel)
+        event.channel.session = opened
+        self.channels[opened.id] = opened
+        self.shared.count_channel(self.user, 1)
+        self.shared.ledger.churn.channel_created += 1
+        client_events.channel_created(opened)
+        opened.open(event.before.session if event.before is not None else None)
+
+    def _set_timer(self) -> None:
+        """Set the timer for the next look at the clock. Call this after events that can make it earlier."""
+        self.shared.timers.at(self.amqp.due_ms, self)
+
+    def _login(self, mechanism: str, user: str, password: str) -> None:
+        self.user = user
+        if self._is_from_afar() and not (self.shared.options.takes_tokens and is_token(password)):
+            self._refuse(NOT_LOOPBACK)
+            return
+        check = CheckLogin(self.conn, mechanism, user, password, self.host)
+        self.shared.metadata_sync.wait(self, lambda: self.shared.outputs.append(check))
+
+    def _is_from_afar(self) -> bool:
+        return self.user in self.shared.options.loopback_users and not self.is_loopback
+
+    def _refuse(self, reason: str) -> None:
+        self.shared.outputs.append(LoginRefused(self.conn, self.user, reason))
+        client_events.login_checked(self, reason)
+        self.amqp.login_refused()
+        self.touch()
+        self._set_timer()
+
+    def _open(self, vhost: str) -> None:
+        self.shared.metadata_sync.wait(self, lambda: self.enter(vhost))
+
+    def enter(self, vhost: str) -> None:
+        """Let the client into a vhost, or close the connection."""
+        topology = self.node.metadata
+        error = vhost_error(self, vhost)
+        if error is None and not self.is_internal and topology.counts_connections(self.user, vhost):
+            connection_limits.count(self, vhost)
+        else:
+            self.counted(vhost, error)
+
+    def counted(self, vhost: str, refusal: object) -> None:
+        """Nothing but a limit could still keep the client out, or a change since it was asked for."""
+        if self.ended:
+            return
+        if refusal is None:
+            refusal = vhost_error(self, vhost)
+        if isinstance(refusal, AmqpError):
+            refusal.class_id, refusal.method_id = ConnectionOpen.class_id, ConnectionOpen.method_id
+            self.fail(refusal)
+            return
+        self.vhost = vhost
+        self.plans = self.shared.plans_of(self)
+        self.traffic = self.shared.ledger.vhost(vhost)
+        self.shared.ledger.churn.connection_created += 1
+        client_events.connection_created(self)
+        self.shared.throttles.follow(self)
+        self.amqp.open_accepted()
+        self.receive(b"")
+        self.touch()
+
+    def _leave(self, closing: ConnectionClosing) -> None:
+        """Close the connection when all channels have done what the client asked for before."""
+        self._closing = closing
+        is_wished = closing.error is None
+        channels = list(self.channels.values())
+        for channel in channels:
+            channel.handle(ChannelClosing(channel.amqp, None) if is_wished else ChannelClosed(channel.amqp))
+        if not channels:
+            self._finish_when_done()
+
+    def _finish_when_done(self) -> None:
+        """If the connection is to end and no channel is left: delete its exclusive queues, then tell the client."""
+        if self.channels or not (self.ended or self._closing):
+            return
+        if self.may_own:
+            self.may_own = False
+            request_id = 0
+            if not self.ended and self._closing is not None and self._closing.error is None:
+                freeing = PendingRelease(self, self._finish)
+                request_id = self.requests.issue(freeing, METADATA_GROUP, has_deadline=False)
+            self.node.submit(METADATA_GROUP, changes.close_session(request_id, self.id))
+            if request_id:
+                return
+        self._finish()
+
+    def _finish(self) -> None:
+        if self.may_own:  # it was counted for a new limit while it said goodbye
+            self.may_own = False
+            self.node.submit(METADATA_GROUP, changes.close_session(0, self.id))
+        if not self.ended:
+            self.end()
+            self.amqp.finish()
+            self.touch()
+            self._set_timer()

@@ -1,0 +1,123 @@
+"""What people are shown of a client connection, its channels and consumers: plain values, named as RabbitMQ names them.
+
+Made when somebody asks. Nothing is kept for it on the way of messages but the counters in `node.session.counters`.
+Clients go on between two rows: they open and close channels, and begin and cancel consumers.
+"""
+
+import math
+from typing import TYPE_CHECKING, Any
+
+from node.message.field_types import Decimal, shown_bytes
+from node.protocols.amqp091.connection.states import ConnectionState
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+
+    from node.protocols.amqp091.session.channel import ChannelSession
+    from node.protocols.amqp091.session.session import AmqpSession
+    from node.session.client import Kind, Row
+
+
+def _state(session: "AmqpSession") -> str:
+    if session.amqp.state is not ConnectionState.RUNNING:
+        return "closing"
+    if session.shared.pressure.is_blocked(session):
+        return "blocked"
+    return "flow" if session.node.now_ms() < session.slowed_until_ms else "running"
+
+
+def _connection(session: "AmqpSession") -> "Iterator[Row]":
+    amqp = session.amqp
+    name = amqp.client_properties.get("connection_name")
+    # Bunny says that its name is nothing. Clients that await a text would refuse the whole list because of a null.
+    said = {key: value for key, value in amqp.client_properties.items() if value is not None}
+    yield {
+        "user": session.user,
+        "vhost": session.vhost,
+        "protocol": "AMQP 0-9-1",
+        "auth_mechanism": amqp.mechanism,
+        "state": _state(session),
+        "channels": len(session.channels),
+        "channel_max": amqp.channel_max,
+        "frame_max": amqp.frame_max,
+        "timeout": amqp.heartbeat_s,
+        "connected_at": session.connected_ms,
+        "client_properties": shown(said),
+        **({"user_provided_name": name} if isinstance(name, str) else {}),
+    }
+
+
+def _channels(session: "AmqpSession") -> "Iterator[Row]":
+    now_ms = session.node.now_ms()
+    for channel in list(session.channels.values()):
+        amqp, confirms = channel.amqp, channel.amqp.confirms
+        channel.traffic.mark_if_due(now_ms)
+        limit = channel.limit.prefetch if channel.limit is not None else 0
+        yield {
+            "number": amqp.number,
+            "user": session.user,
+            "vhost": session.vhost,
+            "state": "closing" if channel.gone else "running",
+            "consumer_count": len(channel.consumers),
+            "prefetch_count": channel.prefetch,
+            "global_prefetch_count": limit,
+            "messages_unacknowledged": amqp.unacked_count,
+            **({"held_since_ms": channel.sent_at.of(amqp.unacked.oldest_tag)} if amqp.unacked_count else {}),
+            "messages_unconfirmed": confirms.open_count if confirms is not None else 0,
+            "messages_uncommitted": channel.transaction.message_count if channel.transaction else 0,
+            "acks_uncommitted": channel.transaction.ack_count if channel.transaction else 0,
+            "confirm": confirms is not None,
+            "transactional": channel.transaction is not None,
+            "traffic": channel.traffic.counted(now_ms),
+        }
+
+
+def _consumers(session: "AmqpSession") -> "Iterator[Row]":
+    for channel in list(session.channels.values()):
+        yield from _consumers_of(channel)
+
+
+def _consumers_of(channel: "ChannelSession") -> "Iterator[Row]":
+    oldest = channel.amqp.oldest_tags()
+    for tag, consumer in list(channel.consumers.items()):
+        if channel.consumers.get(tag) is not consumer:
+            continue  # it was cancelled meanwhile
+        holder = channel.holders[consumer.id]
+        assert holder.wish is not None, "it was made by basic.consume"
+        yield {
+            "consumer_tag": tag,
+            "consumer_id": consumer.id,
+            "ack_required": not consumer.no_ack,
+            "exclusive": holder.wish.exclusive,
+            "active": True,
+            "activity_status": "up",
+            "prefetch_count": consumer.prefetch,
+            "messages_unacknowledged": 0 if consumer.no_ack else consumer.unacked,
+            **({"held_since_ms": channel.sent_at.of(oldest[consumer.id])} if consumer.id in oldest else {}),
+            "arguments": shown(holder.wish.arguments),
+            "queue": {"name": holder.queue, "vhost": channel.session.vhost},
+            "channel_number": channel.amqp.number,
+            "user": channel.session.user,
+        }
+
+
+ROWS: "dict[Kind, Callable[[AmqpSession], Iterator[Row]]]" = {
+    "connections": _connection,
+    "channels": _channels,
+    "consumers": _consumers,
+}
+
+
+def shown(value: Any) -> Any:
+    """A value of a field table as JSON can say it."""
+    if isinstance(value, dict):
+        return {key: shown(each) for key, each in value.items()}
+    if isinstance(value, list):
+        return [shown(each) for each in value]
+    if isinstance(value, bytes | bytearray):
+        return shown_bytes(bytes(value))
+    if isinstance(value, Decimal):
+        return value.value / 10**value.scale
+    if isinstance(value, float) and not math.isfinite(value):
+        return str(value)
+    return value

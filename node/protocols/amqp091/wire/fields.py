@@ -1,0 +1,173 @@
+"""The classes of AMQP methods: the annotated fields of a class are the arguments of its method, in their order.
+
+The name of an annotation (Octet, Short, ... Bit; see AMQP 4.2.5) says how the argument is encoded. mypy sees the Python
+type behind this name. So each field is written only once. Bits that follow each other share an octet, the lowest bit
+first (AMQP 4.2.5.2).
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Callable
+from dataclasses import dataclass
+from inspect import get_annotations
+from typing import ClassVar, Final, TypeAlias, TypeVar, dataclass_transform
+
+from node.errors import AmqpError, CommandInvalid
+from node.message import field_types
+from node.message.field_types import FRAME_END, Reader
+from node.protocols.amqp091.wire import codec
+
+Octet: TypeAlias = int
+Short: TypeAlias = int
+Long: TypeAlias = int
+Longlong: TypeAlias = int
+Bit: TypeAlias = bool
+Shortstr: TypeAlias = str
+Longstr: TypeAlias = bytes
+Table: TypeAlias = field_types.Table
+
+FIELD_TYPES: Final = ("Octet", "Short", "Long", "Longlong", "Bit", "Shortstr", "Longstr", "Table")
+
+_FRAME_HEAD: Final = struct.Struct(">BHI")
+_METHOD_FRAME: Final = 1
+
+
+class Method:
+    """The base of all methods. Pass arguments by name, because many methods begin with a field that nobody uses."""
+
+    __slots__ = ()
+
+    class_id: ClassVar[int] = 0
+    method_id: ClassVar[int] = 0
+    name: ClassVar[str] = ""
+    """The name in the specification, for example `queue.declare-ok`."""
+    synchronous: ClassVar[bool] = False
+    has_content: ClassVar[bool] = False
+    layout: ClassVar[tuple[tuple[str, str], ...]] = ()
+    """Name and type (see FIELD_TYPES) of each argument, in order."""
+
+    def encode(self) -> bytes:
+        """Return the payload of the method frame: ids and arguments. Raises ValueError if a value does not fit."""
+        parts = [field_types.encode_short(self.class_id), field_types.encode_short(self.method_id)]
+        bit = 0
+        for name, kind in self.layout:
+            value = getattr(self, name)
+            if kind != "Bit":
+                parts.append(_ENCODERS[kind](value))
+                bit = 0
+                continue
+            if bit % 8 == 0:
+                parts.append(b"\x00")
+            if value:
+                parts[-1] = bytes((parts[-1][0] | 1 << bit % 8,))
+            bit += 1
+        return b"".join(parts)
+
+
+_METHODS: Final[dict[int, type[Method]]] = {}
+
+_ENCODERS: Final[dict[str, Callable[..., bytes]]] = {
+    "Octet": lambda value: field_types.encode_short(value)[1:] if value < 256 else _refuse_octet(value),
+    "Short": field_types.encode_short,
+    "Long": field_types.encode_long,
+    "Longlong": field_types.encode_longlong,
+    "Shortstr": field_types.encode_shortstr,
+    "Longstr": field_types.encode_longstr,
+    "Table": codec.write_table,
+}
+_DECODERS: Final[dict[str, Callable[[Reader], object]]] = {
+    "Octet": Reader.octet,
+    "Short": Reader.short,
+    "Long": Reader.long,
+    "Longlong": Reader.longlong,
+    "Shortstr": Reader.shortstr,
+    "Longstr": Reader.longstr,
+}
+
+M = TypeVar("M", bound=Method)
+
+
+@dataclass_transform()
+def amqp_method(
+    name: str, class_id: int, method_id: int, *, synchronous: bool = False, has_content: bool = False
+) -> Callable[[type[M]], type[M]]:
+    """A decorator that makes a method of a class with annotated fields, and registers it under its ids."""
+
+    def decorate(source: type[M]) -> type[M]:
+        layout = tuple(get_annotations(source).items())
+        assert all(kind in FIELD_TYPES for _, kind in layout), f"{name} has a field of an unknown type"
+        made = dataclass(slots=True)(source)
+        made.name = name
+        made.class_id = class_id
+        made.method_id = method_id
+        made.synchronous = synchronous
+        made.has_content = has_content
+        made.layout = layout
+        key = class_id << 16 | method_id
+        assert key not in _METHODS, f"{name} has the ids of {_METHODS[key].name}"
+        _METHODS[key] = made
+        return made
+
+    return decorate
+
+
+def all_methods() -> tuple[type[Method], ...]:
+    """All methods, in the order in which they are defined."""
+    return tuple(_METHODS.values())
+
+
+def decode_method(method_id: int, args: bytes) -> Method:
+    """Decode the arguments of a method. `method_id` is `class << 16 | method`.
+
+    Raises:
+        CommandInvalid: 503, there is no such method.
+        FrameError: 501, the arguments are malformed.
+        AmqpSyntaxError: 502, a table nests too deep.
+    """
+    made = _METHODS.get(method_id)
+    if made is None:
+        msg = "unimplemented method"
+        raise CommandInvalid(msg, method_id >> 16, method_id & 0xFFFF)
+    try:
+        build: Callable[..., Method] = made
+        return build(*_decode_fields(made.layout, args))
+    except AmqpError as error:
+        error.class_id, error.method_id = made.class_id, made.method_id
+        raise
+
+
+def frame(frame_type: int, channel: int, payload: bytes) -> bytes:
+    """Return the bytes of a frame (AMQP 4.2.3)."""
+    return _FRAME_HEAD.pack(frame_type, channel, len(payload)) + payload + bytes((FRAME_END,))
+
+
+def method_frame(channel: int, method: Method) -> bytes:
+    """Return the whole frame for a method."""
+    return frame(_METHOD_FRAME, channel, method.encode())
+
+
+def _decode_fields(layout: tuple[tuple[str, str], ...], args: bytes) -> list[object]:
+    reader = Reader(args)
+    values: list[object] = []
+    bit = bits = 0
+    for _, kind in layout:
+        if kind != "Bit":
+            if kind == "Table":
+                table, reader.offset = codec.read_table(args, reader.offset, "strict")
+                values.append(table)
+            else:
+                values.append(_DECODERS[kind](reader))
+            bit = 0
+            continue
+        if bit % 8 == 0:
+            bits = reader.octet()
+        values.append(bool(bits >> bit % 8 & 1))
+        bit += 1
+    reader.finish()
+    return values
+
+
+def _refuse_octet(value: int) -> bytes:
+    msg = f"octet {value} out of range"
+    raise ValueError(msg)

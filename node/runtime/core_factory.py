@@ -1,0 +1,73 @@
+"""Makes the core of a node from its configuration."""
+
+import random
+import secrets
+import sys
+from collections.abc import Mapping
+
+from cluster.host import HostOptions
+from cluster.ports import LogStore
+from node import __version__
+from node.broker.version import NEWEST
+from node.config.settings import Config
+from node.core import TICK_MS, NodeCore
+from node.limits import MEMORY_SHARES, SUBMITTED_BYTES_MAX
+from node.protocols.amqp091.connection import AmqpOptions
+from node.session.context import SessionOptions
+from node.system.memory import usable_bytes
+
+
+def make_core(config: Config, store: LogStore, boot: int, marks: Mapping[int, int], now_ms: int) -> NodeCore:
+    """Make the core.
+
+    Args:
+        boot: number of this start of the node.
+        marks: what the other nodes' stores have reached, as this node remembers.
+    """
+    host = HostOptions(
+        node=config.node_id,
+        nodes=tuple(range(1, len(config.members) + 1)),
+        boot=boot,
+        election_ticks=max(2, config.election_timeout_ms // TICK_MS),
+        heartbeat_ticks=max(1, config.raft_heartbeat_ms // TICK_MS),
+        silent_ms_max=config.session_grace_ms,
+        marks=dict(marks),
+        version=NEWEST,
+    )
+    chance = random.SystemRandom()
+    core = NodeCore(
+        host,
+        _session_options(config),
+        config.shards,
+        store,
+        draw=chance.randint,
+        draw_bytes=secrets.token_bytes,
+        now_ms=now_ms,
+    )
+    core.names = {node: member.name for node, member in enumerate(config.members, start=1)}
+    return core
+
+
+def _session_options(config: Config) -> SessionOptions:
+    amqp = AmqpOptions(
+        information=f"Warren {__version__}",
+        cluster_name=config.cluster_name,
+        platform=f"Python {sys.version_info.major}.{sys.version_info.minor}",
+        frame_max=config.frame_size_bytes_max,
+        channel_max=config.channels_max,
+        heartbeat_s=config.heartbeat_s,
+        message_size_bytes_max=config.message_size_bytes_max,
+        anonymous_user=config.anonymous_user,
+    )
+    # However small the node is, two messages of the greatest size find room.
+    share_bytes = max(
+        (config.memory_bytes_max or usable_bytes()) // MEMORY_SHARES, 2 * config.message_size_bytes_max
+    )
+    return SessionOptions(
+        amqp,
+        node_bytes_max=min(share_bytes, SUBMITTED_BYTES_MAX),
+        budget_bytes_max=share_bytes,
+        loopback_users=config.loopback_users,
+        takes_tokens=bool(config.oauth_resource_server_id),
+        events_need_tag=config.events_need_tag,
+    )

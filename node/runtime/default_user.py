@@ -1,0 +1,141 @@
+"""The user of the configuration: the first one of a new cluster, and the way back in if its password is lost.
+
+Users belong to the metadata. So the configured password counts when the cluster begins, and not later. Somebody who
+changes only one of the two passwords may believe that both have changed. So each start of a node compares them, and
+says in the log if they differ. With the setting `reset_default_user`, the configured password becomes the stored one.
+"""
+
+import asyncio
+import hmac
+import logging
+import secrets
+from collections.abc import Set
+
+from node.broker.metadata import changes
+from node.broker.metadata.accounts.passwords import SALT_SIZE_BYTES, hash_password, verify_password
+from node.broker.metadata.records import Permission
+from node.config.settings import Config
+from node.core import NodeCore
+from node.management.administration import Administration
+from node.management.ports import UnansweredError
+from node.storage.data_directory import OPEN_TO_GUEST, write_file
+
+logger = logging.getLogger(__name__)
+
+ADMINISTRATOR = "administrator"
+ALL = Permission(".*", ".*", ".*")
+
+
+class DefaultUser:
+    """Brings the configured user and the stored one together.
+
+    Args:
+        config: names the user.
+        core: of this node.
+        administration: the way to the metadata group.
+    """
+
+    def __init__(self, config: Config, core: NodeCore, administration: Administration) -> None:
+        self._config = config
+        self._core = core
+        self._administration = administration
+
+    async def create(self, imported_users: Set[str] = frozenset()) -> None:
+        """Begin a new cluster with the configured user in the place of guest.
+
+        A single node has done so when this returns, so guest never has a moment in which others could log in.
+
+        Args:
+            imported_users: those that the definitions bring.
+        """
+        config = self._config
+        is_named = bool({"default_user", "default_password"} & config.model_fields_set)
+        is_replaced = config.definitions_replace_guest and bool(imported_users) and not is_named
+        is_alone = len(config.members) == 1
+        if config.default_vhost != "/":
+            self._administration.send(changes.add_vhost(0, config.default_vhost))
+        if (config.default_user, config.default_password) != ("guest", "guest"):
+            # All nodes of a new cluster do this. They must make the same hash, or a client that logs in meanwhile would
+            # seem to have an old password.
+            secret = config.cluster_secret.encode() or secrets.token_bytes(SALT_SIZE_BYTES)
+            await self._store(hmac.digest(secret, config.default_user.encode(), "sha256")[:SALT_SIZE_BYTES])
+        elif config.default_vhost != "/":
+            self._permit()
+        # In a cluster, another node may have imported its guest already.
+        if (is_replaced or config.default_user != "guest") and (is_alone or "guest" not in imported_users):
+            self._administration.send(changes.delete_user(0, "guest"))
+        if is_alone:
+            try:
+                await self._administration.catch_up()
+            except UnansweredError:
+                return  # the disk is too slow; these data will be closed to guest from the next start on
+        if self._is_open_to_guest and config.data.is_dir():
+            write_file(config.data / OPEN_TO_GUEST, "")
+
+    async def check(self, *, is_new: bool) -> None:
+        """What a node does once it serves."""
+        if not is_new:
+            await self.compare()
+        await self.warn_of_guest()
+
+    async def compare(self) -> None:
+        """Say it if the configured password is not the stored one, or make it the stored one."""
+        if not self._is_open_to_guest:
+            (self._config.data / OPEN_TO_GUEST).unlink(missing_ok=True)
+        if "default_password" in self._config.model_fields_set or self._config.reset_default_user:
+            await self._catch_up()
+            await self._compare()
+
+    async def warn_of_guest(self) -> None:
+        """Warn if everybody who reaches a single node can log in as guest, with the password that all know."""
+        if self._is_open_to_guest:
+            await self._catch_up()
+            if await asyncio.to_thread(verify_password, self._core.metadata.user("guest"), "guest"):
+                logger.warning(
+                    "user 'guest' with the password 'guest' may log in from other machines: "
+                    "unless this node is for development, change that password, or set WARREN_LOOPBACK_USERS=guest"
+                )
+
+    @property
+    def _is_open_to_guest(self) -> bool:
+        return len(self._config.members) == 1 and "guest" not in self._config.loopback_users
+
+    async def _catch_up(self) -> None:
+        """Wait for a majority of the nodes, however long that takes: without one, nobody knows the stored password."""
+        while True:
+            try:
+                await self._administration.catch_up()
+            except UnansweredError:
+                continue
+            return
+
+    async def _compare(self) -> None:
+        name, topology = self._config.default_user, self._core.metadata
+        user = topology.user(name)
+        is_right = await asyncio.to_thread(verify_password, user, self._config.default_password)
+        if self._config.reset_default_user:
+            may_all = topology.permission(name, "/") == ALL
+            if user is None or not is_right or not may_all or ADMINISTRATOR not in user.tags:
+                await self._store(secrets.token_bytes(SALT_SIZE_BYTES))
+                logger.warning(
+                    "user %r has the configured password and all permissions again, because reset_default_user is set",
+                    name,
+                )
+        elif user is None:
+            logger.warning("the configuration has a password for user %r, but there is no such user", name)
+        elif not is_right:
+            logger.warning(
+                "the configured password of user %r is not the stored one, and the stored one counts: "
+                "to change that, set reset_default_user",
+                name,
+            )
+
+    async def _store(self, salt: bytes) -> None:
+        name = self._config.default_user
+        digest = await asyncio.to_thread(hash_password, self._config.default_password, salt)
+        self._administration.send(changes.add_user(0, name, salt, digest, (ADMINISTRATOR,)))
+        self._permit()
+
+    def _permit(self) -> None:
+        for vhost in dict.fromkeys(("/", self._config.default_vhost)):
+            self._administration.send(changes.set_permissions(0, self._config.default_user, vhost, *ALL))

@@ -1,0 +1,174 @@
+"""Turns each way to configure RabbitMQ into keys of rabbitmq.conf: that file itself, Erlang terms, and variables.
+
+Functions here get text and touch no file. `node.runtime.rabbitmq_compat.translation` says what the keys mean for a
+node.
+"""
+
+import re
+import shlex
+from collections.abc import Iterator, Mapping
+from typing import NamedTuple
+
+from node.config.settings import ConfigError
+from node.runtime.rabbitmq_compat.erlang_terms import Term, parse_term
+
+
+class ConfEntry(NamedTuple):
+    """One key with its value.
+
+    Args:
+        place: the file, or the variable with flags for Erlang; empty for a variable of its own.
+        name: the key as it is written there.
+    """
+
+    key: str
+    value: str
+    place: str
+    name: str
+
+    @property
+    def origin(self) -> str:
+        """Names the entry in a message."""
+        return f"{self.place}: {self.name}" if self.place else self.name
+
+
+DEFAULT_VARIABLES = {
+    "RABBITMQ_DEFAULT_USER": "default_user",
+    "RABBITMQ_DEFAULT_PASS": "default_pass",
+    "RABBITMQ_DEFAULT_VHOST": "default_vhost",
+}
+"""These count outside the image, too."""
+IMAGE_VARIABLES = DEFAULT_VARIABLES | {
+    "RABBITMQ_NODE_PORT": "listeners.tcp.default",
+    # Images up to RabbitMQ 3.8 read these, and Testcontainers for Java sets them.
+    "RABBITMQ_SSL_CACERTFILE": "ssl_options.cacertfile",
+    "RABBITMQ_SSL_CERTFILE": "ssl_options.certfile",
+    "RABBITMQ_SSL_KEYFILE": "ssl_options.keyfile",
+    "RABBITMQ_SSL_VERIFY": "ssl_options.verify",
+    "RABBITMQ_SSL_FAIL_IF_NO_PEER_CERT": "ssl_options.fail_if_no_peer_cert",
+}
+
+_LINE = re.compile(
+    r"""(?P<key>[^\s=#]+)\s*=\s*(?:'(?P<quoted>.*?)'\s*(?:\#.*)?|(?P<plain>[^#]*?)\s*(?:\#.*)?)"""
+)
+_REFERENCE = re.compile(r"\$\((\w+)\)")
+_ERLANG_KEYS = {
+    "rabbit.tcp_listeners": "listeners.tcp",
+    "rabbit.ssl_listeners": "listeners.ssl",
+    "rabbitmq_management.listener.port": "management.tcp.port",
+    "rabbitmq_management.tcp_config.port": "management.tcp.port",
+    "rabbitmq_management.load_definitions": "management.load_definitions",
+}
+"""Those that have another name in rabbitmq.conf. The others of the application `rabbit` only lose that prefix."""
+
+
+def from_conf(text: str, place: str, variables: Mapping[str, str]) -> Iterator[ConfEntry]:
+    """Read rabbitmq.conf or a file of conf.d. `$(NAME)` stands for a variable.
+
+    Raises:
+        ConfigError: RabbitMQ would not start with this file either. The line is not quoted: it may hold a password.
+    """
+    for number, line in enumerate(text.split("\n"), start=1):
+        if not line.strip() or line.lstrip().startswith("#"):
+            continue
+        found = _LINE.fullmatch(line.strip())
+        if found is None:
+            raise ConfigError(f"{place}: line {number} is not key = value")
+        value = found["plain"] if found["quoted"] is None else found["quoted"]
+        try:
+            value = _REFERENCE.sub(lambda name: variables[name[1]], value)
+        except KeyError as error:
+            raise ConfigError(f"{place}: line {number} needs the variable {error.args[0]}") from None
+        yield ConfEntry(found["key"], value, place, found["key"])
+
+
+def from_erlang_config(text: str, place: str) -> Iterator[ConfEntry]:
+    """Read advanced.config or rabbitmq.config. Raises ConfigError."""
+    applications = _pairs(_parsed(text, place))
+    if applications is None:
+        raise ConfigError(f"{place}: is not a list of applications with their settings")
+    for application, settings in applications:
+        if settings:
+            yield from _flattened(str(application), settings, place)
+
+
+def from_erlang_flags(text: str, place: str) -> Iterator[ConfEntry]:
+    """Read flags such as `-rabbit heartbeat 30 +S 2:2`. Those for Erlang itself become keys that mean nothing."""
+    try:
+        words = shlex.split(text, posix=False)
+    except ValueError as error:
+        raise ConfigError(f"{place}: {error}") from None
+    flags: list[list[str]] = []
+    for word in words:
+        if not flags or re.match(r"[-+][A-Za-z]", word):
+            flags.append([])
+        flags[-1].append(word)
+    for flag, *rest in flags:
+        if not flag.startswith("-rabbit") or not rest or len(rest) % 2:
+            yield ConfEntry(flag, "", place, flag)
+            continue
+        for key, value in zip(rest[::2], rest[1::2], strict=True):
+            try:
+                term = parse_term(value.strip("'"))
+            except ValueError:
+                term = value  # such as a path whose quotes a shell has taken
+            yield from _flattened(f"{flag[1:]}.{key}", term, place)
+
+
+def plugins_of(text: str, place: str) -> list[str]:
+    """Read the file enabled_plugins. Raises ConfigError."""
+    plugins = _parsed(text, place)
+    if not isinstance(plugins, list) or not all(isinstance(each, str) for each in plugins):
+        raise ConfigError(f"{place}: is not a list such as [rabbitmq_management].")
+    return [str(each) for each in plugins]
+
+
+def _parsed(text: str, place: str) -> Term:
+    if not re.sub(r"%.*", "", text).strip():
+        return []
+    try:
+        return parse_term(text)
+    except ValueError as error:
+        raise ConfigError(f"{place}: is not an Erlang term: {error}") from None
+
+
+def _pairs(term: Term) -> list[tuple[Term, Term]] | None:
+    """The keys and values of a list such as `[{a, 1}, {b, 2}]`; None for any other term."""
+    pairs = [(each[0], each[1]) for each in term if isinstance(each, tuple) and len(each) == 2]
+    return pairs if isinstance(term, list) and len(pairs) == len(term) else None
+
+
+def _flattened(name: str, term: Term, place: str) -> Iterator[ConfEntry]:
+    key = _ERLANG_KEYS.get(name, name.removeprefix("rabbit."))
+    if isinstance(term, str):
+        yield ConfEntry(key, term, place, name)
+    elif not term:
+        yield ConfEntry(key, "none", place, name)
+    elif key == "loopback_users":
+        yield ConfEntry(key, "none", place, name)
+        yield from (ConfEntry(f"{key}.{user}", "true", place, name) for user in term)
+    elif key in ("auth_backends", "auth_mechanisms"):
+        for number, each in enumerate(term, start=1):
+            # Of a pair, the first one checks logins.
+            first = each[0] if isinstance(each, tuple) and each else each
+            yield ConfEntry(f"{key}.{number}", str(first), place, name)
+    elif key.startswith("listeners."):
+        for number, each in enumerate(term, start=1):
+            address = each if isinstance(each, str) else ":".join(map(_host, each))
+            yield ConfEntry(f"{key}.{number}", address, place, name)
+    elif pairs := _pairs(term):
+        for inner, value in pairs:
+            yield from _flattened(f"{name}.{inner}", value, place)
+    else:
+        yield ConfEntry(name, "", place, name)
+
+
+def _host(term: Term) -> str:
+    """Erlang writes an IP address as a tuple of numbers: four for IPv4, eight for IPv6."""
+    if not isinstance(term, tuple):
+        return str(term)
+    if len(term) == 4:
+        return ".".join(map(str, term))
+    return ":".join(
+        f"{int(str(part)):x}" if str(part).isdecimal() else str(part).removeprefix("16#") for part in term
+    )

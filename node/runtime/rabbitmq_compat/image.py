@@ -1,0 +1,52 @@
+"""What a node in the image leaves for the programs around it: its addresses, and the log lines that they wait for."""
+
+import contextlib
+import logging
+import os
+from collections.abc import Sequence
+from pathlib import Path
+
+from node.config.settings import Config, ConfigError
+from node.config.textfile import TextError, read_text
+from node.runtime.rabbitmq_compat.conf_keys import ConfEntry
+
+logger = logging.getLogger(__name__)
+
+RUNTIME = "dev/shm"
+"""The one folder that every user can write, also in a container with a read-only file system."""
+
+
+def is_image() -> bool:
+    """Whether this process runs in Warren's image."""
+    return bool(os.environ.get("WARREN_IN_IMAGE"))
+
+
+def publish_addresses(config: Config, root: Path = Path("/")) -> None:
+    """Write where the node listens, for the health checks (deploy/docker/ask.sh). Without the file they guess."""
+    if is_image():
+        with contextlib.suppress(OSError):
+            addresses = (config.http, config.amqp, config.amqps, config.https, config.metrics)
+            (root / RUNTIME / "warren-addresses").write_text(
+                " ".join(str(each or "-") for each in addresses) + "\n"
+            )
+
+
+def announce_start(config: Config) -> None:
+    """Write the lines of RabbitMQ's log that Testcontainers and many scripts wait for."""
+    if is_image():
+        if config.amqps is not None:
+            host = "[::]" if config.amqps.host in ("0.0.0.0", "::") else config.amqps.host  # noqa: S104
+            logger.info("started TLS (SSL) listener on %s:%d", host, config.amqps.port)
+        logger.info("Server startup complete")
+
+
+def joined_keys(files: Sequence[ConfEntry], root: Path) -> Path:
+    """One file with all public keys for tokens. Raises ConfigError."""
+    if len(files) == 1:
+        return Path(files[0].value)
+    joined = root / RUNTIME / "warren-signing-keys.pem"
+    try:
+        joined.write_text("\n".join(read_text(Path(entry.value)) for entry in files))
+    except (TextError, OSError) as error:
+        raise ConfigError(f"{files[0].place}: auth_oauth2.signing_keys: {error}") from None
+    return joined

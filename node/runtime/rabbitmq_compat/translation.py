@@ -1,0 +1,281 @@
+"""Says what the keys of rabbitmq.conf mean for a node: which setting each one becomes, and which have no effect.
+
+A rule takes the keys that it follows. Whatever is left afterwards has no effect, so no key is dropped in silence.
+"""
+
+import json
+import re
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from typing import NamedTuple
+from urllib.parse import urlencode
+
+from node.config.settings import ConfigError
+from node.runtime.rabbitmq_compat.conf_keys import ConfEntry
+
+PLUGINS_BUILT_IN = frozenset({
+    "rabbitmq_auth_backend_oauth2", "rabbitmq_auth_mechanism_ssl", "rabbitmq_consistent_hash_exchange",
+    "rabbitmq_delayed_message_exchange", "rabbitmq_event_exchange", "rabbitmq_management",
+    "rabbitmq_management_agent", "rabbitmq_prometheus", "rabbitmq_random_exchange", "rabbitmq_rtopic_exchange",
+    "rabbitmq_web_dispatch",
+})  # fmt: skip
+
+_ALL = "0.0.0.0"  # noqa: S104 - where RabbitMQ listens unless a key names a host
+_SAME = {
+    "default_user": "default_user",
+    "default_pass": "default_password",
+    "default_vhost": "default_vhost",
+    "management.load_definitions": "definitions",
+    "load_definitions": "definitions",
+    "definitions.local.path": "definitions",
+    "heartbeat": "heartbeat_s",
+    "ssl_cert_login_san_type": "tls_login_san_type",
+    "ssl_cert_login_san_index": "tls_login_san_index",
+}
+"""Keys whose value is that of a setting. Of two keys for one setting, the later one counts."""
+_LIMITS = {
+    "channel_max": ("channels_max", 65535),
+    "connection_max": ("connections_max", 1 << 31),
+    "max_message_size": ("message_size_bytes_max", 128 << 20),
+    "frame_max": ("frame_size_bytes_max", 128 << 20),
+}
+"""Each with its setting and the largest value of that. RabbitMQ writes no limit as 0 or `infinity`."""
+_OAUTH = {
+    "resource_server_id": "oauth_resource_server_id",
+    "resource_server_type": "oauth_resource_server_type",
+    "scope_prefix": "oauth_scope_prefix",
+    "jwks_url": "oauth_keys_url",
+    "jwks_uri": "oauth_keys_url",
+    "issuer": "oauth_issuer",
+    "discovery_endpoint_path": "oauth_discovery_path",
+    "https.cacertfile": "oauth_authority_file",
+    "verify_aud": "oauth_verify_audience",
+}
+_TRUE_ALREADY = re.compile(
+    r"log\.console=true|log\.file=false|default_user_tags\.administrator=true"
+    r"|default_permissions\.(configure|read|write)=\.\*|definitions\.import_backend=local(_filesystem)?"
+    r"|definitions\.skip_if_unchanged=true|auth_backends\.\d+=(rabbit_auth_backend_)?internal"
+    r"|auth_mechanisms\.\d+=(PLAIN|AMQPLAIN|EXTERNAL)|proxy_protocol=false|anonymous_login_user=none"
+    r"|management\.listener\.ip=(0\.0\.0\.0|::)|management\.listener\.ssl=false"
+    r"|listeners\.ssl=none|ssl_options\.fail_if_no_peer_cert=false|log\.console\.formatter=plaintext"
+)
+"""Lines that ask for what a node does anyway."""
+_LEVELS = {"debug": "debug", "info": "info", "notice": "info", "warning": "warning"} | dict.fromkeys(
+    ("error", "critical", "none"), "error"
+)
+_UNITS = {"": 1, "k": 1 << 10, "m": 1 << 20, "g": 1 << 30, "t": 1 << 40}
+
+
+class Setting(NamedTuple):
+    """A value as a flag of `warren serve` would have it, and the entry that it comes from."""
+
+    value: str
+    entry: ConfEntry
+
+
+@dataclass(slots=True)
+class Translation:
+    """What a configuration of RabbitMQ means.
+
+    Args:
+        signing_keys: files with keys for tokens. A node reads only one file.
+        unused: entries that have no effect.
+        notes: further lines for the log.
+    """
+
+    settings: dict[str, Setting] = field(default_factory=dict)
+    signing_keys: list[ConfEntry] = field(default_factory=list)
+    unused: list[ConfEntry] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+
+
+def translate(entries: Iterable[ConfEntry]) -> Translation:
+    """Translate entries; of two with the same key, the later one counts. Raises ConfigError for a wrong value."""
+    return _Translator(entries).run()
+
+
+class _Translator:
+    def __init__(self, entries: Iterable[ConfEntry]) -> None:
+        self._left = {entry.key: entry for entry in entries}
+        self._result = Translation()
+
+    def run(self) -> Translation:
+        for key, setting in _SAME.items():
+            self._copy(key, setting)
+        password = self._result.settings.get("default_password")
+        if password is not None and password.entry.place and password.value.startswith("encrypted:"):
+            raise ConfigError(
+                f"{password.entry.origin}: Warren cannot decrypt it: set RABBITMQ_DEFAULT_PASS_FILE"
+            )
+        self._limits()
+        self._listeners()
+        self._tls()
+        self._logins()
+        self._passwords()
+        self._oauth()
+        self._log()
+        self._result.unused += [
+            entry for key, entry in self._left.items() if not _TRUE_ALREADY.fullmatch(f"{key}={entry.value}")
+        ]
+        return self._result
+
+    def _set(self, setting: str, value: object, entry: ConfEntry) -> None:
+        self._result.settings[setting] = Setting(str(value), entry)
+
+    def _copy(self, key: str, setting: str) -> None:
+        if entry := self._left.pop(key, None):
+            self._set(setting, entry.value, entry)
+
+    def _take(self, pattern: str) -> list[ConfEntry]:
+        """Take the entries whose keys match, in the order of their numbers."""
+        keys = sorted(
+            (key for key in self._left if re.fullmatch(pattern, key)),
+            key=lambda key: re.sub(r"\d+", lambda number: number[0].zfill(9), key),
+        )
+        return [self._left.pop(key) for key in keys]
+
+    def _limits(self) -> None:
+        for key, (setting, most) in _LIMITS.items():
+            if entry := self._left.pop(key, None):
+                wanted = 0 if entry.value == "infinity" else _size(entry)
+                self._set(setting, min(wanted or most, most), entry)
+        for entry in self._take(r"disk_free_limit\.absolute"):
+            self._set("disk_free_bytes_min", _size(entry), entry)
+        for entry in self._take(r"total_memory_available_override_value"):
+            self._set("memory_bytes_max", _size(entry), entry)
+
+    def _listeners(self) -> None:
+        if (entry := self._left.pop("listeners.tcp", None)) and entry.value == "none":
+            self._set("amqp", "127.0.0.1:5672", entry)  # a node always has this port
+        self._listener("amqp", self._take(r"listeners\.tcp\..+"))
+        self._listener("amqps", self._take(r"listeners\.ssl\..+"))
+        for setting, prefix, usual in (
+            ("http", "management.tcp", 15672),
+            ("metrics", "prometheus.tcp", 15692),
+        ):
+            port, host = self._left.pop(f"{prefix}.port", None), self._left.pop(f"{prefix}.ip", None)
+            if entry := port or host:
+                address = f"{host.value if host else _ALL}:{port.value if port else usual}"
+                self._set(setting, address, entry)
+        is_tls = (tls := self._left.get("management.listener.ssl")) is not None and tls.value == "true"
+        if is_tls:
+            del self._left["management.listener.ssl"]
+        self._listener("https" if is_tls else "http", self._take(r"management\.listener\.port"))
+        self._listener("https", self._take(r"management\.ssl\.port"))
+        if (https := self._result.settings.get("https")) and "http" not in self._result.settings:
+            # RabbitMQ has no plain port then. A node always has one, which the health checks ask.
+            self._set("http", f"127.0.0.1:{15673 if https.value.endswith(':15672') else 15672}", https.entry)
+        if (entry := self._left.get("proxy_protocol")) and entry.value == "true":
+            self._set("proxy_protocol_from", "0.0.0.0/0,::/0", self._left.pop(entry.key))
+
+    def _listener(self, setting: str, entries: list[ConfEntry]) -> None:
+        """A node has one address for each protocol. That of a variable goes first, then that for all interfaces."""
+        if entries:
+            first, *others = sorted(entries, key=lambda entry: (bool(entry.place), ":" in entry.value))
+            self._set(setting, first.value if ":" in first.value else f"{_ALL}:{first.value}", first)
+            self._result.unused += others
+
+    def _tls(self) -> None:
+        settings = self._result.settings
+        if (entry := self._left.get("ssl_options.certfile")) and not entry.place and "amqps" not in settings:
+            self._set("amqps", f"{_ALL}:5671", entry)  # the variable alone opened this port
+        if "amqps" not in settings and "https" not in settings:
+            return
+        for name, setting in (("certfile", "tls_certificate_file"), ("keyfile", "tls_key_file")):
+            # A node has one certificate for both protocols.
+            for entry in self._take(rf"(ssl_options|management\.ssl|management\.listener\.ssl_opts)\.{name}")[
+                ::-1
+            ]:
+                if settings.setdefault(setting, Setting(entry.value, entry)).value != entry.value:
+                    self._result.unused.append(entry)
+        verify = self._left.pop("ssl_options.verify", None)
+        if verify is None or verify.value != "verify_peer":
+            return  # nobody is asked for a certificate
+        required = self._left.pop("ssl_options.fail_if_no_peer_cert", None)
+        authority = self._left.pop("ssl_options.cacertfile", None)
+        if authority is not None:
+            self._set("tls_authority_file", authority.value, authority)
+        if required is not None and required.value == "true":
+            self._set("tls_client_certificate", "required", required)
+        login = self._left.pop("ssl_cert_login_from", verify._replace(value="distinguished_name"))
+        self._set(
+            "tls_login_from", login.value.replace("subject_alt_name", "subject_alternative_name"), login
+        )
+
+    def _logins(self) -> None:
+        if entries := self._take(r"loopback_users(\..+)?"):
+            users = {"guest": True}
+            for entry in entries:
+                _, _, user = entry.key.partition(".")
+                if entry.value not in (("true", "false") if user else ("none",)):
+                    raise ConfigError(f"{entry.origin}: must be {'true or false' if user else 'none'}")
+                users = users | {user: entry.value == "true"} if user else {}
+            self._set("loopback_users", ",".join(user for user in users if users[user]), entries[0])
+
+    def _passwords(self) -> None:
+        """A node always takes passwords. Where RabbitMQ took none, the log says so, and guest stays outside."""
+        for prefix, wanted in (("auth_backends.", "internal"), ("auth_mechanisms.", "PLAIN")):
+            entries = [entry for key, entry in self._left.items() if key.startswith(prefix)]
+            # A backend for authorization checks no password.
+            entries = [entry for entry in entries if not entry.key.endswith(".authz")]
+            if entries and not any(entry.value.endswith(wanted) for entry in entries):
+                before = self._result.settings.get("loopback_users")
+                self._set("loopback_users", f"guest,{before.value if before else ''}", entries[0])
+                self._result.notes.append(
+                    f"{entries[0].place}: {prefix}* cannot turn off logins with the passwords of stored users"
+                )
+
+    def _oauth(self) -> None:
+        """RabbitMQ takes tokens only if they are one of its backends."""
+        backends = [
+            key for key, entry in self._left.items() if "auth_backends" in key and "oauth2" in entry.value
+        ]
+        if not backends or "auth_oauth2.resource_server_id" not in self._left:
+            return
+        for key in backends:
+            del self._left[key]
+        for key, setting in _OAUTH.items():
+            self._copy(f"auth_oauth2.{key}", setting)
+        for key, setting in (
+            ("additional_scopes_key", "oauth_scope_claims"),
+            (r"preferred_username_claims\..+", "oauth_user_claims"),
+            (r"algorithms\..+", "oauth_algorithms"),
+        ):
+            if entries := self._take(rf"auth_oauth2\.{key}"):
+                names = [name for entry in entries for name in entry.value.split()]
+                fallback = ["sub", "client_id"] if setting == "oauth_user_claims" else []
+                self._set(setting, ",".join(dict.fromkeys(names + fallback)), entries[0])
+        if entries := self._take(r"auth_oauth2\.discovery_endpoint_params\..+"):
+            path = self._result.settings.get("oauth_discovery_path")
+            query = urlencode([(entry.key.split(".", 2)[2], entry.value) for entry in entries])
+            address = f"{path.value if path else '.well-known/openid-configuration'}?{query}"
+            self._set("oauth_discovery_path", address, entries[0])
+        self._scope_aliases()
+        self._result.signing_keys = self._take(r"auth_oauth2\.signing_keys\..+")
+
+    def _scope_aliases(self) -> None:
+        if entries := self._take(r"auth_oauth2\.scope_aliases\..+"):
+            values = {entry.key.split(".", 2)[2]: entry.value for entry in entries}
+            aliases = {}
+            for name, value in values.items():
+                if name.endswith(".alias"):
+                    aliases[value] = values.get(name.removesuffix("alias") + "scope", "")
+                elif not name.endswith(".scope"):
+                    aliases[name] = value
+            self._set("oauth_scope_aliases", json.dumps(aliases), entries[0])
+
+    def _log(self) -> None:
+        for key in ("log.default.level", "log.console.level"):
+            if (entry := self._left.get(key)) and entry.value in _LEVELS:
+                self._set("log_level", _LEVELS[entry.value], self._left.pop(key))
+        if (entry := self._left.get("log.console.formatter")) and entry.value == "json":
+            self._set("log_format", "json", self._left.pop(entry.key))
+
+
+def _size(entry: ConfEntry) -> int:
+    """Read a number as RabbitMQ does: `1GB` is decimal, `1G` and `1GiB` are binary."""
+    found = re.fullmatch(r"(\d{1,20})\s*(?:([kmgt])(ib?|b)?)?", entry.value.lower())
+    if found is None:
+        raise ConfigError(f"{entry.origin}: {entry.value!r} is not a number, or a size such as 2GB")
+    unit = _UNITS[found[2] or ""]
+    return int(found[1]) * int(1000 ** (unit.bit_length() // 10) if found[3] == "b" else unit)

@@ -1,0 +1,97 @@
+"""Chooses the data directory in the image: /data, or a folder `warren` in the volume that was RabbitMQ's.
+
+Data that exist always stay where they are. RabbitMQ's files are neither read nor changed.
+"""
+
+import os
+import re
+import subprocess
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from node.runtime.rabbitmq_compat.sources import DATA_VARIABLES
+from node.storage.data_directory import StartupError, has_data
+
+FOLDER = "warren"
+HOME = "var/lib/rabbitmq"
+HELPER = "usr/local/libexec/warren-make-data"
+"""deploy/docker/make-data.c"""
+
+
+def choose_data(root: Path, environment: Mapping[str, str]) -> tuple[Path, list[str]]:
+    """The data directory, and lines for the log. Args: root: of the file system."""
+    own, home = root / "data", root / HOME
+    named = [Path(environment[name]) for name in DATA_VARIABLES if environment.get(name)]
+    mounts = _writable_mounts(root)
+    mounted = [
+        mount
+        for mount in sorted(mounts, reverse=True)  # a mount inside another one goes first
+        if mount == home or home / "mnesia" in (mount, mount.parent)
+    ]
+    if mounted:  # a folder inside the volume may not exist yet, and could not be made there
+        named = [place for place in named if place in mounts or not place.is_relative_to(home)]
+    places = [place / FOLDER for place in (*named, *mounted)]
+    used = [place for place in (own, *places, home / "mnesia" / FOLDER) if has_data(place)]
+    data = (used or places or [own])[0]
+    notes = []
+    if data == own and places:
+        notes.append(f"the data stay in {own}, where they are: the volume at {places[0].parent} is not used")
+    elif data.is_relative_to(home) and not _is_ours(data):
+        _make(data, root)
+    return data, notes
+
+
+def notes_on_rabbitmq_data(root: Path, environment: Mapping[str, str]) -> list[str]:
+    """A line for the log if a RabbitMQ has left its data here."""
+    named = [Path(environment[name]) for name in DATA_VARIABLES if environment.get(name)]
+    for folder in (*named, root / HOME / "mnesia"):
+        if any(name == "msg_stores" or "@" in name for name in _names_in(folder)):
+            note = (
+                f"{folder} holds data of RabbitMQ: its files are left alone, and its messages, queues and users "
+                "are not read (docs/coming-from-rabbitmq.md says how to move them)"
+            )
+            return [note]
+    return []
+
+
+def _make(data: Path, root: Path) -> None:
+    """Get a folder in a mount that belongs to root or to RabbitMQ. Raises StartupError."""
+    below = data.parent.relative_to(root / HOME).parts
+    has_failed = subprocess.run([root / HELPER, *below], check=False).returncode != 0  # noqa: S603
+    is_there = os.access(data.parent, os.F_OK)
+    if (
+        has_failed
+        and is_there
+        and not any(os.access(each, os.W_OK | os.X_OK) for each in (data, data.parent))
+    ):
+        user = os.geteuid()
+        raise StartupError(
+            f"user {user} may not write to the volume at {data.parent}, and this container may not change owners "
+            f"(to allow it, on the host: chown {user} DIRECTORY, and chown -R {user} DIRECTORY/{FOLDER} if that exists)"
+        )
+
+
+def _writable_mounts(root: Path) -> Sequence[Path]:
+    """Asks the kernel, because device numbers do not show a bind mount inside another one of the same disk."""
+    try:
+        table = (root / "proc/self/mountinfo").read_text(errors="surrogateescape")
+    except OSError:
+        return []
+    rows = [line.split(" ") for line in table.splitlines()]
+    points = [row[4] for row in rows if "rw" in row[5].split(",")]
+    paths = [root / re.sub(r"\\([0-7]{3})", lambda code: chr(int(code[1], 8)), point)[1:] for point in points]
+    return [path for path in paths if not os.path.isfile(path)]  # this raises no PermissionError
+
+
+def _is_ours(data: Path) -> bool:
+    try:
+        return data.stat().st_uid == os.geteuid()
+    except OSError:
+        return False
+
+
+def _names_in(folder: Path) -> list[str]:
+    try:
+        return os.listdir(folder)
+    except OSError:
+        return []

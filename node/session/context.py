@@ -1,0 +1,155 @@
+"""What all sessions of a node share: the way to the groups, open tickets, consumers, bounds and the output."""
+
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING
+
+from cluster.types import transient_group_of
+from node.limits import SUBMITTED_BYTES_MAX
+from node.session.counters import NodeCounters
+from node.session.delivery.consumer import Consumers
+from node.session.delivery.locator import Locator
+from node.session.events import EventPublisher
+from node.session.flow_control.backpressure import BackPressure
+from node.session.flow_control.consumer_lag import LagControl
+from node.session.flow_control.input_budget import InputBudget
+from node.session.flow_control.output_budget import OutputBudget
+from node.session.flow_control.publish_rate_limit import Throttles
+from node.session.metadata_sync import MetadataSync
+from node.session.pending_requests import PendingRequests
+from node.session.ports import NodePort, Output
+from node.session.publishing.route_cache import ExpiringPlanCache, PlanCache
+from node.session.timers import Timers
+
+if TYPE_CHECKING:
+    from node.protocols.amqp091.connection import AmqpOptions
+    from node.session.client import ClientSession
+
+
+@dataclass(slots=True, frozen=True)
+class SessionOptions:
+    """Bounds and rules for the sessions of a node.
+
+    Args:
+        amqp: options of the protocol core of each connection.
+        connection_bytes_max: if a client has handed in more bytes than this and they are not applied yet, its socket is
+            not read.
+        node_bytes_max: the same bound for all connections together.
+        budget_bytes_max: most bytes of unfinished messages of all connections together. Also most bytes that were sent
+            to all clients together and are not read yet.
+        output_bytes_max: most bytes of deliveries for one connection in one turn. The others wait as references.
+        request_timeout_ms: how long a request waits for a majority.
+        loopback_users: users who may log in only from this host.
+        takes_tokens: True: clients may log in with a token in place of a password.
+        events_need_tag: False: the permission to read the event exchange is enough to bind to it.
+    """
+
+    amqp: "AmqpOptions"
+    connection_bytes_max: int = 8 << 20
+    node_bytes_max: int = SUBMITTED_BYTES_MAX
+    budget_bytes_max: int = 1 << 30
+    output_bytes_max: int = 3 << 19
+    request_timeout_ms: int = 10_000
+    loopback_users: tuple[str, ...] = ("guest",)
+    takes_tokens: bool = False
+    events_need_tag: bool = True
+
+
+class SessionContext:
+    """See the module. A node has one object of this class."""
+
+    __slots__ = (
+        "_lent",
+        "_plans",
+        "channel_counts",
+        "consumers",
+        "dirty",
+        "ensured",
+        "events",
+        "getting",
+        "input_budget",
+        "lags",
+        "ledger",
+        "locator",
+        "metadata_sync",
+        "node",
+        "options",
+        "output_budget",
+        "outputs",
+        "own_memory",
+        "pressure",
+        "requests",
+        "sessions",
+        "stalled",
+        "throttles",
+        "timers",
+    )  # fmt: skip
+
+    def __init__(self, options: SessionOptions, node: NodePort) -> None:
+        self.options = options
+        self.node = node
+        self.own_memory = (
+            transient_group_of(node.node_id),
+        )  # the groups of a plan that stays in this node's memory
+        self.timers = Timers(node)
+        self.ledger = NodeCounters(node.now_ms(), self._account)
+        self.outputs: list[Output] = []
+        self.requests = PendingRequests(node, options.request_timeout_ms)
+        self.pressure = BackPressure(options.connection_bytes_max, options.node_bytes_max, self.outputs)
+        self.sessions: dict[int, ClientSession] = {}  # by connection
+        self.throttles = Throttles(node, self.sessions, self.pressure, self.timers)
+        self.metadata_sync = MetadataSync(node, self.timers, self.sessions)
+        self.channel_counts: dict[str, int] = {}  # open channels of each user
+        self.input_budget = InputBudget(options.budget_bytes_max, self.sessions, self.pressure, self.timers)
+        self.lags = LagControl(node.now_ms())
+        self.locator = Locator(node)
+        self.consumers = Consumers(node)
+        self.getting: list[
+            int
+        ] = []  # tickets of those who wait for one message that another node has to give back
+        self.dirty: dict[int, ClientSession] = {}  # connections with something to send
+        self.stalled: dict[int, ClientSession] = {}  # connections whose deliveries go on in the next turn
+        self.output_budget = OutputBudget(options.budget_bytes_max, self.stalled, self.outputs, self.timers)
+        self.ensured: dict[int, None] = {}  # uids for which this node has submitted create_queue
+        self.events = EventPublisher(self)
+        self._plans: dict[tuple[str, str], PlanCache] = {}  # by vhost and user; there are few of both
+        self._lent: dict[int, PlanCache] = {}  # of the connections with a token
+
+    def plans_of(self, session: "ClientSession") -> PlanCache:
+        """The plans for messages that a client publishes. Clients without a token share those of their user."""
+        vhost, grant = session.vhost, session.grant
+        account = partial(self.ledger.published, vhost)
+        if grant is not None:
+            self.evict_plans(session)
+            plans = self._lent[session.conn] = ExpiringPlanCache(
+                account, self.node.now_ms, grant.ends_s * 1000
+            )
+            return plans
+        key = (vhost, session.user)
+        if key not in self._plans:
+            self._plans[key] = PlanCache(account)
+        return self._plans[key]
+
+    def evict_plans(self, session: "ClientSession") -> None:
+        """Forget the plans that only this client has."""
+        plans = self._lent.pop(session.conn, None)
+        if plans is not None:
+            plans.account()
+
+    def count_channel(self, user: str, change: int) -> None:
+        """A user has one channel more, or one less."""
+        count = self.channel_counts.get(user, 0) + change
+        if count:
+            self.channel_counts[user] = count
+        else:
+            del self.channel_counts[user]
+
+    def evict_creations(self) -> None:
+        """Forget which queues were created in their groups. Commands were lost, so the groups must be told again."""
+        self.ensured.clear()
+        for plans in (*self._plans.values(), *self._lent.values()):
+            plans.clear()
+
+    def _account(self) -> None:
+        for plans in (*self._plans.values(), *self._lent.values()):
+            plans.account()

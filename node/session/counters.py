@@ -1,0 +1,190 @@
+"""How many messages went which way through this node: of each channel, queue, exchange and vhost.
+
+Whoever handles a run of messages adds its length once. So a counter costs the same for one message and for a thousand.
+The counters begin with the node's process and never fall. Rates come from marks, which are set every few seconds. Those
+of a channel are set when somebody looks, because a node may have 100,000 channels that do nothing.
+"""
+
+from collections.abc import Callable, Hashable, Mapping
+from operator import attrgetter
+from typing import TYPE_CHECKING, ClassVar, Final, TypeVar
+
+from cluster.replication.histogram import Histogram
+
+if TYPE_CHECKING:
+    from node.broker.metadata.machine import MetadataMachine
+
+Counts = tuple[int, ...]
+Counted = Mapping[str, tuple[int, float]]
+"""What has happened: how often since the nodes started, and how often in a second, by its kind."""
+
+MARK_MS: Final = 5_000
+"""From one mark of a counter to the next. A rate is the mean of one to two such times."""
+RATE_MS_MIN: Final = 1_000
+"""A new counter counts as this old at least: else one message at its birth would look like thousands a second."""
+MARKED_MIN: Final = 1000
+"""How many are marked in one tick at least."""
+TICKS: Final = 80
+"""In so many ticks all are marked, so that no tick has much to do."""
+
+SIZES_BYTES: Final = (100, 1000, 10_000, 100_000, 1_000_000, 10_000_000, 50_000_000, 100_000_000)
+
+_Key = TypeVar("_Key", bound=Hashable)
+
+
+class Counters:
+    """Counters that rise, and how fast they do. Args: now_ms: they are 0 at this time."""
+
+    __slots__ = ("_newer", "_older")
+
+    kinds: ClassVar[tuple[str, ...]]
+    read: ClassVar["attrgetter[Counts]"]
+    """Gets all counters of an object."""
+
+    def __init__(self, now_ms: int) -> None:
+        for kind in self.kinds:
+            setattr(self, kind, 0)
+        self._older = self._newer = (now_ms, self.read(self))
+
+    def mark(self, now_ms: int) -> None:
+        """Remember the counters as they are now."""
+        self._older, self._newer = self._newer, (now_ms, self.read(self))
+
+    def mark_if_due(self, now_ms: int) -> None:
+        """Set a mark if the last one is old: for counters that only those mark who look at them."""
+        if now_ms - self._newer[0] >= MARK_MS:
+            self.mark(now_ms)
+
+    def counted(self, now_ms: int) -> Counted:
+        """All that is not 0."""
+        since_ms, before = self._older
+        passed_ms = max(now_ms - since_ms, RATE_MS_MIN)
+        return {
+            kind: (now, (now - then) * 1000 / passed_ms)
+            for kind, now, then in zip(self.kinds, self.read(self), before, strict=True)
+            if now
+        }
+
+
+class Traffic(Counters):
+    """Messages of one thing. `publish_out` counts each message once for each queue that it went to.
+
+    `publish_confirm` counts the published messages whose publisher wants a confirm, of a vhost only.
+    """
+
+    __slots__ = kinds = (
+        "publish", "publish_out", "publish_confirm", "confirm", "return_unroutable", "drop_unroutable", "deliver",
+        "deliver_no_ack", "get", "get_no_ack", "get_empty", "redeliver", "ack",
+    )  # fmt: skip
+
+    read = attrgetter(*kinds)
+
+    publish: int
+    publish_out: int
+    publish_confirm: int
+    confirm: int
+    return_unroutable: int
+    drop_unroutable: int
+    deliver: int
+    deliver_no_ack: int
+    get: int
+    get_no_ack: int
+    get_empty: int
+    redeliver: int
+    ack: int
+
+
+class NodeCounters:
+    """The counters of a node.
+
+    Args:
+        now_ms: time of the node.
+        collect: has all that was counted elsewhere brought here, by `published`.
+
+    Attributes:
+        vhosts: by name. All messages of the node are in one of them.
+        exchanges: by vhost and name.
+        queues: by uid.
+        churn: how often something was opened or closed, declared or deleted here.
+        sizes: of the published messages, with their headers, in bytes. Those of a run count with their mean.
+        publishers: open channels that have published something.
+    """
+
+    __slots__ = (
+        "_at_once", "_next_ms", "_now_ms", "_unmarked", "churn", "collect", "exchanges", "publishers", "queues",
+        "sizes", "vhosts",
+    )  # fmt: skip
+
+    def __init__(self, now_ms: int, collect: Callable[[], None]) -> None:
+        self.vhosts: dict[str, Traffic] = {}
+        self.exchanges: dict[tuple[str, str], Traffic] = {}
+        self.queues: dict[int, Traffic] = {}
+        self.churn = Churn(now_ms)
+        self.sizes = Histogram(SIZES_BYTES)
+        self.publishers = 0
+        self.collect = collect
+        self._now_ms = self._next_ms = now_ms
+        self._unmarked: list[Traffic] = []
+        self._at_once = 0
+
+    def vhost(self, name: str) -> Traffic:
+        """The counters of a vhost."""
+        return self._of(self.vhosts, name)
+
+    def queue(self, uid: int) -> Traffic:
+        """The counters of a queue."""
+        return self._of(self.queues, uid)
+
+    def published(self, vhost: str, exchange: str, uids: frozenset[int], count: int) -> None:
+        """So many messages were published to an exchange, and went to these queues."""
+        for traffic in (self._of(self.exchanges, (vhost, exchange)), self.vhost(vhost)):
+            traffic.publish += count
+            traffic.publish_out += count * len(uids)
+        for uid in uids:
+            self.queue(uid).publish += count
+
+    def tick(self, now_ms: int, topology: "MetadataMachine") -> None:
+        """Set some marks; from time to time begin anew, and forget queues and exchanges that are gone."""
+        self._now_ms = now_ms
+        if now_ms >= self._next_ms:
+            self._next_ms = now_ms + MARK_MS
+            self.collect()
+            self._forget(topology)
+            self.churn.mark(now_ms)
+            self._unmarked = [*self.vhosts.values(), *self.exchanges.values(), *self.queues.values()]
+            self._at_once = max(MARKED_MIN, -(-len(self._unmarked) // TICKS))
+        if self._unmarked:
+            for traffic in self._unmarked[-self._at_once :]:
+                traffic.mark(now_ms)
+            del self._unmarked[-self._at_once :]
+
+    def _forget(self, topology: "MetadataMachine") -> None:
+        for uid in [uid for uid in self.queues if topology.queue_by_uid(uid) is None]:
+            del self.queues[uid]
+        for key in [key for key in self.exchanges if topology.exchange(*key) is None]:
+            del self.exchanges[key]
+
+    def _of(self, known: "dict[_Key, Traffic]", key: _Key) -> Traffic:
+        traffic = known.get(key)
+        if traffic is None:
+            traffic = known[key] = Traffic(self._now_ms)
+        return traffic
+
+
+class Churn(Counters):
+    """How often things came and went on this node since its start."""
+
+    __slots__ = kinds = (
+        "connection_created", "connection_closed", "channel_created", "channel_closed",
+        "queue_declared", "queue_created", "queue_deleted",
+    )  # fmt: skip
+
+    read = attrgetter(*kinds)
+
+    connection_created: int
+    connection_closed: int
+    channel_created: int
+    channel_closed: int
+    queue_declared: int
+    queue_created: int
+    queue_deleted: int

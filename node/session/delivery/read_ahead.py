@@ -1,0 +1,143 @@
+"""The stock of a consumer: the messages that lie ahead of it. There are about as many as its client settles in 100 ms.
+
+A round between the nodes usually takes much less time. So the next message is always here, and the group hears of many
+acks at once. If a slow network or a slow disk makes the rounds long, the stock is larger.
+
+A client that usually works long on a message has no stock: a round hardly delays it.
+"""
+
+from collections import deque
+from typing import Final
+
+from node.broker.effects import Slice
+from node.broker.queues.read_ahead import READ_AHEAD_MAX
+
+READ_AHEAD_MS_MIN: Final = 100
+READ_AHEAD_MS_MAX: Final = 500
+"""A stock holds work for AHEAD_MS_MIN to AHEAD_MS_MAX. So the client uses it up before AGE_MS_MAX."""
+ROUNDS: Final = 4
+"""A stock holds work for so many rounds. The node asks for more when half is left, and that can take two rounds."""
+SPARE: Final = 2
+"""So many more messages lie ahead, because some jobs end sooner than a round does."""
+SLOW_MS = 200
+"""Nothing lies ahead of a client that needs longer than this for a usual message."""
+TRUST: Final = 8
+"""At most so many messages lie ahead for each one that the client has settled lately. One short job proves little."""
+MEMORY: Final = 8
+"""The pace is a mean of about so many measurements."""
+AGE_MS_MAX = 700
+"""When a message has lain ahead for so long, the stock goes back. This is well below `ahead.EXPIRY_MS_MIN`."""
+
+_new: Final = tuple.__new__  # makes a named tuple in a third of the time
+
+
+class AckRate:
+    """Measures how fast a client settles messages."""
+
+    __slots__ = ("_count", "_passed_ms", "_settled", "_since_ms")
+
+    def __init__(self, now_ms: int) -> None:
+        self._settled = self._passed_ms = 0  # sums of the measurements, in which older ones count less
+        self.begin(0, now_ms)
+
+    def begin(self, count: int, now_ms: int) -> None:
+        """Begin the next measurement. The client has settled `count` messages so far."""
+        self._count, self._since_ms = count, now_ms
+
+    def ahead(self, count: int, now_ms: int, round_ms: int) -> int:
+        """Measure the pace of the client since the last call. Returns how many messages its stock should hold.
+
+        Args:
+            count: the client has settled so many messages so far.
+            round_ms: how long the group of the queue needs to carry out a command of this node.
+        """
+        settled = count - self._count
+        # One long pause must not hide for long that the client is fast again.
+        passed_ms = min(now_ms - self._since_ms, AGE_MS_MAX * max(settled, 1))
+        self._settled += settled - self._settled // MEMORY
+        self._passed_ms += passed_ms - self._passed_ms // MEMORY
+        self.begin(count, now_ms)
+        if self._passed_ms > self._settled * SLOW_MS:
+            return 0
+        ahead_ms = min(max(ROUNDS * round_ms, READ_AHEAD_MS_MIN), READ_AHEAD_MS_MAX)
+        needed = self._settled * ahead_ms // max(self._passed_ms, 1) + SPARE
+        return min(needed, self._settled * TRUST, READ_AHEAD_MAX)
+
+
+class ReadAheadBuffer:
+    """The messages that are assigned to one consumer or getter and not sent yet, in the order of their delivery ids.
+
+    Attributes:
+        count: number of these messages.
+    """
+
+    __slots__ = ("_arrivals", "_end_id", "_slices", "count")
+
+    def __init__(self) -> None:
+        self.count = 0
+        self._slices: deque[Slice] = deque()
+        self._end_id = 1  # the delivery id after the last one that came
+        self._arrivals: list[tuple[int, int]] = []  # (id, ms): all lower ids had come by this time
+
+    @property
+    def slice_count(self) -> int:
+        """How many slices hold these messages."""
+        return len(self._slices)
+
+    @property
+    def next_id(self) -> int:
+        """The delivery id of the next message. No message from this id on was sent."""
+        return self._slices[0].first_id if self.count else self._end_id
+
+    def add(self, slices: "list[Slice] | tuple[Slice, ...]") -> None:
+        """Add messages that the group has assigned. There is at least one."""
+        self._slices += slices
+        for piece in slices:
+            self.count += piece.count
+        self._end_id = slices[-1].first_id + slices[-1].count
+
+    def take(self, count_max: int) -> Slice:
+        """Remove and return the next slice, or its first `count_max` messages. The stock must not be empty."""
+        piece = self._slices[0]
+        index, offset, record, count, first_id, redelivered, attempts = piece
+        if count > count_max:
+            rest = (
+                index,
+                offset,
+                record + count_max,
+                count - count_max,
+                first_id + count_max,
+                redelivered,
+                attempts,
+            )
+            self._slices[0] = _new(Slice, rest)
+            count = count_max
+            piece = _new(Slice, (index, offset, record, count, first_id, redelivered, attempts))
+        else:
+            self._slices.popleft()
+        self.count -= count
+        return piece
+
+    def put_back(self, piece: Slice) -> None:
+        """Undo the last `take`, because the slice cannot be sent yet."""
+        self._slices.appendleft(piece)
+        self.count += piece.count
+
+    def keep(self, count_max: int) -> int:
+        """Drop all but the first `count_max` messages. Returns the first delivery id that the stock lacks then."""
+        while self.count > count_max:
+            piece = self._slices.pop()
+            kept = max(piece.count - (self.count - count_max), 0)
+            self.count -= piece.count - kept
+            self._end_id = piece.first_id + kept
+            if kept:
+                self._slices.append(piece._replace(count=kept))
+        self._arrivals.clear()
+        return self._end_id
+
+    def is_stale(self, now_ms: int) -> bool:
+        """Whether a message has waited here for too long. Call this with each tick while there are messages."""
+        next_id = self.next_id
+        self._arrivals = [arrival for arrival in self._arrivals if arrival[0] > next_id]
+        self._arrivals.append((self._end_id, now_ms))
+        return now_ms - self._arrivals[0][1] >= AGE_MS_MAX

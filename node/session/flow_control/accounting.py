@@ -1,0 +1,21 @@
+"""How many bytes the messages and requests of clients count for in the bounds."""
+
+from typing import TYPE_CHECKING, Final
+
+from node.protocols.amqp091.wire.scan_items import PACKED
+
+if TYPE_CHECKING:
+    from node.protocols.amqp091.wire.codec import PublishedRun
+
+RUN_BYTES: Final = 256
+"""Each run counts for so many bytes more than its messages. So empty messages are bounded too."""
+EVENT_BYTES: Final = 256
+"""Each waiting event counts for so many bytes."""
+
+
+def charged_bytes(runs: "list[PublishedRun]") -> int:
+    """How many bytes a burst counts for."""
+    size_bytes = RUN_BYTES * len(runs)
+    for run in runs:
+        size_bytes += len(run[PACKED])
+    return size_bytes

@@ -1,0 +1,168 @@
+"""Room: the memory for messages that clients have begun to send. It is bounded for all connections together.
+
+The header of a message says how long the message is. The node reserves memory for the whole message at once, so a
+client can finish each message that it begins. If there is not enough room, the node stops reading the client until its
+turn comes. A quarter of the room is shared out equally to all connections, so small messages always go on.
+
+A client that sends half a message and falls silent must not hold up the others. So while somebody waits for room, the
+node closes the connection of a client that has much room and hardly sends.
+"""
+
+from typing import TYPE_CHECKING, Final
+
+from node.errors import ResourceError
+from node.limits import NEVER_MS
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from node.session.client import ClientSession
+    from node.session.flow_control.backpressure import BackPressure
+    from node.session.timers import Timers
+
+POLL_MS: Final = 1_000
+STALL_TIMEOUT_MS: Final = 5_000
+"""While somebody waits, the node checks after each such time who sends and who does not."""
+SENT_BYTES_MIN: Final = 32 << 10
+"""A client with an unfinished message must send at least so many bytes between two checks. Hardly any is slower."""
+LOOKS_MAX: Final = 128
+"""It must also be fast enough to finish its message within so many checks, which is some ten minutes."""
+
+
+class InputBudget:
+    """See the module.
+
+    Args:
+        bytes_max: the bound for all clients together.
+        sessions: the sessions of all connected clients, by connection.
+        pressure: stops and resumes the reading of a socket.
+        timers: timers of the node.
+
+    Attributes:
+        taken_bytes: bytes of all messages that clients have begun and not finished.
+        waiting: clients that are not read until there is room, in the order of their turns.
+    """
+
+    __slots__ = (
+        "_bytes_max",
+        "_holders",
+        "_looked_ms",
+        "_pressure",
+        "_sessions",
+        "_timers",
+        "taken_bytes",
+        "timer_due_ms",
+        "waiting",
+    )  # fmt: skip
+
+    def __init__(
+        self,
+        bytes_max: int,
+        sessions: "Mapping[int, ClientSession]",
+        pressure: "BackPressure",
+        timers: "Timers",
+    ) -> None:
+        self._bytes_max = bytes_max
+        self._sessions = sessions
+        self._pressure = pressure
+        self._timers = timers
+        self._holders: dict[int, ClientSession] = {}  # clients with an unfinished message
+        self.timer_due_ms = NEVER_MS
+        self._looked_ms = 0  # time of the last check; 0: nobody waited then
+        self.taken_bytes = 0
+        self.waiting: dict[int, ClientSession] = {}
+
+    def reserve(self, session: "ClientSession", size_bytes: int) -> None:
+        """Give a client room for `size_bytes` in all. That may be more or less than it had before."""
+        if session.conn in self.waiting:
+            return  # `_let_in` asks how much the client needs, when its turn comes
+        if size_bytes > max(session.partial_bytes, self._share_bytes) and (
+            self.waiting or not self._has_room(session, size_bytes)
+        ):
+            self.waiting[session.conn] = session
+            self._pressure.stop(session)
+            self._timers.after(POLL_MS, self)
+            return
+        self._set(session, size_bytes)
+
+    def remove(self, session: "ClientSession") -> None:
+        """Free the room of a connection that has ended."""
+        self.waiting.pop(session.conn, None)
+        self._set(session, 0)
+
+    def on_timer(self, now_ms: int) -> None:
+        """Called once a second while clients wait: tell them why, and make sure that they do not wait for ever."""
+        if not self.waiting:
+            self._looked_ms = 0
+            return
+        self._timers.after(POLL_MS, self)
+        for session in self.waiting.values():
+            self._pressure.notify(session, "low on memory")
+        is_first = not self._looked_ms
+        if is_first or now_ms - self._looked_ms >= STALL_TIMEOUT_MS:
+            self._looked_ms = now_ms
+            refused = self._idle()
+            for session in self._holders.values():
+                session.received_bytes = 0
+            if not is_first:
+                for session in refused:
+                    session.fail(self._refusal(session))
+
+    @property
+    def _share_bytes(self) -> int:
+        """How many bytes each connection may take at any time."""
+        return self._bytes_max // 4 // max(len(self._sessions), 1)
+
+    def _idle(self) -> "list[ClientSession]":
+        """The clients that have much room and have hardly sent since the last check.
+
+        If all clients with much room wait for more, they wait for each other. Then it is the one that has most.
+        """
+        share_bytes = self._share_bytes
+        # If a client has handed in too much, its socket is not read. So it is not to blame for its silence.
+        holders = [
+            session
+            for session in self._holders.values()
+            if session.partial_bytes > share_bytes and not self._pressure.is_over(session)
+        ]
+        going = [session for session in holders if session.conn not in self.waiting]
+        if holders and not going:
+            return [max(holders, key=lambda session: session.partial_bytes)]
+        return [s for s in going if s.received_bytes < max(SENT_BYTES_MIN, s.partial_bytes // LOOKS_MAX)]
+
+    def _has_room(self, session: "ClientSession", size_bytes: int) -> bool:
+        taken_bytes = self.taken_bytes - session.partial_bytes + size_bytes
+        return taken_bytes <= self._bytes_max - self._bytes_max // 4
+
+    def _set(self, session: "ClientSession", size_bytes: int) -> None:
+        is_less = size_bytes < session.partial_bytes
+        if not session.partial_bytes:
+            session.received_bytes = (
+                size_bytes + SENT_BYTES_MIN
+            )  # it has not had the time from one look to the next
+        self.taken_bytes += size_bytes - session.partial_bytes
+        session.partial_bytes = size_bytes
+        if size_bytes:
+            self._holders[session.conn] = session
+        else:
+            self._holders.pop(session.conn, None)
+        if is_less and self.waiting:
+            self._let_in()
+
+    def _let_in(self) -> None:
+        """Read clients again for which there is room now, in the order of their turns."""
+        while self.waiting:
+            session = next(iter(self.waiting.values()))
+            size_bytes = session.core.partial_bytes
+            if size_bytes > self._share_bytes and not self._has_room(session, size_bytes):
+                return
+            del self.waiting[session.conn]
+            session.received_bytes = size_bytes + SENT_BYTES_MIN
+            self._set(session, size_bytes)
+            self._pressure.resume(session)
+
+    def _refusal(self, session: "ClientSession") -> ResourceError:
+        return ResourceError(
+            f"unfinished messages fill the {self._bytes_max} bytes that this node has for them (memory_bytes_max "
+            f"sets it), and this connection holds {session.partial_bytes} and does not go on"
+        )

@@ -1,0 +1,168 @@
+"""From the messages of a burst to commands.
+
+Messages of a burst that go to the same queues and ask the same of them make one bundle, whatever came between them: a
+queue keeps the order in which it was sent messages, and two bundles of a burst never share a queue, unless the queue
+itself keeps them apart by their priorities.
+
+Replies mostly go to an empty exclusive queue whose consumer waits without acks. The queue would forget them at once, so
+they pass it by (ADR 42).
+"""
+
+from typing import TYPE_CHECKING
+
+from node.broker.queues import commands
+from node.limits import RUN_BYTES_MAX_DEFAULT
+from node.session.publishing.receipt import Receipt, RefusableReceipt
+from node.session.publishing.route_cache import BACK
+
+if TYPE_CHECKING:
+    from node.session.publishing.publisher import Publisher
+    from node.session.publishing.route_cache import RoutePlan
+    from node.session.publishing.routing import Part
+
+
+class Bundler:
+    """Sorts the messages of a burst into bundles.
+
+    Args:
+        publisher: whose burst it is.
+        first_seq: confirm number of its first message, 0 without confirms.
+    """
+
+    __slots__ = ("_bundles", "_lanes", "_next_seq", "_publisher", "_receipts", "_shared", "_uids")
+
+    def __init__(self, publisher: "Publisher", first_seq: int) -> None:
+        self._publisher = publisher
+        self._next_seq = first_seq
+        self._bundles: dict[RoutePlan, Bundle] = {}
+        self._receipts: list[Receipt] = []
+        self._shared: dict[tuple[int, ...], Receipt] = {}  # by groups, those that any bundle may join
+        self._uids: set[int] = set()  # of all bundles, once there are two
+        self._lanes: dict[object, None] = {}  # of the plans between which no order need be kept
+
+    def add(
+        self, plan: "RoutePlan", count: int, packed: bytes, size_bytes: int, dedup_ids: tuple[bytes, ...] = ()
+    ) -> None:
+        """Add the next messages of the burst to the bundle of their plan.
+
+        Args:
+            plan: leads to a queue at least.
+            count: messages.
+            packed: their records.
+            size_bytes: what they count for in the bounds.
+            dedup_ids: of each message, or empty.
+        """
+        if not self._bundles and self._passes(plan, count, packed):
+            self._done(count, size_bytes)
+            return
+        bundle = self._bundles.get(plan)
+        if bundle is None or bundle.packed_bytes + len(packed) > RUN_BYTES_MAX_DEFAULT:
+            bundle = self._begin(plan)
+        bundle.count += count
+        bundle.packed.append(packed)
+        bundle.packed_bytes += len(packed)
+        if dedup_ids:
+            bundle.dedup_ids += dedup_ids
+        receipt = bundle.receipt
+        receipt.size_bytes += size_bytes
+        first_seq = self._next_seq
+        if first_seq:
+            self._next_seq = first_seq + count
+            if receipt.ranges and receipt.ranges[-1][1] + 1 == first_seq:
+                receipt.ranges[-1] = (receipt.ranges[-1][0], first_seq + count - 1)
+            else:
+                receipt.ranges.append((first_seq, first_seq + count - 1))
+
+    def drop(self, part: "Part") -> None:
+        """No queue takes the next messages of the burst: the broker is done with them."""
+        publisher = self._publisher
+        for traffic in (publisher.traffic, publisher.session.traffic):
+            if part.plan is BACK:
+                traffic.return_unroutable += part.count
+            else:
+                traffic.drop_unroutable += part.count
+        if part.plan is BACK:
+            publisher.return_unroutable(part.count, part.packed)
+        self._done(part.count, part.size_bytes)
+
+    def submit(self) -> None:
+        """Send all on their way."""
+        for receipt in self._receipts:
+            receipt.submit()
+
+    def _passes(self, plan: "RoutePlan", count: int, packed: bytes) -> bool:
+        """Write messages straight to their consumer, if their queue would do nothing else. Returns whether it did."""
+        publisher = self._publisher
+        shared = publisher.session.shared
+        if plan.groups != shared.own_memory or publisher.transaction is not None:
+            return False
+        idle = shared.node.idle_consumer(plan.only)
+        if idle is None:
+            return False
+        consumer_id, next_id = idle
+        consumer = shared.consumers.by_id.get(consumer_id)
+        return consumer is not None and consumer.deliver_directly(next_id, count, packed)
+
+    def _done(self, count: int, size_bytes: int) -> None:
+        """Confirm the next messages of the burst, which no group has to store."""
+        if self._next_seq:
+            self._publisher.confirm([(self._next_seq, self._next_seq + count - 1)])
+            self._next_seq += count
+        self._publisher.session.release(size_bytes)
+
+    def _begin(self, plan: "RoutePlan") -> "Bundle":
+        if plan.lane is not None:
+            if plan.lane not in self._lanes:
+                self._make_way(plan)
+                self._lanes[plan.lane] = None
+        elif self._bundles and plan not in self._bundles:
+            self._make_way(plan)
+        bundle = self._bundles[plan] = Bundle(plan, self._receipt(plan))
+        bundle.receipt.bundles.append(bundle)
+        return bundle
+
+    def _receipt(self, plan: "RoutePlan") -> Receipt:
+        """The receipt of all that go to the same groups; a new one where an answer counts the messages of a bundle."""
+        if plan.may_refuse and self._next_seq:
+            receipt: Receipt = RefusableReceipt(self._publisher, plan)
+        elif plan.groups in self._shared:
+            return self._shared[plan.groups]
+        else:
+            receipt = self._shared[plan.groups] = Receipt(self._publisher, plan)
+        self._receipts.append(receipt)
+        return receipt
+
+    def _make_way(self, plan: "RoutePlan") -> None:
+        """Submit what there is if another bundle has a queue of this plan: its messages came before."""
+        if not self._uids:
+            self._uids.update(*[known.plan.uids for known in self._bundles.values()])
+        if not self._uids.isdisjoint(plan.uids):
+            self.submit()
+            self._bundles, self._receipts, self._shared, self._uids, self._lanes = {}, [], {}, set(), {}
+        self._uids.update(plan.uids)
+
+
+class Bundle:
+    """Messages of a burst that go to the same queues and ask the same of them.
+
+    Attributes:
+        dedup_ids: of each message, or empty.
+    """
+
+    __slots__ = ("count", "dedup_ids", "packed", "packed_bytes", "plan", "receipt")
+
+    def __init__(self, plan: "RoutePlan", receipt: Receipt) -> None:
+        self.plan = plan
+        self.receipt = receipt
+        self.dedup_ids: list[bytes] = []
+        self.count = 0
+        self.packed: list[bytes] = []
+        self.packed_bytes = 0
+
+    def command(self, request_id: int, position: int) -> commands.Parts:
+        """What puts it into its queues in the group at this position of the plan."""
+        target, options = self.plan.targets[position], self.plan.options
+        if options is None:
+            return commands.enqueue(request_id, target, self.count, self.packed)
+        options = options._replace(dedup_ids=tuple(self.dedup_ids))
+        return commands.enqueue_with(request_id, target, self.count, self.packed, options)

@@ -1,0 +1,242 @@
+"""What the properties of a special message ask of the broker: read once for each set of properties, then kept.
+
+On a message's path between the codec, which says which runs are special, and routing. Knows RabbitMQ's rules and texts
+for each of them; routes nothing and stores nothing.
+"""
+
+import math
+import re
+from functools import lru_cache
+from typing import TYPE_CHECKING, NamedTuple
+
+from node.broker.argument_tables import show
+from node.broker.queue_arguments import EXPIRY_MS_MAX
+from node.broker.queues.commands import MessageOptions, pack_keys
+from node.broker.queues.death_headers import keys_in
+from node.errors import PreconditionFailed
+from node.limits import COPY_KEYS_MAX
+from node.message.field_types import (
+    Byte,
+    Long,
+    Reader,
+    Short,
+    Timestamp,
+    encode_shortstr,
+    encode_value,
+    type_name,
+)
+from node.message.properties import DirectiveProperties, decode_directives, decode_header, encode_header
+from node.session import direct_reply
+from node.session.rules import has_tag
+
+if TYPE_CHECKING:
+    from node.message.field_types import FieldValue, Table
+    from node.session.client import ClientSession
+    from node.session.publishing.publisher import Publisher
+
+KEPT_MAX = 1024
+"""Sets of properties whose meaning is kept: most publishers ask the same with each message."""
+KEPT_BYTES_MAX = 512
+"""The longest of them, encoded."""
+DELAY_MS_MAX = (1 << 32) - 1
+"""As the plugin for delayed messages takes at most."""
+DELIVER_AT_MS_MAX = 253_402_300_799_999
+"""The end of the year 9999."""
+DEDUP_ID_BYTES_MAX = 255
+
+_PROPERTIES_OFFSET = 12
+_DELAY_NAME = encode_shortstr("x-delay")
+_SIGNED: dict[type, type[int]] = {kind: kind for kind in (int, Long, Short, Byte)}
+"""An x-delay of these types keeps its type when it is negated. Any other becomes a long."""
+_ESCAPES = {
+    ord(octet): "\\" + letter for octet, letter in zip('\b\t\n\v\f\r\x1b"\\', 'btnvfre"\\', strict=True)
+}
+"""How Erlang writes what else would not be seen or would end a string."""
+_INTEGER = re.compile(r"([+-]?[0-9]+)(.*)", re.DOTALL)
+
+
+class Directives(NamedTuple):
+    """What one message asks.
+
+    Args:
+        options: as its queues are told, without the dedup id.
+        dedup_id: its x-dedup-id, empty: none.
+        keys: the routing keys of CC and BCC.
+        user_id: as the publisher claims; None: it claims nothing.
+        is_rewritten: its properties are stored otherwise than they came: see `kept_header`.
+        fault: why it must be refused with 406, "": it is right.
+    """
+
+    options: MessageOptions = MessageOptions()
+    dedup_id: bytes = b""
+    keys: tuple[str, ...] = ()
+    user_id: str | None = None
+    is_rewritten: bool = False
+    fault: str = ""
+
+
+NOTHING = Directives()
+
+
+def directives_of(session: "ClientSession", header: bytes) -> Directives:
+    """What a message asks, by its content header.
+
+    Raises:
+        PreconditionFailed: 406, a property has a value that it must not have, or names another user.
+    """
+    properties = header[_PROPERTIES_OFFSET:]
+    asked = _read_kept(properties) if len(properties) <= KEPT_BYTES_MAX else _read(properties)
+    if asked.user_id is not None and asked.user_id != session.user:
+        _check_impersonator(session, asked.user_id)
+    if asked.fault:
+        raise PreconditionFailed(asked.fault)
+    return asked
+
+
+def kept_header(publisher: "Publisher", header: bytes) -> bytes:
+    """The content header that is stored for a message whose properties are rewritten.
+
+    Nobody is told of its BCC, and direct replies get an address.
+
+    Raises:
+        PreconditionFailed: 406, it asks for a direct reply, and its publisher has no consumer for it.
+    """
+    size_bytes, properties = decode_header(header)
+    if properties.reply_to == direct_reply.QUEUE:
+        if not publisher.reply_to:
+            raise PreconditionFailed("fast reply consumer does not exist")
+        properties.reply_to = publisher.reply_to
+    if properties.headers is not None:
+        properties.headers.pop("BCC", None)
+    return encode_header(size_bytes, properties)
+
+
+def with_negated_delay(header: bytes, delay_ms: int) -> bytes:
+    """The content header that is stored for a message with an x-delay of `delay_ms`.
+
+    Its consumer gets the negative value, as from RabbitMQ's plugin. So the message does not wait again when the
+    consumer publishes it with the same headers.
+    """
+    before, name, after = header.partition(_DELAY_NAME)
+    if _DELAY_NAME not in after:  # the name is there once, so this is the field itself
+        reader = Reader(after)
+        kind = type(reader.value())
+        if kind in _SIGNED:  # no length changes, and no other property is decoded
+            return b"".join((before, name, encode_value(_SIGNED[kind](-delay_ms)), after[reader.offset :]))
+    size_bytes, properties = decode_header(header)
+    assert properties.headers is not None, "x-delay is among them"
+    kind = type(properties.headers["x-delay"])
+    properties.headers["x-delay"] = _SIGNED.get(kind, Long)(-delay_ms)
+    return encode_header(size_bytes, properties)
+
+
+def cc_routing_keys(headers: "Table") -> tuple[str, ...]:
+    """The routing keys that a message has beside its own, in CC and BCC. Raises 406 for no list, or a long one."""
+    return _routing_keys(headers, "CC") + _routing_keys(headers, "BCC")
+
+
+def _check_impersonator(session: "ClientSession", claimed: str) -> None:
+    if not has_tag(session, "impersonator"):
+        raise PreconditionFailed(
+            f"user_id property set to '{claimed}' but authenticated user was '{session.user}'"
+        )
+
+
+def _read(properties: bytes) -> Directives:
+    """Read encoded properties; a fault is kept rather than raised, because a wrong user id comes before it."""
+    decoded = decode_directives(properties)
+    try:
+        return _meaning(decoded)
+    except PreconditionFailed as error:
+        return Directives(user_id=decoded.user_id, fault=error.text)
+
+
+_read_kept = lru_cache(KEPT_MAX)(_read)
+
+
+def _meaning(properties: DirectiveProperties) -> Directives:
+    ttl_ms = -1 if properties.expiration is None else _expiration(properties.expiration)
+    headers = properties.headers or {}
+    cc, bcc = _routing_keys(headers, "CC"), _routing_keys(headers, "BCC")
+    options = MessageOptions(
+        priority=properties.priority or 0,
+        ttl_ms=ttl_ms,
+        delay_ms=_milliseconds(headers, "x-delay", DELAY_MS_MAX),
+        deliver_at_ms=_milliseconds(headers, "x-deliver-at", DELIVER_AT_MS_MAX),
+        bcc=pack_keys(bcc) if bcc else b"",
+    )
+    is_rewritten = "BCC" in headers or properties.reply_to == direct_reply.QUEUE
+    return Directives(options, _dedup_id(headers), cc + bcc, properties.user_id, is_rewritten)
+
+
+def _expiration(text: str) -> int:
+    """The time to live in milliseconds; raises 406 with the term that RabbitMQ gives as the reason."""
+    found = _INTEGER.fullmatch(text)
+    if found is None:
+        reason = "no_integer"
+    elif found[2]:
+        reason = f"{{leftover_string,{_erlang_string(found[2])}}}"
+    else:
+        ttl_ms = int(found[1])
+        if 0 <= ttl_ms <= EXPIRY_MS_MAX:
+            return ttl_ms
+        reason = f"{{value_negative,{ttl_ms}}}" if ttl_ms < 0 else f"{{value_too_large,{ttl_ms}}}"
+    raise PreconditionFailed(f"invalid expiration '{text}': {reason}")
+
+
+def _erlang_string(text: str) -> str:
+    """A list of bytes as Erlang prints it: as text where all of it is printable Latin-1, else as numbers."""
+    octets = text.encode("utf-8", "surrogateescape")
+    if all(octet in _ESCAPES or 32 <= octet < 127 or octet >= 160 for octet in octets):
+        shown = octets.decode("latin-1").translate(_ESCAPES).encode("latin-1")
+        return f'"{shown.decode("utf-8", "surrogateescape")}"'
+    return f"[{','.join(map(str, octets))}]"
+
+
+def _routing_keys(headers: "Table", name: str) -> tuple[str, ...]:
+    """The further routing keys in one of the headers CC and BCC: what is no text in the array counts for nothing."""
+    if name not in headers:
+        return ()
+    value = headers[name]
+    if not isinstance(value, list):
+        kind = type_name(value)
+        raise PreconditionFailed(f'invalid message: {{unacceptable_type_in_header,"{name}",{kind}}}')
+    if len(value) > COPY_KEYS_MAX:
+        raise PreconditionFailed(f"invalid message: header {name} has more than {COPY_KEYS_MAX} entries")
+    return tuple(dict.fromkeys(keys_in(value)))
+
+
+def _milliseconds(headers: "Table", name: str, value_max: int) -> int:
+    """The time in this header: a positive number, also one written as text. Else 0, as for RabbitMQ's plugin."""
+    value = headers.get(name, 0)
+    if isinstance(value, Timestamp):  # a moment in seconds, which is no duration
+        time_ms = value * 1000 if name == "x-deliver-at" else 0
+    else:
+        time_ms = _integer(value) or 0
+    if time_ms > value_max:
+        raise PreconditionFailed(f"invalid {name} '{show(value)}': {{value_too_large,{time_ms}}}")
+    return max(0, time_ms)
+
+
+def _integer(value: "FieldValue") -> int | None:
+    if isinstance(value, bytes):
+        value = value.decode("latin-1")
+    if isinstance(value, str):
+        found = _INTEGER.fullmatch(value) if len(value) <= 255 else None
+        return int(value) if found is not None and not found[2] else None
+    if isinstance(value, float):
+        return int(value) if math.isfinite(value) else None
+    return int(value) if isinstance(value, int) and not isinstance(value, bool) else None
+
+
+def _dedup_id(headers: "Table") -> bytes:
+    """The x-dedup-id: text, bytes, or the digits of an integer. Empty for any other value, which RabbitMQ accepts."""
+    value = headers.get("x-dedup-id")
+    if isinstance(value, int) and not isinstance(value, bool):
+        return b"%d" % value
+    name = value.encode("utf-8", "surrogateescape") if isinstance(value, str) else value
+    if not isinstance(name, bytes):
+        return b""
+    if len(name) > DEDUP_ID_BYTES_MAX:
+        raise PreconditionFailed(f"invalid x-dedup-id: longer than {DEDUP_ID_BYTES_MAX} bytes")
+    return bytes(name)

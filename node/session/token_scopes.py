@@ -1,0 +1,193 @@
+"""What a token allows (OAuth 2): the permissions of one connection, which no node stores.
+
+The scopes of a token are written as for RabbitMQ: `configure:VHOST/NAME`, `write:VHOST/NAME/KEY`, `tag:TAG`. In a
+name or a key, a star stands for any text, and other special characters are URL-encoded. `{vhost}` stands for the
+vhost that is used, and `{sub}` for the text of the claim `sub`. Such a text is never a pattern, whatever is in it.
+"""
+
+import re
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+from urllib.parse import quote, unquote_plus
+
+from node.broker.metadata.accounts.permissions import (
+    resource_access_error,
+    topic_access_error,
+    vhost_access_error,
+)
+from node.errors import AccessRefused, NotAllowed
+
+ACTIONS: Final = ("configure", "write", "read")
+_TOKEN = re.compile(r"e[w-z0-9_-][\w-]*\.[\w-]+\.[\w-]*", re.ASCII)
+"""Three parts in base64, and the first one begins as a JSON object does."""
+_VARIABLE = re.compile(r"\{([^{}.*]+)\}|[{}]")
+_VHOST: Final = "{vhost}"
+VARIABLE_CHARS_MAX: Final = 255
+"""No name is longer, so a longer claim could match nothing."""
+
+Wildcard = tuple[str, ...]
+"""The texts between the stars of a pattern. A single one is the whole name."""
+
+
+def is_token(password: str) -> bool:
+    """Whether a password has the form of a signed token. Its signature is not looked at."""
+    return _TOKEN.fullmatch(password) is not None
+
+
+class TokenScope(NamedTuple):
+    """One scope. Args: routing_key: None: no routing key of a topic exchange."""
+
+    action: str
+    vhost: Wildcard
+    name: Wildcard
+    routing_key: Wildcard | None
+
+
+@dataclass(slots=True, frozen=True)
+class Grant:
+    """Everything that a token allows.
+
+    Args:
+        allowed: the scopes that are permissions.
+        tags: what the user may do beside publishing and consuming.
+        ends_s: when the token expires, in seconds since the epoch.
+        templates: the permissions with `{vhost}`, as scopes without their prefix.
+        subject: the claim `sub`. It tells people apart even where they have the same user name.
+    """
+
+    allowed: tuple[TokenScope, ...]
+    tags: tuple[str, ...]
+    ends_s: int
+    templates: tuple[str, ...] = ()
+    subject: str = ""
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether the token allows nothing at all."""
+        return not (self.allowed or self.templates or self.tags)
+
+    def may_enter(self, vhost: str) -> bool:
+        """Whether there is a permission for anything in the vhost."""
+        return any(matches(each.vhost, vhost) for each in self._allowed_in(vhost))
+
+    def check_vhost(self, user: str, vhost: str, now_ms: int) -> NotAllowed | None:
+        """530 where connection.open must be refused."""
+        expiry = self._expiry(now_ms)
+        if self.may_enter(vhost) and not expiry:
+            return None
+        return NotAllowed(vhost_access_error(vhost, user).text + expiry)
+
+    def check_access(
+        self, user: str, vhost: str, action: str, kind: str, name: str, *, now_ms: int
+    ) -> AccessRefused | None:
+        """403 where the user may not do that. Args: as `AccountsView.check_access` has them."""
+        expiry = self._expiry(now_ms)
+        if self._find(action, vhost, name or "amq.default") and not expiry:
+            return None
+        return AccessRefused(resource_access_error(kind, name, vhost, user).text + expiry)
+
+    def check_topic(
+        self, user: str, vhost: str, action: str, exchange: str, routing_keys: Iterable[str], *, now_ms: int
+    ) -> AccessRefused | None:
+        """403 where the user may not use one of the routing keys at a topic exchange."""
+        expiry = self._expiry(now_ms)
+        patterns = [
+            each.routing_key for each in self._find(action, vhost, exchange) if each.routing_key is not None
+        ]
+        for key in routing_keys:
+            if expiry or not any(matches(pattern, key) for pattern in patterns):
+                return AccessRefused(topic_access_error(key, exchange, vhost, user).text + expiry)
+        return None
+
+    def _find(self, action: str, vhost: str, name: str) -> list[TokenScope]:
+        return [
+            each
+            for each in self._allowed_in(vhost)
+            if each.action == action and matches(each.vhost, vhost) and matches(each.name, name)
+        ]
+
+    def _allowed_in(self, vhost: str) -> tuple[TokenScope, ...]:
+        if not self.templates:
+            return self.allowed
+        text = quote(vhost, safe="", errors="surrogatepass")
+        return (*self.allowed, *[_read_permission(each.replace(_VHOST, text)) for each in self.templates])
+
+    def _expiry(self, now_ms: int) -> str:
+        """What an error says of a token that has expired, as in RabbitMQ; "" while it is valid."""
+        now_s = now_ms // 1000
+        if now_s < self.ends_s:
+            return ""
+        reason = f"Provided JWT token has expired at timestamp {self.ends_s} (validated at {now_s})"
+        return f', backend rabbit_auth_backend_oauth2 returned an error: "{reason}"'
+
+
+class Identity(NamedTuple):
+    """Who has logged in. Args: grant: what the token allows; None: the cluster knows the permissions of the user."""
+
+    user: str
+    grant: Grant | None = None
+
+
+def read_scopes(
+    scopes: Iterable[str], prefix: str, ends_s: int, claims: Mapping[str, object] | None = None
+) -> Grant:
+    """Read the scopes that begin with the prefix. Others are for other services, and malformed ones allow nothing.
+
+    Args:
+        claims: of the token, for the variables in its permissions.
+    """
+    claims = claims or {}
+    permissions: list[str] = []
+    tags: list[str] = []
+    for scope in dict.fromkeys(scopes):
+        if not scope.startswith(prefix):
+            continue
+        action, _, rest = scope.removeprefix(prefix).partition(":")
+        if action == "tag":
+            tags.append(rest)
+        elif action in ACTIONS:
+            rest = _VARIABLE.sub(lambda variable: _expand(variable, claims), rest)
+            if rest.count("/") in (1, 2):
+                permissions.append(f"{action}:{rest}")
+    allowed = tuple(_read_permission(each) for each in permissions if _VHOST not in each)
+    templates = tuple(each for each in permissions if _VHOST in each)
+    return Grant(allowed, tuple(tags), ends_s, templates, str(claims.get("sub", "")))
+
+
+def _expand(variable: re.Match[str], claims: Mapping[str, object]) -> str:
+    """The text of a claim, URL-encoded so that it is no pattern. Without such a text, the braces mean themselves."""
+    if variable[0] == _VHOST:
+        return _VHOST
+    text = claims.get(variable[1])
+    if isinstance(text, str) and 0 < len(text) <= VARIABLE_CHARS_MAX:
+        return quote(text, safe="")
+    return variable[0].replace("{", "%7B").replace("}", "%7D")
+
+
+def _read_permission(scope: str) -> TokenScope:
+    action, _, rest = scope.partition(":")
+    vhost, name, *routing_key = [read_wildcard(part) for part in rest.split("/")]
+    return TokenScope(action, vhost, name, routing_key[0] if routing_key else None)
+
+
+def read_wildcard(pattern: str) -> Wildcard:
+    """Read a pattern. Stars that follow each other are one."""
+    parts = [unquote_plus(part) for part in pattern.split("*")]
+    return (parts[0], *[part for part in parts[1:-1] if part], *parts[1:][-1:])
+
+
+def matches(wildcard: Wildcard, name: str) -> bool:
+    """Whether a pattern stands for the whole name."""
+    if len(wildcard) == 1:
+        return name == wildcard[0]
+    first, *inner, last = wildcard
+    at, end = len(first), len(name) - len(last)
+    if at > end or not name.startswith(first) or not name.endswith(last):
+        return False
+    for part in inner:
+        at = name.find(part, at, end)
+        if at < 0:
+            return False
+        at += len(part)
+    return True

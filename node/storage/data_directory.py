@@ -1,0 +1,296 @@
+"""What a node claims before it serves: its data directory, with one clear line where it cannot.
+
+The directory holds `warren.lock` (locked while a process uses it), `warren.pid` and `identity.json`, which
+says to which node of which cluster the data belongs. That file outlives the store: by it a node knows that it has been
+a member. A directory that has an identity can be claimed on a full disk. A shell; it knows neither AMQP nor Raft.
+"""
+
+import contextlib
+import errno
+import fcntl
+import json
+import logging
+import os
+from dataclasses import asdict, dataclass, fields, replace
+from pathlib import Path
+from typing import Self
+
+from node.config.settings import Config
+
+logger = logging.getLogger(__name__)
+
+FORMAT = 1
+IDENTITY = "identity.json"
+OPEN_TO_GUEST = "warren.open-to-guest"
+"""In the directory of a single node that has let guest in from other machines ever since its first start."""
+NO_SPACE = (errno.ENOSPC, errno.EDQUOT)
+
+
+class StartupError(Exception):
+    """The node cannot start; the text is the one line that the user sees. Exit code 1."""
+
+
+@dataclass(slots=True, frozen=True)
+class DirectoryIdentity:
+    """Whose data a directory holds. Fixed when the cluster is founded.
+
+    Args:
+        cluster_id: drawn at the founding. Empty until the node has found its cluster, and in files of older releases.
+    """
+
+    cluster_name: str
+    name: str
+    nodes: list[str]
+    shards: int
+    replicas: int
+    format: int = FORMAT
+    cluster_id: str = ""
+
+    @classmethod
+    def of(cls, config: Config) -> Self:
+        """Name the node that the settings describe."""
+        names = [peer.name for peer in config.members]
+        return cls(config.cluster_name, config.name, names, config.shards, config.replicas)
+
+
+@dataclass(slots=True, frozen=True)
+class DirectoryHistory:
+    """What a data directory says of its node, beside the store.
+
+    Args:
+        member_of: see `cluster.membership.bootstrap.decide`.
+        advice: what an operator can do if no node has the data of that cluster.
+        is_trusted: an operator wants the store to be used, even if other nodes remember a newer one.
+    """
+
+    member_of: str | None
+    advice: str
+    is_trusted: bool
+
+
+class DataDirectory:
+    """A data directory that this process owns. Keep it until the store is closed."""
+
+    def __init__(self, path: Path, lock: int, identity: DirectoryIdentity) -> None:
+        """Hold an open lock; use `claim`."""
+        self.path = path
+        self.identity = identity
+        self._lock = lock
+
+    @property
+    def has_identity(self) -> bool:
+        """Whether a node has been a member of a cluster with this directory. A damaged file proves that, too."""
+        return (self.path / IDENTITY).exists()
+
+    def keep_identity(self, cluster_id: str) -> None:
+        """From now on the directory belongs to this node of this cluster.
+
+        Raises:
+            StartupError: the disk refuses. If it is only full, an older file will do until the next start.
+        """
+        self.identity = replace(self.identity, cluster_id=cluster_id)
+        try:
+            write_file(self.path / IDENTITY, json.dumps(asdict(self.identity), indent=1) + "\n")
+        except OSError as error:
+            if error.errno not in NO_SPACE or not self.has_identity:
+                raise StartupError(f"data directory {self.path}: {describe(error)}") from error
+
+    def close(self) -> None:
+        """Give the directory back: the pid file goes, the data stays."""
+        (self.path / "warren.pid").unlink(missing_ok=True)
+        os.close(self._lock)
+
+
+def claim(config: Config) -> DataDirectory:
+    """Lock the data directory of `config`, make it if needed, and check whose it is.
+
+    Raises:
+        StartupError: in use, of another node or cluster, not writable, or the disk is full at the first start.
+    """
+    path = config.data
+    lock = lock_directory(path)
+    try:
+        identity = _checked(path, DirectoryIdentity.of(config))
+        write_pid(path, is_needed=not (path / IDENTITY).exists())
+        _check_disk(path, config.disk_free_bytes_min)
+    except OSError as error:
+        os.close(lock)
+        raise StartupError(f"data directory {path}: {describe(error)}") from error
+    except StartupError:
+        os.close(lock)
+        raise
+    return DataDirectory(path, lock, identity)
+
+
+def write_pid(path: Path, *, is_needed: bool) -> None:
+    """Write `warren.pid`. Unless it is needed, a full disk leaves the directory without one. Raises OSError."""
+    try:
+        write_file(path / "warren.pid", f"{os.getpid()}\n")
+    except OSError as error:
+        if is_needed or error.errno not in NO_SPACE:
+            raise
+        (path / "warren.pid").unlink(missing_ok=True)  # it names a process that has ended
+
+
+def lock_directory(path: Path) -> int:
+    """Make a directory if needed and lock it; returns the open lock. Raises StartupError."""
+    try:
+        path.mkdir(parents=True, exist_ok=True)
+        lock = os.open(path / "warren.lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o640)
+    except PermissionError as error:
+        user = os.geteuid()
+        raise StartupError(
+            f"data directory {path}: user {user}, who runs this process, may not write there "
+            f"(to allow it: chown {user} {path})"
+        ) from error
+    except OSError as error:
+        raise StartupError(f"data directory {path}: {describe(error)}") from error
+    try:
+        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError as error:
+        os.close(lock)
+        raise StartupError(
+            f"data directory {path} is in use by process {read_pid(path) or 'unknown'}"
+        ) from error
+    return lock
+
+
+def _check_disk(path: Path, free_bytes_min: int) -> None:
+    """Warn of a minimum of free space that the disk can never have. Consumers can still empty the queues."""
+    disk = os.statvfs(path)
+    size_bytes = disk.f_blocks * disk.f_frsize
+    if free_bytes_min > size_bytes:
+        logger.warning(
+            "disk_free_bytes_min is %d MiB, but the whole disk of %s has %d MiB: "
+            "set it lower, otherwise publishers wait for ever",
+            free_bytes_min >> 20,
+            path,
+            size_bytes >> 20,
+        )
+
+
+def _checked(path: Path, wanted: DirectoryIdentity) -> DirectoryIdentity:
+    """The wanted identity, compared with the stored one, and with the members that the cluster really has."""
+    stored = _stored_identity(path)
+    if stored is None:
+        return wanted
+    if (stored.cluster_name, stored.name) != (wanted.cluster_name, wanted.name):
+        raise StartupError(
+            f"data directory {path} belongs to node {stored.name!r} of cluster {stored.cluster_name!r}, "
+            f"not to node {wanted.name!r} of cluster {wanted.cluster_name!r}: "
+            "correct the setting data, name or cluster_name"
+        )
+    if set(stored.nodes) < set(wanted.nodes):
+        # A cluster whose configuration names more nodes goes on with those that it has: its data must not be missing.
+        wanted = replace(wanted, nodes=stored.nodes)
+    wanted = replace(wanted, cluster_id=stored.cluster_id)
+    for key, value in asdict(wanted).items():
+        if getattr(stored, key) != value:
+            raise StartupError(
+                f"data directory {path} was made with {key} = {getattr(stored, key)}, "
+                f"but the configuration says {value}: set it back, because {key} cannot change"
+            )
+    return wanted
+
+
+def _stored_identity(path: Path) -> DirectoryIdentity | None:
+    """What the directory says of itself; None if it is new, or if that file is damaged: the store knows it too."""
+    file = path / IDENTITY
+    if file.exists():
+        with contextlib.suppress(ValueError, TypeError, KeyError):
+            return _parsed(file)
+    own = ("warren.", "lost+found", ".", "store", IDENTITY)
+    strangers = [entry for entry in sorted(os.listdir(path)) if not entry.startswith(own)]
+    if strangers:
+        raise StartupError(
+            f"data directory {path} holds other files ({strangers[0]}): choose an empty directory"
+        )
+    return None
+
+
+def _parsed(file: Path) -> DirectoryIdentity:
+    """Read an identity. A later release may add fields within a format."""
+    stored = json.loads(file.read_bytes())
+    if stored["format"] != FORMAT:
+        raise StartupError(
+            f"{file} has format {stored['format']}, this program knows {FORMAT}: run the release that wrote it"
+        )
+    return DirectoryIdentity(
+        **{each.name: stored[each.name] for each in fields(DirectoryIdentity) if each.name in stored}
+    )
+
+
+def has_data(path: Path) -> bool:
+    """Whether a node has used a directory. One that exists and may not be read counts as used."""
+    try:
+        return any(name.startswith(("store", IDENTITY)) for name in os.listdir(path))
+    except PermissionError:
+        return os.access(path, os.F_OK)
+    except OSError:
+        return False
+
+
+def stored_cluster_id(path: Path) -> str:
+    """Identity of the cluster to which a data directory belongs; empty if the directory does not say it."""
+    with contextlib.suppress(OSError, ValueError, TypeError, KeyError):
+        return _parsed(path / IDENTITY).cluster_id
+    return ""
+
+
+def read_pid(path: Path) -> int | None:
+    """Read the process id in `warren.pid`, or None."""
+    with contextlib.suppress(OSError, ValueError):
+        return int((path / "warren.pid").read_text())
+    return None
+
+
+def is_running(path: Path) -> bool:
+    """Tell whether a process holds the data directory."""
+    try:
+        lock = os.open(path / "warren.lock", os.O_RDWR | os.O_CLOEXEC)
+    except OSError:
+        return False
+    try:
+        fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return True
+    finally:
+        os.close(lock)
+    return False
+
+
+def write_file(file: Path, text: str, *, mode: int = 0o666) -> None:
+    """Replace a small file by `text`, wholly or not at all, and make it durable.
+
+    A file that has this text already is left alone, so that this needs no free space.
+
+    Args: mode: who may read and write it, less what the umask takes away.
+    """
+    if file.is_file() and file.read_bytes() == text.encode():
+        return
+    spare = file.with_name(f"{file.name}.new")
+    spare.unlink(missing_ok=True)  # one that is left over has the mode of its time
+    made = os.open(spare, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, mode)
+    with open(made, "w", encoding="utf-8") as stream:
+        stream.write(text)
+        stream.flush()
+        os.fsync(stream.fileno())
+    spare.replace(file)
+    directory = os.open(file.parent, os.O_RDONLY)
+    try:
+        os.fsync(directory)
+    finally:
+        os.close(directory)
+
+
+def describe(error: OSError) -> str:
+    """Say in a user's words what went wrong."""
+    words = {
+        errno.EADDRINUSE: "the port is in use",
+        errno.EADDRNOTAVAIL: "this machine has no such address",
+        errno.ENOSPC: "no space left on the disk",
+        errno.EDQUOT: "the disk quota is used up",
+        errno.EACCES: "permission denied",
+        errno.EROFS: "the file system is read-only",
+    }
+    return words.get(error.errno or 0) or error.strerror or str(error)

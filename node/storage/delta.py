@@ -1,0 +1,152 @@
+"""What LMDB lacks, merged: the state after a segment of the journal, and not each step to it.
+
+Only the last hard state, the last position and the last version of each row of the saved state count. Entries that were
+trimmed meanwhile are not written at all. There is no IO here: an entry is only a spot in the journal.
+"""
+
+from collections import deque
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+
+from cluster.ports import GroupWrite
+from cluster.types import HardState, SnapshotMeta
+from node.storage.journal.record import Journaled, RowLocation
+
+
+@dataclass(slots=True)
+class GroupDelta:
+    """Changes of one group. The order of the fields is the order of the changes.
+
+    Args:
+        cut: log rows from this index on are deleted.
+        replaces_rows: all rows of the saved state are deleted first.
+        entries: new log rows, by index. There may be gaps where entries were trimmed.
+        trims: rows to delete from the log and from beside it, if they are there.
+        left_out: trimmed rows that never came into the log in LMDB. They may still have to be deleted beside it.
+        live_rows: entries to keep beside the log.
+    """
+
+    cut: int | None = None
+    replaces_rows: bool = False
+    entries: dict[int, RowLocation] = field(default_factory=dict)
+    hard_state: HardState | None = None
+    snapshot: SnapshotMeta | None = None
+    rows: dict[bytes, bytes | None] = field(default_factory=dict)
+    compacted: tuple[int, int] | None = None  # index, term
+    trims: list[int] = field(default_factory=list)
+    left_out: list[int] = field(default_factory=list)
+    live_rows: dict[int, RowLocation] = field(default_factory=dict)
+
+    def add(self, journaled: Journaled) -> None:
+        """Add a later write of the group."""
+        write = journaled.write
+        if write.install is not None:
+            self._install(write, write.install)
+        if write.truncate_from is not None:
+            self._cut(write.truncate_from)
+        for spot in journaled.entries:
+            self.entries[spot.index] = spot
+        if write.hard_state is not None:
+            self.hard_state = write.hard_state
+        if write.checkpoint is not None:
+            self.snapshot = write.checkpoint
+            self.rows.update(write.checkpoint_rows)
+        if write.compact_to is not None:
+            self.compacted = write.compact_to, write.compact_term
+        for spot in journaled.live_rows:
+            self.live_rows[spot.index] = spot
+
+    def leave_out(self, trims: Iterable[int]) -> set[int]:
+        """Drop entries that a later write trims. Returns those that were to come into the log."""
+        for index in trims:
+            self.live_rows.pop(index, None)
+        return {index for index in trims if self.entries.pop(index, None)}
+
+    def _install(self, write: GroupWrite, meta: SnapshotMeta) -> None:
+        # Applied rows stay. They are the same on all members, so the live ones among them were not sent again.
+        self._cut(min(write.install_applied, meta.index) + 1)
+        self.replaces_rows, self.rows = True, dict(write.install_rows)
+        self.snapshot = meta
+        self.compacted = meta.index, meta.term
+
+    def _cut(self, start: int) -> None:
+        self.cut = start if self.cut is None else min(self.cut, start)
+        for index in [index for index in self.entries if index >= start]:
+            del self.entries[index]
+
+
+@dataclass(slots=True)
+class Delta:
+    """Changes in one segment of the journal.
+
+    Args:
+        segment: which segment.
+        sequence: sequence of the last record in the segment.
+        writes: how many writes of groups are in the segment.
+        groups: changes by group.
+    """
+
+    segment: int
+    sequence: int = 0
+    writes: int = 0
+    groups: dict[int, GroupDelta] = field(default_factory=dict)
+
+
+class UnflushedDeltas:
+    """Deltas of the segments that LMDB lacks, oldest first."""
+
+    def __init__(self) -> None:
+        self._deltas: deque[Delta] = deque()
+
+    def __len__(self) -> int:
+        return len(self._deltas)
+
+    def add(self, segment: int, sequence: int, writes: Iterable[Journaled]) -> None:
+        """Add a record that was appended."""
+        deltas = self._deltas
+        if not deltas or deltas[-1].segment != segment:
+            deltas.append(Delta(segment))
+        newest = deltas[-1]
+        newest.sequence = sequence
+        for journaled in writes:
+            group = journaled.write.group
+            if group not in newest.groups:
+                newest.groups[group] = GroupDelta()
+            newest.groups[group].add(journaled)
+            newest.writes += 1
+            if journaled.write.trims:
+                self._trim(newest.groups[group], group, journaled.write.trims)
+
+    def has_until(self, sequence: int) -> bool:
+        """Whether the oldest delta ends with this record, or with an earlier one."""
+        return bool(self._deltas) and self._deltas[0].sequence <= sequence
+
+    def take(self) -> Delta:
+        """Remove the oldest delta and return it. Later writes do not change it any more."""
+        return self._deltas.popleft()
+
+    def put_back(self, delta: Delta) -> None:
+        """The delta that was taken last could not be folded yet. Later trims make it smaller again."""
+        for later in self._deltas:
+            for group, changes in later.groups.items():
+                if group in delta.groups:
+                    delta.groups[group].leave_out(changes.trims)
+        self._deltas.appendleft(delta)
+
+    def trims(self) -> list[tuple[int, int]]:
+        """(group, index) of the rows that the waiting deltas will delete from LMDB."""
+        return [
+            (group, index)
+            for delta in self._deltas
+            for group, changes in delta.groups.items()
+            for index in changes.trims
+        ]
+
+    def _trim(self, newest: GroupDelta, group: int, trims: Sequence[int]) -> None:
+        left_out: set[int] = set()
+        for delta in self._deltas:
+            if group in delta.groups:
+                left_out |= delta.groups[group].leave_out(trims)
+        # LMDB may have an older row with this index. A cut that is not folded yet deletes that row.
+        newest.left_out += sorted(left_out)
+        newest.trims += [index for index in trims if index not in left_out]

@@ -1,0 +1,123 @@
+"""How much more a store can take, and the reserve that keeps it working when its disk is full (ADR 47).
+
+The reserve is disk space that is allocated behind the end of LMDB's file. LMDB grows into it, and no other program can
+take it. The files of the journal are allocated, too. So on a disk without a free byte a node can still start, carry its
+journal into LMDB, and store acks and purges.
+"""
+
+import ctypes
+import os
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+from node.storage.errors import DiskFull
+from node.storage.journal.journal import SEGMENTS
+
+RESERVE_SEGMENTS = SEGMENTS + 6
+"""Size of the reserve, 128 MiB: the whole journal, and what is written until somebody has made space."""
+LEFT_BYTES = 4 << 20
+"""The reserve leaves this much of the disk to small files and to the log."""
+SMALL_FILES_BYTES = 1 << 20
+"""Enough for LMDB's lock file and its first pages."""
+
+_KEEP_SIZE = 1  # FALLOC_FL_KEEP_SIZE of linux/falloc.h
+_fallocate = ctypes.CDLL(None).fallocate
+_fallocate.argtypes = (ctypes.c_int, ctypes.c_int, ctypes.c_int64, ctypes.c_int64)
+
+
+class DiskSpace:
+    """The space of one store. Any thread may use it.
+
+    Args:
+        path: the store's directory.
+        environment: LMDB's.
+        segment_bytes: size of a file of the journal.
+        used_bytes: gives the bytes on LMDB's pages that hold data.
+        unflushed_bytes: gives the bytes that only the journal has.
+
+    Attributes:
+        low_bytes: with less free space, publishers must wait, whatever the configuration allows.
+        stalled: the writers that wait for space, because the disk has refused them.
+    """
+
+    def __init__(
+        self,
+        path: Path,
+        environment: Any,
+        segment_bytes: int,
+        *,
+        used_bytes: Callable[[], int],
+        unflushed_bytes: Callable[[], int],
+    ) -> None:
+        self._file = path / "data.mdb"
+        self._lmdb = environment
+        self._reserve_bytes = RESERVE_SEGMENTS * segment_bytes
+        self._used_bytes = used_bytes
+        self._unfolded_bytes = unflushed_bytes
+        self._capacity_bytes = 0  # what LMDB could take at the last `refresh`
+        self.low_bytes = 0
+        self.stalled: set[str] = set()
+        self.refresh()
+
+    @property
+    def free_bytes(self) -> int:
+        """Bytes that the store can still take. LMDB will need space for what only the journal has."""
+        return 0 if self.stalled else max(0, self._capacity_bytes - self._unfolded_bytes())
+
+    @property
+    def is_full(self) -> bool:
+        """Whether the rest of the space must be kept for the writes that make space."""
+        return self.free_bytes < self.low_bytes // 4
+
+    def refresh(self) -> None:
+        """Fill the reserve up, and measure: LMDB's free pages, the reserve, and what the disk has left."""
+        info = self._lmdb.info()
+        map_bytes = int(info["map_size"])
+        end = (int(info["last_pgno"]) + 1) * int(self._lmdb.stat()["psize"])
+        self._allocate(end, min(self._reserve_bytes, map_bytes - end))
+        disk = os.statvfs(self._file)
+        owned = max(end, self._allocated_bytes())
+        self._capacity_bytes = min(map_bytes, owned + disk.f_bavail * disk.f_frsize) - self._used_bytes()
+        journal_bytes = self._reserve_bytes // RESERVE_SEGMENTS * SEGMENTS
+        largest = min(map_bytes, max(0, disk.f_blocks * disk.f_frsize - journal_bytes))
+        self.low_bytes = min(self._reserve_bytes, largest // 4)
+
+    def _allocate(self, end: int, wanted: int) -> None:
+        """Allocate up to `wanted` bytes behind `end`. A file system that cannot do that has no reserve."""
+        held = max(0, self._allocated_bytes() - end)
+        length = min(wanted, held + _available_bytes(self._file) - LEFT_BYTES)
+        if length - held > self._reserve_bytes // 64:
+            fd = os.open(self._file, os.O_WRONLY | os.O_CLOEXEC)
+            _fallocate(fd, _KEEP_SIZE, end, length)  # what it has achieved is measured afterwards
+            os.close(fd)
+
+    def _allocated_bytes(self) -> int:
+        return self._file.stat().st_blocks * 512
+
+
+def check_space_to_open(path: Path, segment_bytes: int) -> None:
+    """Check that the disk has space for the files that a store lacks.
+
+    Half a file would look damaged, and LMDB's mapped lock file would end the process by SIGBUS.
+
+    Raises:
+        DiskFull
+    """
+    if (path / "lock.mdb").exists():
+        return
+    needed = SMALL_FILES_BYTES + (0 if (path / "data.mdb").exists() else SEGMENTS * segment_bytes)
+    if (available := _available_bytes(path)) < needed:
+        sizes = f"{available >> 20} MiB are free, and a start needs {needed >> 20} MiB"
+        raise DiskFull(f"disk of data directory {path} is full: {sizes}")
+
+
+def release_reserve(path: Path) -> None:
+    """Give the reserve of a store that nobody has open back to the disk. Raises OSError."""
+    file = path / "data.mdb"
+    os.truncate(file, file.stat().st_size)
+
+
+def _available_bytes(path: Path) -> int:
+    disk = os.statvfs(path)
+    return disk.f_bavail * disk.f_frsize

@@ -1,0 +1,311 @@
+"""A node's data directory: an LMDB environment with a journal before it. This module opens, locks and identifies the
+directory, and knows its tables and its size.
+
+No other package than `node.storage` uses LMDB. Reads are short transactions on any thread. Writes go through
+`writer.py` and `flusher.py`, except for new groups and for some rows of the meta table.
+"""
+
+import fcntl
+import os
+import struct
+import time
+import uuid
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from typing import Any
+
+import lmdb
+
+from cluster.types import Configuration, HardState, SnapshotMeta
+from node.storage.crash_marker import CrashMarker
+from node.storage.disk_space import DiskSpace, check_space_to_open
+from node.storage.errors import StoreError, damaged, described, lacks_space, unknown_version
+from node.storage.journal.journal import SEGMENT_BYTES, Journal
+from node.storage.lmdb import integrity, schema
+from node.storage.lmdb.meta_table import JournalProgress, MetaTable
+from node.storage.migration import migrate
+
+FORMAT = 6
+OLDER_FORMATS = ("3", "4", "5")
+"""Directories of these formats get the present one when opened (migration.py). Older programs cannot read them then."""
+MAP_BYTES = 1 << 40
+"""Address space, not disk space: the file grows as it is used. The node watches the free disk space by itself."""
+MARK_SHIFT = 20
+"""The journal of a new store begins at the present time in ms, shifted by this. So its marks are above those of all
+earlier stores of this node, if these wrote less than a million records in each ms."""
+SHARED_TABLES = (b"groups", b"live", b"rows", b"row_pieces")
+
+
+class Environment:
+    """An open data directory of one node.
+
+    Args:
+        path: the directory; created if it is missing.
+        cluster: name of the cluster; a directory of another cluster is refused.
+        node: name of the node; a directory of another node is refused.
+        sync: False only in tests: writes return before they are durable, and a loss of power may damage the file. The
+            directory remembers this, see `was_always_synced`.
+        map_bytes: address space to reserve. It is halved until the system grants it.
+        segment_bytes: size of a file of the journal.
+        now_ms: time of this start, for the boot epoch and the first mark. None: the time of the clock.
+
+    Raises:
+        DamagedStore: the directory lacks something that it had.
+        UnknownVersion, DiskFull
+        StoreError: the directory is in use by another process, or of another cluster or node.
+    """
+
+    def __init__(
+        self,
+        path: str | Path,
+        *,
+        cluster: str,
+        node: str,
+        sync: bool = True,
+        map_bytes: int = MAP_BYTES,
+        segment_bytes: int = SEGMENT_BYTES,
+        now_ms: int | None = None,
+    ) -> None:
+        self.path = Path(path)
+        self.sync = sync
+        self.boot = 0
+        now_ms = int(time.time() * 1000) if now_ms is None else now_ms
+        with ExitStack() as opened:
+            opened.callback(os.close, _locked(self.path))
+            try:
+                check_space_to_open(self.path, segment_bytes)
+                self._faults = CrashMarker(self.path)
+                opened.callback(self._faults.close)
+                self.lmdb, file_bytes = integrity.opened(self.path, sync=sync, map_bytes=map_bytes)
+                opened.callback(self.lmdb.close)
+                self.meta = MetaTable(self.path, self.lmdb)
+                self._identify(cluster, node)
+                self._load(file_bytes, now_ms)
+                self.journal = self._open_journal(segment_bytes)
+                opened.callback(self.journal.close)
+                self.space = DiskSpace(
+                    self.path,
+                    self.lmdb,
+                    segment_bytes,
+                    used_bytes=self.used_bytes,
+                    unflushed_bytes=lambda: self.journal.unflushed_bytes,
+                )
+            except (lmdb.Error, OSError) as error:
+                raise described(error, self.path) from error
+            self._opened: ExitStack | None = opened.pop_all()
+
+    def close(self) -> None:
+        """Close the file and give up the directory. No transaction may be open."""
+        if self._opened is not None:
+            self._faults.clear()
+            self._opened.close()
+            self._opened = None
+
+    def close_and_drop_journal(self) -> None:
+        """Close, and have the next start make a new journal, whose marks are above all earlier ones of this node.
+
+        LMDB must have all records.
+        """
+        assert not self.journal.unflushed_bytes and self._progress.folded == self.mark
+        self.meta.put({b"journal": ""})
+        self.close()
+
+    @property
+    def is_open(self) -> bool:
+        """False after `close`."""
+        return self._opened is not None
+
+    @property
+    def mark(self) -> int:
+        """Sequence of the journal's last durable record, from the moment when a `LmdbStore` has read the journal.
+
+        It never falls. If a store has a lower mark than it once had, it has lost something that it acknowledged.
+        """
+        return self.journal.mark
+
+    def form(self, group: int, configuration: Configuration, *, recovering: bool = False) -> None:
+        """Create an empty group with its first configuration, durably. The group must not exist.
+
+        Args:
+            recovering: an earlier store of this node may have acknowledged entries of the group.
+        """
+        name = schema.log_table(group)
+        self.tables[name] = self.lmdb.open_db(name)
+        first = schema.encode_snapshot(group, SnapshotMeta(0, 0, 0, configuration, 0))
+        hard = schema.encode_hard_state(group, HardState(0, 0, 0, recovering))
+        count = len(self.groups()) + 1
+        with self.lmdb.begin(write=True) as txn:
+            txn.put(schema.group_key(group, schema.SNAPSHOT), first, db=self.tables[b"groups"])
+            txn.put(schema.group_key(group, schema.HARD), hard, db=self.tables[b"groups"])
+            compacted = schema.encode_compacted(group, 0, 0)
+            txn.put(schema.group_key(group, schema.COMPACTED), compacted, db=self.tables[b"groups"])
+            self.meta.put({b"groups": str(count)}, txn)
+
+    @contextmanager
+    def reading(self) -> Iterator[Any]:
+        """A transaction that reads. It returns views, which are valid until its end.
+
+        Raises:
+            DamagedStore: a page or the form of a key has changed.
+        """
+        try:
+            with self.lmdb.begin(buffers=True) as txn:
+                yield txn
+        except lmdb.Error as error:
+            raise described(error, self.path) from error
+        except struct.error as error:
+            raise damaged(self.path, f"the shape of a key is wrong: {error}") from error
+
+    def groups(self) -> list[int]:
+        """The groups that exist, ascending."""
+        with self.reading() as txn, txn.cursor(self.tables[b"groups"]) as cursor:
+            split = [schema.split_group_key(key) for key in cursor.iternext(values=False)]
+        return [group for group, kind in split if kind == schema.SNAPSHOT]
+
+    def log(self, group: int) -> Any:
+        """Handle of the log table of a group that exists."""
+        return self.tables[schema.log_table(group)]
+
+    @property
+    def was_always_synced(self) -> bool:
+        """False if the directory was ever opened with sync=False."""
+        return self.meta.get(b"unsynced") is None
+
+    def begin_above(self, boot: int) -> None:
+        """Raise the boot epoch of this process above one that another node remembers."""
+        if boot >= self.boot:
+            self.boot = boot + 1
+            self.meta.put({b"boot": str(self.boot)})
+
+    def put_flushed(self, txn: Any, sequence: int) -> None:
+        """Note in a transaction that LMDB then has all records of the journal up to this one."""
+        pages = int(self.lmdb.info()["last_pgno"]) + 1
+        file_bytes = (self.path / "data.mdb").stat().st_size
+        self._put_progress(
+            txn, JournalProgress(sequence, max(sequence, self.journal.mark), 0, pages, file_bytes)
+        )
+
+    def put_flushing(self, txn: Any) -> None:
+        """Note in a transaction that LMDB then has a part of the records after the last folded one."""
+        self._put_progress(txn, self._progress._replace(is_flushing=1))
+
+    @property
+    def is_flushing(self) -> bool:
+        """Whether LMDB has only a part of a delta: a fold is under way, has failed, or ended with its process."""
+        return bool(self._progress.is_flushing)
+
+    @property
+    def _progress(self) -> JournalProgress:
+        """As it was last committed. A copy in memory would be wrong after a transaction that failed."""
+        stored = self.meta.need(b"journal")
+        return JournalProgress.parse(stored) if stored else JournalProgress(self._first_mark)
+
+    def _put_progress(self, txn: Any, progress: JournalProgress) -> None:
+        self.meta.put({b"journal": str(progress)}, txn)
+
+    def used_bytes(self) -> int:
+        """Bytes on LMDB's pages that hold data. LMDB uses the rest of its file before the file grows."""
+        with self.lmdb.begin() as txn:
+            return sum(_pages(txn.stat(table)) for table in list(self.tables.values()))
+
+    def log_bytes(self, group: int) -> int:
+        """Bytes on LMDB's pages for a group's log, with the rows below the snapshot."""
+        with self.lmdb.begin() as txn:
+            return _pages(txn.stat(self.log(group)))
+
+    def free_bytes(self) -> int:
+        """Measure the bytes that the store can still take (disk_space.py)."""
+        self.space.refresh()
+        return self.space.free_bytes
+
+    def _identify(self, cluster: str, node: str) -> None:
+        """Check whose directory this is. A new one becomes this node's."""
+        stored_format = self.meta.format()
+        if stored_format is None:
+            if (self.path / "journal.0").exists():
+                raise damaged(self.path, "it has a journal, but no format")
+            for name in SHARED_TABLES:
+                self.lmdb.open_db(name)
+            whose = {b"cluster": cluster, b"node": node, b"uuid": str(uuid.uuid4())}
+            start = {b"boot": "0", b"groups": "0", b"journal": ""}
+            self.meta.put({b"format": str(FORMAT), **whose, **start})
+        elif stored_format in OLDER_FORMATS:
+            migrate(self.path, self.lmdb, self.meta, str(FORMAT))
+        elif stored_format != str(FORMAT):
+            raise unknown_version(self.path, f"format {stored_format}, this program knows {FORMAT}")
+        for what, wanted in ((b"cluster", cluster), (b"node", node)):
+            if (found := self.meta.need(what)) != wanted:
+                raise StoreError(
+                    f"data directory {self.path} belongs to {what.decode()} {found!r}, not {wanted!r}"
+                )
+
+    def _load(self, file_bytes: int, now_ms: int) -> None:
+        """Check that the directory has all that it had. Args: file_bytes: how long LMDB's file was."""
+        self._first_mark = now_ms << MARK_SHIFT
+        integrity.check_size(self.path, file_bytes, self._progress.file_bytes)
+        self.tables: dict[bytes, Any] = {}
+        self._open_tables()
+        self.boot = max(int(self.meta.need(b"boot")) + 1, now_ms)
+        self.meta.put({b"boot": str(self.boot)} | ({} if self.sync else {b"unsynced": "yes"}))
+        self.uuid = self.meta.need(b"uuid")
+
+    def _open_tables(self) -> None:
+        """Open all tables. A missing table means damage, and is not created again."""
+        self._open_table(b"meta")
+        for name in SHARED_TABLES:
+            self._open_table(name)
+        integrity.check_keys(self.path, self.lmdb, self.tables)
+        if int(self.lmdb.info()["last_pgno"]) + 1 < self._progress.pages:
+            raise damaged(self.path, f"data.mdb had {self._progress.pages} pages and counts fewer")
+        groups = self.groups()
+        if (formed := int(self.meta.need(b"groups"))) != len(groups):
+            raise damaged(self.path, f"{formed} groups were formed, but {len(groups)} are there")
+        for group in groups:
+            self._open_table(schema.log_table(group))
+
+    def _open_table(self, name: bytes) -> None:
+        try:
+            self.tables[name] = self.lmdb.open_db(name, create=False)
+        except lmdb.NotFoundError as error:
+            raise damaged(self.path, f"table {name.decode()} is missing") from error
+
+    def _open_journal(self, segment_bytes: int) -> Journal:
+        folded, promised = self._progress[:2]
+        is_new = not self.meta.need(b"journal")
+        journal = Journal(
+            self.path,
+            seed=self.uuid.encode(),
+            folded=folded,
+            promised=promised,
+            is_new=is_new,
+            sync=self.sync,
+            segment_bytes=segment_bytes,
+        )
+        if is_new:  # only now, when its files exist: from here on a missing file means damage
+            self.meta.put({b"journal": str(self._progress)})
+        return journal
+
+
+def _pages(stat: Mapping[str, int]) -> int:
+    return (stat["branch_pages"] + stat["leaf_pages"] + stat["overflow_pages"]) * stat["psize"]
+
+
+def _locked(path: Path) -> int:
+    """Lock the directory. Returns the descriptor of its lock file, which the kernel unlocks when the process ends."""
+    try:
+        path.mkdir(parents=True, exist_ok=True)
+        lock = os.open(path / "warren.lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
+    except OSError as error:
+        if lacks_space(error):
+            raise described(error, path) from error
+        raise StoreError(f"data directory {path} cannot be used: {error.strerror}") from error
+    try:
+        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except OSError as error:
+        owner = os.pread(lock, 20, 0).decode(errors="replace").strip() or "another process"
+        os.close(lock)
+        raise StoreError(f"data directory {path} is in use by process {owner}") from error
+    with suppress(OSError):  # only a message needs the number, and the disk may be full
+        os.pwrite(lock, f"{os.getpid():<19}\n".encode(), 0)
+    return lock

@@ -1,0 +1,391 @@
+"""The log of one group as its Raft core reads it: the content of LMDB, and over it the writes that LMDB lacks.
+
+Positions and terms are in memory. Entries come from the cache, from the journal or from LMDB. A write gets a number
+when it is noted. It is settled when it is durable in the journal, and folded when LMDB has it. Until it is folded, this
+module shows its effect. Once it is settled, only the spots of its entries stay in memory.
+"""
+
+import heapq
+from array import array
+from bisect import bisect_right
+from collections import deque
+from collections.abc import Callable, Iterator, Mapping
+from functools import partial
+from itertools import groupby
+from typing import Any, TypeVar
+
+from cluster.ports import Compacted, GroupWrite, Unavailable
+from cluster.types import Configuration, Entry, HardState, SnapshotMeta
+from node.storage.checksum import Buffer
+from node.storage.entry_cache import EntryCache
+from node.storage.environment import Environment
+from node.storage.errors import CorruptRow, damaged
+from node.storage.journal.record import Journaled, RowLocation
+from node.storage.lmdb import schema
+
+RowKey = TypeVar("RowKey")
+Value = TypeVar("Value")
+Fresh = dict[int, tuple[int, Entry | RowLocation]]
+"""Entries that LMDB lacks, by index: the number of the write, and the entry, or its spot once it is durable."""
+
+
+class GroupLog:
+    """`cluster.ports.LogView` of one group.
+
+    Args:
+        environment: data directory in which the group was formed.
+        group: which group.
+        cache: recent entries of all groups.
+        warm: entries of all groups that were lately read back from the disk.
+    """
+
+    def __init__(self, environment: Environment, group: int, cache: EntryCache, warm: EntryCache) -> None:
+        self._environment = environment
+        self._group = group
+        self._cache = cache
+        self._warm = warm
+        self._log = environment.log(group)
+        self._hard = HardState(0, 0, 0)
+        self._snapshot = SnapshotMeta(0, 0, 0, Configuration(()), 0)
+        # _terms[i] is the term of all entries from _starts[i] to the next start. _starts[0] is the last compacted
+        # index.
+        self._starts: list[int] = [0]
+        self._terms: list[int] = [0]
+        self._last = 0
+        # (write, first index whose rows in LMDB no longer count).
+        self._hidden: deque[tuple[int, int]] = deque()
+        self._installing = 0  # the write that replaces all rows of the saved state; 0: none is under way
+        self._rows: dict[bytes, tuple[int, bytes | None]] = {}
+        self._fresh: Fresh = {}
+        self._live: Fresh = {}  # the same for rows beside the log
+        self._load()
+
+    # -- LogView ---------------------------------------------------------------------------------------
+
+    def initial_state(self) -> tuple[HardState, Configuration]:
+        """Hard state and the configuration as of the newest durable snapshot."""
+        return self._hard, self._snapshot.configuration
+
+    def first_index(self) -> int:
+        """Index after the last compacted one."""
+        return self._starts[0] + 1
+
+    def last_index(self) -> int:
+        """Index of the last entry, or first_index() - 1 if there is none."""
+        return self._last
+
+    def term(self, index: int) -> int:
+        """Term of an entry, or of the last compacted one. Raises Compacted, Unavailable."""
+        if index > self._last:
+            raise Unavailable(index)
+        at = bisect_right(self._starts, index) - 1
+        if at < 0:
+            raise Compacted(index)
+        return self._terms[at]
+
+    def entries(self, lo: int, hi: int, bytes_max: int) -> list[Entry]:
+        """Entries lo..hi-1; at least one, then as many as fit in bytes_max.
+
+        Raises:
+            Compacted, Unavailable, CorruptRow
+        """
+        if lo <= self._starts[0]:
+            raise Compacted(lo)
+        if hi > self._last + 1:
+            raise Unavailable(hi - 1)
+        found: list[Entry] = []
+        size = 0
+        for index in range(lo, hi):
+            entry = self._cache.get(self._group, index) or self._warm.get(self._group, index)
+            if entry is None:
+                entry = self._read_log(index)
+                if entry is None or entry.term != self.term(index):
+                    raise CorruptRow(self._group, index, "log row")
+            size += len(entry.data)
+            if found and size > bytes_max:
+                break
+            found.append(entry)
+        return found
+
+    def snapshot_meta(self) -> SnapshotMeta:
+        """The newest durable snapshot."""
+        return self._snapshot
+
+    # -- rows above and below the snapshot, and the saved state ------------------------------------------
+
+    def entry(self, index: int) -> Entry:
+        """The entry whose row is stored under this index. Raises KeyError, CorruptRow."""
+        group = self._group
+        entry = self._cache.get(group, index) or self._warm.get(group, index)
+        if entry is not None:
+            return entry
+        entry = self._read_fresh(self._live, index) or self._read_log(index) or self._read_live(index)
+        if entry is None:
+            raise KeyError(f"group {group} index {index}: no row")
+        self._warm.put(group, entry, 0)
+        return entry
+
+    def time(self, index: int) -> int:
+        """The time of an entry. Only the head of its row is read. Raises KeyError, CorruptRow."""
+        group = self._group
+        entry = self._cache.get(group, index) or self._warm.get(group, index)
+        if entry is not None:
+            return entry.ts
+        for table in (self._live, self._fresh):
+            if index in table:
+                found = table[index][1]
+                if isinstance(found, Entry):
+                    return found.ts
+                head = self._environment.journal.read(found._replace(length=schema.ENTRY_HEAD_BYTES))
+                return schema.entry_time(group, index, head)
+        is_in_log = all(index < start for _, start in self._hidden)
+        with self._environment.reading() as txn:
+            row = txn.get(schema.log_key(index), db=self._log) if is_in_log else None
+            if row is None:
+                row = txn.get(schema.live_key(group, index), db=self._environment.tables[b"live"])
+            if row is None:
+                raise KeyError(f"group {group} index {index}: no row")
+            return schema.entry_time(group, index, row)
+
+    def raw(self, index: int) -> bytes:
+        """The bytes that are stored for an entry, not checked; empty if there are none."""
+        for table in (self._live, self._fresh):
+            if index in table and isinstance(spot := table[index][1], RowLocation):
+                return bytes(self._environment.journal.read(spot))
+        live = self._environment.tables[b"live"]
+        with self._environment.reading() as txn:
+            pieces = [*_pieces(txn, self._log, partial(schema.log_key, index))]
+            return b"".join(pieces or _pieces(txn, live, partial(schema.live_key, self._group, index)))
+
+    def stored_below(self, index: int) -> Iterator[int]:
+        """Indexes of all rows at or below `index`, ascending. Rows whose trim is under way are among them."""
+        fresh = sorted(stored for stored in {*self._live, *self._fresh} if stored <= index)
+        in_log, beside = array("Q"), array("Q")  # there may be millions
+        hidden = min((start for _, start in self._hidden), default=index + 1)
+        with self._environment.reading() as txn:
+            with txn.cursor(self._log) as cursor:
+                for key in cursor.iternext(values=False):
+                    stored, piece = schema.split_log_key(key)
+                    if stored > index or stored >= hidden:
+                        break
+                    if piece == 0:
+                        in_log.append(stored)
+            with txn.cursor(self._environment.tables[b"live"]) as cursor:
+                more = cursor.set_range(schema.live_key(self._group, 0))
+                while more:
+                    group, stored, piece = schema.split_live_key(cursor.key())
+                    if group != self._group or stored > index:
+                        break
+                    if piece == 0:
+                        beside.append(stored)
+                    more = cursor.next()
+        return (stored for stored, _ in groupby(heapq.merge(in_log, beside, fresh)))
+
+    def rows(self) -> Iterator[tuple[bytes, bytes]]:
+        """The saved state in key order, as of this call. Raises CorruptRow."""
+        found = {} if self._installing else dict(self._read_rows())
+        for key, (_, value) in self._rows.items():
+            if value is None:
+                found.pop(key, None)
+            else:
+                found[key] = value
+        return iter(sorted(found.items()))
+
+    # -- writes ------------------------------------------------------------------------------------------
+
+    def note(self, number: int, write: GroupWrite) -> None:
+        """Show a write to readers from now on. `number` is higher than that of any write before."""
+        if write.install is not None:
+            self._note_install(number, write, write.install)
+        if write.truncate_from is not None:
+            self._truncate(number, write.truncate_from)
+        for entry in write.entries:
+            assert entry.index == self._last + 1, f"group {self._group}: {entry.index} after {self._last}"
+            if entry.term != self._terms[-1]:
+                self._starts.append(entry.index)
+                self._terms.append(entry.term)
+            self._last = entry.index
+            self._fresh[entry.index] = number, entry
+            self._cache.put(self._group, entry, number)
+        if write.hard_state is not None:
+            self._hard = write.hard_state
+        for key, changed in write.checkpoint_rows:
+            self._rows[key] = (number, changed)
+        if write.compact_to is not None:
+            self._compact(write.compact_to, write.compact_term)
+        for index in write.trims:
+            self._cache.drop(self._group, index)
+            self._warm.drop(self._group, index)
+            self._fresh.pop(index, None)
+            self._live.pop(index, None)
+        for entry in write.live_rows:
+            self._live[entry.index] = number, entry
+
+    def settle(self, number: int, journaled: Journaled) -> None:
+        """The noted write of this number is durable. Its entries can be read from the journal."""
+        for table, spots in ((self._fresh, journaled.entries), (self._live, journaled.live_rows)):
+            for spot in spots:
+                # The entry may have been overwritten or trimmed meanwhile.
+                if spot.index in table and table[spot.index][0] == number:
+                    table[spot.index] = number, spot
+        self._snapshot = journaled.write.checkpoint or journaled.write.install or self._snapshot
+
+    def flushed(self, number: int) -> None:
+        """LMDB has all writes up to this one, and shows their effect."""
+        self._fresh = _later(self._fresh, number)
+        self._live = _later(self._live, number)
+        self._rows = _later(self._rows, number)
+        while self._hidden and self._hidden[0][0] <= number:
+            self._hidden.popleft()
+        if self._installing <= number:
+            self._installing = 0
+
+    def journal_bytes(self) -> int:
+        """Bytes of entries that are in the journal and not in LMDB."""
+        kept = (*self._fresh.values(), *self._live.values())
+        return sum(found.length for _, found in kept if isinstance(found, RowLocation))
+
+    def _note_install(self, number: int, write: GroupWrite, meta: SnapshotMeta) -> None:
+        # Applied rows stay here and in LMDB. They are the same on all members, so the live ones were not sent again.
+        self._truncate(number, min(write.install_applied, meta.index) + 1)
+        self._starts, self._terms, self._last = [meta.index], [meta.term], meta.index
+        self._installing = number
+        self._rows = {key: (number, value) for key, value in write.install_rows}
+
+    def _truncate(self, number: int, start: int) -> None:
+        for index in range(start, self._last + 1):
+            self._cache.drop(self._group, index)
+            self._warm.drop(self._group, index)
+            self._fresh.pop(index, None)
+        self._hidden.append((number, start))
+        while len(self._starts) > 1 and self._starts[-1] >= start:
+            self._starts.pop()
+            self._terms.pop()
+        self._last = min(self._last, start - 1)
+
+    def _compact(self, index: int, term: int) -> None:
+        if index <= self._starts[0]:
+            return
+        assert term == self.term(index), (
+            f"group {self._group}: {index} has term {self.term(index)}, not {term}"
+        )
+        above = bisect_right(self._starts, index)
+        self._starts = [index, *self._starts[above:]]
+        self._terms = [term, *self._terms[above:]]
+
+    # -- the disk ----------------------------------------------------------------------------------------
+
+    def _load(self) -> None:
+        group = self._group
+        kinds = (schema.HARD, schema.SNAPSHOT, schema.COMPACTED)
+        with self._environment.reading() as txn:
+            table = self._environment.tables[b"groups"]
+            rows = [bytes(txn.get(schema.group_key(group, kind), default=b"", db=table)) for kind in kinds]
+        self._hard = schema.decode_hard_state(group, rows[0])
+        self._snapshot = schema.decode_snapshot(group, rows[1])
+        compacted, term = schema.decode_compacted(group, rows[2])
+        self._starts, self._terms, self._last = [compacted], [term], compacted
+        self._load_terms()
+        if self._last < max(self._hard.commit, self._snapshot.index):
+            # A replica that lost committed entries must not vote as if it had never had them.
+            path = self._environment.path
+            raise damaged(path, f"the log of group {group} ends at {self._last}, before what was committed")
+
+    def _load_terms(self) -> None:
+        """Read only the terms of the rows.
+
+        The checksums of a few rows are checked: at each change of the term, and at the end. A wrong term at any other
+        place would be a change, too.
+        """
+        with self._environment.reading() as txn, txn.cursor(self._log) as cursor:
+            more = cursor.set_range(schema.log_key(self._last + 1))
+            while more:
+                index, piece = schema.split_log_key(cursor.key())
+                if piece == 0:
+                    if index != self._last + 1:
+                        gap = f"the log of group {self._group} has a gap between {self._last} and {index}"
+                        raise damaged(self._environment.path, gap)
+                    term = schema.entry_term(self._group, index, cursor.value())
+                    if term != self._terms[-1]:
+                        self._starts.append(index)
+                        self._terms.append(term)
+                    self._last = index
+                more = cursor.next()
+        compacted = self._starts[0]
+        for index in {self._last, *self._starts[1:], *(start - 1 for start in self._starts[1:])}:
+            if index > compacted:
+                self._read(index)
+
+    def _read_fresh(self, table: Fresh, index: int) -> Entry | None:
+        if index not in table:
+            return None
+        found = table[index][1]
+        if isinstance(found, Entry):
+            return found
+        row = memoryview(self._environment.journal.read(found))
+        return schema.decode_entry(self._group, index, [row])
+
+    def _read_log(self, index: int) -> Entry | None:
+        """The entry in the log. A copy beside the log replaces a damaged row. Raises CorruptRow if there is none."""
+        try:
+            entry = self._read_fresh(self._fresh, index)
+            if entry is None and all(index < start for _, start in self._hidden):
+                entry = self._read(index)
+        except CorruptRow:
+            entry = self._read_fresh(self._live, index) or self._read_live(index)
+            if entry is None:
+                raise
+        return entry
+
+    def _read(self, index: int) -> Entry | None:
+        return self._read_pieces(self._log, index, lambda piece: schema.log_key(index, piece))
+
+    def _read_live(self, index: int) -> Entry | None:
+        table = self._environment.tables[b"live"]
+        return self._read_pieces(table, index, lambda piece: schema.live_key(self._group, index, piece))
+
+    def _read_pieces(self, table: Any, index: int, key: Callable[[int], bytes]) -> Entry | None:
+        with self._environment.reading() as txn:
+            first = txn.get(key(0), db=table)
+            if first is None:
+                return None
+            count = schema.entry_pieces(schema.entry_length(self._group, index, first))
+            return schema.decode_entry(self._group, index, [first, *_further(txn, table, key, count)])
+
+    def _read_rows(self) -> Iterator[tuple[bytes, bytes]]:
+        prefix = schema.group_prefix(self._group)
+        pieces = self._environment.tables[b"row_pieces"]
+        with (
+            self._environment.reading() as txn,
+            txn.cursor(self._environment.tables[b"rows"]) as cursor,
+        ):
+            more = cursor.set_range(prefix)
+            while more and cursor.key()[: len(prefix)] == prefix:
+                key = bytes(cursor.key()[len(prefix) :])
+                first = cursor.value()
+                count = schema.row_pieces(schema.row_length(self._group, first))
+                further = _further(txn, pieces, partial(schema.row_piece_key, self._group, key), count)
+                yield key, schema.decode_row(self._group, key, [first, *further])
+                more = cursor.next()
+
+
+def _later(table: Mapping[RowKey, tuple[int, Value]], number: int) -> dict[RowKey, tuple[int, Value]]:
+    """The part of a table that comes from later writes."""
+    return {key: found for key, found in table.items() if found[0] > number}
+
+
+def _pieces(txn: Any, table: Any, key: Callable[[int], bytes]) -> Iterator[Buffer]:
+    """All pieces of a row, whatever length its head names."""
+    piece = 0
+    while (found := txn.get(key(piece), db=table)) is not None:
+        yield found
+        piece += 1
+
+
+def _further(txn: Any, table: Any, key: Callable[[int], bytes], count: int) -> Iterator[Buffer]:
+    """The pieces of a row after the first one. If the row is damaged, `count` may be wrong."""
+    for piece in range(1, count):
+        found = txn.get(key(piece), db=table)
+        if found is None:
+            return
+        yield found

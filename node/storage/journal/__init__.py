@@ -1,0 +1,1 @@
+"""The journal: the write-ahead log (WAL) in front of LMDB."""

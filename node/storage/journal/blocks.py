@@ -1,0 +1,175 @@
+"""How a record lies in the blocks of the journal, and which record wrote each sector of them (ADR 26).
+
+If a disk loses power while it writes, old and new sectors stand side by side. The store must not mistake this for
+damage. So each sector ends with a stamp: the number of the record that wrote it. A block of 4096 bytes has eight
+sectors:
+
+    4032 bytes   of the record; in the first seven sectors, a stamp replaces the last 8 bytes
+    56 bytes     of the record: the 7 times 8 bytes that the stamps replaced
+    8 bytes      the stamp of the last sector
+
+A stamp has 64 bits, in the machine's own byte order, like the numbers of LMDB. The lower half of the stamp is the lower
+half of the record's sequence. The upper half is a checksum of the whole sequence. This checksum also tells whether the
+sector is the first one of the record, the last one, or one between them.
+"""
+
+import os
+from collections.abc import Iterable
+from itertools import chain, groupby
+from struct import Struct
+from typing import NamedTuple
+
+from node.storage.checksum import checksum
+
+BLOCK_BYTES = 4096
+SECTOR_BYTES = 512
+DATA_BYTES = 4032
+"""Bytes of a record in one block."""
+
+_TAIL_BYTES = BLOCK_BYTES - DATA_BYTES
+_BLOCKS_MAX = 512  # in one call: IOV_MAX of Linux is 1024
+_SECTORS = BLOCK_BYTES // SECTOR_BYTES
+_WORDS = SECTOR_BYTES // 8  # in a sector
+_WORD = Struct("=Q")
+_HALF = 1 << 32
+_FIRST, _INNER, _LAST = 0x55555555, 0, 0xAAAAAAAA  # far apart, so that no flipped bit makes one from another
+_PLACES = (_FIRST, _INNER, _LAST)
+_HALVES_MAX = 1024
+"""A sector keeps its stamp until a record reaches it again. Meanwhile the lower half of the sequence may have begun
+again at 0 this many times. At 10,000 records a second that takes 14 years."""
+
+
+BLANK = 0
+"""The sequence in the stamps of sectors that no record has written yet."""
+
+
+_Run = tuple[int, int, int]
+"""Neighbouring sectors with the same stamp: their place in the record (`_PLACES`), the first sector, how many."""
+
+
+class Written(NamedTuple):
+    """The part of a segment that one record has written.
+
+    Args:
+        offset: of the first sector that the record wrote, in bytes of the file.
+        is_complete: no sector of the record is missing. If one is missing, the write did not end.
+        is_cut_off: the record would go on after the end of the file.
+    """
+
+    sequence: int
+    offset: int
+    is_complete: bool
+    is_cut_off: bool
+
+
+def file_bytes(length: int) -> int:
+    """How many bytes a record of this length takes on the disk, in whole blocks."""
+    return -(-length // DATA_BYTES) * BLOCK_BYTES
+
+
+def spread(parts: Iterable[bytes], blocks: memoryview) -> None:
+    """Put the parts into blocks, one behind the other. The blocks are not stamped yet."""
+    at, end = 0, DATA_BYTES  # where the next byte goes, and where the room in its block ends
+    for part in parts:
+        length = len(part)
+        if length <= end - at:
+            blocks[at : at + length] = part
+            at += length
+            continue
+        source, start = memoryview(part), 0
+        while length - start > end - at:
+            stop = start + end - at
+            blocks[at:end] = source[start:stop]
+            start = stop
+            at, end = end + _TAIL_BYTES, end + BLOCK_BYTES
+        blocks[at : at + length - start] = source[start:]
+        at += length - start
+
+
+def read(fd: int, first: int, count: int) -> memoryview:
+    """Read what `spread` has put into `count` blocks of a file, from block `first` on. Behind the file are zeros."""
+    data, tails = bytearray(count * DATA_BYTES), bytearray(count * _TAIL_BYTES)
+    views = memoryview(data), memoryview(tails)
+    # The kernel itself puts the two parts of each block into two buffers.
+    for start in range(0, count, _BLOCKS_MAX):
+        parts = [
+            view[block * size : block * size + size]
+            for block in range(start, min(count, start + _BLOCKS_MAX))
+            for view, size in zip(views, (DATA_BYTES, _TAIL_BYTES), strict=True)
+        ]
+        os.preadv(fd, parts, (first + start) * BLOCK_BYTES)
+    words, covered = (view.cast("Q") for view in views)
+    for sector in range(_SECTORS - 1):
+        words[sector * _WORDS + _WORDS - 1 :: DATA_BYTES // 8] = covered[sector :: _TAIL_BYTES // 8]
+    return views[0]
+
+
+class Stamps:
+    """The stamps of one data directory.
+
+    Args:
+        seed: of the checksums. Each data directory has its own, so the stamps of other directories are not valid here.
+    """
+
+    def __init__(self, seed: bytes) -> None:
+        self._seed = seed
+        self._last = BLANK, self._check(BLANK)  # the sequence that was read last, and its checksum
+
+    def put(self, blocks: memoryview, sequence: int) -> None:
+        """Stamp all sectors of the blocks of a record."""
+        words = blocks.cast("Q")
+        for sector in range(_SECTORS - 1):
+            words[DATA_BYTES // 8 + sector :: BLOCK_BYTES // 8] = words[
+                sector * _WORDS + _WORDS - 1 :: BLOCK_BYTES // 8
+            ]
+        low, check = sequence % _HALF, self._check(sequence)
+        inner = _WORD.pack(low | (check ^ _INNER) << 32)
+        words[_WORDS - 1 :: _WORDS] = memoryview(inner * (len(words) // _WORDS)).cast("Q")
+        words[_WORDS - 1] = low | (check ^ _FIRST) << 32
+        words[-1] = low | (check ^ _LAST) << 32
+
+    def written(self, blocks: bytearray, above: int) -> list[Written]:
+        """What records with a sequence above `above` have written into these blocks, in the order of the blocks.
+
+        Raises:
+            ValueError: a sector has no valid stamp, so no record of this directory wrote it.
+        """
+        runs: dict[int, list[_Run]] = {}  # by sequence
+        at = 0
+        for stamp, equal in groupby(memoryview(blocks).cast("Q")[_WORDS - 1 :: _WORDS].tolist()):
+            count = len(list(equal))
+            sequence, place = self._read(stamp, above)
+            if place is None:
+                raise ValueError(f"the sector at byte {at * SECTOR_BYTES} bears no valid stamp")
+            if sequence > above:
+                runs.setdefault(sequence, []).append((place, at, count))
+            at += count
+        return [_written(sequence, found, at) for sequence, found in runs.items()]
+
+    def _read(self, stamp: int, above: int) -> tuple[int, int | None]:
+        """The sequence in a stamp, and its sector's place in the record (`_PLACES`). None: the stamp is not valid."""
+        low, check = stamp % _HALF, stamp >> 32
+        sequence, known = self._last
+        if sequence % _HALF == low and check ^ known in _PLACES:
+            return sequence, check ^ known
+        newest = above + _HALF // 2
+        newest -= (newest - low) % _HALF
+        blank = (BLANK,) if low == BLANK else ()
+        for sequence in chain(blank, range(newest, max(0, newest - _HALVES_MAX * _HALF), -_HALF)):
+            known = self._check(sequence)
+            if check ^ known in _PLACES:
+                self._last = sequence, known
+                return sequence, check ^ known
+        return 0, None
+
+    def _check(self, sequence: int) -> int:
+        return checksum(self._seed, _WORD.pack(sequence))
+
+
+def _written(sequence: int, runs: list[_Run], end: int) -> Written:
+    """Args: end: how many sectors the file has."""
+    places = [place for place, _, _ in runs]
+    first, (place, at, count) = runs[0][1], runs[-1]
+    has_no_gap = at + count - first == sum(count for _, _, count in runs)
+    is_cut_off = at + count == end and place != _LAST
+    return Written(sequence, first * SECTOR_BYTES, has_no_gap and places == [*_PLACES], is_cut_off)

@@ -1,0 +1,352 @@
+"""The journal: a ring of files in front of LMDB. A turn is durable once its record is here (ADR 13).
+
+Records stand one behind the other, and each one begins with a new block. So a torn write never touches an earlier
+record. The files of the ring (segments) are filled once, and then written again and again. So an append changes neither
+the size of a file nor its place on the disk, and needs only one flush. A segment may still hold records of its last
+use. Their sequences tell this, because LMDB has already reached them. Records go to the disk from memory of our own,
+past the page cache (ADR 20).
+
+Every sector says which record wrote it (blocks.py). So a start can tell a torn record from damage (replay.py).
+Offsets in a `RowLocation` count only the bytes of records, not those of stamps.
+
+This module does not know which segments may be written again: `release` tells it. Only one thread may use the journal,
+but any thread may call `read` and `drop_pages`.
+"""
+
+import errno
+import os
+from collections import deque
+from collections.abc import Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from cluster.ports import GroupWrite
+from node.storage.errors import DamagedStore, StoreError, damaged, described, lacks_space
+from node.storage.journal import blocks, record
+from node.storage.journal.aio import AsyncWrite, PageMemory
+from node.storage.journal.blocks import BLOCK_BYTES, DATA_BYTES, Stamps
+from node.storage.journal.record import Body, Journaled, RowLocation
+from node.storage.journal.replay import FoundRecord, Scan
+from node.storage.quarantine import sync_folder
+
+SEGMENTS = 10
+SEGMENT_BYTES = 8 << 20
+"""80 MiB in all. The folder is up to 8 segments behind (node/storage/flusher.py). So the journal has the last 56 MiB
+or more, and most messages are published, consumed and trimmed within them. A start reads them in well under a second.
+A shorter file is taken for damaged, so a larger size needs a new format.
+"""
+FILL_BYTES = 1 << 20
+"""A new file is filled in writes of this size."""
+BUFFER_BYTES = 8 << 20
+"""Memory that is kept for records. A larger record gets its own. Most are below RECORD_BYTES_MAX
+(node/storage/writer.py).
+"""
+SEGMENT_ENTRIES_MAX = 6000
+"""Entries in a segment. The spot of each takes about 400 bytes of memory, so all of them take at most 24 MB."""
+
+
+class _UnderWay(NamedTuple):
+    """A record that is being appended."""
+
+    segment: int
+    memory: PageMemory
+    length: int
+    offset: int
+    rows_at: int
+
+
+class Journal:
+    """The files journal.0, journal.1 ... of a data directory.
+
+    Args:
+        folder: where they are.
+        seed: of all checksums. Each data directory has its own.
+        folded: sequence that LMDB has reached. Only records above it count.
+        promised: sequence of a record that is known to have been durable. The journal must have this record, unless it
+            is folded.
+        is_new: the directory has no journal of this format yet. Otherwise each file must be there.
+        sync: False only in tests.
+        segment_bytes: usual size of a file. A larger record makes its file larger for a while.
+
+    Raises:
+        DamagedStore: a file is missing or too short.
+        StoreError
+    """
+
+    def __init__(
+        self,
+        folder: Path,
+        *,
+        seed: bytes,
+        folded: int,
+        promised: int = 0,
+        is_new: bool,
+        sync: bool = True,
+        segment_bytes: int = SEGMENT_BYTES,
+    ) -> None:
+        self._folder = folder
+        self._seed = seed
+        self._stamps = Stamps(seed)
+        self._folded = self._sequence = self._mark = folded
+        self._promised = promised
+        self._segment_bytes = segment_bytes
+        self._fds: list[int] = []  # to append
+        self._readable: list[int] = []
+        self._buffer = PageMemory(BUFFER_BYTES)
+        self._under_way: _UnderWay | None = None
+        self._written = 0  # how much of the record under way is written
+        self._disk = AsyncWrite()
+        self._segment = 0
+        self._entries = 0  # in the current segment
+        self._filled = [0] * SEGMENTS  # bytes in each segment; 0: it is free
+        self._free: deque[int] = deque()
+        self._is_ending = False
+        self._sizes: list[int] = []
+        try:
+            self._open_files(is_new=is_new, sync=sync)
+        except OSError as error:
+            self.close()
+            if lacks_space(error):
+                raise described(error, folder) from error
+            raise StoreError(f"journal of data directory {folder} cannot be used: {error}") from error
+        except DamagedStore:
+            self.close()
+            raise
+
+    def close(self) -> None:
+        """Close the files."""
+        fds, self._fds, self._readable = self._fds + self._readable, [], []
+        for fd in fds:
+            os.close(fd)
+        if fds:
+            self._disk.close()
+
+    @property
+    def unflushed_bytes(self) -> int:
+        """Bytes of records that LMDB has not taken over."""
+        return sum(self._filled)
+
+    # -- appending ---------------------------------------------------------------------------------------
+
+    def reserve(self, length: int) -> bool:
+        """Find a place for a record of `length` bytes. False: all segments are full until one is released."""
+        filled = self._filled[self._segment]
+        is_full = (
+            filled + blocks.file_bytes(length) > self._segment_bytes or self._entries >= SEGMENT_ENTRIES_MAX
+        )
+        if filled == 0 or not is_full:
+            return True
+        # At the end the file grows, because nobody releases segments any more.
+        return self.leave_segment() or self._is_ending
+
+    def allocate(self, length: int) -> bool:
+        """After `reserve`, make the file long enough for a large record. False: the disk has no space for that.
+
+        Raises:
+            OSError: nothing may be promised any more.
+        """
+        segment = self._segment
+        before = self._sizes[segment]
+        try:
+            self._lengthen(segment, self._filled[segment] + blocks.file_bytes(length))
+        except OSError as error:
+            if not lacks_space(error):
+                raise
+            os.ftruncate(self._fds[segment], before)
+            self._sizes[segment] = before
+            return False
+        return True
+
+    def leave_segment(self) -> bool:
+        """Close the current segment, so that it can be folded. False: a record is under way, or no segment is free."""
+        if self._under_way is not None:
+            return False
+        if self._filled[self._segment]:
+            if not self._free:
+                return False
+            self._segment, self._entries = self._free.popleft(), 0
+        return True
+
+    def append(self, body: Body) -> None:
+        """Begin to make a record durable, after `reserve`. No other record may be under way.
+
+        Raises:
+            OSError: nothing may be promised any more.
+        """
+        segment = self._segment
+        offset, length = self._filled[segment], blocks.file_bytes(body.bytes)
+        self._lengthen(segment, offset + length)
+        self._sequence += 1
+        head = record.header(self._sequence, body, self._seed)
+        memory = self._buffer if length <= BUFFER_BYTES else PageMemory(length)
+        view = memory.view[:length]
+        # Whole blocks, so that the kernel need not read the old content of the last one.
+        rest = bytes(length // BLOCK_BYTES * DATA_BYTES - body.bytes)
+        blocks.spread((head, body.meta, *body.rows, rest), view)
+        self._stamps.put(view, self._sequence)
+        rows_at = offset // BLOCK_BYTES * DATA_BYTES + record.HEADER_BYTES + len(body.meta)
+        self._under_way = _UnderWay(segment, memory, length, offset, rows_at)
+        self._filled[segment] = offset + length
+        self._disk.begin(self._fds[segment], memory, 0, length, offset)
+
+    @property
+    def is_appending(self) -> bool:
+        """Whether a record is under way."""
+        return self._under_way is not None
+
+    def fileno(self) -> int:
+        """A descriptor that is readable when there is news of the record under way."""
+        return self._disk.fileno()
+
+    def wait(self) -> None:
+        """Wait until `fileno` is readable."""
+        self._disk.wait()
+
+    def advance(self, writes: Sequence[GroupWrite]) -> list[Journaled] | None:
+        """Take the news when `fileno` is readable. Returns the spots of the rows, or None if a part is not written yet.
+
+        Raises:
+            OSError: nothing may be promised any more.
+        """
+        in_flight = self._under_way
+        assert in_flight is not None
+        segment, memory, length, offset, rows_at = in_flight
+        done = self._written + self._disk.end()
+        if done < length:  # if the disk is full, the next call says so
+            self._written = done
+            self._disk.begin(self._fds[segment], memory, done, length, offset + done)
+            return None
+        self._under_way, self._written = None, 0
+        self._mark = self._sequence
+        located = record.locate(writes, segment, rows_at)
+        self._entries += sum(len(found.entries) + len(found.live_rows) for found in located)
+        return located
+
+    @property
+    def sequence(self) -> int:
+        """Sequence of the last record."""
+        return self._sequence
+
+    @property
+    def mark(self) -> int:
+        """Sequence of the last durable record. It never falls, not even after a restart."""
+        return self._mark
+
+    @property
+    def segment(self) -> int:
+        """The segment of the last record."""
+        return self._segment
+
+    def release(self, segment: int) -> None:
+        """A segment may be written again: LMDB has its content, and nobody has a spot in it any more."""
+        if not self._fds:
+            return
+        self._shorten(segment)
+        self._filled[segment] = 0
+        self._free.append(segment)
+
+    def end(self) -> None:
+        """From now on, let full segments grow, because no segment is released any more."""
+        self._is_ending = True
+
+    # -- reading -----------------------------------------------------------------------------------------
+
+    def read(self, spot: RowLocation) -> memoryview:
+        """Read the row at a spot. Its checksum is not checked."""
+        first, start = divmod(spot.offset, DATA_BYTES)
+        count = -(-(start + spot.length) // DATA_BYTES)
+        return blocks.read(self._readable[spot.segment], first, count)[start : start + spot.length]
+
+    def drop_pages(self, segment: int) -> None:
+        """Have the kernel drop a segment from its page cache.
+
+        A cached page is as large as the read that made it, or as the write where O_DIRECT is not possible: up to
+        megabytes. If a part of such a page is written later through the page cache, the whole page counts as changed,
+        and is written.
+        """
+        os.posix_fadvise(self._fds[segment], 0, 0, os.POSIX_FADV_DONTNEED)
+
+    # -- the start ---------------------------------------------------------------------------------------
+
+    def records(self) -> list[FoundRecord]:
+        """All records that LMDB lacks, in order. A torn record is left out, because nobody was told that it was stored.
+
+        Raises:
+            DamagedStore: a record is missing that somebody may have been told about.
+        """
+        scan = Scan(self._folder, self._seed, self._folded)
+        for segment, size in enumerate(self._sizes):
+            try:
+                scan.add(segment, self._readable[segment], size)
+            except OSError as error:
+                raise damaged(self._folder, f"journal.{segment} cannot be read: {error}") from error
+        found = scan.records(self._promised)
+        self._sequence = self._mark = self._folded + len(found)
+        return found
+
+    def begin(self, sequence: int) -> None:
+        """Begin an empty journal after all records were folded. The next record has the number after `sequence`."""
+        try:
+            for segment in range(SEGMENTS):
+                self._shorten(segment)
+        except OSError as error:
+            raise StoreError(
+                f"journal of data directory {self._folder} cannot be written: {error}"
+            ) from error
+        for segment in range(SEGMENTS):
+            self.drop_pages(segment)
+        self._sequence = self._mark = self._folded = sequence
+        self._filled = [0] * SEGMENTS
+        self._segment, self._entries = 0, 0
+        self._free = deque(range(1, SEGMENTS))
+
+    def _open_files(self, *, is_new: bool, sync: bool) -> None:
+        flags = os.O_RDWR | os.O_CLOEXEC | (os.O_CREAT | os.O_TRUNC if is_new else 0)
+        for segment in range(SEGMENTS):
+            path = self._folder / f"journal.{segment}"
+            if not (is_new or path.exists()):
+                raise damaged(self._folder, f"{path.name} is missing")
+            self._fds.append(_open(path, flags, sync=sync))
+            self._readable.append(os.open(path, os.O_RDONLY | os.O_CLOEXEC))
+            size = os.fstat(self._fds[-1]).st_size
+            # After a full disk a part of a block may stand at the end.
+            self._sizes.append(size - size % BLOCK_BYTES)
+            if is_new:
+                self._lengthen(segment, self._segment_bytes)
+            elif size < self._segment_bytes:
+                what = f"{path.name} has {size} bytes and had {self._segment_bytes} or more"
+                raise damaged(self._folder, what)
+        if is_new:
+            sync_folder(self._folder)
+
+    def _shorten(self, segment: int) -> None:
+        """Give a file its usual size again."""
+        if self._sizes[segment] > self._segment_bytes:
+            os.ftruncate(self._fds[segment], self._segment_bytes)
+            self._sizes[segment] = self._segment_bytes
+
+    def _lengthen(self, segment: int, size: int) -> None:
+        """Make a file at least `size` bytes long, before a record is written there.
+
+        Each new sector gets a valid stamp. So if a part of the file is lost later, it does not look like a part that
+        was never written.
+        """
+        if self._sizes[segment] >= size:
+            return
+        memory = PageMemory(FILL_BYTES)
+        self._stamps.put(memory.view, blocks.BLANK)
+        while (offset := self._sizes[segment]) < size:  # if the disk is full, the next call says so
+            part = memory.view[: min(size - offset, FILL_BYTES)]
+            self._sizes[segment] += os.pwrite(self._fds[segment], part, offset)
+
+
+def _open(path: Path, flags: int, *, sync: bool) -> int:
+    """Open a segment for appending, past the page cache if possible (tmpfs and some of FUSE cannot do that)."""
+    if not sync:
+        return os.open(path, flags, 0o644)
+    try:
+        return os.open(path, flags | os.O_DSYNC | os.O_DIRECT, 0o644)
+    except OSError as error:
+        if error.errno != errno.EINVAL:
+            raise
+    return os.open(path, flags | os.O_DSYNC, 0o644)

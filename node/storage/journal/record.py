@@ -1,0 +1,264 @@
+"""Bytes of a record of the journal: the writes of the turns that became durable with one append.
+
+    header   magic 4 s, sequence u64, length of the meta u32, length of the rows u32, checksum u32
+    meta     the writes, each with the lengths of its rows in the place of its entries
+    rows     the entries, as they stand in the log table but not cut into pieces
+
+The checksum in the header covers the header, the meta and a seed. Each data directory has its own seed. So neither the
+journal of another directory nor bytes that a client has published look like a record. Each row has the checksum that it
+has in the log table, too. So each byte is summed only once, and each row can be read alone.
+"""
+
+import struct
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+from cluster.ports import GroupWrite
+from cluster.types import Entry
+from node.storage.checksum import checksum, matches
+from node.storage.lmdb import schema
+
+MAGIC = b"wjr1"
+
+_HEADER = struct.Struct(">4sQII")
+_SUM = struct.Struct(">I")
+HEADER_BYTES = _HEADER.size + _SUM.size
+
+INSTALL, TRUNCATE, ENTRIES, HARD, CHECKPOINT, COMPACT, TRIMS, LIVE = (1 << bit for bit in range(8))
+NO_VALUE = 0xFFFFFFFF
+"""In the place of a length: this row of saved state is deleted."""
+
+_WRITE = struct.Struct(">IB")  # group, which fields follow
+_INDEX = struct.Struct(">Q")
+_TWO = struct.Struct(">QQ")
+_ENTRIES = struct.Struct(">QI")  # first index, count
+_LIVE_ROW = struct.Struct(">QI")  # index, length
+_LENGTH = struct.Struct(">I")
+
+SavedRow = tuple[bytes, bytes | None]
+
+
+class RowLocation(NamedTuple):
+    """The place of an entry's row in the journal."""
+
+    index: int  # type: ignore[assignment]  # the word of the log; tuple.index is not used
+    segment: int
+    offset: int
+    length: int
+
+
+@dataclass(slots=True)
+class Journaled:
+    """A write that stands in the journal.
+
+    Args:
+        write: the write. Its entries and live rows may be missing, because they can be read from the journal.
+        entries: the spots of its entries.
+        live_rows: the spots of its live rows.
+    """
+
+    write: GroupWrite
+    entries: list[RowLocation]
+    live_rows: list[RowLocation]
+
+
+class Body(NamedTuple):
+    """The content of a record, to be written behind a header."""
+
+    meta: bytes
+    rows: list[bytes]
+    rows_bytes: int
+
+    @property
+    def bytes(self) -> int:
+        """Length of the record."""
+        return HEADER_BYTES + len(self.meta) + self.rows_bytes
+
+
+def encode(writes: Iterable[GroupWrite]) -> Body:
+    """Make the body of a record from these writes."""
+    meta: list[bytes] = []
+    rows: list[bytes] = []
+    for write in writes:
+        _encode_write(write, meta, rows)
+    return Body(b"".join(meta), rows, sum(map(len, rows)))
+
+
+def header(sequence: int, body: Body, seed: bytes) -> bytes:
+    """The header that stands before a body."""
+    head = _HEADER.pack(MAGIC, sequence, len(body.meta), body.rows_bytes)
+    return head + _SUM.pack(checksum(seed, head, body.meta))
+
+
+def locate(writes: Iterable[GroupWrite], segment: int, offset: int) -> list[Journaled]:
+    """The writes of a record, with the spots of their rows. The rows begin at `offset`."""
+    located = []
+    for write in writes:
+        spots: list[RowLocation] = []
+        for entry in (*write.entries, *write.live_rows):
+            length = schema.ENTRY_HEAD_BYTES + len(entry.data)
+            spots.append(RowLocation(entry.index, segment, offset, length))
+            offset += length
+        count = len(write.entries)
+        located.append(Journaled(write, spots[:count], spots[count:]))
+    return located
+
+
+def lengths_at(data: memoryview, at: int, seed: bytes) -> tuple[int, int, int] | None:
+    """(sequence, length of the meta, length of the rows) of the record at `at`. None: no valid one stands there."""
+    if len(data) - at < HEADER_BYTES or data[at : at + len(MAGIC)] != MAGIC:
+        return None
+    _, sequence, meta_bytes, rows_bytes = _HEADER.unpack_from(data, at)
+    (found,) = _SUM.unpack_from(data, at + _HEADER.size)
+    meta = data[at + HEADER_BYTES : at + HEADER_BYTES + meta_bytes]
+    if len(meta) != meta_bytes or not matches(found, seed, data[at : at + _HEADER.size], meta):
+        return None
+    return sequence, meta_bytes, rows_bytes
+
+
+def other_version_at(data: memoryview, at: int, seed: bytes) -> str | None:
+    """The magic of a record of another version that stands at `at`. None: there is none, or only its magic changed."""
+    magic = bytes(data[at : at + len(MAGIC)])
+    if magic == MAGIC or magic[:-1] != MAGIC[:-1]:
+        return None
+    as_ours = memoryview(MAGIC + data[at + len(MAGIC) :])
+    return magic.decode(errors="replace") if lengths_at(as_ours, 0, seed) is None else None
+
+
+def decode(meta: memoryview, segment: int, offset: int) -> list[Journaled]:
+    """Read the writes of a record from its meta, which must be checked. The rows begin at `offset`."""
+    reader = _Reader(meta)
+    located = []
+    while reader.at < len(meta):
+        found = _decode_write(reader, segment, offset)
+        offset += sum(spot.length for spot in (*found.entries, *found.live_rows))
+        located.append(found)
+    return located
+
+
+def rows_are_whole(data: memoryview, located: Iterable[Journaled]) -> bool:
+    """Whether all rows of a record match their checksums; `data` is the segment."""
+    return all(
+        schema.entry_is_whole(found.write.group, spot.index, data[spot.offset : spot.offset + spot.length])
+        for found in located
+        for spot in (*found.entries, *found.live_rows)
+    )
+
+
+# -- one write -----------------------------------------------------------------------------------------
+
+
+def _encode_write(write: GroupWrite, meta: list[bytes], rows: list[bytes]) -> None:
+    group, fields = write.group, 0
+    begin = len(meta)
+    meta.append(b"")  # replaced below, when the fields are known
+    if write.install is not None:
+        fields |= INSTALL
+        meta += (_blob(schema.encode_snapshot(group, write.install)), _INDEX.pack(write.install_applied))
+        _encode_rows(write.install_rows, meta)
+    if write.truncate_from is not None:
+        fields |= TRUNCATE
+        meta.append(_INDEX.pack(write.truncate_from))
+    if write.entries:
+        fields |= ENTRIES
+        meta.append(_ENTRIES.pack(write.entries[0].index, len(write.entries)))
+        meta.append(_packed("I", [_add_row(group, entry, rows) for entry in write.entries]))
+    if write.hard_state is not None:
+        fields |= HARD
+        meta.append(_blob(schema.encode_hard_state(group, write.hard_state)))
+    if write.checkpoint is not None:
+        fields |= CHECKPOINT
+        meta.append(_blob(schema.encode_snapshot(group, write.checkpoint)))
+        _encode_rows(write.checkpoint_rows, meta)
+    if write.compact_to is not None:
+        fields |= COMPACT
+        meta.append(_TWO.pack(write.compact_to, write.compact_term))
+    if write.trims:
+        fields |= TRIMS
+        meta.append(_LENGTH.pack(len(write.trims)))
+        meta.append(_packed("Q", write.trims))
+    if write.live_rows:
+        fields |= LIVE
+        meta.append(_LENGTH.pack(len(write.live_rows)))
+        meta += [_LIVE_ROW.pack(entry.index, _add_row(group, entry, rows)) for entry in write.live_rows]
+    meta[begin] = _WRITE.pack(group, fields)
+
+
+def _packed(kind: str, numbers: Sequence[int]) -> bytes:
+    return struct.pack(f">{len(numbers)}{kind}", *numbers)
+
+
+def _add_row(group: int, entry: Entry, rows: list[bytes]) -> int:
+    head, data = schema.encode_entry(group, entry)
+    rows += (head, data)
+    return len(head) + len(data)
+
+
+def _encode_rows(rows: Iterable[SavedRow], meta: list[bytes]) -> None:
+    rows = list(rows)
+    meta.append(_LENGTH.pack(len(rows)))
+    for key, value in rows:
+        meta += (_blob(key), _LENGTH.pack(NO_VALUE)) if value is None else (_blob(key), _blob(value))
+
+
+def _blob(data: bytes) -> bytes:
+    return _LENGTH.pack(len(data)) + data
+
+
+class _Reader:
+    """Reads a meta from its beginning to its end."""
+
+    def __init__(self, meta: memoryview) -> None:
+        self.at = 0
+        self._meta = meta
+
+    def numbers(self, shape: struct.Struct) -> tuple[Any, ...]:
+        self.at += shape.size
+        return shape.unpack_from(self._meta, self.at - shape.size)
+
+    def number(self, shape: struct.Struct) -> int:
+        return int(self.numbers(shape)[0])
+
+    def blob(self) -> bytes | None:
+        length = self.number(_LENGTH)
+        if length == NO_VALUE:
+            return None
+        self.at += length
+        return bytes(self._meta[self.at - length : self.at])
+
+    def rows(self) -> list[SavedRow]:
+        return [(self.blob() or b"", self.blob()) for _ in range(self.number(_LENGTH))]
+
+
+def _decode_write(reader: _Reader, segment: int, offset: int) -> Journaled:
+    group, fields = reader.numbers(_WRITE)
+    write = GroupWrite(group)
+    entries: list[RowLocation] = []
+    live_rows: list[RowLocation] = []
+    if fields & INSTALL:
+        write.install = schema.decode_snapshot(group, reader.blob() or b"")
+        write.install_applied = reader.number(_INDEX)
+        write.install_rows = [(key, value or b"") for key, value in reader.rows()]
+    if fields & TRUNCATE:
+        write.truncate_from = reader.number(_INDEX)
+    if fields & ENTRIES:
+        first, count = reader.numbers(_ENTRIES)
+        for index, length in enumerate(reader.numbers(struct.Struct(f">{count}I")), first):
+            entries.append(RowLocation(index, segment, offset, length))
+            offset += length
+    if fields & HARD:
+        write.hard_state = schema.decode_hard_state(group, reader.blob() or b"")
+    if fields & CHECKPOINT:
+        write.checkpoint = schema.decode_snapshot(group, reader.blob() or b"")
+        write.checkpoint_rows = reader.rows()
+    if fields & COMPACT:
+        write.compact_to, write.compact_term = reader.numbers(_TWO)
+    if fields & TRIMS:
+        write.trims = list(reader.numbers(struct.Struct(f">{reader.number(_LENGTH)}Q")))
+    if fields & LIVE:
+        for _ in range(reader.number(_LENGTH)):
+            index, length = reader.numbers(_LIVE_ROW)
+            live_rows.append(RowLocation(index, segment, offset, length))
+            offset += length
+    return Journaled(write, entries, live_rows)

@@ -1,0 +1,148 @@
+"""Checks LMDB's file for damage that LMDB itself does not notice: a file that is too short, and changed keys.
+
+LMDB maps its file into memory and has no checksums. A missing page would end the process by SIGBUS. A changed key would
+hide other keys from a search. Values have checksums of their own (schema.py).
+"""
+
+import os
+from collections.abc import Mapping
+from pathlib import Path
+from struct import Struct
+from typing import Any, NamedTuple
+
+import lmdb
+
+from node.storage.errors import StoreError, damaged, unknown_version
+
+MAP_BYTES_MIN = 1 << 30
+TABLES_MAX = 1100
+"""One log table for each of 1024 shards, and the shared tables. Each transaction allocates room for all of them."""
+
+# mdb.c: each of the first two pages has a page header, and then struct MDB_meta, which begins with this number.
+_MAGIC = Struct("=I").pack(0xBEEFC0DE)
+_META = Struct("=4xI16xI92xQ")  # data version, bytes of a page, number of the last page
+_HEAD_BYTES = 256
+_PAGE_SIZES = [1 << shift for shift in range(12, 17)]
+_ENGINES = {(1, 16): 0, (3, 24): 1}
+"""(data version, bytes of a page header) -> major version of the LMDB that writes such files. py-lmdb has both engines,
+and opens a file with the engine that wrote it."""
+
+
+class _MetaPage(NamedTuple):
+    layout: tuple[int, int]  # a key of `_ENGINES`, if it is a known one
+    page_bytes: int
+    last_page: int
+
+
+def opened(path: Path, *, sync: bool, map_bytes: int) -> tuple[Any, int]:
+    """The environment of a data directory, and how long its file was. If there is no environment, make one.
+
+    Args:
+        map_bytes: address space to reserve. It is halved until the system grants it.
+
+    Raises:
+        DamagedStore: the file is not one of LMDB any more.
+        UnknownVersion: no engine of this program reads the file.
+        StoreError: there is no address space, or the disk refuses.
+    """
+    size = _make_room(path)
+    while True:
+        try:
+            environment = lmdb.open(
+                str(path),
+                map_size=map_bytes,
+                max_dbs=TABLES_MAX,
+                # Bodies are read at random places, so what the kernel would read around them is of no use.
+                readahead=False,
+                meminit=False,
+                sync=sync,
+                metasync=sync,
+            )
+            return environment, size
+        except (lmdb.MemoryError, MemoryError, OverflowError) as error:
+            if map_bytes <= MAP_BYTES_MIN:
+                raise StoreError(f"data directory {path}: no address space for {map_bytes} bytes") from error
+            map_bytes //= 2
+
+
+def check_size(path: Path, size: int, needed: int) -> None:
+    """Check that the file had at least `needed` bytes. `size` is what `opened` returned.
+
+    Raises:
+        DamagedStore: the file was too short. It gets its old size again, so the next start finds the same.
+    """
+    if size < needed:
+        os.truncate(path / "data.mdb", size)
+        raise damaged(path, f"data.mdb has {size} bytes and had {needed}")
+
+
+def check_keys(path: Path, environment: Any, tables: Mapping[bytes, Any]) -> None:
+    """Check that the keys of each table rise, and that there are as many as LMDB counted when it wrote them.
+
+    Raises:
+        DamagedStore
+    """
+    with environment.begin() as txn:
+        for name, table in tables.items():
+            expected = txn.stat(table)["entries"]
+            count, last = 0, b""
+            with txn.cursor(table) as cursor:
+                for key in cursor.iternext(values=False):
+                    if key <= last:
+                        raise damaged(path, f"the keys of table {name.decode()} are not in order")
+                    count, last = count + 1, key
+            if count != expected:
+                raise damaged(path, f"table {name.decode()} has {count} keys and had {expected}")
+
+
+def _make_room(path: Path) -> int:
+    """Lengthen the file until it has all pages that it counts. Returns how long it was.
+
+    A shorter file may be whole: if a transaction took pages at the end and gave them back, LMDB does not write them.
+    The missing part then reads as zeros, and LMDB refuses a page of zeros.
+    """
+    file = path / "data.mdb"
+    size = file.stat().st_size if file.exists() else 0
+    if size == 0:
+        if (path / "journal.0").exists():
+            raise damaged(path, "data.mdb is missing or empty, but there is a journal")
+        return 0
+    with file.open("r+b") as stream:
+        first, second = _meta_pages(path, stream.fileno())
+        needed = (1 + max(first.last_page, second.last_page)) * first.page_bytes
+        if size < needed:
+            stream.truncate(needed)
+    return size
+
+
+def _meta_pages(path: Path, fd: int) -> tuple[_MetaPage, _MetaPage]:
+    """Read both meta pages. Another version is in both of them; damage makes them differ."""
+    first = _meta_page(fd, 0)
+    found = ((offset, _meta_page(fd, offset)) for offset in _PAGE_SIZES)
+    offset, second = next((each for each in found if each[1] is not None), (0, None))
+    if first is None or second is None or first.layout != second.layout:
+        raise damaged(path, "data.mdb does not begin with two meta pages of LMDB")
+    if not _has_engine(first.layout):
+        what = f"a data.mdb in LMDB's data version {first.layout[0]}, which py-lmdb {lmdb.__version__} cannot read here"
+        raise unknown_version(path, what)
+    if first.page_bytes != offset:
+        raise damaged(path, f"data.mdb has pages of {offset} bytes, and says {first.page_bytes}")
+    return first, second
+
+
+def _meta_page(fd: int, offset: int) -> _MetaPage | None:
+    head = os.pread(fd, _HEAD_BYTES, offset)
+    at = max(head.find(_MAGIC, 0, 64), head.find(_MAGIC[::-1], 0, 64))  # a machine of the other byte order
+    if at < 0 or len(head) < _HEAD_BYTES:
+        return None
+    version, page_bytes, last_page = _META.unpack_from(head, at)
+    return _MetaPage((version, at), page_bytes, last_page)
+
+
+def _has_engine(layout: tuple[int, int]) -> bool:
+    if layout not in _ENGINES:
+        return False
+    try:
+        return lmdb.version()[0] == _ENGINES[layout] or bool(lmdb.version(lib_version=_ENGINES[layout]))
+    except (TypeError, lmdb.Error):  # this py-lmdb has one engine only
+        return False

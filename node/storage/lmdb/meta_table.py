@@ -1,0 +1,103 @@
+"""The meta table of a data directory: whose it is, and how far LMDB has come.
+
+Each row has a checksum. Only the format has none, because older and newer programs must be able to read it.
+"""
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, NamedTuple, Self
+
+import lmdb
+
+from node.storage.checksum import checksum
+from node.storage.errors import damaged, described
+
+FORMAT = b"format"
+_SUM_BYTES = 4
+
+
+class JournalProgress(NamedTuple):
+    """How far LMDB had come when it was last written.
+
+    Args:
+        folded: LMDB has all records of the journal up to this one.
+        promised: this record was durable, too. The journal must have it, unless it is folded.
+        is_carrying: 1 if LMDB has a part of the records after `folded`, otherwise 0.
+        pages: LMDB had at least this many pages.
+        file_bytes: LMDB's file had at least this many bytes.
+    """
+
+    folded: int
+    promised: int = 0
+    is_flushing: int = 0
+    pages: int = 0
+    file_bytes: int = 0
+
+    @classmethod
+    def parse(cls, text: str) -> Self:
+        """Read the text that `str` has made."""
+        return cls(*map(int, text.split()))
+
+    def __str__(self) -> str:
+        """The text that is stored."""
+        return " ".join(map(str, self))
+
+
+class MetaTable:
+    """The rows of the meta table.
+
+    Args:
+        path: of the data directory.
+        environment: LMDB's.
+    """
+
+    def __init__(self, path: Path, environment: Any) -> None:
+        self._path = path
+        self._lmdb = environment
+        self._table = environment.open_db(b"meta")
+
+    def format(self) -> str | None:
+        """Format of the directory. None: the directory is new."""
+        with self._lmdb.begin() as txn:
+            value = txn.get(FORMAT, db=self._table)
+        return None if value is None else value.decode(errors="replace")
+
+    def get(self, name: bytes) -> str | None:
+        """The text under a name, or None. Raises DamagedStore."""
+        with self._lmdb.begin() as txn:
+            value = txn.get(name, db=self._table)
+        if value is None:
+            return None
+        text = value[_SUM_BYTES:]
+        if value != _sealed(name, text):
+            raise damaged(self._path, f"row {name.decode()} of table meta does not match its checksum")
+        return str(text, "utf-8")
+
+    def need(self, name: bytes) -> str:
+        """The text of a row that each directory must have. Raises DamagedStore."""
+        text = self.get(name)
+        if text is None:
+            raise damaged(self._path, f"row {name.decode()} of table meta is missing")
+        return text
+
+    def put(self, values: Mapping[bytes, str], txn: Any = None) -> None:
+        """Store texts by name. They are durable on return, or with the given transaction. Raises StoreError."""
+        if txn is None:
+            try:
+                with self._lmdb.begin(write=True) as own:
+                    self.put(values, own)
+            except lmdb.Error as error:
+                raise described(error, self._path) from error
+            return
+        for name, text in values.items():
+            value = text.encode()
+            txn.put(name, value if name == FORMAT else _sealed(name, value), db=self._table)
+
+    def plain(self) -> dict[bytes, str]:
+        """All rows of a directory of an earlier format, whose rows have no checksums."""
+        with self._lmdb.begin() as txn, txn.cursor(self._table) as cursor:
+            return {bytes(name): value.decode(errors="replace") for name, value in cursor}
+
+
+def _sealed(name: bytes, text: bytes) -> bytes:
+    return checksum(name, text).to_bytes(_SUM_BYTES, "big") + text

@@ -1,0 +1,131 @@
+"""`cluster.ports.LogStore` over LMDB and the journal before it: it reads the logs and saved states of all groups.
+
+Only the loop's thread may use it. `writer.py` does the writing. In each turn `note(writes)` comes first, then
+`Writer.submit(number, writes)` with the same writes. The writer calls `settle` when they are durable in the journal,
+and `flushed` when they are in LMDB.
+"""
+
+from collections.abc import Iterable, Iterator
+
+from cluster.ports import GroupWrite
+from cluster.types import Configuration, Entry
+from node.storage.entry_cache import EntryCache
+from node.storage.environment import Environment
+from node.storage.errors import described
+from node.storage.flusher import recover
+from node.storage.group_log import GroupLog
+from node.storage.journal.record import Journaled
+
+CACHE_BYTES_MAX = 16 << 20
+"""Recent entries in memory. At 100 MB/s these are the entries of the last 0.16 s: twenty times what a consumer needs
+that keeps up. Older entries are read from the journal or from LMDB."""
+WARM_BYTES_MAX = 4 << 20
+"""Entries that were read back for delivery. A run is delivered in several slices, but read and checked only once."""
+TIMES_MAX = 20_000
+"""Times of entries in memory, some 4 MB. Whoever looks at a list of queues asks for the same ones again and again."""
+
+
+class LmdbStore:
+    """The stored logs and states of all groups of a node.
+
+    Args:
+        environment: an open data directory. The content of its journal is first carried into LMDB. If that fails, the
+            directory is closed.
+        cache_bytes_max: bound of the cache of recent entries.
+
+    Raises:
+        DamagedStore: something is missing that was promised.
+        StoreError
+    """
+
+    def __init__(self, environment: Environment, cache_bytes_max: int = CACHE_BYTES_MAX) -> None:
+        self.environment = environment
+        self._cache = EntryCache(cache_bytes_max)
+        self._warm = EntryCache(min(WARM_BYTES_MAX, cache_bytes_max))
+        self._number = 0  # of the newest noted write
+        self._settled = 0
+        self._folded = 0
+        self._logs: dict[int, GroupLog] = {}
+        self._times: dict[tuple[int, int], int] = {}
+        try:
+            recover(environment)
+            for group in environment.groups():
+                self._open(group)
+        except Exception as error:
+            environment.close()
+            raise described(error, environment.path) from error
+
+    @property
+    def mark(self) -> int:
+        """Sequence of the last durable record. It never falls. `Writer` reports nothing above it as durable."""
+        return self.environment.mark
+
+    @property
+    def is_full(self) -> bool:
+        """Whether the rest of the disk's space must be kept for the writes that make space."""
+        return self.environment.space.is_full
+
+    def form(self, group: int, configuration: Configuration, *, recovering: bool = False) -> None:
+        """Create a group with its first configuration, durably. Nothing happens if the group exists."""
+        if group not in self._logs:
+            self.environment.form(group, configuration, recovering=recovering)
+            self._open(group)
+
+    def groups(self) -> list[int]:
+        """The groups that exist, ascending."""
+        return sorted(self._logs)
+
+    def view(self, group: int) -> GroupLog:
+        """The log of one group. Raises KeyError if it was never formed."""
+        return self._logs[group]
+
+    def note(self, writes: Iterable[GroupWrite]) -> None:
+        """Show these writes to readers from now on. Called when the writes are handed to the writer."""
+        for write in writes:
+            self._number += 1
+            self._logs[write.group].note(self._number, write)
+
+    def settle(self, journaled: Iterable[Journaled]) -> None:
+        """The next noted writes, in their order, are durable in the journal."""
+        for write in journaled:
+            self._settled += 1
+            self._logs[write.write.group].settle(self._settled, write)
+        self._cache.settle(self._settled)
+
+    def flushed(self, count: int, groups: Iterable[int]) -> None:
+        """The next `count` settled writes, in their order, are in LMDB. They belong to these groups."""
+        self._folded += count
+        for group in groups:
+            self._logs[group].flushed(self._folded)
+
+    def log_bytes(self, group: int) -> int:
+        """Bytes that the entries of a group take in LMDB and in the journal, with those below the snapshot."""
+        return self.environment.log_bytes(group) + self._logs[group].journal_bytes()
+
+    def data(self, group: int, index: int) -> bytes:
+        """Data of an entry at any index whose row exists. Raises KeyError if there is none, CorruptRow."""
+        return self._logs[group].entry(index).data
+
+    def entry(self, group: int, index: int) -> Entry:
+        """The whole entry of a row that `data` would find."""
+        return self._logs[group].entry(index)
+
+    def time(self, group: int, index: int) -> int:
+        """The time of an applied entry, which never changes. Raises KeyError if there is none, CorruptRow."""
+        found = self._times.get((group, index))
+        if found is None:
+            if len(self._times) >= TIMES_MAX:
+                self._times.clear()
+            found = self._times[group, index] = self._logs[group].time(index)
+        return found
+
+    def stored_below(self, group: int, index: int) -> Iterator[int]:
+        """Indexes of all rows at or below `index`, ascending. A restart compares them with the live entries."""
+        return self._logs[group].stored_below(index)
+
+    def rows(self, group: int) -> Iterator[tuple[bytes, bytes]]:
+        """The saved state of a group, in key order."""
+        return self._logs[group].rows()
+
+    def _open(self, group: int) -> None:
+        self._logs[group] = GroupLog(self.environment, group, self._cache, self._warm)

@@ -1,0 +1,126 @@
+"""Takes over data directories of earlier formats. Their journals had no stamps, and their meta rows no checksums.
+
+The old journal is first carried into LMDB, by the rules of its own format. One transaction then changes the format, and
+only after it are the files of the journal made anew. So a crash at any point leaves a whole directory of one format.
+"""
+
+import os
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import lmdb
+
+from node.storage.delta import UnflushedDeltas
+from node.storage.delta_writer import DeltaWriter
+from node.storage.errors import damaged
+from node.storage.journal import record
+from node.storage.journal.blocks import BLOCK_BYTES
+from node.storage.journal.journal import SEGMENTS
+from node.storage.journal.record import Journaled, RowLocation
+from node.storage.journal.replay import FoundRecord
+from node.storage.lmdb import schema
+from node.storage.lmdb.meta_table import FORMAT, MetaTable
+
+
+def migrate(path: Path, environment: Any, meta: MetaTable, new_format: str) -> None:
+    """Carry the old journal into LMDB, and give the directory the present format.
+
+    Raises:
+        DamagedStore: a row, a table or a record is missing.
+    """
+    rows = meta.plain()
+    # The format is the one row without a checksum, and only the present format counts its groups.
+    if b"groups" in rows or b"uuid" not in rows or not rows.get(b"journal", "0").isdecimal():
+        raise damaged(path, f"its table meta is not one of format {rows[FORMAT]}")
+    directory = LegacyDirectory(path, environment)
+    if b"journal" in rows:
+        unfolded = UnflushedDeltas()
+        for sequence, segment, writes in directory.records(rows[b"uuid"].encode(), int(rows[b"journal"])):
+            unfolded.add(segment, sequence, writes)
+        DeltaWriter(directory, directory.read).flush_all(unfolded)
+    meta.put({**rows, b"journal": "", b"groups": str(len(directory.groups)), FORMAT: new_format})
+
+
+class LegacyDirectory:
+    """The journal and the LMDB of a directory of an earlier format. Implements
+    `node.storage.delta_writer.FlushTarget`.
+    """
+
+    def __init__(self, path: Path, environment: Any) -> None:
+        """Open the tables. Raises DamagedStore."""
+        self._path = path
+        self.lmdb = environment
+        self.tables = {
+            name: self._table(name) for name in (b"meta", b"groups", b"live", b"rows", b"row_pieces")
+        }
+        with environment.begin() as txn, txn.cursor(self.tables[b"groups"]) as cursor:
+            split = [schema.split_group_key(key) for key in cursor.iternext(values=False)]
+        self.groups = [group for group, kind in split if kind == schema.SNAPSHOT]
+        self.tables |= {name: self._table(name) for name in map(schema.log_table, self.groups)}
+
+    def records(self, seed: bytes, folded: int) -> list[FoundRecord]:
+        """All records that LMDB lacks, in order.
+
+        These formats cannot tell whether their last record is torn or damaged. It counts as torn, as it did then.
+
+        Raises:
+            DamagedStore: a record is missing, and a later one was begun.
+        """
+        found, begun = [], folded
+        for segment in range(SEGMENTS):
+            for sequence, writes in self._scan(segment, seed, folded):
+                begun = max(begun, sequence)
+                if writes is not None:
+                    found.append(FoundRecord(sequence, segment, writes))
+        found.sort(key=lambda each: each.sequence)
+        last = folded + len(found)
+        if [each.sequence for each in found] != list(range(folded + 1, last + 1)) or begun > last + 1:
+            raise damaged(self._path, f"a record of the journal before record {begun} is missing")
+        return found
+
+    def read(self, spot: RowLocation) -> bytes:
+        """The row at a spot of the journal."""
+        with (self._path / f"journal.{spot.segment}").open("rb", buffering=0) as file:
+            return os.pread(file.fileno(), spot.length, spot.offset)
+
+    @property
+    def is_flushing(self) -> bool:
+        """Whether LMDB has only a part of a delta."""
+        with self.lmdb.begin() as txn:
+            return txn.get(b"carrying", db=self.tables[b"meta"]) is not None
+
+    def log(self, group: int) -> Any:
+        """Handle of the log table of a group. Raises DamagedStore."""
+        if group not in self.groups:
+            raise damaged(self._path, f"the journal has records of group {group}, which LMDB lacks")
+        return self.tables[schema.log_table(group)]
+
+    def put_flushing(self, txn: Any) -> None:
+        """Note in a transaction that LMDB then has a part of the records after the last folded one."""
+        txn.put(b"carrying", b"yes", db=self.tables[b"meta"])
+
+    def put_flushed(self, txn: Any, sequence: int) -> None:
+        """Note in a transaction that LMDB then has all records of the journal up to this one."""
+        txn.put(b"journal", b"%d" % sequence, db=self.tables[b"meta"])
+        txn.delete(b"carrying", db=self.tables[b"meta"])
+
+    def _table(self, name: bytes) -> Any:
+        try:
+            return self.lmdb.open_db(name, create=False)
+        except lmdb.NotFoundError as error:
+            raise damaged(self._path, f"table {name.decode()} is missing") from error
+
+    def _scan(self, segment: int, seed: bytes, folded: int) -> Iterator[tuple[int, list[Journaled] | None]]:
+        """Sequence and writes of each record above `folded` in a file. None: its rows are not whole."""
+        file = self._path / f"journal.{segment}"
+        if not file.exists():
+            raise damaged(self._path, f"{file.name} is missing")
+        data = memoryview(file.read_bytes())
+        # The seed keeps the bytes of a message from looking like a header, so every block may be tried.
+        for at in range(0, len(data), BLOCK_BYTES):
+            lengths = record.lengths_at(data, at, seed)
+            if lengths is not None and lengths[0] > folded:
+                rows_at = at + record.HEADER_BYTES + lengths[1]
+                writes = record.decode(data[at + record.HEADER_BYTES : rows_at], segment, rows_at)
+                yield lengths[0], writes if record.rows_are_whole(data, writes) else None

@@ -1,0 +1,83 @@
+"""Moves a store that cannot be trusted out of the way, and keeps it until its own cluster has given the data back.
+
+The verdict on a store may be wrong, and may be the same on all nodes. So a quarantine changes nothing in the store,
+and never replaces an earlier one. It only adds a label that names the store's cluster (ADR 46).
+"""
+
+import contextlib
+import os
+from pathlib import Path
+
+from node.storage.errors import StoreError
+
+SUFFIX = ".damaged"
+LABEL = "cluster"
+QUARANTINES_MAX = 3
+"""A disk that damages one store after the other must not be filled with them."""
+
+
+def quarantine(store: Path, cluster: str) -> Path:
+    """Move the directory of a store out of the way, durably. Returns its new place.
+
+    Args:
+        cluster: identity of the cluster to which the store belongs; empty if that is not known.
+
+    Raises:
+        StoreError: the disk refuses, or too many stores are in quarantine already.
+    """
+    place = next((place for place in _places(store) if not place.exists()), None)
+    if place is None:
+        raise StoreError(
+            f"{store} is damaged, and {QUARANTINES_MAX} earlier stores are in quarantine beside it: "
+            f"check the disk, and move {store}{SUFFIX}* to another one"
+        )
+    try:
+        with contextlib.suppress(OSError):  # without a label the store is only kept longer
+            (store / LABEL).write_text(cluster)
+        store.rename(place)
+        os.utime(place)  # its time tells when this happened
+        sync_folder(store.parent)
+    except OSError as error:
+        raise StoreError(f"damaged store {store} cannot be moved to {place}: {error}") from error
+    return place
+
+
+def quarantined(store: Path) -> list[Path]:
+    """The stores that were moved away from this path and are still kept."""
+    return [place for place in _places(store) if place.exists()]
+
+
+def cluster_of(place: Path) -> str:
+    """Identity of the cluster to which a quarantined store belongs; empty if that is not known."""
+    try:
+        return (place / LABEL).read_text(errors="replace")
+    except OSError:
+        return ""
+
+
+def discard(place: Path) -> None:
+    """Delete a quarantined store. Its label goes last, so the next start finishes what a crash interrupts.
+
+    Raises:
+        StoreError: the disk refuses.
+    """
+    try:
+        for file in sorted(place.iterdir(), key=lambda file: file.name == LABEL):
+            file.unlink()
+        place.rmdir()
+    except OSError as error:
+        raise StoreError(f"damaged store {place} cannot be removed: {error}") from error
+
+
+def sync_folder(path: Path) -> None:
+    """Make durable which files are in a directory."""
+    fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        os.fsync(fd)
+    finally:
+        os.close(fd)
+
+
+def _places(store: Path) -> list[Path]:
+    endings = ["", *(f".{number}" for number in range(2, QUARANTINES_MAX + 1))]
+    return [store.with_name(store.name + SUFFIX + ending) for ending in endings]

@@ -1,0 +1,25 @@
+"""Checks tokens as a node with certain settings does."""
+
+import asyncio
+from collections.abc import Mapping
+from typing import Any
+
+from node.auth.oauth.tokens import make_tokens
+from node.config.settings import Config
+from node.session.token_scopes import Identity
+from tests.auth.oauth.signer import AUDIENCE
+
+
+def check_with(settings: Mapping[str, Any], *tokens: str) -> list[Identity | str]:
+    """The answers, one after the other. Args: settings: without `oauth_`."""
+    named = {f"oauth_{name}": value for name, value in {"resource_server_id": AUDIENCE, **settings}.items()}
+    checker = make_tokens(Config(**named))
+    assert checker is not None
+
+    async def main() -> list[Identity | str]:
+        try:
+            return [await checker.check(token, "given") for token in tokens]
+        finally:
+            checker.close()
+
+    return asyncio.run(main())

@@ -1,0 +1,135 @@
+"""Whoever reaches a port can ask for as many password checks as they like; a node must not pay for each of them."""
+
+import asyncio
+import threading
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+
+import pytest
+
+from node.auth.authenticator import THREADS_MAX, Authenticator
+from node.auth.login_throttle import FREE_COUNT, PENALTY_S, WAIT_S_MAX
+from node.auth.oauth.tokens import TokenVerifier, make_tokens
+from node.broker.metadata import changes
+from node.broker.metadata.accounts.passwords import hash_password
+from node.broker.metadata.machine import MetadataMachine
+from node.config.settings import load
+from node.session.token_scopes import Identity
+from tests.auth.oauth.signer import AUDIENCE, Signer
+from tests.broker.metadata.driver import Topology
+
+SALT = bytes(16)
+HERE = "127.0.0.1"
+
+
+def run(
+    talk: Callable[[Authenticator], Awaitable[None]],
+    topology: MetadataMachine | None = None,
+    tokens: TokenVerifier | None = None,
+) -> None:
+    """Have a talk with a node's logins."""
+
+    async def main() -> None:
+        logins = Authenticator(lambda: known, tokens)
+        try:
+            await talk(logins)
+        finally:
+            logins.close()
+
+    known = topology or MetadataMachine(1)
+    asyncio.run(main())
+
+
+def test_few_passwords_are_checked_at_once() -> None:
+    """Each check takes 19 MiB and a core."""
+    before = threading.active_count()
+
+    async def talk(logins: Authenticator) -> None:
+        count = THREADS_MAX + 2
+        answers = await asyncio.gather(
+            *[logins.check("guest", f"wrong {number}", HERE) for number in range(count)]
+        )
+        assert answers == [False] * count
+        assert threading.active_count() - before <= THREADS_MAX
+
+    run(talk)
+
+
+@pytest.mark.parametrize("password", ["guest", "wrong"])
+def test_password_that_was_checked_is_answered_at_once(password: str) -> None:
+    """Clients come again and again: those with a wrong password must not keep out the others."""
+
+    async def talk(logins: Authenticator) -> None:
+        first = await logins.check("guest", password, HERE)
+        logins.close()  # from here on nothing can be checked
+        assert first is await logins.check("guest", password, HERE) is (password == "guest")
+
+    run(talk)
+
+
+def test_answers_are_forgotten_when_the_password_changes() -> None:
+    """The old one was right, and the new one was wrong."""
+    topology = Topology()
+
+    async def talk(logins: Authenticator) -> None:
+        assert [await logins.check("guest", each, HERE) for each in ("guest", "new")] == [True, False]
+        topology.run(changes.add_user(1, "guest", SALT, hash_password("new", SALT), ()))
+        assert [await logins.check("guest", each, HERE) for each in ("guest", "new")] == [False, True]
+
+    run(talk, topology.machine)
+
+
+def test_many_connections_of_one_program_wait_for_one_check() -> None:
+    """They come together when a node restarts, and none of them is taken for somebody who guesses."""
+
+    async def talk(logins: Authenticator) -> None:
+        assert all(await asyncio.gather(*[logins.check("guest", "guest", HERE) for _ in range(500)]))
+
+    run(talk)
+
+
+def test_who_guesses_must_wait_and_nobody_else() -> None:
+    """Guesses at the same time are no way around it: once too many wait, further ones are refused unread."""
+
+    async def talk(logins: Authenticator) -> None:
+        wrong = [f"guess {number}" for number in range(FREE_COUNT + int(WAIT_S_MAX / PENALTY_S) + 5)]
+        guesses = [asyncio.create_task(logins.check("guest", each, HERE)) for each in wrong]
+        await asyncio.sleep(0)  # now all have been asked
+        assert not await logins.check("guest", "guest", HERE)
+        assert await logins.check("guest", "guest", "10.0.0.7")
+        for guess in guesses:
+            guess.cancel()
+
+    run(talk)
+
+
+def test_who_tries_many_users_holds_up_nobody_else() -> None:
+    """All checks share few threads, so each address has one check there at a time."""
+
+    async def talk(logins: Authenticator) -> None:
+        flood = [asyncio.create_task(logins.check(f"user {number}", "x", "10.0.0.7")) for number in range(50)]
+        await asyncio.sleep(0)
+        assert await logins.check("guest", "guest", HERE)
+        assert sum(task.done() for task in flood) < 10
+        for task in flood:
+            task.cancel()
+
+    run(talk)
+
+
+def test_who_sends_wrong_tokens_waits_and_right_ones_do_not(tmp_path: Path) -> None:
+    """Also from the same address, and with the same name beside the token."""
+    signer = Signer()
+    keys = str(signer.write(tmp_path / "keys.json"))
+    tokens = make_tokens(load(None, {"oauth_resource_server_id": AUDIENCE, "oauth_keys_file": keys}))
+
+    async def talk(logins: Authenticator) -> None:
+        wrong = [signer.token(aud="other")] * (FREE_COUNT + int(WAIT_S_MAX / PENALTY_S))
+        tries = [asyncio.create_task(logins.identify("", each, HERE)) for each in wrong]
+        assert isinstance(await tries[0], str)
+        assert isinstance(await logins.identify("", signer.token(), HERE), Identity)
+        assert not tries[-1].done()
+        for task in tries:
+            task.cancel()
+
+    run(talk, tokens=tokens)

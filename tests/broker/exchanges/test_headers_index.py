@@ -1,0 +1,50 @@
+"""The index of a headers exchange finds what a comparison with every binding finds, and spares that comparison."""
+
+import random
+from types import SimpleNamespace
+from typing import Any
+
+from node.broker.argument_tables import decode_table, encode_table
+from node.broker.exchanges.headers import X_MATCH_MODES, Headers, HeadersPattern
+from node.broker.exchanges.routable import DecodedMessage
+from node.message.field_types import Decimal, Long
+from node.message.properties import BasicProperties
+from tests.counting import counted
+
+VALUES = [None, True, 1, Long(1), 1.0, 2, "1", b"1", float("nan"), Decimal(0, 1), [1], {"a": 1}]
+
+
+def binding(uid: int, arguments: dict[str, Any]) -> Any:
+    return SimpleNamespace(uid=uid, arguments=encode_table(arguments))
+
+
+def match(exchange: Headers, headers: dict[str, Any]) -> list[int]:
+    return [
+        each.uid for each in exchange.match([""], DecodedMessage(BasicProperties(headers=headers), bytes))
+    ]
+
+
+def test_index_agrees_with_the_patterns_while_bindings_come_and_go() -> None:
+    chance, exchange = random.Random(0), Headers({}, ())
+    bound: dict[int, Any] = {}
+
+    def table() -> dict[str, Any]:
+        return {chance.choice(["a", "b", "x-c"]): chance.choice(VALUES) for _ in range(chance.randrange(4))}
+
+    for uid in range(1000):
+        bound[uid] = binding(uid, table() | {"x-match": chance.choice(X_MATCH_MODES)})
+        exchange.add(bound[uid])
+        if len(bound) > 20:
+            exchange.remove(bound.pop(chance.choice(list(bound))))
+        headers = table()
+        patterns = {uid: HeadersPattern(decode_table(each.arguments)) for uid, each in bound.items()}
+        assert match(exchange, headers) == [uid for uid in bound if patterns[uid].matches(headers)]
+
+
+def test_message_is_not_compared_with_every_binding() -> None:
+    exchange = Headers({}, ())
+    for uid in range(1000):
+        exchange.add(binding(uid, {"kind": "order", "number": uid}))
+    with counted() as work:
+        assert match(exchange, {"kind": "order", "number": 500}) == [500]
+    assert work.lines < 200

@@ -1,0 +1,64 @@
+"""x-rtopic, as the community plugin of RabbitMQ has it, against examples and against the definition of topics."""
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from node.broker.exchanges.topic import split_words
+from node.broker.version import Behaviour
+from tests.broker.exchanges.driver import LoneExchange
+from tests.broker.exchanges.test_topic import naive_match
+from tests.broker.metadata.driver import Topology, exchange
+
+LAMPS = ("hall.lamp", "hall.lamp.left", "kitchen.lamp", "kitchen.oven")
+
+
+@pytest.mark.parametrize(
+    ("pattern", "expected"),
+    [
+        ("hall.lamp", ["hall.lamp"]),
+        ("*.lamp", ["hall.lamp", "kitchen.lamp"]),
+        ("hall.#", ["hall.lamp", "hall.lamp.left"]),
+        ("#.lamp", ["hall.lamp", "kitchen.lamp"]),
+        ("#.lamp.#", ["hall.lamp", "hall.lamp.left", "kitchen.lamp"]),
+        ("#", list(LAMPS)),
+        ("*", []),
+        ("", []),
+        ("cellar.lamp", []),
+    ],
+)
+def test_message_reaches_the_queues_that_its_pattern_matches(pattern: str, expected: list[str]) -> None:
+    """`*` in the routing key is one word of a binding key, `#` any number of words."""
+    found = LoneExchange("x-rtopic", *LAMPS).match(pattern)
+    assert sorted(LAMPS[int(queue[1:])] for queue in found) == expected
+
+
+WORDS = st.lists(st.sampled_from(["a", "b", "", "*", "#"]), max_size=6).map(".".join)
+
+
+@given(st.lists(WORDS, max_size=12, unique=True), WORDS)
+def test_match_agrees_with_the_definition_of_topics(keys: list[str], pattern: str) -> None:
+    """The roles are exchanged: what a topic exchange takes for a pattern is plain words in a binding here."""
+    expected = [
+        f"q{number}" for number, key in enumerate(keys) if naive_match(split_words(pattern), split_words(key))
+    ]
+    assert sorted(LoneExchange("x-rtopic", *keys).match(pattern)) == sorted(expected)
+
+
+def test_each_key_of_a_message_is_a_pattern() -> None:
+    """Those in the headers CC and BCC too; a queue that two of them match gets the message once."""
+    topology = Topology()
+    topology.exchange("x", "x-rtopic")
+    for lamp in LAMPS:
+        topology.queue(lamp)
+        topology.bind("x", lamp, lamp)
+    assert topology.route_all("x", "*.oven", "kitchen.#") == ["kitchen.lamp", "kitchen.oven"]
+
+
+def test_type_is_refused_until_all_members_know_it() -> None:
+    """An older node refuses the declaration, so a newer one must too."""
+    topology = Topology()
+    topology.machine.version = Behaviour.COMMITTED
+    assert topology.refusal(exchange("x", "x-rtopic")) == "406 unknown exchange type 'x-rtopic'"
+    delayed = exchange("x", "x-delayed-message", arguments={"x-delayed-type": "x-rtopic"})
+    assert "must be an existing exchange type" in topology.refusal(delayed)

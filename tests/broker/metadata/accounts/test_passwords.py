@@ -1,0 +1,72 @@
+"""The time of a refused login tells nothing: each takes the same slow hashes, whoever the user is."""
+
+import hashlib
+from typing import Any
+
+import pytest
+
+from node.broker.metadata.accounts import passwords
+from node.broker.metadata.accounts.passwords import (
+    ALGORITHMS,
+    ARGON2ID,
+    GUEST_HASH,
+    GUEST_PASSWORD,
+    GUEST_SALT,
+    SCRYPT,
+    hash_password,
+    uses_scrypt,
+    verify_password,
+)
+from node.broker.metadata.records import UserRecord
+from tests.broker.metadata.driver import Topology
+
+SALT = bytes(range(16))
+MODERN = UserRecord(1, "modern", SALT, hash_password("secret", SALT), ())
+OLD = UserRecord(2, "old", SALT, ALGORITHMS[SCRYPT].make(b"secret", SALT), ())
+SHORT = bytes(4)
+MOVED = UserRecord(
+    3, "moved", SHORT, b"rabbit_password_hashing_sha256:" + hashlib.sha256(SHORT + b"secret").digest(), ()
+)
+GUEST = Topology().machine.user("guest")
+
+
+@pytest.fixture
+def slow(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """The slow hashes that are made."""
+    made: list[str] = []
+
+    def counted(name: str, original: Any) -> Any:
+        def make(*args: Any, **options: Any) -> Any:
+            made.append(name)
+            return original(*args, **options)
+
+        return make
+
+    monkeypatch.setattr(hashlib, "scrypt", counted(SCRYPT, hashlib.scrypt))
+    monkeypatch.setattr(passwords, "Argon2id", counted(ARGON2ID, passwords.Argon2id))
+    return made
+
+
+@pytest.mark.parametrize("user", [None, MODERN, OLD, MOVED, GUEST])
+def test_refusal_takes_all_slow_hashes_in_use(user: UserRecord | None, slow: list[str]) -> None:
+    assert not verify_password(user, "wrong", is_scrypt_used=True)
+    assert sorted(slow) == [ARGON2ID, SCRYPT]
+
+
+@pytest.mark.parametrize("user", [None, MODERN, MOVED, GUEST])
+def test_refusal_is_cheaper_if_nobody_has_an_old_hash(user: UserRecord | None, slow: list[str]) -> None:
+    assert not verify_password(user, "wrong")
+    assert slow == [ARGON2ID]
+
+
+@pytest.mark.parametrize("user", [MODERN, OLD, MOVED])
+def test_right_password_takes_its_own_hash_only(user: UserRecord, slow: list[str]) -> None:
+    assert verify_password(user, "secret", is_scrypt_used=True)
+    assert len(slow) == (user is not MOVED)
+
+
+def test_guest_of_the_formation_counts_as_no_old_hash() -> None:
+    """Else each cluster that has a guest would take longer for each refusal."""
+    assert ALGORITHMS[SCRYPT].make(GUEST_PASSWORD, GUEST_SALT) == GUEST_HASH
+    assert GUEST is not None
+    assert [uses_scrypt([each]) for each in (GUEST, MODERN, MOVED, OLD)] == [False, False, False, True]

@@ -1,0 +1,365 @@
+"""The commands that ask a node: what each sends, what it prints, and how it says what went wrong.
+
+The other side is a small HTTP server that gives the answers of RabbitMQ's management.
+"""
+
+import io
+import json
+import threading
+from collections.abc import Iterator
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
+
+import pytest
+
+from node.cli.api_client import ApiClient
+from node.cli.commands import users
+from node.cli.http_client import Target
+from node.cli.main import main
+from node.cli.output import table
+
+NOT_FOUND = (404, '{"error":"Object Not Found","reason":"Not Found"}')
+
+
+class Peer(BaseHTTPRequestHandler):
+    """Notes each request, and gives the answers in their order."""
+
+    answers: list[tuple[int, str]]
+    asked: list[str]
+
+    def handle_request(self) -> None:
+        body = self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()
+        self.asked.append(f"{self.command} {self.path} {body}".rstrip())
+        status, text = self.answers.pop(0)
+        self.send_response(status)
+        self.send_header("Content-Length", str(len(text.encode())))
+        self.end_headers()
+        self.wfile.write(text.encode())
+
+    do_GET = do_PUT = do_POST = do_DELETE = handle_request  # noqa: N815
+
+    def log_message(self, *_: object) -> None:
+        pass
+
+
+@pytest.fixture
+def peer(monkeypatch: pytest.MonkeyPatch) -> Iterator[type[Peer]]:
+    Peer.answers, Peer.asked = [], []
+    server = HTTPServer(("127.0.0.1", 0), Peer)
+    thread = threading.Thread(target=server.serve_forever, args=(0.01,))
+    thread.start()
+    monkeypatch.setenv("WARREN_URL", f"http://anna:a%40b@127.0.0.1:{server.server_port}")
+    yield Peer
+    server.shutdown()
+    thread.join()
+    server.server_close()
+
+
+def test_default_user_asks_in_the_container_of_a_node(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    """There the settings are variables. Another machine does not learn the password."""
+    monkeypatch.delenv("WARREN_URL", raising=False)
+    monkeypatch.setenv("WARREN_DEFAULT_USER", "shop")
+    monkeypatch.setenv("WARREN_DEFAULT_PASSWORD", "a@b")
+    assert ApiClient(None).target == Target("http://127.0.0.1:15672", "shop", "a@b")
+    assert ApiClient("http://elsewhere:15672").target == Target("http://elsewhere:15672", "guest", "guest")
+    (tmp_path / "password").write_text("c\n")
+    monkeypatch.setenv("WARREN_DEFAULT_PASSWORD_FILE", str(tmp_path / "password"))
+    assert ApiClient(None).target.password == "c"
+    monkeypatch.setenv("WARREN_DEFAULT_PASSWORD_FILE", "")  # a node starts with that, too
+    assert ApiClient(None).target.password == "a@b"
+
+
+@pytest.mark.parametrize(
+    ("line", "expected"),
+    [
+        (
+            "queues declare a/b --argument x-max-length=5 --argument x-overflow=reject-publish",
+            (
+                'PUT /api/queues/%2F/a%2Fb {"durable": true, "auto_delete": false, '
+                '"arguments": {"x-max-length": 5, "x-overflow": "reject-publish"}}'
+            ),
+        ),
+        ("queues delete orders --vhost shop --if-empty", "DELETE /api/queues/shop/orders?if-empty=true"),
+        ("purge orders", "DELETE /api/queues/%2F/orders/contents"),
+        ("queues purge orders", "DELETE /api/queues/%2F/orders/contents"),
+        ("queues pause orders", "PUT /api/queues/%2F/orders/pause"),
+        ("queues continue orders", "DELETE /api/queues/%2F/orders/pause"),
+        (
+            "exchanges declare shop --type topic",
+            (
+                'PUT /api/exchanges/%2F/shop {"type": "topic", "durable": true, "auto_delete": false, '
+                '"internal": false, "arguments": {}}'
+            ),
+        ),
+        (
+            "bindings add shop orders --key a.*",
+            'POST /api/bindings/%2F/e/shop/q/orders {"routing_key": "a.*", "arguments": {}}',
+        ),
+        ("vhosts add shop", 'PUT /api/vhosts/shop {"description": ""}'),
+        ("vhosts protect shop", "POST /api/vhosts/shop/deletion/protection {}"),
+        ("vhosts unprotect shop", "DELETE /api/vhosts/shop/deletion/protection"),
+        (
+            "permissions set anna --read .*",
+            'PUT /api/permissions/%2F/anna {"configure": "", "write": "", "read": ".*"}',
+        ),
+        (
+            "policies set short ^t message-ttl=60000 --apply-to queues --operator",
+            (
+                'PUT /api/operator-policies/%2F/short {"pattern": "^t", "definition": {"message-ttl": 60000}, '
+                '"apply-to": "queues", "priority": 0}'
+            ),
+        ),
+        ("limits set max-queues=9 --vhost shop", 'PUT /api/vhost-limits/shop/max-queues {"value": 9}'),
+        ("connections close 1:2->3:4", "DELETE /api/connections/1%3A2-%3E3%3A4"),
+    ],
+)
+def test_command_asks_the_api(peer: type[Peer], line: str, expected: str) -> None:
+    peer.answers = [(204, "")]
+    assert (main(line.split()), peer.asked) == (0, [expected])
+
+
+HASH = {"password_hash": "c2FsdA==", "hashing_algorithm": "argon2id"}
+
+
+@pytest.mark.parametrize(
+    ("line", "expected"),
+    [
+        ("--password new", {"password": "new", "tags": ["administrator"]}),
+        ("--tag monitoring", {**HASH, "tags": ["monitoring"]}),
+        ("--tag monitoring --password new", {"password": "new", "tags": ["monitoring"]}),
+        ("--tag=", {**HASH, "tags": []}),
+    ],
+)
+def test_change_of_a_user_keeps_what_is_not_named(
+    peer: type[Peer], line: str, expected: dict[str, object]
+) -> None:
+    """The API takes all of a user at once. Whoever changes a password stays an administrator."""
+    peer.answers = [(200, json.dumps({"name": "bob", "tags": ["administrator"], **HASH})), (204, "")]
+    assert main(["users", "change", "bob", *line.split()]) == 0
+    assert peer.asked[1] == f"PUT /api/users/bob {json.dumps(expected)}"
+
+
+def test_nobody_takes_the_own_rights_away(peer: type[Peer]) -> None:
+    """After that, nobody may be left who can give them back."""
+    peer.answers = [(200, json.dumps({"name": "anna", "tags": ["administrator"], **HASH}))]
+    assert main(["users", "change", "anna", "--tag", "monitoring"]) == 1
+    assert peer.asked == ["GET /api/users/anna"]
+
+
+def test_status_asks_the_node_that_the_variable_names(peer: type[Peer]) -> None:
+    """Like all other commands: else it would show another cluster than they do."""
+    peer.answers = [(404, "")]
+    assert (main(["status"]), peer.asked) == (1, ["GET /status"])
+
+
+def test_option_stands_before_or_behind_the_last_word(peer: type[Peer]) -> None:
+    peer.answers = [(200, "[]"), (200, "[]")]
+    assert main(["queues", "--vhost", "shop", "list", "--json"]) == 0
+    assert main(["queues", "list", "--vhost", "shop", "--json"]) == 0
+    assert peer.asked == ["GET /api/queues/shop"] * 2
+
+
+def test_browse_goes_on_until_it_has_enough(peer: type[Peer], capsys: pytest.CaptureFixture[str]) -> None:
+    """A search may end before it has found anything: the API says where it goes on."""
+    message = {"id": "5-1-0", "state": "ready", "age_ms": 180_000, "payload": "two\ncups"}
+    pages = [([], "2.1"), ([message], "2.9"), ([message], None)]
+    peer.answers = [
+        (200, json.dumps({"messages": found, "next": place, "unreadable": 0})) for found, place in pages
+    ]
+    assert main(["browse", "orders", "--count", "2", "--header", "a=b", "--newer", "9"]) == 0
+    asked = "GET /api/queues/%2F/orders/messages?header=a%3Db&age_s_max=9&truncate=60"
+    assert peer.asked == [f"{asked}&count=2&from=", f"{asked}&count=2&from=2.1", f"{asked}&count=1&from=2.9"]
+    lines = capsys.readouterr().out.splitlines()
+    assert lines[1].split() == ["5-1-0", "ready", "3", "min", "-", "-", "-", "two\\ncups"]
+
+
+def test_messages_are_moved_until_none_is_left(peer: type[Peer], capsys: pytest.CaptureFixture[str]) -> None:
+    """One request changes a bounded number of them."""
+    peer.answers = [
+        (200, json.dumps({"moved": moved, "unreadable": 0, "next": place}))
+        for moved, place in ((5, "2.1"), (1, None))
+    ]
+    assert main(["move", "dead", "--to", "orders", "--key", "a"]) == 0
+    assert peer.asked == [
+        'POST /api/queues/%2F/dead/messages/move {"to": "orders", "routing_key": "a"}',
+        'POST /api/queues/%2F/dead/messages/move {"to": "orders", "routing_key": "a", "from": "2.1"}',
+    ]
+    assert capsys.readouterr().out == "6 messages moved from dead to orders\n"
+
+
+@pytest.mark.parametrize(
+    "line",
+    ["remove orders", "move orders --to tests", "redrive dead", "reschedule orders --in 0s --state delayed"],
+)
+def test_nothing_happens_to_messages_that_nobody_has_named(peer: type[Peer], line: str) -> None:
+    assert (main(line.split()), peer.asked) == (1, [])
+
+
+def test_property_with_a_slip_is_not_ignored(peer: type[Peer], capsys: pytest.CaptureFixture[str]) -> None:
+    assert (main(["publish", "orders", "cups", "--property", "priorty=5"]), peer.asked) == (1, [])
+    assert capsys.readouterr().err.startswith("warren: there is no property 'priorty', only content_type, ")
+
+
+def test_binding_is_deleted_by_its_key_and_arguments(peer: type[Peer]) -> None:
+    """The path of a binding has a hash in it that only the node can make."""
+    bindings = [
+        {"routing_key": "a", "arguments": {"x": 1}, "properties_key": "a~HASH"},
+        {"routing_key": "a", "arguments": {}, "properties_key": "a"},
+    ]
+    peer.answers = [(200, json.dumps(bindings)), (204, "")]
+    assert main(["bindings", "delete", "shop", "orders", "--key", "a"]) == 0
+    assert peer.asked[1] == "DELETE /api/bindings/%2F/e/shop/q/orders/a"
+
+
+@pytest.mark.parametrize(
+    ("line", "answer", "expected"),
+    [
+        (
+            "queues show orders",
+            NOT_FOUND,
+            "there is no queue 'orders' in the virtual host '/'",
+        ),
+        ("users delete bob", NOT_FOUND, "there is no user 'bob'"),
+        ("users delete anna", NOT_FOUND, "you ask as 'anna': let another administrator do this"),
+        ("queues --vhost shop", NOT_FOUND, "there is no virtual host 'shop'"),
+        ("limits set max-channels=5 --user bob", NOT_FOUND, "there is no user 'bob'"),
+        (
+            "queues declare q --vhost shop",
+            (404, '{"error":"not_found","reason":"vhost_not_found"}'),
+            "there is no such virtual host: see warren vhosts",
+        ),
+        (
+            "policies set p a max-lengths=1",
+            (400, '{"reason":"Validation failed\\n\\n...\\n","fields":{"max-lengths":"no such setting"}}'),
+            "max-lengths: no such setting",
+        ),
+        (
+            "users",
+            (401, '{"error":"not_authorised","reason":"Not administrator user"}'),
+            "the user 'anna' may not do this: Not administrator user",
+        ),
+        (
+            "users",
+            (401, '{"error":"not_authorized","reason":"Login failed"}'),
+            (
+                "WHERE refuses the password of 'anna': "
+                "say who you are with --url or WARREN_URL, http://user:password@host:port"
+            ),
+        ),
+        (
+            "policies",
+            (404, "404: Not Found"),
+            "the node at WHERE cannot do this: it has no GET /api/policies",
+        ),
+        ("queues", (200, "<html>"), "WHERE gave no JSON for GET /api/queues: does Warren answer there?"),
+        (
+            "queues declare q",
+            (400, '{"error":"bad_request","reason":"bad\\u001b[2J"}'),
+            "bad\\x1b[2J",
+        ),
+        (
+            "publish order cups",
+            (200, '{"routed":false}'),
+            "there is no queue 'order' for the message: make it with warren queues declare",
+        ),
+    ],
+)
+def test_refusal_is_one_line_that_says_what_to_do(
+    peer: type[Peer],
+    capsys: pytest.CaptureFixture[str],
+    line: str,
+    answer: tuple[int, str],
+    expected: str,
+) -> None:
+    peer.answers = [answer]
+    assert main(line.split()) == 1
+    # The port is another one each time.
+    error = capsys.readouterr().err
+    port = error.partition("127.0.0.1:")[2].partition(" ")[0]
+    assert error.replace(f"http://127.0.0.1:{port}", "WHERE") == f"warren: {expected}\n"
+
+
+def test_dry_run_shows_what_an_import_would_change(
+    peer: type[Peer], tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """Hashes of passwords are not shown."""
+    file = tmp_path / "d.json"
+    file.write_text("{}")
+    user = {"name": "anna", "password_hash": "x", "tags": []}
+    queue = {"kind": "queue", "vhost": "/", "name": "jobs"}
+    plan = {
+        "changes": [
+            {"action": "add", **queue, "before": None, "after": {"name": "jobs"}},
+            {
+                "action": "change", "kind": "user", "name": "anna",
+                "before": user, "after": user | {"password_hash": "y", "tags": ["monitoring"]},
+            },
+        ],
+        "left_out": [{**queue, "name": "s", "reason": "unsupported queue type 'stream'"}],
+    }  # fmt: skip
+    peer.answers = [(200, '{"product_name": "Warren"}'), (200, json.dumps(plan))]
+    assert main(["definitions", "import", str(file), "--dry-run"]) == 0
+    assert peer.asked[1] == "POST /api/definitions?dry_run=true {}"
+    assert capsys.readouterr().out.splitlines() == [
+        "ACTION     KIND   VHOST  NAME  WHAT",
+        "add        queue  /      jobs  -",
+        "change     user   -      anna  password, tags: - -> monitoring",
+        "leave out  queue  /      s     unsupported queue type 'stream'",
+    ]
+
+
+def test_dry_run_does_not_import_into_rabbitmq(peer: type[Peer], tmp_path: Path) -> None:
+    """RabbitMQ does not know the question, and would carry out the import."""
+    file = tmp_path / "d.json"
+    file.write_text("{}")
+    peer.answers = [(200, '{"product_name": "RabbitMQ"}')]
+    assert main(["definitions", "import", str(file), "--dry-run"]) == 1
+    assert peer.asked == ["GET /api/overview"]
+
+
+def test_names_cannot_steer_the_terminal() -> None:
+    lines = table(["NAME", "N"], [["a\x1b[2J", "1"], ["주문", "2"]]).split("\n")
+    assert lines == ["NAME      N", "a\\x1b[2J  1", "주문      2"]
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-be", "utf-32"])
+def test_a_piped_password_is_the_same_in_each_encoding(
+    monkeypatch: pytest.MonkeyPatch, encoding: str
+) -> None:
+    """PowerShell writes a byte order mark into a pipe."""
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO("größe\r\n\r\n".encode(encoding))))
+    assert users._read_password("anna") == "größe"
+
+
+def test_the_password_that_an_earlier_release_stored_is_tried_second(
+    peer: type[Peer], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    """It has the byte order mark of its file."""
+    (tmp_path / "password").write_text("c\n", encoding="utf-8-sig")
+    where = ApiClient(None).target.where
+    monkeypatch.delenv("WARREN_URL")
+    monkeypatch.setenv("WARREN_DEFAULT_PASSWORD_FILE", str(tmp_path / "password"))
+    api = ApiClient(None)
+    api.target = api.target._replace(where=where)
+    peer.answers = [(401, '{"reason":"Login failed"}'), (200, "[]")]
+    assert api.target.password == "c"
+    assert (api.get("users"), api.target.password) == ([], "\ufeffc")
+
+
+def test_default_user_may_come_from_the_variables_of_rabbitmq(monkeypatch: pytest.MonkeyPatch) -> None:
+    """As in a compose file that was written for its image."""
+    monkeypatch.delenv("WARREN_URL", raising=False)
+    monkeypatch.setenv("RABBITMQ_DEFAULT_USER", "shop")
+    monkeypatch.setenv("RABBITMQ_DEFAULT_PASS", "cups")
+    assert ApiClient(None).target[1:] == ("shop", "cups")
+
+
+def test_password_may_come_from_the_file_that_rabbitmq_names(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    monkeypatch.delenv("WARREN_URL", raising=False)
+    (tmp_path / "password").write_text("cups\n")
+    monkeypatch.setenv("RABBITMQ_DEFAULT_PASS_FILE", str(tmp_path / "password"))
+    assert ApiClient(None).target.password == "cups"

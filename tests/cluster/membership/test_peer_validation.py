@@ -1,0 +1,252 @@
+"""A peer that says what no sound peer says is found out before it changes anything."""
+
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from cluster.host import Host
+from cluster.ports import MARK_MAX
+from cluster.raft import rpc
+from cluster.raft.membership import MembershipChange, Operation, encode_change
+from cluster.replication.checksums import ChecksumReport
+from cluster.replication.envelope import (
+    Batch,
+    Envelope,
+    Expect,
+    PeerProtocolError,
+    RepairReply,
+    RepairRequest,
+    SnapshotAccept,
+    SnapshotOffer,
+    SnapshotPart,
+    SnapshotPartReply,
+)
+from cluster.replication.origin import BOOT_MAX, EPOCH_SHIFT, GONE, HEADER
+from cluster.replication.version import FIRST, encode
+from cluster.types import TRANSIENT_GROUP, Configuration, Entry, EntryKind, SnapshotMeta
+from tests.cluster.test_host import Cluster
+
+FAR = 1 << 50
+STRANGER_JOINS = encode_change(MembershipChange(((Operation.ADD_VOTER, 9),)))
+
+
+class Peers:
+    """A group with its leader and a member, as others would speak to them."""
+
+    def __init__(self) -> None:
+        self.cluster = Cluster(1)
+        self.cluster.world.run(until_ms=self.cluster.world.now_ms + 3000)
+        self.leader = next(node for node, host in self.cluster.hosts.items() if host.groups[1].leads)
+        self.member, self.other = [node for node in self.cluster.hosts if node != self.leader]
+        raft = self.cluster.hosts[self.leader].groups[1].raft
+        self.term, self.last = raft.term, raft.last_index
+
+    def said(self, source: int, target: int) -> Envelope:
+        """An empty envelope of one to another."""
+        nodes = self.cluster.world.nodes
+        return Envelope(source, nodes[source].boot, nodes[target].boot)
+
+    def host(self, node: int) -> Host:
+        """A node's host."""
+        return self.cluster.hosts[node]
+
+    def state(self, **changes: Any) -> SnapshotMeta:
+        """What the leader may have saved by now."""
+        return SnapshotMeta(99, self.term, 0, Configuration((1, 2, 3)), 1)._replace(**changes)
+
+    def entry(self, data: bytes, kind: int = EntryKind.BATCH, **changes: int) -> Entry:
+        """What would be the next entry."""
+        return Entry(self.last + 1, self.term, kind, 0, data)._replace(**changes)
+
+    def append(self, *entries: Entry) -> rpc.RaftMessage:
+        """The leader's next entries for the member."""
+        return rpc.AppendEntries(self.leader, self.member, self.term, self.last, self.term, 0, entries)
+
+    def batch(self, node: int, boot: int, data: bytes = b"") -> bytes:
+        """The first batch of a process."""
+        return HEADER.pack(node, boot << EPOCH_SHIFT, 1) + data
+
+
+@pytest.fixture(scope="module")
+def peers() -> Peers:
+    return Peers()
+
+
+MESSAGES: list[tuple[str, Callable[[Peers], rpc.RaftMessage]]] = [
+    ("cannot have come to term", lambda p: rpc.RequestVote(p.leader, p.member, FAR, 1, 1)),
+    ("has another leader in term", lambda p: rpc.Heartbeat(p.other, p.member, p.term, 0)),
+    ("never acknowledged entry", lambda p: rpc.Heartbeat(p.leader, p.member, p.term, p.last + 1)),
+    ("did not come in parts", lambda p: rpc.InstallSnapshot(p.leader, p.member, p.term, p.state())),
+    ("do not follow each other", lambda p: p.append(p.entry(b"", index=p.last + 2))),
+    ("do not follow each other", lambda p: p.append(p.entry(b"", term=p.term + 1))),
+    ("that nobody can apply", lambda p: p.append(p.entry(b"", kind=77))),
+    ("that nobody can apply", lambda p: p.append(p.entry(b"short"))),
+    ("that nobody can apply", lambda p: p.append(p.entry(b"", kind=EntryKind.NOOP, ts=1 << 63))),
+    ("that nobody can apply", lambda p: p.append(p.entry(b"question", kind=EntryKind.COMPARE))),
+    ("that nobody can apply", lambda p: p.append(p.entry(p.batch(9, 1)))),
+    ("that nobody can apply", lambda p: p.append(p.entry(p.batch(1, 1, b"odd")))),
+    ("that nobody can apply", lambda p: p.append(p.entry(b"\xff" * 5, kind=EntryKind.MEMBERSHIP))),
+    ("that nobody can apply", lambda p: p.append(p.entry(STRANGER_JOINS, kind=EntryKind.MEMBERSHIP))),
+    ("that nobody can apply", lambda p: p.append(p.entry(GONE.pack(9, 1), kind=EntryKind.ORIGIN_GONE))),
+    ("that nobody can apply", lambda p: p.append(p.entry(b"odd", kind=EntryKind.VERSION))),
+    ("that nobody can apply", lambda p: p.append(p.entry(encode(FIRST + 1), kind=EntryKind.VERSION))),
+]
+"""What is wrong, and a Raft message to the member of a group."""
+
+
+@pytest.mark.parametrize(("text", "make"), MESSAGES)
+def test_message_that_no_sound_member_sends_is_senseless(
+    peers: Peers, text: str, make: Callable[[Peers], rpc.RaftMessage]
+) -> None:
+    """The group does not hear it."""
+    message = make(peers)
+    host = peers.host(peers.member)
+    raft = host.groups[1].raft
+    before = (raft.term, raft.commit, raft.last_index, raft.leader, raft.configuration)
+    envelope = peers.said(message.source, peers.member)
+    envelope.messages = [(1, message)]
+    with pytest.raises(PeerProtocolError, match=text):
+        host.receive(envelope)
+    assert (raft.term, raft.commit, raft.last_index, raft.leader, raft.configuration) == before
+
+
+def test_message_to_an_unknown_group_is_senseless(peers: Peers) -> None:
+    """One such frame ended each node."""
+    envelope = peers.said(peers.leader, peers.member)
+    envelope.messages = [(9, rpc.TimeoutNow(peers.leader, peers.member, peers.term))]
+    with pytest.raises(PeerProtocolError, match="there is no group 9"):
+        peers.host(peers.member).receive(envelope)
+
+
+def test_reply_about_what_a_leader_never_sent_is_senseless(peers: Peers) -> None:
+    """Neither entries nor reads that there are not; an answer of an earlier term means nothing and is passed over."""
+    host = peers.host(peers.leader)
+    for reply in (
+        rpc.AppendReply(peers.member, peers.leader, peers.term, peers.last + 1),
+        rpc.HeartbeatReply(peers.member, peers.leader, peers.term, 1 << 20),
+    ):
+        envelope = peers.said(peers.member, peers.leader)
+        envelope.messages = [(1, reply)]
+        with pytest.raises(PeerProtocolError, match=r"group 1 ha[sd] no"):
+            host.receive(envelope)
+        reply.term -= 1
+        host.receive(envelope)
+
+
+def test_batch_is_taken_from_its_own_process_only(peers: Peers) -> None:
+    """A batch of a later epoch would end the stream of the node that it names, for ever."""
+    host, boot = peers.host(peers.leader), peers.cluster.world.nodes[peers.member].boot
+    for group, data, text in (
+        (1, b"", "without a head"),
+        (9, peers.batch(peers.member, boot), "there is no group 9"),
+        (TRANSIENT_GROUP + peers.member, peers.batch(peers.member, boot), "for its own memory"),
+        (TRANSIENT_GROUP + 9, peers.batch(peers.member, boot), "there is no group"),
+        (TRANSIENT_GROUP + peers.other, peers.batch(peers.other, boot), "from another process"),
+        (TRANSIENT_GROUP + peers.leader, peers.batch(peers.leader, boot), "from another process"),
+        (1, peers.batch(peers.other, boot), "from another process"),
+        (1, peers.batch(peers.member, boot + 1), "from another process"),
+        (1, peers.batch(peers.member, boot, b"odd"), "does not know"),
+        (TRANSIENT_GROUP + peers.leader, peers.batch(peers.member, boot, b"odd"), "does not know"),
+    ):
+        envelope = peers.said(peers.member, peers.leader)
+        envelope.batches = [Batch(group, data)]
+        with pytest.raises(PeerProtocolError, match=text):
+            host.receive(envelope)
+
+
+def test_expect_of_what_was_never_sent_is_senseless(peers: Peers) -> None:
+    """A memory group is spoken for by its owner alone."""
+    host = peers.host(peers.member)
+    epoch = host.links[TRANSIENT_GROUP + peers.leader].stream.epoch
+    for expect, text in (
+        (Expect(9, 1, 1, 1), "there is no group 9"),
+        (Expect(TRANSIENT_GROUP + peers.other, 0, epoch, 1), "is not the memory of node"),
+        (Expect(TRANSIENT_GROUP + 9, 0, epoch, 1), "is not the memory of node"),
+        (Expect(TRANSIENT_GROUP + peers.leader, 0, epoch, 1 << 20), "had no batch"),
+        (Expect(TRANSIENT_GROUP + peers.other, 0, epoch, 1 << 20, (), peers.member), "had no batch"),
+        (Expect(TRANSIENT_GROUP + peers.leader, 0, epoch, 1, (), 9), "passed on to node 9"),
+    ):
+        envelope = peers.said(peers.leader, peers.member)
+        envelope.expects = [expect]
+        with pytest.raises(PeerProtocolError, match=text):
+            host.receive(envelope)
+
+
+def test_snapshot_that_no_group_can_have_is_senseless(peers: Peers) -> None:
+    """It would take the place of what is here."""
+    host, term = peers.host(peers.member), peers.term
+    offers = [
+        (peers.state(term=term + 1), "cannot have come to entry"),
+        (peers.state(index=FAR), "cannot have come to entry"),
+        (peers.state(ts=1 << 63), "cannot have come to entry"),
+        (peers.state(configuration=Configuration(())), "cannot have members"),
+        (peers.state(configuration=Configuration((1, 9))), "cannot have members"),
+        (peers.state(machine_version=FIRST + 1), f"of the newer version {FIRST + 1}"),
+    ]
+    for meta, text in offers:
+        envelope = peers.said(peers.leader, peers.member)
+        envelope.rare = [SnapshotOffer(1, term, meta, 1)]
+        with pytest.raises(PeerProtocolError, match=text):
+            host.receive(envelope)
+    for said in (
+        SnapshotAccept(9, term, 1, 1),
+        SnapshotPartReply(9, term, 1, 0, ok=True, transfer=1),
+        SnapshotPart(9, term, 1, 0, (), (), last=True, transfer=1),
+        SnapshotPart(1, term, 5, 0, (peers.entry(b"", index=6),), (), last=True, transfer=1),
+    ):
+        envelope = peers.said(peers.leader, peers.member)
+        envelope.rare = [said]
+        with pytest.raises(PeerProtocolError, match=r"no group 9|cannot hold"):
+            host.receive(envelope)
+
+
+def test_state_that_nobody_can_become_is_not_installed() -> None:
+    """It would be durable by the time at which it is read, and end the node at each start."""
+    peers = Peers()
+    host = peers.host(peers.member)
+    meta = peers.state()
+    envelope = peers.said(peers.leader, peers.member)
+    rows = ((b"ms", b"no python"),)
+    part = SnapshotPart(1, peers.term, meta.index, 0, (), rows, last=True, transfer=1)
+    envelope.rare = [SnapshotOffer(1, peers.term, meta, 1), part]
+    with pytest.raises(PeerProtocolError, match="that nobody can become"):
+        host.receive(envelope)
+    assert host.groups[1].raft.last_index == peers.last
+
+
+def test_checksums_that_are_none_are_senseless(peers: Peers) -> None:
+    """Of an unknown group, or of no whole number of things."""
+    for told in (ChecksumReport(9, 1, 0, 1, 0, 1, b""), ChecksumReport(1, 1, 0, 1, 0, 1, b"odd")):
+        envelope = peers.said(peers.leader, peers.member)
+        envelope.rare = [told]
+        with pytest.raises(PeerProtocolError, match=r"no group 9|that are none"):
+            peers.host(peers.member).receive(envelope)
+
+
+def test_copy_of_another_entry_than_was_asked_for_is_senseless(peers: Peers) -> None:
+    """It would be stored under the number that it says."""
+    for said in (
+        RepairRequest(9, 1),
+        RepairReply(9, 1, ()),
+        RepairReply(1, 1, (peers.entry(b"", index=2),)),
+        RepairReply(1, 1, (peers.entry(b"odd", index=1),)),
+    ):
+        envelope = peers.said(peers.leader, peers.member)
+        envelope.rare = [said]
+        with pytest.raises(PeerProtocolError, match=r"no group 9|another entry|nobody can apply"):
+            peers.host(peers.member).receive(envelope)
+
+
+def test_process_that_cannot_have_started_is_senseless(peers: Peers) -> None:
+    """Once believed, it would make the peer's real processes old ones."""
+    host = peers.host(peers.member)
+    for name, value, text in (
+        ("boot", BOOT_MAX + 1, "cannot have started"),
+        ("mark", MARK_MAX + 1, "cannot have come to mark"),
+        ("clock_ms", 1 << 63, "no clock shows"),
+    ):
+        envelope = peers.said(peers.leader, peers.member)
+        setattr(envelope, name, value)
+        with pytest.raises(PeerProtocolError, match=text):
+            host.receive(envelope)

@@ -1,0 +1,159 @@
+"""Damaged rows of entries come back from other members."""
+
+from collections.abc import Mapping
+
+import pytest
+
+from cluster.ports import LostEntry, RepairPending
+from tests.cluster.test_host import Cluster, ListMachine
+
+GROUP = 1
+NUMBERS = 8
+
+
+class KeepingMachine(ListMachine):
+    """Needs the data of all its entries for ever."""
+
+    def live(self) -> Mapping[int, int]:
+        return {index: 1 for index, _, _ in self.told}
+
+
+class Damaged(Cluster):
+    """Three hosts with some entries on all disks; node 3 is down, and `index` is one of the entries."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch, machine: type[ListMachine] = KeepingMachine) -> None:
+        monkeypatch.setattr("tests.cluster.test_host.ListMachine", machine)
+        super().__init__(seed=1)
+        self.run(2_000)
+        for _ in range(NUMBERS):
+            self.submit(1, GROUP)
+            self.run(100)
+        self.index = self.machines[1][GROUP].told[NUMBERS // 2][0]
+        self.world.crash(3)
+
+    def run(self, ms: int) -> None:
+        """Let time pass."""
+        self.world.run(until_ms=self.world.now_ms + ms)
+
+    def damage(self, *nodes: int) -> None:
+        """Damage the row of the entry on the disks of these nodes."""
+        for node in nodes:
+            self.world.nodes[node].disk.damage(GROUP, self.index)
+
+
+def test_node_applies_a_damaged_entry_when_another_member_has_given_it_back(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """It does not give up its store for one row."""
+    cluster = Damaged(monkeypatch)
+    cluster.damage(3)
+    cluster.world.start(3)
+    cluster.run(3_000)
+    assert cluster.machines[3][GROUP].told == cluster.machines[1][GROUP].told
+    assert not cluster.world.nodes[3].disk.has_damage
+
+
+def test_reader_of_a_damaged_entry_gets_it_when_it_is_back(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster = Damaged(monkeypatch)
+    whole = cluster.hosts[1].entry_data(GROUP, cluster.index)
+    cluster.damage(1)
+    with pytest.raises(RepairPending):
+        cluster.hosts[1].entry_data(GROUP, cluster.index)
+    cluster.run(1_500)
+    assert cluster.hosts[1].entry_data(GROUP, cluster.index) == whole
+
+
+def test_entry_that_no_member_can_give_back_is_overdue_for_those_that_are_away(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """The one that is away may have a whole copy: as soon as it is there, the entry is back."""
+    cluster = Damaged(monkeypatch)
+    cluster.damage(1, 2)
+    for _ in range(5):
+        with pytest.raises(RepairPending):
+            cluster.hosts[1].entry_data(GROUP, cluster.index)
+        cluster.run(1_000)
+    (overdue,) = cluster.hosts[1].repair.overdue()
+    assert (overdue.group, overdue.index, overdue.away) == (GROUP, cluster.index, (3,))
+    cluster.world.start(3)
+    cluster.run(3_000)
+    assert cluster.hosts[1].entry_data(GROUP, cluster.index)
+    assert list(cluster.hosts[1].repair.overdue()) == []
+
+
+def test_store_is_given_up_when_raft_needs_an_entry_that_no_member_has(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """The others have forgotten it, because its effect is in their saved state: that is what can help."""
+    cluster = Damaged(monkeypatch)
+    given_up: list[int] = []
+    cluster.world.on_damage = lambda sim: given_up.append(sim.id)
+    cluster.damage(1, 2, 3)
+    cluster.world.start(3)
+    cluster.run(3_000)
+    assert given_up == [3]
+
+
+def test_damaged_entry_that_nobody_needs_any_more_is_as_good_as_deleted(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """The other members have deleted it: a sender of a snapshot would wait for it for ever."""
+    cluster = Damaged(monkeypatch, ListMachine)
+    cluster.damage(1)
+    with pytest.raises(KeyError):
+        cluster.hosts[1].entry_data(GROUP, cluster.index)
+
+
+def test_reader_gives_up_an_entry_that_nobody_needs_any_more(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The queue with the message may be deleted while the reader waits: no fault of this node."""
+    cluster = Damaged(monkeypatch)
+    cluster.damage(1)
+    with pytest.raises(RepairPending):
+        cluster.hosts[1].entry_data(GROUP, cluster.index)
+    monkeypatch.setattr(KeepingMachine, "live", ListMachine.live)
+    with pytest.raises(LostEntry):
+        cluster.hosts[1].entry_data(GROUP, cluster.index)
+
+
+@pytest.mark.parametrize("is_away", [True, False])
+def test_entry_is_given_up_when_no_member_has_it(monkeypatch: pytest.MonkeyPatch, *, is_away: bool) -> None:
+    """Not while a member is away, which may have it."""
+    cluster = Damaged(monkeypatch)
+    if not is_away:
+        cluster.world.start(3)
+        cluster.run(3_000)
+    cluster.damage(1, 2, 3)
+    said: list[type] = []
+    for _ in range(15):
+        with pytest.raises((RepairPending, LostEntry)) as caught:
+            cluster.hosts[1].entry_data(GROUP, cluster.index)
+        said.append(caught.type)
+        cluster.run(1_000)
+    assert said[:10] == [RepairPending] * 10
+    assert said[-1] is (RepairPending if is_away else LostEntry)
+
+
+def test_a_leader_steps_down_when_a_saved_state_needs_an_entry_out_of_its_reach(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """The leader reaches only a member that lags, and the third member, which has the entry, reaches both others."""
+    monkeypatch.setattr("tests.cluster.test_host.ListMachine", KeepingMachine)
+    monkeypatch.setattr("cluster.replication.group.CHECKPOINT_ENTRIES", 20)
+    cluster = Cluster(seed=1)
+    world, machines = cluster.world, cluster.machines
+    world.run(until_ms=world.now_ms + 2_000)
+    (leader,) = [node for node, host in cluster.hosts.items() if host.groups[GROUP].leads]
+    late, whole = [node for node in world.nodes if node != leader]
+    world.crash(late)
+    for _ in range(100):
+        cluster.submit(whole, GROUP)
+        world.run(until_ms=world.now_ms + 100)
+    entry = machines[leader][GROUP].told[NUMBERS][0]
+    assert entry < world.nodes[leader].disk.view(GROUP).first_index(), "only a saved state can help who lags"
+    world.nodes[leader].disk.damage(GROUP, entry)
+    world.cut(leader, whole)
+    world.cut(whole, leader)
+    world.start(late)
+    number = cluster.submit(whole, GROUP)
+    world.run(until_ms=world.now_ms + 20_000)
+    assert number in [told for _, _, told in machines[late][GROUP].told]

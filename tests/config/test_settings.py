@@ -1,0 +1,333 @@
+"""Settings: where they come from, which goes first, and the one line that a wrong one gives."""
+
+import json
+import re
+from pathlib import Path
+
+import pytest
+
+from node.config.addresses import Address, parse_address
+from node.config.settings import RETIRED, SECRETS, Config, ConfigError, load
+
+SECRET = "c2VjcmV0IG9mIGEgdGVzdA"
+
+ROOT = Path(__file__).parents[2]
+
+
+@pytest.fixture(autouse=True)
+def clean_environment(monkeypatch: pytest.MonkeyPatch) -> None:
+    import os
+
+    for name in [name for name in os.environ if name.startswith("WARREN_")]:
+        monkeypatch.delenv(name)
+
+
+def write(path: Path, text: str) -> Path:
+    file = path / "warren.toml"
+    file.write_text(text)
+    return file
+
+
+def complaint(file: Path | None, flags: dict[str, str]) -> str:
+    with pytest.raises(ConfigError) as caught:
+        load(file, flags)
+    assert "\n" not in str(caught.value)
+    return str(caught.value)
+
+
+def test_defaults_are_a_node_that_is_alone() -> None:
+    config = load(None, {})
+    assert config.amqp == Address("127.0.0.1", 5672)
+    assert [("n1", Address("127.0.0.1", 7672))] == list(config.members)
+    assert config.node_id == 1
+    assert config.message_size_bytes_max == 16 << 20
+    assert config.loopback_users == ("guest",)
+
+
+def test_flag_goes_before_variable_and_variable_before_file(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    file = write(tmp_path, 'shards = 1\nreplicas = 1\nheartbeat_s = 1\nhttp = "127.0.0.1:1"')
+    monkeypatch.setenv("WARREN_REPLICAS", "2")
+    monkeypatch.setenv("WARREN_HEARTBEAT_S", "2")
+    config = load(file, {"heartbeat_s": "3"})
+    assert (config.shards, config.replicas, config.heartbeat_s, config.http.port) == (1, 2, 3, 1)
+
+
+@pytest.mark.parametrize(
+    "text", ['peers = "b=h:2,a=h:1"', 'peers = ["b=h:2", "a=h:1"]', 'peers = { b = "h:2", a = "h:1" }']
+)
+def test_peers_are_numbered_by_name(tmp_path: Path, text: str) -> None:
+    config = load(write(tmp_path, text), {"name": "b", "cluster_secret": SECRET})
+    assert [peer.name for peer in config.members] == ["a", "b"]
+    assert config.node_id == 2
+
+
+SIZES = [name for name in Config.model_fields if "_bytes_" in name]
+NUMBERS = [name for name, field in Config.model_fields.items() if field.annotation is int]
+
+
+@pytest.mark.parametrize("name", SIZES)
+def test_size_is_read_in_full_or_refused(name: str) -> None:
+    """A reader that takes the beginning for the whole would give a node one byte, or exabytes."""
+    assert getattr(load(None, {"disk_free_bytes_min": "0", name: "64MiB"}), name) == 64 << 20
+    assert complaint(None, {name: "64,5 MiB"}) == (
+        f"--{name.replace('_', '-')}: '64,5 MiB' is not a size in bytes, such as 1073741824 or 64MiB"
+    )
+
+
+@pytest.mark.parametrize("name", NUMBERS)
+def test_number_is_not_a_truth_value(tmp_path: Path, name: str) -> None:
+    """Python takes `true` for 1: a cluster of one shard."""
+    file = write(tmp_path, f"{name} = true")
+    assert complaint(file, {}).startswith(f"{file}: {name}: True is not a ")
+
+
+def test_size_as_a_template_writes_it_is_read(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("WARREN_DISK_FREE_BYTES_MIN", "1.073741824e+09")
+    assert load(None, {}).disk_free_bytes_min == 1 << 30
+
+
+@pytest.mark.parametrize("given", [{}, {"disk_free_bytes_min": "128MiB"}])
+def test_free_space_that_the_store_can_never_have_is_lowered(given: dict[str, str]) -> None:
+    """Publishers would wait for ever."""
+    config = load(None, {"store_size_bytes_max": "128MiB", **given})
+    assert config.disk_free_bytes_min == 64 << 20
+    assert config.notes == (
+        "disk_free_bytes_min is not less than store_size_bytes_max, so half of the store is kept free instead: 64 MiB",
+    )
+
+
+def test_unusual_size_is_read_with_a_note() -> None:
+    config = load(None, {"cache_bytes_max": "80 Mbit"})
+    assert config.cache_bytes_max == 10**7
+    assert config.notes == (
+        "--cache-bytes-max: '80 Mbit' is read as 10000000 bytes; write sizes such as 64MiB",
+    )
+
+
+def test_false_is_zero(tmp_path: Path) -> None:
+    config = load(write(tmp_path, "heartbeat_s = false\ndisk_free_bytes_min = false"), {})
+    assert (config.heartbeat_s, config.disk_free_bytes_min, config.notes) == (0, 0, ())
+
+
+def test_retired_setting_has_one_note(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The note names the place that counts, however many places have the setting."""
+    file = write(tmp_path, "rejoin = true")
+    rest = "has no effect any more, and can be removed: a node that has lost its disk gets its data back by itself"
+    assert load(file, {}).notes == (f"{file}: rejoin {rest}",)
+    monkeypatch.setenv("WARREN_REJOIN", "yes")
+    assert load(file, {}).notes == (f"WARREN_REJOIN {rest}",)
+    assert load(file, {"rejoin": "yes"}).notes == (f"--rejoin {rest}",)
+
+
+def test_empty_variable_is_an_empty_list(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("WARREN_LOOPBACK_USERS", "")
+    assert load(None, {}).loopback_users == ()
+
+
+@pytest.mark.parametrize(
+    ("text", "address"),
+    [("[::1]:5", Address("::1", 5)), ("5", Address("127.0.0.1", 5)), ("a.b:65535", Address("a.b", 65535))],
+)
+def test_address_is_read(text: str, address: Address) -> None:
+    assert parse_address(text) == address
+
+
+@pytest.mark.parametrize("text", ["", "a:", ":5", "a:0", "a:65536", "a:-1", "a:b", "a:١"])
+def test_address_is_refused(text: str) -> None:
+    with pytest.raises(ValueError, match="is not host:port"):
+        parse_address(text)
+
+
+@pytest.mark.parametrize(
+    ("flags", "expected"),
+    [
+        ({"amqp": "nowhere"}, "--amqp: 'nowhere' is not host:port"),
+        ({"shards": "0"}, "--shards: must be greater than or equal to 1, not '0'"),
+        ({"name": "a b"}, "--name: 'a b' is not a name of up to 63 letters, digits, '-', '_' and '.'"),
+        (
+            {"peers": "n2=h:1"},
+            "peers: the name of this node, 'n1', is missing: add it, or correct the setting name",
+        ),
+        ({"peers": "n1=h:1,n1=h:2"}, "--peers: 'n1' is listed twice"),
+        (
+            {"log_level": "loud"},
+            "--log-level: must be 'debug', 'info', 'warning' or 'error', not 'loud'",
+        ),
+        ({"election_timeout_ms": "100"}, "election_timeout_ms: must be at least 3 times raft_heartbeat_ms"),
+        ({"cluster_secret": "hush"}, "--cluster-secret: must have at least 16 characters"),
+        (
+            {"oauth_resource_server_id": "shop"},
+            "oauth_resource_server_id: needs oauth_issuer, oauth_keys_url or oauth_keys_file",
+        ),
+        (
+            {"oauth_keys_url": "https://h/keys"},
+            "oauth_resource_server_id: is missing, and the keys for tokens need it",
+        ),
+        (
+            {"oauth_resource_server_id": "shop", "oauth_keys_url": "http://h/keys"},
+            "oauth_keys_url: must begin with https://",
+        ),
+    ],
+)
+def test_bad_flag_is_named(flags: dict[str, str], expected: str) -> None:
+    assert complaint(None, flags) == expected
+
+
+def test_bad_variable_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("WARREN_HEARTBEAT_S", "soon")
+    assert complaint(None, {}).startswith("WARREN_HEARTBEAT_S: ")
+
+
+SERVICE_LINKS = {
+    "WARREN_SERVICE_HOST": "10.43.7.1",
+    "WARREN_SERVICE_PORT": "5672",
+    "WARREN_SERVICE_PORT_AMQP": "5672",
+    "WARREN_PORT": "tcp://10.43.7.1:5672",
+    "WARREN_PORT_5672_TCP": "tcp://10.43.7.1:5672",
+    "WARREN_PORT_5672_TCP_PROTO": "tcp",
+    "WARREN_PORT_5672_TCP_PORT": "5672",
+    "WARREN_PORT_5672_TCP_ADDR": "10.43.7.1",
+    "WARREN_NODES_PORT": "udp://10.43.7.2:53",
+    "WARREN_NODES_PORT_53_UDP": "udp://10.43.7.2:53",
+}
+"""What Kubernetes sets in a pod for the services `warren` and `warren-nodes`."""
+
+
+def test_variables_of_service_links_are_no_settings(monkeypatch: pytest.MonkeyPatch) -> None:
+    for name, value in SERVICE_LINKS.items():
+        monkeypatch.setenv(name, value)
+    assert load(None, {}).notes == ()
+
+
+@pytest.mark.parametrize("name", ["WARREN_PORT", "WARREN_AMQP_PORT"])
+def test_port_that_is_no_service_link_has_a_note(monkeypatch: pytest.MonkeyPatch, name: str) -> None:
+    monkeypatch.setenv(name, "5673")
+    config = load(None, {})
+    assert config.amqp.port == 5672
+    assert config.notes == (
+        f"{name} is no setting, and has no effect: a port is part of an address, such as WARREN_AMQP",
+    )
+
+
+def test_variables_of_the_compose_file_are_no_settings(monkeypatch: pytest.MonkeyPatch) -> None:
+    """They are exported in the shell in which somebody also runs `warren serve`."""
+    names = re.findall(r"\$\{(WARREN_\w+)", (ROOT / "deploy/compose/docker-compose.yml").read_text())
+    assert "WARREN_PORT_AMQP_1" in names
+    for name in names:
+        monkeypatch.setenv(name, "5700" * 4)
+    load(None, {})
+
+
+@pytest.mark.parametrize("name", ["WARREN_HARTBEAT_S", "WARREN_PORTS", "WARREN_IMAGES"])
+def test_unknown_variable_is_named(monkeypatch: pytest.MonkeyPatch, name: str) -> None:
+    monkeypatch.setenv(name, "5673")
+    assert complaint(None, {}) == f"{name}: there is no such setting (see warren serve --help)"
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("shards = 'many'", "{}: shards: "),
+        ("shard = 1", "{}: there is no setting 'shard' (see warren serve --help)"),
+        ("shards = = 1", "cannot read configuration {}: "),
+        ("\udcff", "cannot read configuration {}: "),
+    ],
+)
+def test_bad_file_is_named(tmp_path: Path, text: str, expected: str) -> None:
+    file = tmp_path / "warren.toml"
+    file.write_bytes(text.encode("utf-8", "surrogateescape"))
+    assert complaint(file, {}).startswith(expected.format(file))
+
+
+def test_several_nodes_need_a_secret_and_one_needs_none() -> None:
+    """Whoever forgets it learns how to make one; a node that is alone listens to no other."""
+    assert complaint(None, {"peers": "n1=h:1,n2=h:1"}) == (
+        "cluster_secret: a cluster of several nodes needs a secret: make one with `openssl rand -hex 32` and give "
+        "it to every node, as WARREN_CLUSTER_SECRET or in a file that WARREN_CLUSTER_SECRET_FILE names"
+    )
+    assert load(None, {"peers": "n1=h:1"}).cluster_secret == ""
+
+
+@pytest.mark.parametrize("name", SECRETS)
+def test_secret_is_read_from_the_file_that_a_setting_names(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str
+) -> None:
+    """By a flag, a variable or a line of the file, in this order; an empty variable is none."""
+    files = {kind: tmp_path / kind for kind in ("flag", "variable", "line")}
+    for kind, file in files.items():
+        file.write_text(f"{SECRET} of the {kind}\n")
+    stored = write(tmp_path, f'{name}_file = "{files["line"]}"')
+    assert getattr(load(stored, {}), name) == f"{SECRET} of the line"
+    monkeypatch.setenv(f"WARREN_{name.upper()}", "")
+    monkeypatch.setenv(f"WARREN_{name.upper()}_FILE", str(files["variable"]))
+    assert getattr(load(stored, {}), name) == f"{SECRET} of the variable"
+    assert getattr(load(stored, {f"{name}_file": str(files["flag"])}), name) == f"{SECRET} of the flag"
+    assert getattr(load(stored, {name: SECRET}), name) == SECRET
+
+
+def test_secret_file_that_cannot_be_used_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """One line says which setting named it."""
+    monkeypatch.setenv("WARREN_CLUSTER_SECRET_FILE", str(tmp_path / "no"))
+    named = f"WARREN_CLUSTER_SECRET_FILE: cannot read {tmp_path / 'no'}: No such file or directory"
+    assert complaint(None, {}) == named
+    (tmp_path / "no").write_text("\n")
+    assert complaint(None, {}) == f"WARREN_CLUSTER_SECRET_FILE: {tmp_path / 'no'} is empty"
+    monkeypatch.setenv("WARREN_CLUSTER_SECRET", SECRET)
+    assert complaint(None, {}) == (
+        "WARREN_CLUSTER_SECRET and WARREN_CLUSTER_SECRET_FILE are both set: remove one of them"
+    )
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-le", "utf-32"])
+def test_files_from_windows_mean_the_same_as_clean_ones(tmp_path: Path, encoding: str) -> None:
+    """The configuration, and the files of both secrets."""
+    secret, file = tmp_path / "secret", tmp_path / "warren.toml"
+    secret.write_bytes(f"{SECRET}\r\n\r\n".encode(encoding))
+    file.write_bytes("".join(f'{name}_file = "{secret}"\r\n' for name in SECRETS).encode(encoding))
+    config = load(file, {})
+    assert (config.cluster_secret, config.default_password) == (SECRET, SECRET)
+
+
+def test_a_secret_that_earlier_releases_read_otherwise_is_noted(tmp_path: Path) -> None:
+    """Their value is kept for a rolling upgrade, unless a flag replaces the file."""
+    (tmp_path / "secret").write_text(SECRET, encoding="utf-8-sig")
+    file = write(tmp_path, f'cluster_secret_file = "{tmp_path / "secret"}"')
+    config = load(file, {})
+    assert config.former_cluster_secret == f"\ufeff{SECRET}"
+    assert [note.partition(":")[0] for note in config.notes] == ["cluster_secret_file"]
+    assert load(file, {"cluster_secret": SECRET * 2}).former_cluster_secret == ""
+
+
+def test_a_space_at_the_end_of_a_secret_is_noted(tmp_path: Path) -> None:
+    """`echo word > file` of Windows writes one. It stays, because earlier releases have stored it."""
+    (tmp_path / "password").write_bytes(b"word \r\n")
+    config = load(None, {"default_password_file": str(tmp_path / "password")})
+    assert config.default_password == "word "
+    assert config.notes == ("default_password begins or ends with white space, which is part of the value",)
+
+
+def test_secret_is_in_no_error_text(tmp_path: Path) -> None:
+    """It would end up in a log."""
+    assert "hush" not in complaint(write(tmp_path, 'cluster_secret = "hush"'), {})
+    assert "4711" not in complaint(write(tmp_path, "default_password = 4711"), {})
+
+
+def test_missing_file_is_named(tmp_path: Path) -> None:
+    assert (
+        complaint(tmp_path / "no", {})
+        == f"cannot read configuration {tmp_path / 'no'}: No such file or directory"
+    )
+
+
+def test_chart_takes_every_setting_that_it_does_not_set_itself() -> None:
+    """deploy/helm/warren/values.schema.json lists them under `settings`, so that Helm refuses a typing error."""
+    chart = ROOT / "deploy/helm/warren"
+    taken = json.loads((chart / "values.schema.json").read_text())["properties"]["settings"]["properties"]
+    own = re.findall(r"name: WARREN_(\w+)", (chart / "templates/statefulset.yaml").read_text())
+    assert {*taken, *map(str.lower, own)} - RETIRED.keys() == set(Config.model_fields)
+
+
+def test_every_setting_has_a_help_text() -> None:
+    assert [name for name, field in Config.model_fields.items() if not field.description] == []

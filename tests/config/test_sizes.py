@@ -1,0 +1,53 @@
+"""Sizes are read as people and tools write them, and nothing else is taken for one."""
+
+import pytest
+
+from node.config.sizes import parse_loose_size, parse_size
+
+
+@pytest.mark.parametrize(
+    ("value", "size"),
+    [
+        (0, 0),
+        (1.5e9, 1_500_000_000),
+        ("1073741824", 1 << 30),
+        ("1.073741824e+09", 1 << 30),
+        ("1e9", 10**9),
+        ("5B", 5),
+        ("1k", 1000),
+        ("1.5 GB", 1_500_000_000),
+        (" 64MiB ", 64 << 20),
+        ("8Gi", 8 << 30),
+        ("0.3KiB", 307),
+        ("2t", 2 * 10**12),
+    ],
+)
+def test_size_is_read(value: object, size: int) -> None:
+    assert parse_size(value) == size
+
+
+@pytest.mark.parametrize(
+    "value",
+    ["", "-5", -5, "+5", "0.5", 0.5, "1,5GB", "1.5.2GB", "1_000", "1 GB free", "10MB/s", "8 kbit", "1E", "MiB", "٥",
+     "1e-3", "1e999999999", float("inf"), float("nan"), True, None],
+)  # fmt: skip
+def test_size_is_refused(value: object) -> None:
+    with pytest.raises(ValueError, match="is not a size in bytes, such as 1073741824 or 64MiB"):
+        parse_size(value)
+
+
+@pytest.mark.parametrize(
+    ("value", "size"),
+    [("+5", 5), ("1_000", 1000), (".5GB", 5 * 10**8), ("1048576.5", 1 << 20), ("1PiB", 1 << 50), ("1E", 10**18),
+     ("8 kbit", 1000), ("1 GB free", 10**9), ("64MiB # of the cache", 64 << 20), ("8Gi", 8 << 30), ("1e9", 10**9)],
+)  # fmt: skip
+def test_loose_size_is_read(value: object, size: int) -> None:
+    assert parse_loose_size(value) == size
+
+
+@pytest.mark.parametrize(
+    "value", ["", "1,5GB", "1.5.2GB", "1_000MB", "1 000", "5 apples", "1e-3", "1e+999", True, None]
+)
+def test_loose_size_is_refused_if_its_number_would_be_misread(value: object) -> None:
+    with pytest.raises(ValueError, match="is not a size in bytes"):
+        parse_loose_size(value)

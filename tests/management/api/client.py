@@ -1,0 +1,199 @@
+"""The API of a node that is its own cluster, over real HTTP. Everybody's password is `right`."""
+
+import asyncio
+import datetime as dt
+import json
+from base64 import b64encode
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+from aiohttp import web
+from aiohttp.test_utils import TestClient, TestServer
+from yarl import URL
+
+from cluster.replication.histogram import LATENCIES_MS, Histogram
+from node.broker.metadata import changes
+from node.broker.version import NEWEST
+from node.config.settings import load
+from node.management.administration import Administration
+from node.management.api.request import ManagedNode, OpenPort
+from node.management.http.server import build
+from node.management.stats.cluster import ClusterStats
+from node.management.stats.local import LocalStats
+from node.management.stats.process import ProcessStats
+from node.management.status import CoreStatus
+from node.net.listener import Listener
+from node.protocols.amqp091.session.session import AmqpSession
+from node.session.ports import CheckLogin, Output, Write
+from node.session.token_scopes import Identity
+from node.system.log_buffer import LogBuffer
+from tests.management.status_source import MadeUp
+from tests.node.test_core import Alone
+from tests.session.client import Client
+
+FIRST_CLIENT = 1000
+"""Number of the first connection without a socket: no listener of a test comes so far."""
+
+
+@dataclass
+class Answered:
+    """What came back. `json`: None if the body is empty."""
+
+    status: int
+    body: bytes
+    headers: Mapping[str, str]
+
+    @property
+    def json(self) -> Any:
+        return json.loads(self.body) if self.body else None
+
+
+class Serving(Alone):
+    """A node whose clients come from inside of it. Whoever logs in is let in."""
+
+    def __init__(self) -> None:
+        self.listener: Listener | None = None
+        self.clients: dict[int, Client] = {}
+        super().__init__(NEWEST)
+        self.listener = Listener(self.core.frontend, self.turn, self._let_in, 10)
+
+    def connect(self) -> Client:
+        """A client without a socket that has said nothing yet."""
+        client = Client(FIRST_CLIENT + len(self.clients), self._receive)
+        self.clients[client.conn] = client
+        self.core.frontend.connect(AmqpSession, client.conn, "127.0.0.1", loopback=True)
+        return client
+
+    def _receive(self, client: Client, data: bytes) -> None:
+        self.core.frontend.receive(client.conn, data)
+        self.turn()
+
+    def carry_out(self, outputs: list[Output]) -> None:
+        for output in outputs:
+            client = self.clients.get(output.conn)
+            if client is None:
+                assert self.listener is not None, "it has all other clients"
+                self.listener.carry_out([output])
+            elif isinstance(output, Write):
+                client.feed(output.chunks)
+            elif isinstance(output, CheckLogin):
+                self.core.frontend.login_result(output.conn, Identity(output.user))
+
+    def _let_in(self, request: CheckLogin) -> None:
+        self.core.frontend.login_result(request.conn, Identity(request.user))
+        asyncio.get_running_loop().call_soon(self.turn)
+
+
+async def _no_answer(_node: int, _question: bytes) -> None:
+    return None
+
+
+class Asking:
+    """A node, and the ways to ask it."""
+
+    def __init__(self, *silent: str) -> None:
+        """Args: silent: names of other nodes, which do not answer."""
+        self.alone = Serving()
+        self.core = self.alone.core
+        administration = Administration(self.core, self.alone.turn)
+        process = ProcessStats(
+            "n1",
+            self.core,
+            sockets_max=10,
+            memory_bytes_max=1 << 40,
+            disk_bytes_min=7,
+            disk_free_bytes=lambda: 8,
+        )
+        self.lines = LogBuffer()
+        self.here = LocalStats(
+            "n1",
+            self.core,
+            socket_of=self._socket_of,
+            name_of=self._name_of,
+            wake=self.alone.turn,
+            describe=process.row,
+            lines=self.lines,
+        )
+        facts = ClusterStats(self.here, dict(enumerate(silent, start=2)), _no_answer)
+        self.node = ManagedNode(
+            self.core,
+            MadeUp(),
+            administration,
+            {1: "n1"},
+            self.alone.listener.accept,
+            [OpenPort("amqp", "h", 5672)],
+            facts,
+            lambda: [(Path("n1.pem"), dt.datetime.now(dt.UTC) + dt.timedelta(days=40))],
+        )
+
+    def connect(self, user: str = "guest", vhost: str = "/") -> Client:
+        """A client over AMQP with channel 1. The name of its connection is `client NUMBER`, from 0."""
+        return self.alone.connect().login(user=user, vhost=vhost).open()
+
+    @staticmethod
+    def _name_of(conn: int) -> str:
+        return f"client {conn - FIRST_CLIENT}"
+
+    def _socket_of(self, conn: int) -> dict[str, Any]:
+        return {"name": self._name_of(conn), "peer_host": "127.0.0.1", "peer_port": 0}
+
+    def add_user(self, name: str, *tags: str, vhost: str = "") -> None:
+        """Args: vhost: where the user gets all permissions; "": nowhere."""
+        self.core.submit(0, changes.add_user(0, name, b"", b"", tags))
+        if vhost:
+            self.core.submit(0, changes.set_permissions(0, name, vhost, ".*", ".*", ".*"))
+        self.alone.turn()
+
+    def add_vhost(self, name: str) -> None:
+        self.core.submit(0, changes.add_vhost(0, name))
+        self.alone.turn()
+
+    def __call__(
+        self, method: str, path: str, body: Any = None, *, user: str | None = "guest", **headers: str
+    ) -> Answered:
+        """Ask for a path below /api, which is encoded already. Args: body: bytes, or what becomes JSON."""
+        return asyncio.run(self.ask(method, path, body, user=user, **headers))
+
+    async def ask(
+        self, method: str, path: str, body: Any = None, *, user: str | None = "guest", **headers: str
+    ) -> Answered:
+        """The same in a loop that runs."""
+        if user is not None and "Authorization" not in headers:
+            headers["Authorization"] = f"Basic {b64encode(f'{user}:right'.encode()).decode()}"
+        data = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
+        async with TestClient[web.Request, web.Application](
+            TestServer(build(self.node.status, self.node))
+        ) as client:
+            url = URL(f"/api/{path}", encoded=True)
+            async with client.request(method, url, data=data, headers=headers) as answer:
+                return Answered(answer.status, await answer.read(), dict(answer.headers))
+
+    async def read(self, path: str) -> str:
+        """The text that anybody gets for a path."""
+        async with (
+            TestClient[web.Request, web.Application](
+                TestServer(build(self.node.status, self.node))
+            ) as client,
+            client.get(path) as answer,
+        ):
+            assert answer.status == 200
+            return await answer.text()
+
+    def tell_the_truth(self) -> None:
+        """From here on, the status is that of the node, and not made up."""
+
+        async def identify(user: str, _password: str, _address: str) -> Identity:
+            return Identity(user)
+
+        status = CoreStatus(
+            load(None, {"name": "n1", "data": "nowhere"}),
+            self.core,
+            identify,
+            local_alarms=[],
+            log_bytes=lambda _group: 0,
+            refusals=dict,
+            flushes_ms=Histogram(LATENCIES_MS),
+        )
+        self.node = replace(self.node, status=status)

@@ -1,0 +1,62 @@
+"""What the tests of limits share."""
+
+from typing import Any
+
+from node.broker.argument_tables import encode_table
+from tests.management.api.client import Asking
+
+
+def nested(depth: int, inner: Any = 1) -> Any:
+    """Objects inside each other."""
+    for _ in range(depth):
+        inner = {"k": inner}
+    return inner
+
+
+def stored(ask: Asking) -> dict[str, Any]:
+    """What a node has stored, with every table as its bytes. This does not use the export, which is under test."""
+    topology = ask.core.metadata
+    vhosts = sorted(topology.vhosts())
+    return {
+        "vhosts": {vhost: topology.vhost_metadata(vhost) for vhost in vhosts},
+        "users": {user.name: (user.password_hash, sorted(user.tags)) for user in topology.users()},
+        "permissions": sorted(topology.permissions()),
+        "topic permissions": sorted(topology.topic_permissions()),
+        "queues": {
+            (each.vhost, each.name): (each.durable, each.auto_delete, each.table, each.effective_arguments)
+            for each in topology.queues()
+            if not each.exclusive
+        },
+        "exchanges": {
+            (vhost, each.name): (each.type, each.durable, each.internal, encode_table(each.arguments))
+            for vhost in vhosts
+            for each in topology.exchanges(vhost)
+        },
+        "bindings": sorted(
+            (vhost, each.source, each.destination, each.routing_key, encode_table(each.arguments))
+            for vhost in vhosts
+            for each in topology.explicit_bindings(vhost)
+        ),
+        "policies": {
+            (vhost, is_operator, each.name): (each.pattern, each.apply_to, each.priority, each.table)
+            for vhost in vhosts
+            for is_operator in (False, True)
+            for each in topology.policies(vhost, is_operator=is_operator)
+        },
+        "parameters": {
+            (vhost, each.component, each.name): each.text
+            for vhost in ("", *vhosts)
+            for each in topology.parameters(vhost)
+            if each.name != "warren_definitions_loaded"
+        },
+    }
+
+
+def assert_export_imports(ask: Asking) -> None:
+    """An empty node that imports the export stores the same, and the node itself would change nothing."""
+    export, other = ask("GET", "definitions").body, Asking()
+    answer = other("POST", "definitions", export)
+    assert answer.status == 204 or (answer.status, answer.json["left_out"]) == (200, []), answer.json
+    assert stored(other) == stored(ask)
+    plan = ask("POST", "definitions?dry_run=true", export).json
+    assert (plan["changes"], plan["left_out"]) == ([], [])

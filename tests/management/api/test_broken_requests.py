@@ -1,0 +1,133 @@
+"""A client disconnects too early, or sends invalid HTTP. The node must free the request, and must log no traceback.
+
+`node.errors.drop_traceback` says how an error can keep a request in memory.
+"""
+
+import asyncio
+import json
+import socket
+import struct
+from base64 import b64encode
+from collections.abc import Awaitable, Callable
+
+import pytest
+import uvloop
+
+from node.config.addresses import Address
+from node.management.http.server import AdminServer, build
+from node.net.sockets import listen
+from tests.leftovers import nothing_left_of
+from tests.management.api.client import Asking
+
+LOGIN = f"Authorization: Basic {b64encode(b'guest:right').decode()}\r\n"
+PUBLISH = "POST /api/exchanges/%2F/amq.default/publish HTTP/1.1\r\nHost: here\r\n"
+BODIES = [bytes(100_000)] * 100
+"""Together, these messages are more than the sockets can hold."""
+PASSES = 1000
+"""After this many passes of the event loop, the node has done its work and waits for the client."""
+
+
+class Client:
+    """An HTTP client that uses a raw socket. It runs in the same event loop as the node."""
+
+    def __init__(self, port: int) -> None:
+        self._socket = socket.create_connection(("127.0.0.1", port))
+        self._socket.setblocking(False)
+
+    async def send(self, text: str) -> None:
+        await asyncio.get_running_loop().sock_sendall(self._socket, text.encode())
+        await let_node_work()
+
+    async def status(self) -> int:
+        """Read the beginning of the answer."""
+        head = await asyncio.get_running_loop().sock_recv(self._socket, len("HTTP/1.1 200"))
+        await let_node_work()
+        return int(head[-3:])
+
+    async def leave(self, *, is_reset: bool) -> None:
+        self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", is_reset, 0))
+        self._socket.close()
+        await let_node_work()
+
+
+async def let_node_work() -> None:
+    for _ in range(PASSES):
+        await asyncio.sleep(0)
+
+
+async def reads_no_messages(client: Client) -> None:
+    wanted = json.dumps({"count": len(BODIES), "ackmode": "ack_requeue_true", "encoding": "base64"})
+    head = f"POST /api/queues/%2F/jobs/get HTTP/1.1\r\nHost: here\r\n{LOGIN}"
+    await client.send(f"{head}Content-Length: {len(wanted)}\r\n\r\n{wanted}")
+    assert await client.status() == 200
+
+
+async def sends_half_a_body(client: Client) -> None:
+    await client.send(f"{PUBLISH}{LOGIN}Content-Length: 2000\r\n\r\n{'x' * 1000}")
+
+
+async def sends_a_wrong_chunk(client: Client) -> None:
+    await client.send(f"{PUBLISH}{LOGIN}Transfer-Encoding: chunked\r\n\r\n2\r\nxx\r\n")
+    await client.send("no number\r\n")
+
+
+async def sends_a_wrong_header(client: Client) -> None:
+    await client.send("GET / HTTP/1.1\r\nName : value\r\n\r\n")
+    assert await client.status() == 400
+
+
+async def sends_a_wrong_url(client: Client) -> None:
+    await client.send("GET http://here:99999/ HTTP/1.1\r\nHost: here\r\n\r\n")
+    assert await client.status() == 400
+
+
+async def speaks_amqp(client: Client) -> None:
+    await client.send("AMQP\0\0\t\1")
+    assert await client.status() == 400
+
+
+async def sends_garbage_after_a_request(client: Client) -> None:
+    await reads_no_messages(client)
+    await client.send("garbage\r\n\r\n")
+
+
+@pytest.mark.parametrize("is_reset", [False, True], ids=["closes", "resets"])
+@pytest.mark.parametrize(
+    "behave",
+    [
+        reads_no_messages,
+        sends_half_a_body,
+        sends_a_wrong_chunk,
+        sends_a_wrong_header,
+        sends_a_wrong_url,
+        speaks_amqp,
+        sends_garbage_after_a_request,
+    ],
+)
+def test_nothing_is_left(
+    behave: Callable[[Client], Awaitable[None]], is_reset: bool, caplog: pytest.LogCaptureFixture
+) -> None:
+    ask = Asking()
+    ask.alone.declare("jobs")
+    ask.connect().publish("jobs", *BODIES)
+    assert ask("GET", "queues/%2F/jobs").json["messages"] == len(BODIES)
+
+    async def visit(port: int) -> None:
+        client = Client(port)
+        try:
+            await behave(client)
+        finally:
+            await client.leave(is_reset=is_reset)
+
+    async def measure() -> None:
+        (listening,) = listen(Address("127.0.0.1", 0), "http")
+        server = AdminServer(build(ask.node.status, ask.node))
+        await server.start([listening])
+        try:
+            with nothing_left_of("aiohttp.web_request", "aiohttp.web_protocol"):
+                await visit(listening.getsockname()[1])
+        finally:
+            await server.close()
+
+    uvloop.run(measure())
+    assert not [record for record in caplog.records if record.exc_info]

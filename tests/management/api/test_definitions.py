@@ -1,0 +1,331 @@
+"""Definitions over HTTP: what is exported, what an import changes, and what it says before."""
+
+import json
+from base64 import b64decode, b64encode
+from hashlib import sha256, sha512
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from node.broker.events import NO_DESTINATION
+from node.broker.metadata import changes
+from node.broker.metadata.accounts.passwords import verify_password
+from node.broker.metadata.records import Scope
+from node.management.definitions.definitions import FOR_RABBITMQ
+from node.management.definitions.exporting import REFUSED
+from node.management.definitions.topology import BindingSection
+from tests.broker.metadata.driver import Topology
+from tests.management.api.client import Asking
+
+RABBITMQ = Path(__file__).parents[2] / "golden/definitions/rabbitmq-3.10.8.json"
+QUEUE = {
+    "name": "jobs",
+    "vhost": "/",
+    "durable": True,
+    "auto_delete": False,
+    "arguments": {"x-max-length": 5},
+}
+EXCHANGE = {
+    "name": "news",
+    "vhost": "/",
+    "type": "topic",
+    "durable": True,
+    "auto_delete": False,
+    "internal": False,
+    "arguments": {},
+}
+BINDING = {
+    "source": "news",
+    "vhost": "/",
+    "destination": "jobs",
+    "destination_type": "queue",
+    "routing_key": "a.#",
+    "arguments": {},
+}
+GOVERNED = {"pattern": "^j", "apply-to": "queues", "definition": {"max-length": 9}, "priority": 1}
+POLICY = {"vhost": "/", "name": "p", **GOVERNED}
+OPERATOR = {"vhost": "/", "component": "operator_policy", "name": "o", "value": GOVERNED}
+SHA256 = "rabbit_password_hashing_sha256"
+OLD = {"password_hash": "5P2Lm828mOYH1fvLfF/TLr8VRb4Ok4WrzmfcW0gjgK8t0Zxx", "hashing_algorithm": SHA256}
+"""What RabbitMQ keeps of the password test12."""
+ANNA = {"name": "anna", **OLD, "tags": ["management"], "limits": {"max-channels": 5}}
+PATTERNS = {"write": "^j", "read": ".*"}
+PERMISSION = {"user": "anna", "vhost": "v", "configure": "", **PATTERNS}
+DEFINITIONS: dict[str, Any] = {
+    "rabbit_version": "3.10.8",
+    "vhosts": [
+        {"name": "/", "description": "", "tags": []},
+        {"name": "v", "description": "d", "tags": ["b", "a"]},
+    ],
+    "users": [ANNA],
+    "permissions": [PERMISSION],
+    "topic_permissions": [{"user": "anna", "vhost": "v", "exchange": "t", **PATTERNS}],
+    "queues": [QUEUE],
+    "exchanges": [EXCHANGE],
+    "bindings": [BINDING],
+    "policies": [POLICY],
+    "parameters": [
+        {"vhost": "/", "component": "shovel", "name": "s", "value": {"a": None}},
+        OPERATOR,
+        {"vhost": "/", "component": "vhost-limits", "name": "limits", "value": {"max-queues": 9}},
+    ],
+    "global_parameters": [{"name": "cluster_name", "value": "rabbit"}],
+}
+
+
+@pytest.fixture
+def ask() -> Asking:
+    return Asking()
+
+
+def test_export_is_what_was_imported(ask: Asking) -> None:
+    """A second import changes nothing."""
+    assert ask("POST", "definitions", DEFINITIONS).status == 200
+    exported = ask("GET", "definitions").json
+    guest = exported["users"].pop(0)
+    own = [each for each in exported["permissions"] if each["user"] == guest["name"] == "guest"]
+    assert [each["vhost"] for each in own] == ["/", "v"]  # whoever makes a vhost may use it, as in RabbitMQ
+    exported["permissions"] = [each for each in exported["permissions"] if each not in own]
+    assert {key: exported[key] for key in DEFINITIONS if key != "rabbit_version"} == {
+        key: value for key, value in DEFINITIONS.items() if key != "rabbit_version"
+    }
+    planned = ask("POST", "definitions?dry_run=true", exported).json
+    assert (planned["changes"], planned["left_out"]) == ([], [])
+    assert ask("GET", "queues/%2F/jobs").json["operator_policy"] == "o"
+
+
+def test_users_keep_their_passwords(ask: Asking) -> None:
+    """Hashes of RabbitMQ are taken as they are. A plain password that is right already changes nothing."""
+    ask("POST", "definitions", DEFINITIONS)
+    assert verify_password(ask.core.metadata.user("anna"), "test12")
+    plain = {"users": [{"name": "anna", "tags": "management", "password": "test12"}]}
+    assert ask("POST", "definitions?dry_run=true", plain).json["changes"] == []
+    plain["users"][0]["password"] = "other"
+    assert ask("POST", "definitions", plain).status == 204
+    assert verify_password(ask.core.metadata.user("anna"), "other")
+    assert ask("POST", "definitions", {"users": [{"name": "anna", "tags": ["monitoring"]}]}).status == 204
+    assert ask.core.metadata.user("anna").tags == ("monitoring",)
+    assert verify_password(ask.core.metadata.user("anna"), "other")
+    assert ask.core.metadata.limits(Scope.USER, "anna") == {"max-channels": 5}
+
+
+def test_definitions_of_rabbitmq_are_imported(ask: Asking) -> None:
+    """The file comes from a RabbitMQ that used all of its features."""
+    wanted = json.loads(RABBITMQ.read_text())
+    assert ask("POST", "definitions", wanted).status == 200
+    plan = ask("POST", "definitions?dry_run=true", wanted).json
+    assert plan["changes"] == []
+    assert {each["name"] for each in plan["left_out"]} == {"q stream"}
+    topology = ask.core.metadata
+    for user, password in (
+        ("anna", "old secret"),
+        ("cy", "pä$$ wörd"),
+        ("sha512", "p-sha512"),
+        ("md5", "p-md5"),
+    ):
+        assert verify_password(topology.user(user), password)
+
+
+def test_the_length_of_a_hash_tells_its_algorithm(ask: Asking) -> None:
+    """RabbitMQ's files need not name it."""
+    stored = b64encode(b"salt" + sha512(b"salt" + b"secret").digest()).decode()
+    ask("POST", "definitions", {"users": [{"name": "di", "tags": "", "password_hash": stored}]})
+    assert verify_password(ask.core.metadata.user("di"), "secret")
+    ask("DELETE", "users/di")
+
+
+def test_export_says_whose_password_rabbitmq_cannot_check(ask: Asking) -> None:
+    """There, no password is right for such a user. Warren reads its own hash beside."""
+    users = [{"name": name, "tags": "", "password": password} for name, password in (("bo", "b"), ("cy", ""))]
+    ask("POST", "definitions", {"users": users})
+    exported = ask("GET", "definitions").json
+    guest, bo, cy = exported["users"]
+    assert [user["hashing_algorithm"] for user in exported["users"]] == [SHA256] * 3
+    assert (
+        b64decode(guest["password_hash"])[4:]
+        == sha256(b64decode(guest["password_hash"])[:4] + b"guest").digest()
+    )
+    assert (bo["password_hash"], cy["password_hash"]) == ("", "")
+    assert exported["notes"] == [f"{FOR_RABBITMQ} bo"]
+    ask("DELETE", "users/bo")
+    assert ask("POST", "definitions", exported).status == 204
+    assert verify_password(ask.core.metadata.user("bo"), "b")
+    assert ask("POST", "definitions?dry_run=true", exported).json["changes"] == []
+
+
+def test_export_says_what_rabbitmq_would_refuse(ask: Asking) -> None:
+    """It stays in the file, because Warren must get it back."""
+    policy, user = (
+        POLICY | {"definition": {"ha-mode": "all", "expires": 9}},
+        ANNA | {"limits": {"max-publish-rate": 5}},
+    )
+    ask("POST", "definitions", {"policies": [policy], "users": [user]})
+    assert ask("GET", "definitions").json["notes"] == [
+        f"{REFUSED} ha-mode from the policy 'p' in the vhost '/'",
+        f"{REFUSED} max-publish-rate from the limits of the user 'anna'",
+    ]
+
+
+def test_export_of_a_vhost_fits_into_another(ask: Asking) -> None:
+    ask("POST", "definitions", DEFINITIONS)
+    exported = ask("GET", "definitions/%2F").json
+    assert exported["queues"] == [{key: value for key, value in QUEUE.items() if key != "vhost"}]
+    assert {"vhosts", "users", "permissions"}.isdisjoint(exported)
+    assert ask("POST", "definitions/v", exported).status == 200
+    assert ask("GET", "definitions/v").json == exported
+    assert ask("POST", "definitions/none", exported).status == 404
+
+
+def test_dry_run_shows_the_difference_and_changes_nothing(ask: Asking) -> None:
+    ask("POST", "definitions", DEFINITIONS)
+    wanted = {"policies": [POLICY | {"priority": 2}], "queues": [QUEUE, QUEUE | {"name": "new"}]}
+    planned = ask("POST", "definitions?dry_run=true", wanted).json
+    assert planned["same"] == {"queue": 1}
+    assert planned["changes"] == [
+        {
+            "action": "change",
+            "kind": "policy",
+            "vhost": "/",
+            "name": "p",
+            "before": POLICY,
+            "after": POLICY | {"priority": 2},
+        },
+        {
+            "action": "add",
+            "kind": "queue",
+            "vhost": "/",
+            "name": "new",
+            "before": None,
+            "after": QUEUE | {"name": "new"},
+        },
+    ]
+    assert ask("GET", "queues/%2F/new").status == 404
+
+
+@pytest.mark.parametrize(
+    ("wanted", "reason"),
+    [
+        ({"queues": [QUEUE | {"durable": False}]}, "it is there with other properties, and stays as it is"),
+        (
+            {"queues": [QUEUE | {"name": "s", "arguments": {"x-queue-type": "stream"}}]},
+            "invalid arg 'x-queue-type' for queue 's' in vhost '/': \"unsupported queue type 'stream'\"",
+        ),
+        ({"exchanges": [EXCHANGE | {"name": "r", "type": "x-none"}]}, "unknown exchange type 'x-none'"),
+        ({"bindings": [BINDING | {"destination": "none"}]}, "there is no queue 'none'"),
+        ({"exchanges": [EXCHANGE | {"name": "amq.own"}]}, "names that begin with 'amq.' are reserved"),
+        ({"bindings": [BINDING | {"source": ""}]}, "the default exchange cannot have further bindings"),
+        (
+            {"bindings": [BINDING | {"source": "amq.rabbitmq.trace"}]},
+            "there is no exchange 'amq.rabbitmq.trace'",
+        ),
+        ({"policies": [POLICY | {"priority": 1.5}]}, "its priority must be a whole number"),
+        ({"vhosts": ["v"]}, "it is not an object"),
+        (
+            {"bindings": [BINDING | {"destination": "amq.rabbitmq.event", "destination_type": "exchange"}]},
+            NO_DESTINATION,
+        ),
+        ({"queue": [QUEUE]}, "definitions have no such section"),
+        (
+            {"permissions": [PERMISSION | {"read": r"(a)\1"}]},
+            r"invalid pattern '(a)\1': backreferences are not supported: write the text out",
+        ),
+        (
+            {"policies": [POLICY | {"definition": {"of-a-plugin": 1}}]},
+            '[{<<"of-a-plugin">>,1}] are not recognised policy settings',
+        ),
+    ],
+)
+def test_what_cannot_be_here_is_left_out_with_the_reason(
+    ask: Asking, wanted: Any, reason: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    """The rest is imported, and answer and log name what is missing."""
+    ask("POST", "definitions", DEFINITIONS)
+    wanted = {**wanted, "global_parameters": [{"name": "g", "value": 1}]}
+    planned = ask("POST", "definitions?dry_run=true", wanted).json
+    assert [each["reason"] for each in planned["left_out"]] == [reason]
+    assert len(planned["changes"]) == 1
+    answer = ask("POST", "definitions", wanted)
+    assert (answer.status, answer.json) == (200, {"left_out": planned["left_out"], "no_effect": []})
+    assert reason in caplog.text
+    assert ask("GET", "global-parameters/g").status == 200
+
+
+@pytest.mark.parametrize(
+    ("wanted", "reason"),
+    [
+        ({"queues": {}}, ""),
+        ({"queues": QUEUE}, "queues must be a list of objects"),
+        ({"queues": [{"vhost": "/"}]}, "name must be a text in {'vhost': '/'}"),
+        (
+            {"queues": [QUEUE | {"arguments": 1}]},
+            "arguments must be an object in {'vhost': '/', 'name': 'jobs'}",
+        ),
+        (
+            {"queues": [QUEUE | {"vhost": "none"}]},
+            "there is no vhost 'none', which is in {'vhost': 'none', 'name': 'jobs'}",
+        ),
+        (
+            {"policies": [POLICY | {"priority": "1"}]},
+            "priority must be a whole number in {'vhost': '/', 'name': 'p'}",
+        ),
+        ({"bindings": [BINDING | {"destination_type": "x"}]}, "destination_type must be queue or exchange"),
+        ({"queues": [QUEUE | {"name": "\ud800"}]}, "no valid Unicode"),
+        ({"users": [{"name": "u", "password": 5}]}, "password must be a text"),
+        ({"users": [ANNA | {"password": "p"}]}, "without a password_hash"),
+        ({"users": [{"name": "u", "tags": [{}]}]}, "tags must be a list of texts"),
+        ({"permissions": [PERMISSION | {"user": "u", "vhost": "/"}]}, "there is no user 'u'"),
+        # Whoever has no topic permission may use all routing keys.
+        (
+            {
+                "vhosts": [{"name": "v"}],
+                "users": [ANNA],
+                "topic_permissions": [PERMISSION | {"exchange": "t", "read": "("}],
+            },
+            "invalid pattern '(': missing )",
+        ),
+    ],
+)
+def test_definitions_that_make_no_sense_change_nothing(ask: Asking, wanted: Any, reason: str) -> None:
+    answer = ask("POST", "definitions", {**wanted, "exchanges": [EXCHANGE]})
+    assert answer.status == (400 if reason else 204)
+    if reason:
+        assert reason in answer.json["reason"]
+        assert ask("GET", "exchanges/%2F/news").status == 404
+
+
+@pytest.mark.parametrize("body", [b"", b"{", b"[]"])
+def test_import_of_what_is_no_object_is_refused(ask: Asking, body: bytes) -> None:
+    answer = ask("POST", "definitions", body)
+    assert (answer.status, answer.json["reason"]) == (400, "failed_to_parse_json")
+
+
+def test_only_administrators_see_definitions(ask: Asking) -> None:
+    """They hold the hashes of passwords."""
+    ask.add_user("mia", "policymaker", "monitoring", vhost="/")
+    for path in ("definitions", "definitions/%2F"):
+        assert ask("GET", path, user="mia").status == 401
+        assert ask("POST", path, {}, user="mia").status == 401
+
+
+def test_no_binding_is_exported_whose_queue_was_deleted_meanwhile() -> None:
+    """A long export goes on while clients come and go, and their exclusive queues with them."""
+    topology = Topology()
+    topology.exchange("news")
+    for name, is_exclusive in (("stays", False), ("goes", True)):
+        topology.queue(name, exclusive=is_exclusive)
+        topology.bind("news", name)
+    found = iter(BindingSection().present(topology.machine))
+    assert next(iter(found))["destination"] == "stays"
+    gone = topology.machine.queue("/", "goes")
+    assert gone is not None
+    topology.run(changes.delete_queue(0, gone.uid))
+    assert list(found) == []
+
+
+def test_import_adds_no_queue_while_memory_is_low(ask: Asking) -> None:
+    ask.core.frontend.set_shortage("low on memory", is_low_on_memory=True)
+    answer = ask("POST", "definitions", {"queues": [QUEUE | {"name": "new"}]})
+    assert (answer.status, answer.json["reason"][:13]) == (503, "low on memory")
+    assert ask("GET", "queues/%2F/new").status == 404
+    assert ask("POST", "definitions", {"policies": [POLICY]}).status == 204

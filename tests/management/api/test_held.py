@@ -1,0 +1,132 @@
+"""No question holds up the clients of the node for long, however much there is to tell.
+
+How fast the machine is does not matter: a clock that counts calls of functions says when a piece of work is over.
+"""
+
+import asyncio
+import sys
+from base64 import b64encode
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+from aiohttp import web
+from aiohttp.test_utils import TestClient, TestServer
+from yarl import URL
+
+from node.broker.metadata import changes
+from node.management.api.resource import Resource
+from node.management.http.server import build
+from node.management.stats import cluster
+from node.protocols.amqp091.wire.methods import BasicConsume
+from node.system import cooperative
+from tests.management.api.client import Asking
+
+THINGS = 1000
+"""So many queues, bindings, consumers and connections there are."""
+CALLS_MAX = 2800
+"""In one round of the event loop. A list of all queues takes 50,000."""
+NAMES = {
+    "vhost": "%2F", "queue": "q7", "exchange": "x", "user": "guest", "kind": "q", "destination": "q7",
+    "connection": "client%200", "component": "operator_policy", "node": "n1",
+}  # fmt: skip
+OTHERS = {"news", "aliveness-test/{vhost}"}
+"""A stream, and a test that sends a message. The node of this test does all that comes of a message at once."""
+ANSWERS = (200, 404, 503)
+"""Some checks fail here, and not all that has a path is there."""
+
+
+def _paths() -> Iterator[str]:
+    """All that can be asked for, and some questions more."""
+    for resource in Resource.registered:
+        names = {part[1:-1] for part in resource.parts if part.startswith("{")}
+        path = "/".join(resource.parts)
+        if "GET" in resource.allowed and names <= NAMES.keys() and path not in OTHERS:
+            yield f"api/{path.format(**NAMES)}"
+    for query in (
+        "sort=messages",
+        "sort=leader&sort_reverse=true",
+        "sort=name",
+        "name=q99",
+        "name=9$&use_regex=true",
+    ):
+        yield f"api/queues?page=1&{query}"
+    yield from ("api/vhosts/%2F/topology?text=nowhere", "api/matches/%2F?pattern=9$&apply-to=queues")
+    yield from ("api/queues?format=csv", "api/queues?format=csv&columns=name", "api/queues?format=json")
+    yield from ("status?queues=1000", "metrics", "metrics/per-object", "metrics/queues")
+
+
+@pytest.fixture(scope="module")
+def large() -> Asking:
+    """A node with much to tell."""
+    ask = Asking()
+    core = ask.core
+    core.submit(
+        0,
+        changes.declare_exchange(
+            0, "/", "x", "topic", durable=True, auto_delete=False, internal=False, arguments={}
+        ),
+    )
+    names = [f"q{number}" for number in range(THINGS)]
+    ask.alone.declare(*names)
+    for name in names:
+        core.submit(0, changes.bind_queue(0, "/", name, "x", name, {}, 0))
+    ask.alone.wait(40)
+    ask.connect().send(1, *[BasicConsume(queue=name, consumer_tag=name) for name in names])
+    for _ in range(THINGS):
+        ask.connect()
+    ask.tell_the_truth()
+    return ask
+
+
+class _Meter:
+    """Counts the functions that are called, and is a clock by which each of them takes a microsecond."""
+
+    def __init__(self) -> None:
+        self.calls = 0
+        self.most = 0
+        self._before: int | None = None
+
+    def now_s(self) -> float:
+        return self.calls / 1e6
+
+    def count(self, _frame: Any, event: str, _: Any) -> None:
+        self.calls += event in ("call", "c_call")
+
+    def look(self) -> None:
+        """Called in each round of the event loop."""
+        if self._before is not None:
+            self.most = max(self.most, self.calls - self._before)
+        self._before = self.calls
+        asyncio.get_running_loop().call_soon(self.look)
+
+
+@pytest.mark.parametrize("path", [*_paths()])
+def test_no_question_takes_the_event_loop_for_long(
+    path: str, large: Asking, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Each round of the event loop has a bounded number of steps."""
+    meter = _Meter()
+    monkeypatch.setattr(cooperative, "perf_counter", meter.now_s)
+    monkeypatch.setattr(
+        cluster, "TRAFFIC_S", 0
+    )  # the second answer is not made of the counters of the first one
+    headers = {"Authorization": f"Basic {b64encode(b'guest:right').decode()}"}
+
+    async def ask() -> int:
+        app = build(large.node.status, large.node)
+        async with TestClient[web.Request, web.Application](TestServer(app)) as client:
+            url = URL(f"/{path}", encoded=True)
+            async with client.get(url, headers=headers) as answer:  # the first one loads what Python needs
+                await answer.read()
+            meter.look()
+            sys.setprofile(meter.count)
+            try:
+                async with client.get(url, headers=headers) as answer:
+                    await answer.read()
+            finally:
+                sys.setprofile(None)
+            return answer.status
+
+    assert asyncio.run(ask()) in ANSWERS
+    assert meter.most < CALLS_MAX

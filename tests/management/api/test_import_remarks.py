@@ -1,0 +1,264 @@
+"""An import names all that has no effect, takes the odd forms that RabbitMQ 4.2 takes, and takes uploads of forms."""
+
+import asyncio
+import io
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from node.broker.metadata.accounts.passwords import verify_password
+from node.broker.version import Behaviour
+from node.management.api.multipart import PARTS_MAX
+from node.management.definitions.definitions import Definitions
+from tests.management.api.client import Asking
+from tests.management.api.test_definitions import ANNA, BINDING, EXCHANGE, OLD, OPERATOR, POLICY, QUEUE
+from tests.management.api.test_own_export import at_the_start, by_command
+
+ALL = {"configure": ".*", "write": ".*", "read": ".*"}
+SHOVEL = {"vhost": "/", "component": "shovel", "name": "mover", "value": {"src-uri": "amqp://u:hush@h"}}
+FORM = {"Content-Type": "multipart/form-data; boundary=cut"}
+
+
+@pytest.fixture
+def ask() -> Asking:
+    return Asking()
+
+
+def queue(**arguments: Any) -> dict[str, Any]:
+    return {
+        "queues": [QUEUE | {"arguments": {key.replace("_", "-"): each for key, each in arguments.items()}}]
+    }
+
+
+def form(*fields: tuple[str, bytes]) -> bytes:
+    head = '--cut\r\nContent-Disposition: form-data; name="{}"; filename="d.json"\r\n\r\n'
+    return b"".join(head.format(name).encode() + value + b"\r\n" for name, value in fields) + b"--cut--\r\n"
+
+
+@pytest.mark.parametrize(
+    ("wanted", "reason"),
+    [
+        ({"parameters": [SHOVEL]}, "Warren has no shovels"),
+        ({"parameters": [SHOVEL | {"component": "federation-upstream"}]}, "Warren has no federation"),
+        ({"parameters": [SHOVEL | {"component": "other"}]}, "Warren has no such component"),
+        (
+            {"parameters": [OPERATOR | {"value": POLICY | {"definition": {"queue-version": 2}}}]},
+            "'queue-version'",
+        ),
+        ({"global_parameters": [{"name": "mqtt_default_vhosts", "value": {}}]}, "Warren has no MQTT"),
+        (
+            {"policies": [POLICY | {"definition": {"ha-mode": "all", "expires": 9}}]},
+            "the key 'ha-mode' has no",
+        ),
+        ({"policies": [POLICY | {"definition": {"federation-upstream-set": "all"}}]}, "no federation"),
+        ({"policies": [POLICY | {"apply-to": "streams"}]}, "it applies to streams"),
+        ({"policies": [POLICY | {"apply_to": "all"}]}, "'apply_to' is not read"),
+        (queue(x_queue_mode="lazy", owner="me"), "the argument 'x-queue-mode' has no effect"),
+        (queue(x_queue_leader_locator="min-masters"), "the argument 'x-queue-leader-locator' has no effect"),
+        (queue(x_message_deduplication=True), "the argument 'x-message-deduplication' has no effect"),
+        (queue(message_ttl=5), "write 'x-message-ttl'"),
+        ({"queues": [QUEUE | {"Durable": False}]}, "'Durable' is not read"),
+        ({"queues": [QUEUE | {"type": "stream"}]}, "'type' is not read"),
+        ({"queues": [QUEUE | {"exclusive": True}]}, "'exclusive' is not read"),
+        ({"exchanges": [EXCHANGE | {"arguments": {"x-alternate-exchange": "a"}}]}, "'x-alternate-exchange'"),
+        ({"vhosts": [{"name": "v", "metadata": {"default_queue_type": "quorum"}}]}, "default_queue_type"),
+        ({"vhosts": [{"name": "v", "tracing": True}]}, "cannot trace"),
+        ({"vhosts": [{"name": "v", "limits": {"max-queues": 1}}]}, "'limits' is not read"),
+        (
+            {"users": [ANNA | {"hashing_algorithm": "own"}]},
+            "the password is not set: unknown hashing algorithm",
+        ),
+        (
+            {"users": [ANNA | {"password_hash": "Z3Vlc3Q="}]},
+            "the password is not set: the password hash is no",
+        ),
+    ],
+)
+def test_what_has_no_effect_is_imported_and_named(
+    ask: Asking, wanted: Any, reason: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    """In the answer and the log, and by a dry run, also when it is there already."""
+    answer = ask("POST", "definitions", wanted)
+    (remark,) = answer.json["no_effect"]
+    assert (answer.status, answer.json["left_out"]) == (200, [])
+    assert reason in remark["reason"]
+    assert reason in caplog.text
+    assert "hush" not in caplog.text
+    plan = ask("POST", "definitions?dry_run=true", wanted).json
+    assert (plan["changes"], plan["no_effect"]) == ([], [remark])
+
+
+@pytest.mark.parametrize(
+    "wanted",
+    [
+        {"rabbitmq_definition_format": "cluster", "explanation": "e", "_comment": ["c"], "streams": []},
+        {
+            "global_parameters": [
+                {"name": "cluster_tags", "value": []},
+                {"name": "internal_cluster_id", "value": "i"},
+            ]
+        },
+        {
+            "vhosts": [
+                {
+                    "name": "v",
+                    "limits": [],
+                    "description": None,
+                    "metadata": {"default_queue_type": "classic"},
+                }
+            ]
+        },
+        {"queues": [QUEUE | {"type": "quorum", "exclusive": False, "arguments": {"x-queue-type": "quorum"}}]},
+        {"exchanges": [EXCHANGE | {"durable": "true", "auto_delete": "false", "internal": None}]},
+        {"exchanges": [EXCHANGE | {"name": "amq.topic"}, EXCHANGE | {"name": "", "type": "direct"}]},
+        {"queues": [QUEUE], "bindings": [BINDING | {"source": "", "routing_key": "jobs"}]},
+        {"queues": [QUEUE], "bindings": [BINDING | {"source": "amq.fanout", "routing_key": None}]},
+        {"policies": [POLICY | {"priority": 1.0}]},
+    ],
+)
+def test_a_file_that_does_all_it_says_gets_204(ask: Asking, wanted: Any) -> None:
+    """Scripts compare the status with RabbitMQ's."""
+    assert ask("POST", "definitions", wanted).status == 204
+
+
+def test_a_queue_without_a_type_is_the_same_as_a_classic_one(ask: Asking) -> None:
+    """RabbitMQ exports a type for every queue."""
+    ask("POST", "definitions", queue())
+    assert ask("POST", "definitions", queue(x_queue_type="classic")).status == 204
+
+
+def test_what_rabbitmq_nests_in_users_and_vhosts_is_imported(ask: Asking) -> None:
+    """Also a hash with a line break, and the flag from before there were tags."""
+    wrapped = {"password_hash": f"{OLD['password_hash']}\n", "hashing_algorithm": None}
+    user = {"name": "bo", **wrapped, "administrator": True, "permissions": {"v": ALL}}
+    vhost = {"name": "v", "metadata": {"protected_from_deletion": True}}
+    assert ask("POST", "definitions", {"users": [user], "vhosts": [vhost]}).status == 204
+    assert verify_password(ask.core.metadata.user("bo"), "test12")
+    assert ask("GET", "users/bo").json["tags"] == ["administrator"]
+    assert ask("GET", "permissions/v/bo").json["write"] == ".*"
+    assert ask("DELETE", "vhosts/v").status == 412
+
+
+def test_whoever_imports_gets_only_the_permissions_that_the_file_names_for_them(ask: Asking) -> None:
+    """And none in a vhost that was there before."""
+    ask.add_vhost("old")
+    own = ALL | {"user": "guest", "vhost": "new", "write": ""}
+    ask("POST", "definitions", {"vhosts": [{"name": "old"}, {"name": "new"}], "permissions": [own]})
+    assert (ask("GET", "permissions/old/guest").status, ask("GET", "permissions/new/guest").json) == (
+        404,
+        own,
+    )
+
+
+def test_import_into_a_vhost_names_the_sections_that_it_does_not_read(ask: Asking) -> None:
+    answer = ask("POST", "definitions/%2F", {"users": [ANNA], "vhosts": [], "queues": [QUEUE]})
+    assert [(each["kind"], each["name"]) for each in answer.json["left_out"]] == [("section", "users")]
+
+
+@pytest.mark.parametrize("padding", [0, 40_000])
+@pytest.mark.parametrize(
+    "way", [at_the_start, by_command, lambda ask, file: ask("POST", "definitions", file.read_bytes())]
+)
+def test_a_section_that_stands_twice_is_named(
+    ask: Asking, tmp_path: Path, caplog: pytest.LogCaptureFixture, way: Any, padding: int
+) -> None:
+    """RabbitMQ takes the first one, and drops the other in silence. Long bodies have a parser of their own."""
+    file = tmp_path / "d.json"
+    file.write_text(f'{{"queues": {json.dumps([QUEUE])}, "_": 1, "_": 2,{" " * padding}"queues": []}}')
+    way(ask, file)
+    assert [line for line in caplog.messages if "left out" in line] == [
+        "definitions: left out: member ['queues']: an object has it twice, and only the first one counts"
+    ]
+    assert ask.core.metadata.queue("/", "jobs") is not None
+
+
+def test_a_refusal_by_the_cluster_names_everything(ask: Asking) -> None:
+    """RabbitMQ answers 400 too if the limit of queues is reached."""
+    ask("PUT", "vhost-limits/%2F/max-queues", {"value": 0})
+    answer = ask("POST", "definitions", {"queues": [QUEUE, QUEUE | {"name": "b"}], "parameters": [SHOVEL]})
+    assert answer.status == 400
+    assert list(answer.json["fields"]) == [
+        "queue ['/', 'jobs']", "queue ['/', 'b']", "parameter ['/', 'shovel', 'mover']",
+    ]  # fmt: skip
+
+
+@pytest.mark.parametrize(
+    ("wanted", "version"),
+    [
+        (queue(x_queue_type="classic"), Behaviour.WEIGHED),
+        (queue(x_queue_type="undefined"), Behaviour.RABBITMQ_4),
+        ({"permissions": [ALL | {"user": "guest", "vhost": "/", "read": r"\bx"}]}, Behaviour.RABBITMQ_4),
+    ],
+)
+def test_a_plan_knows_what_older_nodes_would_misread(ask: Asking, wanted: Any, version: Behaviour) -> None:
+    """Such an import waits for the end of a rolling upgrade."""
+    assert asyncio.run(asyncio.run(Definitions(ask.core).plan(wanted)).version()) == version
+
+
+def test_the_command_names_remarks_and_does_not_count_what_is_left_out(
+    ask: Asking, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    file = tmp_path / "d.json"
+    stream = QUEUE | {"name": "s", "arguments": {"x-queue-type": "stream"}}
+    file.write_text(json.dumps({"queues": [QUEUE, stream], "parameters": [SHOVEL], "other": [1]}), "utf-16")
+    by_command(ask, file)
+    out, err = capsys.readouterr()
+    assert out == "imported: 1 queues, 1 parameters\n"
+    assert [line.split(": ")[1:3] for line in io.StringIO(err)] == [
+        ["left out", "section other"],
+        ["left out", "queue s in the virtual host /"],
+        ["no effect", "parameter shovel mover in the virtual host /"],
+    ]
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-be", "utf-32"])
+@pytest.mark.parametrize("path", ["definitions", "definitions/%2F"])
+def test_a_form_is_imported(ask: Asking, path: str, encoding: str) -> None:
+    """RabbitMQ's own page sends the field `redirect` with it, which must not send anybody anywhere."""
+    file = json.dumps({"queues": [QUEUE]}, indent=1).replace("\n", "\r\n").encode(encoding)
+    answer = ask("POST", path, form(("redirect", b"//elsewhere"), ("file", file), ("empty", b"")), **FORM)
+    assert (answer.status, ask("GET", "queues/%2F/jobs").status) == (204, 200)
+
+
+@pytest.mark.parametrize(
+    ("body", "reason"),
+    [
+        (form(("other", b"{}")), "the form must have one field 'file', and has 0"),
+        (form(("file", b"{}"), ("file", b"{}")), "the form must have one field 'file', and has 2"),
+        (form(("file", b"{}"))[:-12], "the form is cut short"),
+        (form(("n" * 9000, b""), ("file", b"{}")), "a field has too long headers"),
+        (form(*[("n", b"")] * PARTS_MAX, ("file", b"{}")), "the form has more than 16 fields"),
+    ],
+    ids=range(5),
+)
+def test_a_damaged_form_is_refused(ask: Asking, body: bytes, reason: str) -> None:
+    answer = ask("POST", "definitions", body, **FORM)
+    assert answer.status == 400
+    assert reason in answer.json["reason"]
+
+
+@pytest.mark.parametrize(
+    "headers", [{"Origin": "http://evil.example"}, {"Origin": "null"}, {"Sec-Fetch-Site": "cross-site"}]
+)
+def test_a_form_of_another_site_is_refused(ask: Asking, headers: dict[str, str]) -> None:
+    """A browser adds the password that it remembers to such a form."""
+    body = form(("file", json.dumps({"queues": [QUEUE]}).encode()))
+    assert ask("POST", "definitions", body, **FORM, **headers).status == 401
+    assert ask("GET", "queues/%2F/jobs").status == 404
+
+
+@pytest.mark.parametrize(
+    ("body", "cause"),
+    [
+        ('{"größe": 1}'.encode("cp1252"), "the file is not a text in UTF-8 (byte 0xF6 in line 1)"),
+        (b'{\n"a" 1}', "the file is not JSON: Expecting ':' delimiter: line 2"),
+        (b"", "the file is empty"),
+    ],
+)
+def test_a_file_that_is_no_json_gets_its_cause(ask: Asking, body: bytes, cause: str) -> None:
+    """Beside RabbitMQ's reason."""
+    answer = ask("POST", "definitions", body).json
+    assert answer["reason"] == "failed_to_parse_json"
+    assert answer["fields"]["file"].startswith(cause)

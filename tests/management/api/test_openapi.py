@@ -1,0 +1,101 @@
+"""The description of the API for programs is complete, and says what the API does."""
+
+import re
+from typing import Any
+
+import pytest
+
+from node.management.api.resource import METHODS, Resource
+from node.management.api.resources.openapi import describe
+from tests.management.api.client import Asking
+
+PATHS = describe()["paths"]
+NAMES = {
+    "vhost": "%2F", "queue": "jobs", "exchange": "amq.fanout", "user": "anna", "node": "n1", "kind": "q",
+    "destination": "jobs", "properties_key": "~", "limit": "max-connections", "port": "5672", "protocol": "amqp",
+    "within": "1", "unit": "months", "name": "quorum_queue",
+}  # fmt: skip
+"""What stands in a path for each name. Others are called `x`, and are absent."""
+LONG = 300 * "a"
+TYPES = {"array": list, "object": dict}
+
+
+def fill(path: str) -> str:
+    return re.sub(r"{(\w+)}", lambda found: NAMES.get(found[1], "x"), path).removeprefix("/")
+
+
+@pytest.fixture(scope="module")
+def ask() -> Asking:
+    asking = Asking()
+    asking.alone.declare("jobs")
+    asking.add_user("anna", vhost="/")
+    return asking
+
+
+def test_each_resource_is_described_with_all_its_methods(ask: Asking) -> None:
+    described = ask("GET", "openapi.json").json["paths"]
+    assert {path: {method.upper() for method in told} & set(METHODS) for path, told in described.items()} == {
+        f"/{'/'.join(each.parts)}": set(each.allowed) & set(METHODS) for each in Resource.registered
+    }
+
+
+def schema_of(answer: dict[str, Any]) -> Any:
+    return answer["content"]["application/json"]["schema"]
+
+
+@pytest.mark.parametrize("path", [path for path, told in PATHS.items() if "get" in told])
+def test_answer_is_as_described(ask: Asking, path: str) -> None:
+    """Its status is among those that are named, and its JSON is a list or an object, as it says."""
+    answer = ask("GET", fill(path))
+    described = PATHS[path]["get"]["responses"][str(answer.status)]
+    if answer.status == 200:
+        schema = schema_of(described)
+        kind = schema.get("type") or schema["oneOf"][0]["type"]
+        assert isinstance(answer.json, TYPES[kind])
+
+
+NEEDS = [
+    (method, path)
+    for path, told in PATHS.items()
+    for method in ("put", "post", "patch")
+    if method in told and "requestBody" in told[method] and schema_of(told[method]["requestBody"])["required"]
+]
+
+
+@pytest.mark.parametrize(("method", "path"), NEEDS)
+def test_body_without_what_it_needs_is_refused(ask: Asking, method: str, path: str) -> None:
+    assert ask(method.upper(), fill(path), {}).status == 400
+
+
+VALUES = {"string": LONG, "integer": 1 << 70, "object": {LONG: 1 << 70}, "array": [LONG]}
+
+
+def large(schema: Any) -> Any:
+    """A value that fits a description, and is larger than anything that the node can keep."""
+    if "enum" in schema:
+        return schema["enum"][0]
+    if "oneOf" in schema:
+        return large(schema["oneOf"][0])
+    if "properties" in schema:
+        return {name: large(each) for name, each in schema["properties"].items()}
+    return VALUES[schema.get("type", "object")]
+
+
+LARGE = [
+    (method, path, name)
+    for path, told in PATHS.items()
+    for method in told
+    if method.upper() in METHODS
+    for name in ("", LONG, "%FF")
+    if name or method != "delete"  # the other requests need what is there
+]
+
+
+@pytest.mark.parametrize(("method", "path", "name"), LARGE)
+def test_large_request_is_no_fault_of_the_node(ask: Asking, method: str, path: str, name: str) -> None:
+    """Args: name: what stands in the path for all names; "": things that are there."""
+    told = PATHS[path][method]
+    body = large(schema_of(told["requestBody"])) if "requestBody" in told else None
+    filled = re.sub(r"{\w+}", name, path).removeprefix("/") if name else fill(path)
+    answer = ask(method.upper(), filled, body)
+    assert str(answer.status) in told["responses"].keys() - {"401"}

@@ -1,0 +1,247 @@
+"""A cluster's own export always imports, over HTTP, by the command and at the start, and nothing differs then."""
+
+import argparse
+import asyncio
+import json
+import os
+import random
+from base64 import b64encode
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from node.broker.metadata import changes
+from node.broker.metadata.policies.parameter import JsonText
+from node.cli import split_definitions
+from node.cli.api_client import ApiClient
+from node.cli.commands import definitions as command
+from node.cli.http_client import RequestError
+from node.config.addresses import Address
+from node.config.settings import ConfigError
+from node.limits import ARGUMENT_VALUES_MAX, DESCRIPTION_SIZE_MAX, PARAMETER_DEPTH_MAX
+from node.management.administration import Administration
+from node.management.api import request_body
+from node.management.api import server as api_server
+from node.management.api.resources.definitions import SECTIONS
+from node.management.http import server as http
+from node.message import field_types as p
+from node.net.sockets import listen
+from node.protocols.amqp091.wire import methods as m
+from node.runtime import load_definitions
+from tests.management.api.client import Asking
+from tests.management.api.odd_values import assert_export_imports, nested, stored
+
+VALUES: list[Any] = [
+    None, True, False, 0, 1, 1.0, -0.0, "1", "True", "nan", "", "\0é\U0001f407", b"", b"1", b"\xff", b"\xfe",
+    p.LongstrBytes(b"\xff"), p.Byte(1), p.UnsignedByte(1), p.Short(1), p.UnsignedShort(1), p.UnsignedInt(1), p.Long(1),
+    -(1 << 63), p.Timestamp(1), p.Timestamp((1 << 64) - 1), p.Float(0.1), p.Decimal(1, 1), [1, 1], float("nan"),
+    float("inf"), 5e-324, [], {}, [[b"\x80"]], {"": None}, nested(p.TABLE_DEPTH_MAX - 1, b"\xff"),
+]  # fmt: skip
+NAMES = ["n", " ", "\0", "a/b%2F", "..", "é" * 127, "x" * 255, '"\\', "\U0001f407"]
+PATH_NAMES = ["n", "%FF", "%00%0A", "%ED%A0%80", "%C3%A9" * 255, "a%2Cb"]
+
+
+def filled(seed: int) -> Asking:
+    """A node with odd things, each of which came by AMQP or by HTTP."""
+    chance, ask = random.Random(seed), Asking()
+    client = ask.connect()
+
+    def table() -> dict[str, Any]:
+        return {chance.choice(NAMES): chance.choice(VALUES) for _ in range(chance.randrange(3))}
+
+    for name in chance.sample(NAMES, 4):
+        client.call(
+            m.QueueDeclare(queue=name, durable=chance.random() < 0.5, arguments=table()), m.QueueDeclareOk
+        )
+        client.call(m.ExchangeDeclare(exchange=name, type="headers", arguments=table()), m.ExchangeDeclareOk)
+        client.call(m.ExchangeBind(destination=name, source="amq.topic", arguments=table()), m.ExchangeBindOk)
+    for value in chance.sample(VALUES, len(VALUES)):
+        client.call(m.QueueBind(queue=name, exchange=name, arguments={"k": value}), m.QueueBindOk)
+    largest = {"text": "x" * 120_000, "wide": [None] * (ARGUMENT_VALUES_MAX - 2)}
+    client.call(m.QueueDeclare(queue="large", arguments=largest), m.QueueDeclareOk)
+    client.call(m.QueueDeclare(queue="", arguments={"x-name-prefix": "made-"}), m.QueueDeclareOk)
+    assert ask("PATCH", "queues/%2F/large", {"arguments": {"x-max-length": 7}}).status == 204
+    name = chance.choice(PATH_NAMES)
+    policy = {"pattern": "é", "definition": {"ha-params": [float("nan"), "\udc80", 1 << 40]}, "priority": -5}
+    for path, body in (
+        (f"vhosts/{name}", {"description": "\udcff" * DESCRIPTION_SIZE_MAX, "tags": ["b", "a"]}),
+        (f"users/{name}", {"tags": "z, \udcff", "password_hash": ""}),
+        (f"permissions/{name}/{name}", {"configure": "", "write": "é", "read": ".*"}),
+        (f"policies/{name}/{name}", policy),
+        (f"operator-policies/{name}/{name}", {"pattern": "", "definition": {"max-length": 1 << 40}}),
+        (f"parameters/{name}/{name}/{name}", {"value": nested(PARAMETER_DEPTH_MAX, "\ud800")}),
+        (f"global-parameters/{name}", {"value": [10**400, 1.0, True, None]}),
+    ):
+        assert ask("PUT", path, body).status == 201, path
+    return ask
+
+
+def by_http(ask: Asking, file: Path) -> None:
+    answer = ask("POST", "definitions", file.read_bytes())
+    assert answer.status == 204 or answer.json["left_out"] == []
+
+
+def at_the_start(ask: Asking, file: Path) -> None:
+    administration = Administration(ask.core, ask.alone.turn)
+    asyncio.run(load_definitions.load(ask.core, administration, load_definitions.read_definitions(file)))
+
+
+def by_command(ask: Asking, file: Path) -> None:
+    """The real command, against the node on a free port."""
+
+    async def serve() -> None:
+        async with http_server(ask) as url:
+            options = argparse.Namespace(file=file, vhost=None, dry_run=False)
+            await asyncio.to_thread(command._import, ApiClient(url), options)
+
+    asyncio.run(serve())
+
+
+@asynccontextmanager
+async def http_server(ask: Asking) -> AsyncIterator[str]:
+    (listening,) = listen(Address("127.0.0.1", 0), "http")
+    server = http.AdminServer(http.build(ask.node.status, ask.node))
+    await server.start([listening])
+    try:
+        yield f"http://guest:right@127.0.0.1:{listening.getsockname()[1]}"
+    finally:
+        await server.close()
+
+
+def exported(ask: Asking, folder: Path) -> Path:
+    file = folder / "definitions.json"
+    file.write_bytes(ask("GET", "definitions").body)
+    return file
+
+
+WAYS = [by_http, at_the_start, by_command]
+
+
+@pytest.mark.parametrize("seed", range(int(os.environ.get("ODD_SEEDS", "1"))))
+def test_odd_things_come_back_the_same(seed: int, tmp_path: Path) -> None:
+    ask = filled(seed)
+    file = exported(ask, tmp_path)
+    json.loads(file.read_bytes(), parse_constant=pytest.fail)  # NaN is no JSON
+    for way in WAYS:
+        other = Asking()
+        way(other, file)
+        assert stored(other) == stored(ask), way.__name__
+    assert_export_imports(ask)
+
+
+def test_what_a_release_stored_above_the_limits_comes_back() -> None:
+    ask, wide = Asking(), {"k": [None] * 20_000}
+    declare = changes.declare_queue(
+        0, "/", "q", durable=True, exclusive=False, auto_delete=False, arguments=wide, group=1, session=0
+    )
+    ask.core.submit(0, declare)
+    ask.core.submit(0, changes.bind_queue(0, "/", "q", "amq.headers", "", wide, 0))
+    for depth in (PARAMETER_DEPTH_MAX + 1, 985):
+        ask.core.submit(0, changes.set_parameter(0, "", "", str(depth), JsonText("[" * depth + "]" * depth)))
+    ask.alone.turn()
+    assert len(ask("GET", "global-parameters").json) == 2
+    assert_export_imports(ask)
+    ask.connect().call(m.QueueUnbind(queue="q", exchange="amq.headers", arguments=wide), m.QueueUnbindOk)
+    assert stored(ask)["bindings"] == []
+
+
+@pytest.mark.parametrize("way", [by_http, by_command])
+def test_export_above_the_limits_of_a_body_imports(
+    way: Callable[[Asking, Path], None], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    ask, other = filled(0), Asking()
+    file = exported(ask, tmp_path)
+    monkeypatch.setattr(http, "BODY_BYTES_MAX", 1000)
+    monkeypatch.setattr(request_body, "VALUES_OF_ADMINISTRATOR_MAX", 10)
+    monkeypatch.setattr(split_definitions, "WHOLE_VALUES_MAX", 10)
+    monkeypatch.setattr(split_definitions, "PART_VALUES_MAX", 100)
+    way(other, file)
+    assert stored(other) == stored(ask)
+
+
+def test_parts_follow_the_order_of_an_import() -> None:
+    assert (
+        list(split_definitions.ORDER)
+        == list(SECTIONS)
+        == [name for name in Asking()("GET", "definitions").json if name in SECTIONS]
+    )
+
+
+def test_file_without_exact_types_adds_no_second_binding() -> None:
+    ask = Asking()
+    ask.alone.declare("q")
+    ask.connect().call(
+        m.QueueBind(queue="q", exchange="amq.headers", arguments={"k": p.Long(1)}), m.QueueBindOk
+    )
+    export, before = ask("GET", "definitions").json, stored(ask)
+    del export["bindings"][0]["warren_arguments"]
+    assert ask("POST", "definitions", export).status == 204
+    assert stored(ask) == before
+
+
+def test_edited_arguments_beside_exact_ones_are_refused() -> None:
+    ask = Asking()
+    ask.connect().call(m.QueueDeclare(queue="q", arguments={"x-max-length": p.Long(1)}), m.QueueDeclareOk)
+    export = ask("GET", "definitions").json
+    export["queues"][0]["arguments"]["x-max-length"] = 2
+    answer = Asking()("POST", "definitions", export)
+    assert (answer.status, "remove warren_arguments" in answer.json["reason"]) == (400, True)
+
+
+@pytest.mark.parametrize("depth", [101, 100_000])
+def test_deep_file_is_refused_in_one_line(depth: int, tmp_path: Path) -> None:
+    file = tmp_path / "deep.json"
+    file.write_text('{"a":' * depth + "1" + "}" * depth)
+    with pytest.raises(ConfigError, match=r"deep|recursion"):
+        at_the_start(Asking(), file)
+    with pytest.raises(RequestError, match="nested deeper than 100"):
+        by_command(Asking(), file)
+
+
+def test_import_outlasts_the_time_limit_of_other_requests(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def visit() -> bytes:
+        async with http_server(Asking()) as url:
+            port = int(url.rpartition(":")[2])
+            login = b64encode(b"guest:right").decode()
+            reader, writer = await asyncio.open_connection("127.0.0.1", port)
+            head = f"POST /api/definitions HTTP/1.1\r\nHost: here\r\nAuthorization: Basic {login}\r\n"
+            writer.write(f"{head}Content-Length: 2\r\n\r\n{{".encode())
+            await reading.wait()
+            monkeypatch.setattr(http, "CONNECTION_S_MAX", 0.0)
+            other_reader, other_writer = await asyncio.open_connection("127.0.0.1", port)
+            assert await other_reader.read() == b""
+            writer.write(b"}")
+            answer = await reader.readline()
+            writer.close()
+            other_writer.close()
+            return answer
+
+    async def read(*arguments: Any) -> Any:
+        reading.set()
+        return await request_body.read_content(*arguments)
+
+    reading = asyncio.Event()
+    monkeypatch.setattr(api_server, "read_content", read)
+    monkeypatch.setattr(http, "SWEEP_S", 0.01)
+    assert b"204" in asyncio.run(visit())
+
+
+def test_every_value_can_be_shown() -> None:
+    ask = Asking()
+    client, table = ask.connect(), {str(number): value for number, value in enumerate(VALUES)}
+    client.call(m.QueueDeclare(queue="q", arguments=table), m.QueueDeclareOk)
+    client.call(m.ExchangeDeclare(exchange="e", type="headers", arguments=table), m.ExchangeDeclareOk)
+    client.call(m.QueueBind(queue="q", exchange="e", arguments=table), m.QueueBindOk)
+    client.publish("q", b"one", b"two", headers=table)
+    got = ask("POST", "queues/%2F/q/get", {"count": 1, "ackmode": "ack_requeue_false", "encoding": "auto"})
+    client.send(1, m.BasicConsume(queue="q", arguments=table))
+    paths = ["queues/%2F/q", "queues/%2F/q/messages", "exchanges/%2F/e", "vhosts/%2F/topology"]
+    for name in ("queues", "exchanges", "bindings", "consumers"):
+        paths += [f"{name}?sort=arguments", f"{name}?format=csv&columns=arguments"]
+    answers = {"get": got} | {path: ask("GET", path) for path in paths}
+    assert [path for path, answer in answers.items() if answer.status != 200] == []
+    for path in [path for path in answers if "csv" not in path]:
+        json.loads(answers[path].body, parse_constant=pytest.fail)

@@ -1,0 +1,38 @@
+"""Each node compiles the patterns of permissions itself, so new syntax waits until all of them know it."""
+
+import pytest
+
+from node.broker.version import Behaviour
+from node.errors import PreconditionFailed
+from node.protocols.amqp091.wire import methods as m
+from tests.management.api.client import Asking
+
+NO_DLQ = "^((?!dlq).)*$"
+
+
+@pytest.mark.parametrize(
+    "pattern", [NO_DLQ, "^(" + "|".join(f"jobs{number or ''}" for number in range(100)) + ")$"]
+)
+def test_permission_with_new_syntax_counts(pattern: str) -> None:
+    """So does one of more than 255 characters."""
+    ask = Asking()
+    ask.add_user("app")
+    assert ask("PUT", "permissions/%2F/app", {"configure": pattern, "write": "", "read": ""}).status == 201
+    client = ask.connect("app")
+    client.call(m.QueueDeclare(queue="jobs"), m.QueueDeclareOk)
+    assert client.call(m.QueueDeclare(queue="jobs.dlq"), m.ChannelClose).reply_code == 403
+
+
+@pytest.mark.parametrize("path", ["permissions/%2F/guest", "topic-permissions/%2F/guest"])
+def test_new_syntax_is_refused_during_an_upgrade(path: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Patterns that older nodes understand are taken meanwhile."""
+
+    async def require(version: Behaviour) -> None:
+        if version > Behaviour.BLOCKS:
+            raise PreconditionFailed("a node runs an older release")
+
+    ask = Asking()
+    monkeypatch.setattr(ask.node.changes, "require", require)
+    body = {"exchange": "amq.topic", "configure": "", "write": ""}
+    assert ask("PUT", path, body | {"read": NO_DLQ}).json["reason"] == "a node runs an older release"
+    assert ask("PUT", path, body | {"read": "^(?!dlq)"}).status in (201, 204)

@@ -1,0 +1,221 @@
+"""Who is let in, how paths and bodies are read, and what every answer looks like."""
+
+import asyncio
+import gzip
+from dataclasses import replace
+
+import pytest
+
+from node.management.api import request
+from node.net.listener import Listener
+from tests.management.api.client import Asking
+
+
+@pytest.fixture(scope="module")
+def ask() -> Asking:
+    asking = Asking()
+    asking.add_user("nobody")
+    asking.add_user("mia", "management")
+    asking.add_vhost("pr/obe")
+    asking.alone.declare("a+b")
+    return asking
+
+
+def test_caller_learns_who_he_is(ask: Asking) -> None:
+    answer = ask("GET", "whoami")
+    assert (answer.status, answer.json) == (200, {"name": "guest", "tags": ["administrator"]})
+
+
+def test_without_login_the_body_is_empty_and_the_realm_is_named(ask: Asking) -> None:
+    """Browsers and Go's clients ask for a password then."""
+    answer = ask("GET", "whoami", user=None)
+    assert (answer.status, answer.json) == (401, None)
+    assert answer.headers["WWW-Authenticate"] == 'Basic realm="RabbitMQ Management"'
+
+
+def test_wrong_password_is_told_in_json(ask: Asking) -> None:
+    answer = ask("GET", "whoami", Authorization="Basic Z3Vlc3Q6d3Jvbmc=")
+    assert (answer.status, answer.json) == (401, {"error": "not_authorized", "reason": "Login failed"})
+
+
+@pytest.mark.parametrize(
+    ("user", "method", "path", "reason"),
+    [
+        ("nobody", "GET", "whoami", "Not management user"),
+        ("mia", "PATCH", "queues/%2F/jobs", "Not administrator user"),
+        ("mia", "GET", "queues/%2F", "User not authorised to access virtual host"),
+    ],
+)
+def test_who_may_not_do_a_thing_gets_401(ask: Asking, user: str, method: str, path: str, reason: str) -> None:
+    """Never 403: rabbitmqadmin ends with a traceback on it. And no realm: another login was not asked for."""
+    answer = ask(method, path, user=user)
+    assert (answer.status, answer.json) == (401, {"error": "not_authorised", "reason": reason})
+    assert "WWW-Authenticate" not in answer.headers
+
+
+def test_caller_is_told_when_no_majority_answers_a_login(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Before the node ends a connection that was not opened in time: it gives no reason."""
+    monkeypatch.setattr(request, "OPEN_S_MAX", 0.01)
+    asking = Asking()
+    alone = asking.alone
+    alone.listener = Listener(asking.core.frontend, alone.turn, lambda _: None, 10)
+    asking.node = replace(asking.node, accept=alone.listener.accept)
+    answer = asking("PUT", "queues/%2F/q", {})
+    assert (answer.status, answer.json["reason"]) == (
+        503,
+        "no majority of the nodes answers; the change may still happen",
+    )
+
+
+@pytest.mark.parametrize("path", ["nothing", "queues/%2F/none", "queues/none", "queues/%2F/a%20b"])
+def test_absent_thing_is_404(ask: Asking, path: str) -> None:
+    answer = ask("GET", path)
+    assert (answer.status, answer.json) == (404, {"error": "Object Not Found", "reason": "Not Found"})
+
+
+@pytest.mark.parametrize("path", ["queues/%2F/a+b", "queues/%2f/a%2Bb", "queues/%2F/a+b/"])
+def test_path_is_decoded_once(ask: Asking, path: str) -> None:
+    """A plus stays a plus; a slash at the end says nothing."""
+    assert ask("GET", path).json["name"] == "a+b"
+
+
+def test_dots_can_be_a_name_if_the_path_is_encoded_twice(ask: Asking) -> None:
+    """Browsers leave out such parts of a path, also if they are encoded once."""
+    path = "queues/%252F/%252E%252E"
+    assert ask("PUT", f"{path}?encoded=twice", {"durable": True}).status == 201
+    assert ask("GET", f"{path}?encoded=twice").json["name"] == ".."
+    assert ask("GET", path).status == 404
+
+
+def test_name_may_hold_a_line_break(ask: Asking) -> None:
+    assert ask("PUT", "users/a%0Ab", {"tags": ""}).status == 201
+    assert ask("GET", "users/a%0Ab").json["name"] == "a\nb"
+
+
+def test_condition_that_makes_no_sense_is_refused(ask: Asking) -> None:
+    """The queue would be deleted, although the caller has doubts."""
+    answer = ask("DELETE", "queues/%2F/a+b?if-empty=1")
+    assert (answer.status, answer.json["reason"]) == (400, "if-empty is true or false, not '1'")
+
+
+def test_vhost_may_hold_a_slash(ask: Asking) -> None:
+    assert ask("GET", "queues/pr%2Fobe").json == []
+
+
+def test_wrong_method_names_the_right_ones(ask: Asking) -> None:
+    answer = ask("POST", "whoami")
+    assert (answer.status, answer.headers["Allow"]) == (405, "HEAD, GET, OPTIONS")
+
+
+def test_options_and_head_are_answered(ask: Asking) -> None:
+    assert ask("OPTIONS", "whoami", user=None).headers["Allow"] == "HEAD, GET, OPTIONS"
+    assert ask("HEAD", "whoami").status == 200
+
+
+@pytest.mark.parametrize(
+    ("body", "reason"),
+    [
+        (b"no json", "not_json"),
+        (b"[1]", "not_json"),
+        (b"false", "not_json"),
+        (100_000 * b"[", "the JSON is nested too deep: the limit is 100 levels"),
+        (
+            b'"{}"',
+            "invalid payload: the request body JSON-decoded to a string. Is the input doubly-JSON-encoded?",
+        ),
+        (b'""', 'the body must be like {"arguments": {"x-max-length": 1000}}'),
+        (b"null", 'the body must be like {"arguments": {"x-max-length": 1000}}'),
+        (b"[]", 'the body must be like {"arguments": {"x-max-length": 1000}}'),
+        (b"", 'the body must be like {"arguments": {"x-max-length": 1000}}'),
+    ],
+    ids=["text", "list", "false", "too deep", "string", "empty string", "null", "empty list", "none"],
+)
+def test_wrong_body_is_told(ask: Asking, body: bytes, reason: str) -> None:
+    answer = ask("PATCH", "queues/%2F/a+b", body)
+    assert (answer.status, answer.json) == (400, {"error": "bad_request", "reason": reason})
+
+
+def test_packed_body_is_refused(ask: Asking) -> None:
+    """A megabyte can become a gigabyte."""
+    answer = ask("PUT", "users/zoe", gzip.compress(b"{}"), **{"Content-Encoding": "gzip"})
+    assert (answer.status, answer.json["reason"]) == (415, "the body must not be compressed")
+
+
+@pytest.mark.parametrize(
+    ("headers", "status"),
+    [
+        ({"Sec-Fetch-Site": "cross-site", "Origin": "https://evil.example"}, 401),
+        ({"Sec-Fetch-Site": "same-site"}, 401),
+        ({"Origin": "http://evil.example", "Host": "n1:15672"}, 401),
+        ({"Origin": "null", "Host": "n1:15672"}, 401),
+        ({"Origin": "http://n1:15672", "Host": "n1:15672"}, 201),
+        ({"Sec-Fetch-Site": "same-origin", "Origin": "https://outside", "Host": "behind-a-proxy"}, 201),
+        ({"Origin": "http://outside", "Host": "n1:15672", "X-Requested-With": "warren"}, 201),
+        ({"Sec-Fetch-Site": "cross-site", "X-Requested-With": "warren"}, 401),
+        ({"Origin": "http://outside:8080", "X-Forwarded-Host": "outside:8080, inner"}, 201),
+        ({"Origin": "http://outside:8080", "X-Forwarded-Host": "outside"}, 201),
+        ({"Origin": "http://outside:8080", "Forwarded": 'for=192.0.2.7;host="outside:8080"'}, 201),
+        ({"Origin": "http://evil.example", "X-Forwarded-Host": "outside"}, 401),
+        ({"Origin": "http://evil.example", "Forwarded": "host=outside"}, 401),
+        ({"Origin": "null", "X-Forwarded-For": "192.0.2.7"}, 401),
+        ({}, 201),
+    ],
+)
+def test_page_of_another_site_may_not_change_anything(
+    ask: Asking, headers: dict[str, str], status: int
+) -> None:
+    """The browser would add the password that it remembers."""
+    ask("DELETE", "users/zoe")
+    assert ask("PUT", "users/zoe", {"tags": ""}, **headers).status == status
+
+
+@pytest.mark.parametrize(
+    ("host", "status"),
+    [
+        ("evil.example:15672", 401),
+        ("127.0.0.1.evil.example", 401),
+        ("evil.example.", 401),
+        ("localhost:15672", 200),
+        ("n1.localhost", 200),
+        ("127.0.0.1:15672", 200),
+        ("[::1]:15672", 200),
+        ("my-machine:15672", 200),
+    ],
+)
+def test_site_that_leads_its_name_here_cannot_be_guest(host: str, status: int) -> None:
+    """Everybody knows the password of guest. Only the machine of the node is let in with it, and no site."""
+    asking = Asking()
+    asking.tell_the_truth()
+    asking.add_user("mia", "management")
+    assert asking("GET", "whoami", Host=host).status == status
+    assert asking("GET", "whoami", user="mia", Host=host).status == 200
+
+
+def test_no_browser_takes_an_answer_for_a_page(ask: Asking) -> None:
+    """Names may hold scripts."""
+    ask("PUT", "users/%3Cscript%3E", {"tags": ""})
+    for path in ("users/%3Cscript%3E", "users/%3Cscript%3Enone", "%3Cscript%3E"):
+        headers = ask("GET", path).headers
+        assert headers["Content-Type"].startswith("application/json")
+        assert headers["X-Content-Type-Options"] == "nosniff"
+
+
+def test_infinite_number_is_a_text(ask: Asking) -> None:
+    """Clients of AMQP can send it. It is no JSON, so nobody's tool could read the list of queues any more."""
+    assert ask("PUT", "queues/%2F/endless", b'{"arguments": {"x-much": 1e400}}').status == 201
+    assert ask("GET", "queues/%2F/endless").json["arguments"]["x-much"] == "inf"
+    assert "Infinity" not in str(ask("GET", "queues").json)
+
+
+def test_request_is_unanswered_if_the_node_closes_its_clients_meanwhile() -> None:
+    """As when it is cut off. 400 would tell the caller that another node cannot help."""
+    asking = Asking()
+
+    def force(_request: object) -> None:
+        asking.core.frontend.close_all("this node is cut off")
+        asyncio.get_running_loop().call_soon(asking.alone.turn)
+
+    listener = asking.alone.listener = Listener(asking.core.frontend, asking.alone.turn, force, 10)
+    asking.node = replace(asking.node, accept=listener.accept)
+    answer = asking("GET", "aliveness-test/%2F")
+    assert (answer.status, answer.json["error"]) == (503, "unanswered")

@@ -1,0 +1,159 @@
+"""Metrics of a real node over HTTP, read as Prometheus reads them."""
+
+import asyncio
+
+import pytest
+from prometheus_client.parser import text_string_to_metric_families
+
+from node.management.metrics.queues import CONSUMERS, READY, TOGETHER, lines
+from node.protocols.amqp091.wire import methods as m
+from tests.management.api.client import Asking
+
+Series = dict[tuple[str, frozenset[tuple[str, str]]], float]
+
+OVERVIEW = (
+    "queue_messages_ready", "queue_messages_unacked", "queues", "channels", "connections", "consumers",
+    "channel_consumers", "global_publishers", "global_consumers", "process_resident_memory_bytes",
+    "resident_memory_limit_bytes", "disk_space_available_bytes", "disk_space_available_limit_bytes",
+    "process_open_fds", "process_max_fds", "erlang_uptime_seconds", "connections_opened_total",
+    "connections_closed_total", "channels_opened_total", "channels_closed_total", "queues_declared_total",
+    "queues_created_total", "queues_deleted_total", "build_info", "message_size_bytes_sum", "message_size_bytes_count",
+)  # fmt: skip
+MESSAGES = (
+    "received", "received_confirm", "routed", "confirmed", "unroutable_returned", "unroutable_dropped", "delivered",
+    "redelivered", "delivered_consume_auto_ack", "delivered_consume_manual_ack", "delivered_get_auto_ack",
+    "delivered_get_manual_ack", "get_empty", "acknowledged",
+)  # fmt: skip
+RAFT = (
+    "raft_log_commit_index", "raft_log_last_written_index", "raft_log_snapshot_index", "raft_term",
+    "raft_entry_commit_latency_seconds", "raft_commit_latency_seconds",
+)  # fmt: skip
+ALERTS = (
+    "alarms_memory_used_watermark", "alarms_free_disk_space_watermark", "alarms_file_descriptor_limit",
+    "channel_messages_unroutable_dropped_total", "channel_messages_unroutable_returned_total",
+)  # fmt: skip
+
+
+def _series(text: str) -> Series:
+    found: Series = {}
+    for family in text_string_to_metric_families(text):
+        for sample in family.samples:
+            key = (sample.name, frozenset(sample.labels.items()))
+            assert key not in found, "Prometheus refuses a scrape that has a series twice"
+            found[key] = sample.value
+    return found
+
+
+def _scrape(asking: Asking, path: str = "/metrics") -> Series:
+    return _series(asyncio.run(asking.read(path)))
+
+
+def _value(series: Series, name: str, **labels: str) -> float:
+    """The sum of all series of this name that have these labels."""
+    return sum([value for (each, had), value in series.items() if each == name and labels.items() <= had])
+
+
+@pytest.fixture
+def asking() -> Asking:
+    """A node whose client has published three messages, and has taken and acked one of two that it was sent."""
+    asking = Asking()
+    asking.tell_the_truth()
+    client = asking.connect()
+    client.send(1, m.ConfirmSelect())
+    client.send(1, m.QueueDeclare(queue="q", durable=True))
+    client.publish("q", b"a", b"b", b"c" * 2000)
+    client.send(1, m.BasicQos(prefetch_count=2))
+    client.send(1, m.BasicConsume(queue="q", consumer_tag="t"))
+    client.send(1, m.BasicAck(delivery_tag=1))
+    return asking
+
+
+def test_official_dashboards_and_alert_rules_find_their_metrics(asking: Asking) -> None:
+    names = {name for name, _ in _scrape(asking)}
+    wanted = [*OVERVIEW, *RAFT, *ALERTS, *[f"global_messages_{name}_total" for name in MESSAGES]]
+    assert [name for name in wanted if f"rabbitmq_{name}" not in names] == []
+
+
+def test_identity_says_whose_metrics_these_are(asking: Asking) -> None:
+    """Dashboards join everything with this one metric, and choose by the endpoint."""
+    for path, endpoint in (
+        ("/metrics", "aggregated"),
+        ("/metrics/per-object", "per-object"),
+        ("/metrics/detailed?family=queue_metrics", "detailed"),
+    ):
+        found = [dict(labels) for name, labels in _scrape(asking, path) if name == "rabbitmq_identity_info"]
+        assert found == [
+            {
+                "rabbitmq_node": "n1",
+                "rabbitmq_cluster": "warren",
+                "rabbitmq_cluster_permanent_id": "warren",
+                "rabbitmq_endpoint": endpoint,
+            }
+        ]
+
+
+def test_messages_are_counted_where_they_go(asking: Asking) -> None:
+    series = _scrape(asking)
+    told = {
+        name: _value(series, f"rabbitmq_global_messages_{name}_total")
+        for name in ("received", "received_confirm", "confirmed", "routed", "delivered", "acknowledged")
+    }
+    assert told == {
+        "received": 3, "received_confirm": 3, "confirmed": 3, "routed": 3, "delivered": 3, "acknowledged": 1,
+    }  # fmt: skip
+    assert _value(series, "rabbitmq_queue_messages_unacked") == 2
+    assert _value(series, "rabbitmq_queue_messages_ready") == 0
+    assert _value(series, "rabbitmq_global_publishers") == 1
+    assert _value(series, "rabbitmq_message_size_bytes_count") == 3
+
+
+def test_publisher_counts_until_its_channel_ends() -> None:
+    asking = Asking()
+    client = asking.connect()
+    assert _value(_scrape(asking), "rabbitmq_global_publishers") == 0
+    client.publish("nowhere", b"a")
+    client.publish("nowhere", b"b")
+    assert _value(_scrape(asking), "rabbitmq_global_publishers") == 1
+    client.send(1, m.ChannelClose(reply_code=200))
+    assert _value(_scrape(asking), "rabbitmq_global_publishers") == 0
+
+
+def test_queues_have_lines_of_their_own_where_they_are_asked_for(asking: Asking) -> None:
+    asking.add_vhost('a "b"')
+    asking.add_user("eve", vhost='a "b"')
+    asking.connect("eve", 'a "b"').send(1, m.QueueDeclare(queue="x\\y", durable=True))
+    strange = {"vhost": 'a "b"', "queue": "x\\y"}
+    for path, prefix in (
+        ("/metrics/per-object", "rabbitmq_"),
+        ("/metrics/detailed?family=queue_coarse_metrics&family=queue_metrics", "rabbitmq_detailed_"),
+        ("/metrics/queues", "warren_"),
+    ):
+        series = _scrape(asking, path)
+        assert _value(series, f"{prefix}queue_messages_unacked", vhost="/", queue="q") == 2
+        assert series[f"{prefix}queue_consumers", frozenset(strange.items())] == 0
+    only = _scrape(asking, "/metrics/detailed?family=queue_coarse_metrics&vhost=%2F")
+    assert {dict(labels).get("vhost", "/") for _, labels in only} == {"/"}
+
+
+def test_latencies_are_histograms_in_seconds(asking: Asking) -> None:
+    series = _scrape(asking)
+    for name in ("confirm", "commit"):
+        assert _value(series, f"warren_{name}_seconds_count") > 0
+        assert _value(series, f"warren_{name}_seconds_bucket", le="10.0") > 0
+    assert _value(series, "warren_flush_seconds_count") == 0
+
+
+def test_event_loop_goes_on_between_a_few_queues() -> None:
+    asking = Asking()
+    client = asking.connect()
+    for number in range(2 * TOGETHER):
+        client.send(1, m.QueueDeclare(queue=f"q{number}", durable=True))
+    turns = 0
+
+    async def count_turns() -> None:
+        nonlocal turns
+        async for _ in lines(asking.core, "x_", (READY, CONSUMERS)):
+            turns += 1
+
+    asyncio.run(count_turns())
+    assert turns == 2 + 2 * 2

@@ -1,0 +1,64 @@
+"""docs/operating/monitoring.md, the dashboard and the alert rules name what a node really tells."""
+
+import asyncio
+import re
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from node.management.ports import MemberStatus
+from tests.management.api.client import Asking
+
+ROOT = Path(__file__).parents[3]
+PAGE = ROOT / "docs/operating/monitoring.md"
+
+
+def _rows(heading: str) -> list[str]:
+    """The names in the first cells of the table below a heading of the page."""
+    section = PAGE.read_text().split(f"## {heading}\n")[1].split("\n## ")[0]
+    return re.findall(r"`(\w+)`", " ".join(re.findall(r"^\|[^|]*", section, re.MULTILINE)))
+
+
+def test_page_says_what_each_alarm_asks_for() -> None:
+    told = {name for file in (ROOT / "node").glob("*.py") for name in _alarms(file)}
+    assert sorted(_rows("The alarms")) == sorted(told)
+
+
+def _alarms(file: Path) -> list[str]:
+    return re.findall(r'(?:AlarmStatus|LocalAlarm)\("(\w+)"', file.read_text())
+
+
+def test_page_names_a_few_metrics_to_watch() -> None:
+    assert len(_rows("Metrics to watch")) == 6
+
+
+@pytest.mark.parametrize(
+    "file", [PAGE, *sorted((ROOT / "deploy/grafana").iterdir())], ids=lambda file: file.name
+)
+def test_metrics_exist(file: Path) -> None:
+    asking = Asking()
+    asking.tell_the_truth()
+    told = asyncio.run(asking.read("/metrics")) + asyncio.run(asking.read("/metrics/queues"))
+    known = set(re.findall(r"^# TYPE (\w+)", told, re.MULTILINE))
+    named = set(re.findall(r"\b(?:warren|rabbitmq)_\w+", file.read_text()))
+    assert named
+    assert {name for name in named if name.removesuffix("_bucket") not in known} == set()
+
+
+def test_lost_peer_shows_in_the_metrics_that_rabbitmqs_rules_read(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The nodes that still run report it: a node that is gone has no metrics."""
+    asking = Asking()
+    own = asking.node.status.status()
+    members = [
+        MemberStatus(1, own.node, "", is_up=True),
+        MemberStatus(2, "b", "", is_up=True),
+        MemberStatus(3, "c", "", is_up=False),
+    ]
+    monkeypatch.setattr(asking.node.status, "status", lambda: replace(own, members=tuple(members)))
+    lines = asyncio.run(asking.read("/metrics")).splitlines()
+    assert [line for line in lines if line.startswith(("erlang_vm", "rabbitmq_unreachable"))] == [
+        "rabbitmq_unreachable_cluster_peers_count 1.0",
+        'erlang_vm_dist_node_state{peer="b"} 3.0',
+        'erlang_vm_dist_node_state{peer="c"} 1.0',
+    ]

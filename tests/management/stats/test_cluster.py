@@ -1,0 +1,72 @@
+"""What one node finds out by asking the others."""
+
+import asyncio
+from collections.abc import Callable
+
+import pytest
+
+from node.management.stats import cluster as everywhere
+from node.management.stats.cluster import ClusterStats
+from tests.management.api.client import Asking
+
+
+class Peer:
+    """Another node, which answers with a row of its own; frozen: it does not, and does not refuse either."""
+
+    def __init__(self) -> None:
+        self.thaw = asyncio.Event()
+        self.asked = 0
+
+    async def query(self, _node: int, question: bytes) -> list[bytes] | None:
+        self.asked += 1
+        await self.thaw.wait()
+        return [b'[["open", "channels", 1]]' if b"traffic" in question else b'[{"name": "n2"}]']
+
+
+def _with_peer(use: Callable[[ClusterStats, Peer], object]) -> None:
+    async def run() -> None:
+        peer = Peer()
+        asking = Asking()
+        await use(ClusterStats(asking.here, {2: "n2"}, peer.query), peer)  # type: ignore[misc]
+
+    asyncio.run(run())
+
+
+def test_frozen_node_is_waited_for_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The first question waits for it, the next ones hardly do, and once it answers it counts again."""
+    monkeypatch.setattr(everywhere, "TIMEOUT_S", 0.05)
+    monkeypatch.setattr(everywhere, "SILENT_S_MAX", 0)
+
+    async def use(cluster: ClusterStats, peer: Peer) -> None:
+        assert (await cluster.nodes()).silent == ["n2"]
+        monkeypatch.setattr(everywhere, "TIMEOUT_S", 60)
+        assert (await cluster.nodes()).silent == ["n2"]
+        peer.thaw.set()
+        await asyncio.sleep(0)
+        await asyncio.sleep(0)
+        reported = await cluster.nodes()
+        assert (reported.silent, [row["name"] for row in reported.rows]) == ([], ["n1", "n2"])
+
+    _with_peer(use)
+
+
+def test_counters_are_asked_for_once_by_all_who_want_them_at_the_same_time() -> None:
+    async def use(cluster: ClusterStats, peer: Peer) -> None:
+        peer.thaw.set()
+        first, second = await asyncio.gather(cluster.traffic(), cluster.traffic())
+        assert (peer.asked, first is second) == (1, True)
+
+    _with_peer(use)
+
+
+def test_a_question_about_one_connection_is_not_answered_with_all() -> None:
+    """A page that shows one of 5,000 connections asks every few seconds."""
+
+    async def ask() -> list[str]:
+        asking = Asking()
+        asking.connect()
+        asking.connect()
+        reported = await asking.node.stats.clients("channels", "client 1")
+        return [row["name"] for row in reported.rows]
+
+    assert asyncio.run(ask()) == ["client 1 (1)"]

@@ -1,0 +1,68 @@
+"""The nodes remember what went on in the cluster, and outlive each other's memory."""
+
+import asyncio
+import json
+import time
+from typing import Any
+
+import pytest
+
+from node.management.stats import recorder
+from node.management.stats.cluster import ClusterStats
+from node.management.stats.history import STEP_S, History, Row
+from tests.management.api.client import Asking
+
+DAY_S = 24 * 3600
+
+
+def test_older_rows_stand_for_a_longer_time() -> None:
+    """A week takes no more memory than that of some hours with all rows. What is older is forgotten."""
+    history = History()
+    for number in range(9 * DAY_S // STEP_S):
+        history.add(Row(number * STEP_S, (float(number % 60), 1.0)))
+    rows = history.rows()
+    times = [row.at_s for row in rows]
+    assert times == sorted(set(times))
+    assert (times[1] - times[0], times[-1] - times[-2]) == (600, STEP_S)
+    assert 6.9 * DAY_S < times[-1] - times[0] <= 7 * DAY_S
+    assert rows[0].values == (29.5, 1.0)
+
+
+def test_memory_of_another_node_stands_before_the_own_one() -> None:
+    history = History()
+    history.take_over([Row(5.0, (1.0,)), Row(15.0, (2.0,)), Row(25.0, (3.0,))])
+    assert [row.at_s for row in history.rows()] == [5, 15, 25]
+    history.add(Row(20.0, (7.0,)))
+    assert [row.values for row in history.rows()] == [(1,), (2,), (7,)]
+
+
+def test_node_that_starts_learns_from_the_longest_memory(monkeypatch: pytest.MonkeyPatch) -> None:
+    """One of the others does not answer yet, and is asked again."""
+    asked: list[int] = []
+    now_s = time.time()
+
+    async def answer(node: int, question: bytes) -> list[bytes] | None:
+        if b"totals" in question:
+            return [b"[[1.5, 2, 3, 4, 5]]"] if node == 2 else None
+        asked.append(node)
+        rows: list[Any] = [["n2", now_s - 60, [0, 0, 0, 0, 0]], ["n2", now_s - 50, [1, 0, 0, 0, 0]]]
+        if node == 3:
+            rows = [["n3", now_s - DAY_S, [9, 0, 0, 0, 0]]]
+        return None if node == 3 and asked.count(3) == 1 else [json.dumps(rows).encode()]
+
+    async def run() -> Asking:
+        asking = Asking()
+        asking.alone.declare("jobs")
+        facts = ClusterStats(asking.here, {2: "n2", 3: "n3"}, answer)
+        task = asyncio.create_task(recorder.record(asking.core, facts))
+        while [row.at_s for row in asking.here.history.rows()][:1] != [now_s - DAY_S]:
+            await asyncio.sleep(0)
+        task.cancel()
+        return asking
+
+    monkeypatch.setattr(recorder, "STEP_S", 0)
+    asking = asyncio.run(run())
+    first, *_, last = asking("GET", "history").json["rows"]
+    assert first == [now_s - DAY_S, 9, 0, 0, 0, 0]
+    assert last[1:] == [1.5, 2, 3, 4, 5]
+    assert set(asked) == {2, 3}

@@ -1,0 +1,202 @@
+"""Whoever is no AMQP client changes something through a group, and learns what came of it."""
+
+import asyncio
+from typing import Any
+
+import pytest
+
+from cluster.replication.version import FIRST
+from cluster.types import METADATA_GROUP
+from node.broker.metadata import changes
+from node.broker.queues import commands
+from node.broker.version import NEWEST
+from node.errors import PreconditionFailed
+from node.management.administration import Administration
+from node.management.ports import Caller, UnansweredError
+from node.message.properties import BasicProperties
+from node.message.records import pack_record
+from tests.node.test_core import SHARD, Alone
+
+TIMEOUT_MS = 10_000
+ADMIN = Caller("admin", ("administrator",))
+
+
+def test_change_is_answered_when_it_is_applied(caplog: pytest.LogCaptureFixture) -> None:
+    """The log says who changed what."""
+    alone = Alone()
+    administration = Administration(alone.core, alone.turn)
+
+    async def change() -> None:
+        with caplog.at_level("INFO"):
+            await administration.submit(
+                ADMIN,
+                "the users",
+                METADATA_GROUP,
+                lambda request_id: changes.delete_user(request_id, "guest"),
+            )
+
+    asyncio.run(change())
+    assert alone.core.metadata.user("guest") is None
+    assert "user 'admin' asks for a change: the users" in caplog.text
+
+
+def test_log_names_no_more_than_the_beginning_of_a_long_change(caplog: pytest.LogCaptureFixture) -> None:
+    """An argument may have a megabyte."""
+    alone = Alone()
+    administration = Administration(alone.core, alone.turn)
+    with caplog.at_level("INFO"):
+        asyncio.run(
+            administration.submit(
+                ADMIN,
+                "x" * 1_000_000,
+                METADATA_GROUP,
+                lambda request_id: changes.delete_user(request_id, "guest"),
+            )
+        )
+    assert "x" * 100 in caplog.text
+    assert len(caplog.text) < 1000
+
+
+def test_change_without_a_majority_is_said_to_be_unanswered() -> None:
+    """Whoever asks must not wait for ever."""
+    alone = Alone()
+
+    def pass_the_deadline() -> None:
+        alone.now_ms += TIMEOUT_MS + 1
+        alone.core.host.tick(alone.now_ms)
+        alone.core.frontend.tick()
+
+    administration = Administration(alone.core, pass_the_deadline)
+    with pytest.raises(UnansweredError):
+        asyncio.run(
+            administration.submit(
+                ADMIN,
+                "the users",
+                METADATA_GROUP,
+                lambda request_id: changes.delete_user(request_id, "guest"),
+            )
+        )
+
+
+def test_arguments_do_not_change_while_nodes_run_an_older_release() -> None:
+    """They would not know the command."""
+    alone = Alone(FIRST)
+    alone.declare("jobs")
+    administration = Administration(alone.core, alone.turn)
+    with pytest.raises(PreconditionFailed, match="newest release"):
+        asyncio.run(administration.change_queue(ADMIN, "/", "jobs", {"x-max-length": 5}))
+
+
+def test_request_waits_until_the_nodes_of_a_new_cluster_have_met() -> None:
+    """All of them run this release, but the cluster has not come to its version yet."""
+    alone = Alone(NEWEST)
+    alone.declare("jobs")
+    alone.wait(40)
+    groups = alone.core.host.groups.values()
+    for group in groups:
+        group.machine.version = FIRST
+
+    async def change() -> None:
+        administration = Administration(alone.core, alone.turn)
+        changing = asyncio.create_task(administration.change_queue(ADMIN, "/", "jobs", {"x-max-length": 5}))
+        await asyncio.sleep(0)
+        assert not changing.done()
+        for group in groups:
+            group.machine.version = NEWEST
+        await changing
+
+    asyncio.run(change())
+    record = alone.core.metadata.queue("/", "jobs")
+    assert record is not None
+    assert record.settings.length_max == 5
+
+
+def test_arguments_of_a_queue_change_while_it_runs() -> None:
+    """They are in force when the answer comes. The leader reads what the messages that are there need."""
+    alone = Alone(NEWEST)
+    alone.declare("jobs")
+    alone.wait(40)
+    record = alone.core.metadata.queue("/", "jobs")
+    assert record is not None
+    packed = pack_record("", "jobs", BasicProperties(), b"ten bytes.")
+    for _ in range(3):
+        alone.core.submit(SHARD, commands.enqueue(0, commands.targets([record.uid]), 2, [packed, packed]))
+    alone.turn()
+    machine = alone.core.shards[SHARD]
+    administration = Administration(alone.core, alone.turn)
+    asyncio.run(administration.change_queue(ADMIN, "/", "jobs", {"x-max-length": 5}))
+    assert machine.counts(record.uid)[0] == 5
+    asyncio.run(administration.change_queue(ADMIN, "/", "jobs", {"x-max-length-bytes": 40}))
+    alone.wait(2)
+    assert machine.counts(record.uid)[0] == 4
+    asyncio.run(administration.change_queue(ADMIN, "/", "jobs", {"x-message-ttl": 1000}))
+    alone.wait(10)
+    assert machine.counts(record.uid)[0] == 4
+    alone.wait(20)
+    assert machine.counts(record.uid)[0] == 0
+    for value, reason in ((-1, "value_negative"), (1 << 70, f"invalid arguments: {1 << 70} is out of range")):
+        with pytest.raises(PreconditionFailed, match=reason):
+            asyncio.run(administration.change_queue(ADMIN, "/", "jobs", {"x-max-length": value}))
+    assert alone.core.frontend.open_requests == 0
+
+
+def set_policy(alone: Alone, definition: dict[str, Any]) -> None:
+    made = Administration(alone.core, alone.turn).change(
+        ADMIN,
+        "",
+        lambda request_id: changes.set_policy(request_id, "/", "p", pattern="^j", definition=definition),
+    )
+    asyncio.run(made)
+
+
+def test_policy_alters_the_messages_that_are_there() -> None:
+    """As if the queues' own arguments had changed; it is in force when the answer comes."""
+    alone = Alone(NEWEST)
+    for name in ("jobs", "other"):
+        alone.declare(name)
+    alone.wait(40)
+    uids = [record.uid for record in alone.core.metadata.queues("/")]
+    packed = pack_record("", "jobs", BasicProperties(), b"x")
+    four = commands.enqueue(0, commands.targets(uids), 4, [packed] * 4)
+    alone.core.submit(SHARD, four)
+    alone.turn()
+    machine = alone.core.shards[SHARD]
+    set_policy(alone, {"max-length": 3})
+    set_policy(alone, {"max-length": 2})
+    assert [machine.counts(uid)[0] for uid in uids] == [2, 4]
+    clear = Administration(alone.core, alone.turn).change(
+        ADMIN, "", lambda request_id: changes.clear_policy(request_id, "/", "p")
+    )
+    asyncio.run(clear)
+    alone.core.submit(SHARD, four)
+    alone.turn()
+    assert [machine.counts(uid)[0] for uid in uids] == [6, 8]
+
+
+def test_shard_hears_of_a_policy_though_nobody_tells_it() -> None:
+    """Who set it may have died in between; each queue is told once."""
+    alone = Alone(NEWEST)
+    alone.declare("jobs", "jars")
+    alone.wait(40)
+    made = changes.set_policy(0, "/", "p", pattern="^j", definition={"max-length": 3})
+    alone.core.submit(METADATA_GROUP, made)
+    alone.wait(40)
+    machine = alone.core.shards[SHARD]
+    for record in alone.core.metadata.queues("/"):
+        followed = machine.followed(record.uid)
+        assert followed is not None
+        assert followed[0] == record.effective_arguments != record.table
+    submitted = alone.core.host.stream(SHARD).submitted
+    alone.wait(40)
+    assert alone.core.host.stream(SHARD).submitted == submitted
+
+
+def test_request_waits_for_the_metadata_but_not_for_ever(monkeypatch: pytest.MonkeyPatch) -> None:
+    """With a majority, its node knows what was changed on others. Without one, people still want to see the cluster."""
+    monkeypatch.setattr("node.management.administration.CURRENT_S_MAX", 0.01)
+    alone = Alone()
+    cut_off = Administration(alone.core, lambda: None)
+    asyncio.run(cut_off.await_metadata())
+    assert not alone.core.frontend.catch_up.need()
+    asyncio.run(Administration(alone.core, alone.turn).await_metadata())
+    assert alone.core.frontend.catch_up.need()

@@ -1,0 +1,226 @@
+"""What a node says about itself: when it is ready, and which clocks are wrong."""
+
+import asyncio
+from collections.abc import Mapping
+
+import pytest
+
+from cluster.replication.histogram import LATENCIES_MS, Histogram
+from cluster.types import GroupId
+from node.config.settings import load
+from node.management.status import CLOCK_MS_MAX, LEADERLESS_MS_MAX, CoreStatus
+from node.protocols.amqp091.wire.methods import BasicConsume
+from node.session.ports import NOT_LOOPBACK, WRONG
+from node.session.token_scopes import Identity
+from tests.amqp_client import Received
+from tests.sim.cluster import SimClient, SimCluster
+
+HOUR = 3_600_000
+PEERS = "n1=127.0.0.1:1,n2=127.0.0.1:2,n3=127.0.0.1:3"
+
+
+async def identify(user: str, password: str, _address: str) -> Identity | str:
+    """Everybody's password is the same."""
+    return Identity(user) if password == "right" else WRONG
+
+
+def status_of(cluster: SimCluster, node: int, refusals: Mapping[int, str]) -> CoreStatus:
+    """The status of a node that serves."""
+    config = load(None, {"name": f"n{node}", "data": "nowhere", "peers": PEERS, "cluster_secret": "s" * 16})
+    status = CoreStatus(
+        config,
+        cluster.cores[node],
+        identify,
+        local_alarms=[],
+        log_bytes=lambda _group: 0,
+        refusals=lambda: refusals,
+        flushes_ms=Histogram(LATENCIES_MS),
+    )
+    status.serving = True
+    return status
+
+
+@pytest.mark.parametrize(
+    ("up", "refusals", "reason"),
+    [
+        ((), {}, "has no majority: it does not reach n2, n3"),
+        ((2,), {3: "says no"}, None),  # the odd one out is node 3
+        ((), {2: "says no"}, "node n2 says no"),
+        ((), {2: "says no", 3: "too"}, "node n2 says no; node n3 too"),
+    ],
+)
+def test_node_is_not_ready_without_a_majority(
+    up: tuple[int, ...], refusals: dict[int, str], reason: str | None
+) -> None:
+    """If peers shut the node out, their reasons are its reason."""
+    cluster = SimCluster(1, shards=1)
+    for node in {2, 3}.difference(up):
+        cluster.crash(node)
+    cluster.world.run(until_ms=cluster.world.now_ms + 2_000)
+    assert status_of(cluster, 1, refusals).unready_reason() == reason
+
+
+def test_node_is_not_ready_until_it_has_back_what_its_disk_lost() -> None:
+    """A rolling restart would otherwise take the next node away; the alarm names whom the node needs."""
+    cluster = SimCluster(1, shards=1)
+    cluster.world.run(until_ms=cluster.world.now_ms + 2_000)
+    cluster.crash(1)
+    cluster.resync(cluster.world.nodes[1])
+    cluster.crash(2)
+    cluster.world.start(1)
+    cluster.world.run(until_ms=cluster.world.now_ms + 2_000)
+    status = status_of(cluster, 1, {})
+    assert status.unready_reason() == "gets back from the other nodes what its disk has lost"
+    assert "2 of 2 groups get back" in status.alarms()[0].text
+    assert "start n2: without this node a majority must be up" in status.alarms()[0].text
+    cluster.world.start(2)
+    cluster.world.run(until_ms=cluster.world.now_ms + 5_000)
+    assert status.unready_reason() is None and status.alarms() == []
+
+
+@pytest.mark.parametrize(
+    ("user", "password", "address", "answer"),
+    [
+        ("guest", "right", "127.0.0.1", Identity("guest")),
+        ("guest", "right", "10.0.0.7", NOT_LOOPBACK),
+        ("guest", "wrong", "10.0.0.7", WRONG),
+        ("shop", "right", "10.0.0.7", Identity("shop")),
+    ],
+)
+def test_guest_logs_in_from_the_own_machine_only(
+    user: str, password: str, address: str, answer: Identity | str
+) -> None:
+    """Over HTTP as over AMQP: everybody knows the password of guest."""
+    status = status_of(SimCluster(1, shards=1), 1, {})
+    assert asyncio.run(status.identify(user, password, address)) == answer
+
+
+class DamagedMessage:
+    """A client of node 1 consumes a message that is damaged on some disks, and a whole one behind it."""
+
+    def __init__(self, *damaged: int) -> None:
+        self.cluster = SimCluster(1, shards=1)
+        self.status = status_of(self.cluster, 1, {})
+        self.cluster.world.run(until_ms=self.cluster.world.now_ms + 3_000)
+        self.client = SimClient(self.cluster, 1)
+        self.run(500)
+        self.client.amqp.open_channel(1)
+        self.run(500)
+        self.client.amqp.declare(1, "q", durable=True)
+        self.run(500)
+        self.client.amqp.publish(1, "", "q", b"damaged")
+        self.run(500)
+        (index,) = self.cluster.cores[1].shards[GroupId(1)].live()
+        for node in damaged:
+            self.cluster.world.nodes[node].disk.damage(1, index)
+        self.client.amqp.publish(1, "", "q", b"whole")
+        self.client.amqp.send(1, BasicConsume(queue="q"))
+
+    def run(self, time_ms: int) -> None:
+        """Let time pass."""
+        self.client.flush()
+        self.cluster.world.run(until_ms=self.cluster.world.now_ms + time_ms)
+
+    @property
+    def consumed(self) -> list[bytes]:
+        """What the client got."""
+        return [event.body for event in self.client.events if isinstance(event, Received)]
+
+
+def test_alarm_names_queue_and_count_of_damaged_messages_that_no_node_gives_back() -> None:
+    """And the node that may have whole copies; with it the consumer gets them, and the alarm is over."""
+    damaged = DamagedMessage(1, 2)
+    damaged.cluster.crash(3)
+    damaged.run(5_000)
+    (alarm,) = damaged.status.alarms()
+    assert "wait: 1 of queue 'q' of vhost '/'; start n3, which may have whole copies" in alarm.text
+    assert damaged.consumed == []
+    damaged.cluster.world.start(3)
+    damaged.run(3_000)
+    assert damaged.status.alarms() == []
+    assert damaged.consumed == [b"damaged", b"whole"]
+
+
+def test_queues_are_searched_once_for_a_damaged_entry(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Also if no queue has messages in the entry: the search goes through all messages of the group."""
+    searched: list[tuple[int, int]] = []
+
+    def holding(_: CoreStatus, group: int, index: int) -> dict[int, int]:
+        searched.append((group, index))
+        return {}
+
+    monkeypatch.setattr(CoreStatus, "_holding", holding)
+    damaged = DamagedMessage(1, 2, 3)
+    damaged.run(5_000)
+    assert damaged.status.alarms() and damaged.status.alarms()
+    assert len(searched) == 1
+
+
+def test_alarm_names_queue_and_count_of_messages_that_were_given_up() -> None:
+    """No disk has a whole copy: the consumer goes on with the next message, and an operator learns of the loss."""
+    damaged = DamagedMessage(1, 2, 3)
+    damaged.run(5_000)
+    assert [alarm.name for alarm in damaged.status.alarms()] == ["damaged_messages"]
+    damaged.run(10_000)
+    (alarm,) = damaged.status.alarms()
+    assert alarm.text.endswith("they were given up: 1 of queue 'q' of vhost '/'")
+    assert damaged.consumed == [b"whole"]
+
+
+def test_wrong_clock_is_an_alarm_on_its_node() -> None:
+    """It names the distance; the other nodes have nothing to complain of."""
+    cluster = SimCluster(1, shards=1, walls_ms={1: HOUR, 2: 0, 3: 0})
+    cluster.world.run(until_ms=cluster.world.now_ms + CLOCK_MS_MAX + 1_000)
+    assert [alarm.name for alarm in status_of(cluster, 1, {}).alarms()] == ["clock"]
+    assert "is 3600 s ahead of" in status_of(cluster, 1, {}).alarms()[0].text
+    assert status_of(cluster, 2, {}).alarms() == []
+
+
+def test_log_that_is_ahead_is_an_alarm_on_its_leader() -> None:
+    """All clocks were ahead and are right again: an operator must know why delays take longer."""
+    cluster = SimCluster(1, shards=1, walls_ms=dict.fromkeys((1, 2, 3), HOUR))
+    world = cluster.world
+    world.run(until_ms=world.now_ms + 3_000)
+    for node, sim in world.nodes.items():
+        cluster.crash(node)
+        sim.wall_ms = 0
+        world.start(node)
+    world.run(until_ms=world.now_ms + 3_000)
+    leader = next(node for node, core in cluster.cores.items() if core.host.groups[1].leads)
+    status = status_of(cluster, leader, {})
+    assert status.alarms() == []
+    world.run(until_ms=world.now_ms + CLOCK_MS_MAX + 1_000)
+    assert [alarm.name for alarm in status.alarms()] == ["time"]
+
+
+def test_groups_without_a_leader_are_one_alarm() -> None:
+    """What one lost majority causes is told once, with all groups and the voters that are missing."""
+    cluster = SimCluster(1, shards=3)
+    status = status_of(cluster, 1, {})
+    for node in (2, 3):
+        cluster.crash(node)
+    cluster.world.run(until_ms=cluster.world.now_ms + 3_000)
+    assert status.alarms() == []
+    cluster.world.run(until_ms=cluster.world.now_ms + LEADERLESS_MS_MAX + 100)
+    assert [alarm.text for alarm in status.alarms()] == [
+        "this node has no majority: it does not reach n2, n3; it sends its clients to other nodes",
+        "groups 0, 1, 2, 3 have no leader; voters that cannot be reached: n2, n3",
+    ]
+
+
+def test_leader_tells_which_copies_are_behind_once_their_node_is_back() -> None:
+    """Nobody knows how far a node is that is down."""
+    cluster = SimCluster(1, shards=1)
+    world = cluster.world
+    world.run(until_ms=world.now_ms + 2_000)
+    old = next(node for node, core in cluster.cores.items() if core.host.groups[1].raft.is_leader)
+    cluster.crash(old)
+    world.run(until_ms=world.now_ms + 3_000)
+    new = next(
+        node for node, core in cluster.cores.items() if core.host.groups[1].raft.is_leader and node != old
+    )
+    status = status_of(cluster, new, {})
+    assert status.attention() == {"alarms": [], "behind": [], "partitions": []}
+    cluster.cores[new].peer_up(old, world.nodes[old].boot, world.nodes[old].version)
+    (behind,) = [each for each in status.attention()["behind"] if each["group"] == 1]
+    assert (behind["node"], behind["lag"] > 0) == (f"n{old}", True)

@@ -1,0 +1,57 @@
+"""What a node says of itself to people."""
+
+from typing import Any
+
+from cluster.replication.checksums import Divergence
+from cluster.replication.histogram import LATENCIES_MS, Histogram
+from node.config.settings import Config
+from node.management.status import CoreStatus
+from tests.broker.metadata.driver import Topology
+
+
+class Core:
+    """As much of a node as the text of an alarm needs."""
+
+    def __init__(self, topology: Topology) -> None:
+        self.metadata = topology.machine
+        self.host = None
+
+
+async def nobody(_user: str, _password: str, _address: str) -> bool:
+    """No password is right."""
+    return False
+
+
+def status(topology: Topology) -> CoreStatus:
+    """The status of n1, one of three."""
+    peers: Any = "n1=127.0.0.1:1,n2=127.0.0.1:2,n3=127.0.0.1:3"
+    config = Config(name="n1", peers=peers, cluster_secret="0123456789abcdef" * 4)
+    core: Any = Core(topology)
+    return CoreStatus(
+        config,
+        core,
+        nobody,
+        local_alarms=[],
+        log_bytes=lambda group: 0,
+        refusals=dict,
+        flushes_ms=Histogram(LATENCIES_MS),
+    )
+
+
+def test_alarm_names_who_is_wrong_and_the_queues() -> None:
+    """By their names; what the metadata does not know is only counted."""
+    topology = Topology()
+    uids = tuple(topology.queue(f"q{number}").uid for number in range(7))
+    found = Divergence(3, 66, ((1, 3), (2,)), (2,), (*uids, 1 << 60), 0)
+    assert status(topology).format_divergence(found) == (
+        "the replicas of group 3 differ in queue 'q0' of vhost '/', 'q1' of vhost '/', 'q2' of vhost '/' and 5 more "
+        "as of entry 66: n2 against the majority (n1 and n3); n2 begins anew from the others"
+    )
+
+
+def test_alarm_says_so_where_nobody_is_known_to_be_right() -> None:
+    """Only the logs differ, and a node is down."""
+    found = Divergence(0, 9, ((1,), (2,)), (), (), 0)
+    assert status(Topology()).format_divergence(found) == (
+        "the replicas of group 0 differ as of entry 9: n1 against n2; there is no majority that shows which is right"
+    )

@@ -1,0 +1,382 @@
+"""Client sockets: bytes in, bytes out, back-pressure both ways, and orderly ends."""
+
+import asyncio
+import contextlib
+import errno
+import logging
+import socket
+from collections.abc import Awaitable, Callable
+from itertools import pairwise
+from typing import cast
+
+import pytest
+import uvloop
+
+from node.config.addresses import Address, parse_networks
+from node.errors import InternalError
+from node.net import acceptor
+from node.net.client_socket import BEHIND_BYTES, READ_BYTES_MAX
+from node.net.listener import Listener
+from node.net.sockets import listen
+from node.session.frontend import Frontend
+from node.session.ports import Abort, CheckLogin, Close, Fault, PauseReading, ResumeReading, Write
+from node.system.file_descriptors import Budget
+from tests.leftovers import nothing_left_of
+
+
+class Recorder:
+    """The frontend's inputs, recorded. The real one answers AMQP only; sockets know nothing of that."""
+
+    def __init__(self) -> None:
+        self.calls: list[tuple[object, ...]] = []
+        self.received = bytearray()
+        self.unread_bytes: list[int] = []
+
+    def connect(self, _speaks: object, conn: int, peer: str, *, loopback: bool, **_socket: object) -> None:
+        self.calls.append(("connect", conn, peer.rpartition(":")[0], loopback))
+
+    def receive(self, conn: int, data: bytes) -> None:
+        self.received += data
+        if data == b"poison":
+            raise ValueError(data)
+
+    def failed_at(self, conn: int, cause: Exception) -> None:
+        self.calls.append(("failed_at", conn, str(cause)))
+
+    def unread(self, conn: int, size_bytes: int) -> None:
+        self.unread_bytes.append(size_bytes)
+
+    def disconnect(self, conn: int) -> None:
+        self.calls.append(("disconnect", conn))
+
+
+class Server:
+    """A listener on a free port."""
+
+    def __init__(self, connections_max: int = 10, proxies: str = "") -> None:
+        self.frontend = Recorder()
+        self.logins: list[CheckLogin] = []
+        self.wakes = 0
+        self.socket = socket.socket()
+        self.socket.bind(("127.0.0.1", 0))
+        self.port: int = self.socket.getsockname()[1]
+        frontend = cast("Frontend", self.frontend)
+        self.listener = Listener(
+            frontend, self._wake, self.logins.append, connections_max, parse_networks(proxies)
+        )
+
+    def _wake(self) -> None:
+        self.wakes += 1
+
+    async def until(self, condition: Callable[[], bool]) -> None:
+        async with asyncio.timeout(30):
+            while not condition():
+                await asyncio.sleep(0.005)
+
+
+async def _bytes_go_both_ways() -> None:
+    server = Server()
+    await server.listener.start([server.socket])
+    reader, writer = await asyncio.open_connection("127.0.0.1", server.port)
+    writer.write(b"hello")
+    await server.until(lambda: server.frontend.received == b"hello")
+    assert server.frontend.calls == [("connect", 1, "127.0.0.1", True)]
+    assert server.wakes > 0
+    login = CheckLogin(1, "PLAIN", "guest", "guest", "127.0.0.1")
+    server.listener.carry_out([Write(1, [b"a"]), Write(1, [b"b", b"c"]), login, Write(99, [b"nobody"])])
+    assert await reader.readexactly(3) == b"abc"
+    assert server.logins == [login]
+    server.listener.carry_out([Write(1, [b"bye"]), Close(1)])
+    assert await reader.read() == b"bye"
+    writer.close()
+    await server.until(lambda: ("disconnect", 1) in server.frontend.calls)
+    server.listener.close()
+
+
+async def _client_closes_first_after_close_ok() -> None:
+    """amqp091-go reports error 501 if the end of the stream is there before it has closed the socket."""
+    server = Server()
+    await server.listener.start([server.socket])
+    with socket.create_connection(("127.0.0.1", server.port)) as client:
+        await server.until(lambda: bool(server.frontend.calls))
+        server.listener.carry_out([Write(1, [b"close-ok"]), Close(1, client_first=True), Write(1, [b"no"])])
+        assert await asyncio.to_thread(client.recv, 100) == b"close-ok"
+        with pytest.raises(BlockingIOError):
+            client.recv(1, socket.MSG_DONTWAIT)
+    await server.until(lambda: ("disconnect", 1) in server.frontend.calls)
+    server.listener.close()
+
+
+async def _grace_period_after_close_ok_ends() -> None:
+    """A client that never closes sees the end of the stream, and then loses its socket."""
+    server = Server()
+    await server.listener.start([server.socket])
+    reader, writer = await asyncio.open_connection("127.0.0.1", server.port)
+    await server.until(lambda: bool(server.frontend.calls))
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("node.net.client_socket.GRACE_S", 0.01)
+        patch.setattr("node.net.client_socket.LINGER_S", 0.01)
+        server.listener.carry_out([Write(1, [b"close-ok"]), Close(1, client_first=True)])
+        assert await reader.read() == b"close-ok"
+        await server.until(lambda: ("disconnect", 1) in server.frontend.calls)
+    writer.close()
+    server.listener.close()
+
+
+async def _frames_behind_the_goodbye_reset_nothing() -> None:
+    """A client may have more to send than its connection.close; it still reads the answer and a clean end."""
+    server = Server()
+    await server.listener.start([server.socket])
+    reader, writer = await asyncio.open_connection("127.0.0.1", server.port)
+    writer.write(b"close")
+    await server.until(lambda: server.frontend.received == b"close")
+    server.listener.carry_out(
+        [PauseReading(1), Write(1, [b"close-ok"]), Close(1), PauseReading(1), Write(1, [b"no"])]
+    )
+    await asyncio.sleep(0.05)
+    for _ in range(64):
+        writer.write(b"x" * 65536)
+        await writer.drain()
+    assert await reader.read() == b"close-ok"
+    assert server.frontend.received == b"close"
+    assert ("disconnect", 1) not in server.frontend.calls
+    writer.close()
+    await server.until(lambda: ("disconnect", 1) in server.frontend.calls)
+    server.listener.close()
+
+
+async def _slow_clients_are_told_of() -> None:
+    server = Server()
+    await server.listener.start([server.socket])
+    reader, writer = await asyncio.open_connection("127.0.0.1", server.port, limit=1 << 16)
+    await server.until(lambda: bool(server.frontend.calls))
+    size = 16 << 20
+    server.listener.carry_out([Write(1, [b"x" * size]), Write(1, [b"x" * size])])
+    told = server.frontend.unread_bytes
+    await server.until(lambda: bool(told) and told[-1] > size)
+    assert len(await reader.readexactly(size)) == size
+    server.listener.poll()
+    assert BEHIND_BYTES < told[-1] < size
+    assert len(await reader.readexactly(size)) == size
+    await server.until(lambda: told[-1] == 0)
+    writer.close()
+    await server.until(lambda: ("disconnect", 1) in server.frontend.calls)
+    server.listener.close()
+
+
+async def _client_that_must_go_is_cut() -> None:
+    """It reads nothing, so neither a goodbye nor what it was sent can reach it."""
+    server = Server()
+    await server.listener.start([server.socket])
+    with socket.create_connection(("127.0.0.1", server.port)):
+        await server.until(lambda: bool(server.frontend.calls))
+        server.listener.carry_out([Write(1, [bytes(16 << 20)]), Abort(1, "it does not read")])
+        await server.until(lambda: ("disconnect", 1) in server.frontend.calls)
+    server.listener.close()
+
+
+async def _paused_reading_holds_bytes_back() -> None:
+    server = Server()
+    await server.listener.start([server.socket])
+    _, writer = await asyncio.open_connection("127.0.0.1", server.port)
+    await server.until(lambda: bool(server.frontend.calls))
+    server.listener.carry_out([PauseReading(1), PauseReading(1)])
+    writer.write(b"later")
+    await asyncio.sleep(0.05)
+    assert server.frontend.received == b""
+    server.listener.carry_out([ResumeReading(1), ResumeReading(1)])
+    await server.until(lambda: server.frontend.received == b"later")
+    writer.close()
+    server.listener.close()
+
+
+async def _connections_are_bounded() -> None:
+    server = Server(connections_max=1)
+    await server.listener.start([server.socket])
+    _, first = await asyncio.open_connection("127.0.0.1", server.port)
+    await server.until(lambda: bool(server.frontend.calls))
+    reader, second = await asyncio.open_connection("127.0.0.1", server.port)
+    with contextlib.suppress(ConnectionResetError):
+        assert await reader.read() == b""
+    assert server.frontend.calls == [("connect", 1, "127.0.0.1", True)]
+    first.close()
+    second.close()
+    await server.until(lambda: ("disconnect", 1) in server.frontend.calls)
+    server.listener.close()
+
+
+async def _reserve_is_kept_from_clients() -> None:
+    """Above the share of clients one is refused at once, and let in again when another one has gone."""
+    server = Server()
+    await server.listener.start([server.socket])
+    first, second, third = [socket.socket() for _ in range(3)]
+    with socket.socket() as lowest_free:
+        shares = Budget(999, 8, 8, reserve_from=lowest_free.fileno() + 1)
+    with first, second, third, pytest.MonkeyPatch.context() as patch:
+        patch.setattr(acceptor, "budget", lambda: shares)
+        first.connect(("127.0.0.1", server.port))
+        await server.until(lambda: bool(server.frontend.calls))
+        assert server.listener.alarm() is None
+        second.connect(("127.0.0.1", server.port))
+        second.setblocking(False)
+        assert await asyncio.get_running_loop().sock_recv(second, 1) == b""
+        assert "999 file descriptors" in (server.listener.alarm() or "")
+        first.shutdown(socket.SHUT_RDWR)
+        await server.until(lambda: ("disconnect", 1) in server.frontend.calls)
+        third.connect(("127.0.0.1", server.port))
+        await server.until(lambda: ("connect", 2, "127.0.0.1", True) in server.frontend.calls)
+    server.listener.close()
+
+
+async def _client_waits_while_the_system_cannot_accept_it() -> None:
+    """As when the whole machine is out of descriptors. The listener goes on afterwards."""
+
+    class Failing(socket.socket):
+        is_failing = True
+
+        def accept(self) -> tuple[socket.socket, object]:
+            if self.is_failing:
+                raise OSError(errno.ENFILE, "Too many open files in system")
+            return super().accept()
+
+    server = Server()
+    failing = Failing(fileno=server.socket.detach())
+    await server.listener.start([failing])
+    with socket.create_connection(("127.0.0.1", server.port)):
+        await server.until(lambda: "Too many open files" in (server.listener.alarm() or ""))
+        failing.is_failing = False
+        await server.until(lambda: bool(server.frontend.calls))
+    server.listener.close()
+
+
+async def _exception_is_answered_on_its_connection() -> None:
+    """The event loop would cut the client off without a word."""
+    server = Server()
+    await server.listener.start([server.socket])
+    reader, writer = await asyncio.open_connection("127.0.0.1", server.port)
+    writer.write(b"poison")
+    await server.until(lambda: ("failed_at", 1, "b'poison'") in server.frontend.calls)
+    server.listener.carry_out([Write(1, [b"sorry"]), Close(1)])
+    assert await reader.read() == b"sorry"
+    writer.close()
+    server.listener.close()
+
+
+async def _who_sends_without_pause_leaves_room() -> None:
+    """However fast a client sends, the loop goes on after `READ_BYTES_MAX`, and nothing is lost."""
+    server = Server()
+    await server.listener.start([server.socket])
+    size, read_max = 64 * READ_BYTES_MAX, 256 << 10  # of either loop, in one call
+    seen = [0]
+
+    async def note() -> None:
+        while True:
+            seen.append(len(server.frontend.received))
+            await asyncio.sleep(0)
+
+    def flood() -> None:
+        with socket.create_connection(("127.0.0.1", server.port)) as client:
+            client.sendall(bytes(size))
+
+    noting = asyncio.create_task(note())
+    await asyncio.to_thread(flood)
+    await server.until(lambda: ("disconnect", 1) in server.frontend.calls)
+    noting.cancel()
+    received = len(server.frontend.received)
+    most = max(after - before for before, after in pairwise(seen))
+    server.listener.close()
+    assert (received, most < READ_BYTES_MAX + read_max) == (size, True)
+
+
+async def _ended_connections_leave_nothing() -> None:
+    """Not even for as long as a client may take to close: that would be 5 s of connections."""
+    server = Server()
+    await server.listener.start([server.socket])
+    with nothing_left_of("node.net"):
+        for conn in (1, 2, 3):
+            with socket.create_connection(("127.0.0.1", server.port)) as client:
+                client.sendall(b"close")
+                await server.until(lambda: bool(server.frontend.received))
+                server.listener.carry_out([Write(conn, [b"close-ok"]), Close(conn)])
+            await server.until(lambda: server.frontend.calls[-1][0] == "disconnect")
+            server.frontend.calls.clear()
+            server.frontend.received.clear()
+    server.listener.close()
+
+
+SCENARIOS = [
+    _ended_connections_leave_nothing,
+    _bytes_go_both_ways,
+    _client_closes_first_after_close_ok,
+    _grace_period_after_close_ok_ends,
+    _frames_behind_the_goodbye_reset_nothing,
+    _slow_clients_are_told_of,
+    _client_that_must_go_is_cut,
+    _paused_reading_holds_bytes_back,
+    _who_sends_without_pause_leaves_room,
+    _connections_are_bounded,
+    _reserve_is_kept_from_clients,
+    _client_waits_while_the_system_cannot_accept_it,
+    _exception_is_answered_on_its_connection,
+]
+
+
+@pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
+@pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.__name__.strip("_"))
+def test_sockets(scenario: Callable[[], Awaitable[None]], loop: str) -> None:
+    """Each scenario on both event loops: uvloop's transports are not asyncio's."""
+    coroutine = scenario()
+    if loop == "uvloop":
+        uvloop.run(coroutine)  # type: ignore[arg-type]
+    else:
+        asyncio.run(coroutine)  # type: ignore[arg-type]
+
+
+def test_fault_of_the_node_goes_to_the_log(caplog: pytest.LogCaptureFixture) -> None:
+    """Also when the client has gone meanwhile."""
+    error = InternalError("entry 7 is missing")
+    error.__cause__ = KeyError(7)
+    error.add_note("client 10.0.0.1:4242")
+    server = Server()
+    with server.socket, caplog.at_level(logging.ERROR):
+        server.listener.carry_out([Fault(99, error)])
+    for fact in ("fault of this node", "entry 7 is missing", "KeyError: 7", "client 10.0.0.1:4242"):
+        assert fact in caplog.text
+
+
+def _has_ipv6() -> bool:
+    with contextlib.suppress(OSError), socket.create_server(("::1", 0), family=socket.AF_INET6):
+        return True
+    return False
+
+
+@pytest.mark.skipif(not _has_ipv6(), reason="this machine has no IPv6")
+@pytest.mark.parametrize("host", ["0.0.0.0", "::"])
+@pytest.mark.parametrize(("caller", "shown"), [("127.0.0.1", "127.0.0.1"), ("::1", "[::1]")])
+def test_every_address_means_both_families(host: str, caller: str, shown: str) -> None:
+    """A client of IPv4 has its own address, and no mapped one."""
+
+    async def run() -> None:
+        server = Server()
+        server.socket.close()
+        await server.listener.start(listen(Address(host, server.port), "amqp"))
+        with socket.create_connection((caller, server.port)):
+            await server.until(lambda: bool(server.frontend.calls))
+        assert server.frontend.calls == [("connect", 1, shown, True)]
+        server.listener.close()
+
+    uvloop.run(run())
+
+
+@pytest.mark.parametrize("host", ["0.0.0.0", "::"])
+def test_every_address_is_ipv4_on_a_kernel_without_ipv6(host: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    class OnlyIpv4(socket.socket):
+        def __init__(self, family: int, kind: int) -> None:
+            if family == socket.AF_INET6:
+                raise OSError(errno.EAFNOSUPPORT, "Address family not supported by protocol")
+            super().__init__(family, kind)
+
+    monkeypatch.setattr(socket, "socket", OnlyIpv4)
+    (opened,) = listen(Address(host, 0), "amqp")
+    with opened:
+        assert opened.family == socket.AF_INET

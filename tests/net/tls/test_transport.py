@@ -1,0 +1,200 @@
+"""Sockets with TLS, on both event loops: bytes, ends, strangers who never finish, and certificates that change."""
+
+import asyncio
+import contextlib
+import ssl
+import warnings
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from typing import ClassVar, cast
+
+import pytest
+import uvloop
+
+from node.config.settings import load
+from node.net.tls import handshakes
+from node.net.tls.ca import CertificateAuthority
+from node.net.tls.contexts import TlsContexts
+
+HOST = "127.0.0.1"
+
+
+class Echo(asyncio.Protocol):
+    """Sends back what it gets; after `bye`, the end."""
+
+    users: ClassVar[list[str]] = []
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self.transport = cast("asyncio.Transport", transport)
+        self.users.append(self.transport.get_extra_info("certified_user"))
+
+    def data_received(self, data: bytes) -> None:
+        self.transport.writelines([data[:1], data[1:]])
+        if data.endswith(b"bye"):
+            self.transport.write_eof()
+
+
+async def leave(writer: asyncio.StreamWriter) -> None:
+    """Close a client, and wait until its loop has forgotten it."""
+    writer.close()
+    with contextlib.suppress(ConnectionError, ssl.SSLError):
+        await writer.wait_closed()
+
+
+class Server:
+    """A guard before an echo, and what clients need to trust it."""
+
+    def __init__(self, directory: Path, **settings: str) -> None:
+        self.directory = directory
+        self.authority = CertificateAuthority(directory)
+        self.renew()
+        given = {"amqps": "5671", "tls_certificate_file": "n1.pem", "tls_key_file": "n1.key"} | settings
+        files = {name: str(directory / text) if "file" in name else text for name, text in given.items()}
+        self.guard = TlsContexts(load(None, files))
+        Echo.users = []
+
+    def renew(self) -> None:
+        self.authority.make("n1", [HOST])
+
+    async def start(self) -> None:
+        loop = asyncio.get_running_loop()
+        self.server = await loop.create_server(self.guard.for_amqp(Echo), HOST, 0)
+        self.port = self.server.sockets[0].getsockname()[1]
+
+    def context(self, user: str = "") -> ssl.SSLContext:
+        context = ssl.create_default_context(cafile=self.authority.file)
+        if user:
+            context.load_cert_chain(*self.authority.make(user))
+        return context
+
+    async def connect(
+        self, context: ssl.SSLContext | None = None
+    ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        return await asyncio.open_connection(HOST, self.port, ssl=context or self.context())
+
+    async def echo(self, context: ssl.SSLContext | None = None) -> bytes:
+        reader, writer = await self.connect(context)
+        writer.write(b"hello")
+        answer = await reader.readexactly(5)
+        await leave(writer)
+        return answer
+
+    def close(self) -> None:
+        self.server.close()
+        self.guard.close()
+
+
+async def _bytes_go_both_ways(directory: Path) -> None:
+    """Large pieces too, and the end comes after all that was sent before."""
+    server = Server(directory)
+    await server.start()
+    reader, writer = await server.connect()
+    sent = bytes(range(256)) * 20_000
+    writer.write(sent)
+    assert await reader.readexactly(len(sent)) == sent
+    writer.write(b"good bye")
+    assert await reader.read() == b"good bye"
+    await leave(writer)
+    server.close()
+
+
+async def _old_versions_are_refused(directory: Path) -> None:
+    server = Server(directory)
+    await server.start()
+    for version, is_taken in ((ssl.TLSVersion.TLSv1_1, False), (ssl.TLSVersion.TLSv1_2, True)):
+        context = server.context()
+        context.set_ciphers("DEFAULT:@SECLEVEL=0")
+        with warnings.catch_warnings(action="ignore"):  # old versions are what this is about
+            context.minimum_version = ssl.TLSVersion.TLSv1_1
+            context.maximum_version = version
+        with contextlib.nullcontext() if is_taken else pytest.raises(ssl.SSLError, match=r"(?i)version"):
+            assert await server.echo(context) == b"hello"
+    server.close()
+
+
+async def _certificate_names_the_user(directory: Path) -> None:
+    server = Server(directory, tls_authority_file="authority.pem")
+    await server.start()
+    await server.echo(server.context("alice"))
+    await server.echo()
+    assert Echo.users == ["alice", ""]
+    other = CertificateAuthority(directory / "other")
+    context = server.context()
+    context.load_cert_chain(*other.make("alice"))
+    with pytest.raises((ssl.SSLError, ConnectionError, asyncio.IncompleteReadError)):
+        await server.echo(context)
+    assert Echo.users == ["alice", ""]
+    server.close()
+
+
+async def _certificate_can_be_required(directory: Path) -> None:
+    server = Server(directory, tls_authority_file="authority.pem", tls_client_certificate="required")
+    await server.start()
+    assert await server.echo(server.context("alice")) == b"hello"
+    with pytest.raises((ssl.SSLError, ConnectionError, asyncio.IncompleteReadError)):
+        await server.echo()
+    server.close()
+
+
+async def _new_certificate_is_taken(directory: Path) -> None:
+    """The connection that is open goes on, and a half replaced pair changes nothing."""
+    server = Server(directory)
+    await server.start()
+    reader, writer = await server.connect()
+    old_key = (directory / "n1.key").read_bytes()
+    before = await _shown(server)
+    server.renew()
+    new_key = (directory / "n1.key").read_bytes()
+    (directory / "n1.key").write_bytes(old_key)
+    server.guard.reload()
+    assert "the key belongs to another certificate" in (server.guard.alarm() or "")
+    assert await _shown(server) == before
+    (directory / "n1.key").write_bytes(new_key)
+    server.guard.reload()
+    assert server.guard.alarm() is None
+    assert await _shown(server) != before
+    writer.write(b"still here")
+    assert await reader.readexactly(10) == b"still here"
+    await leave(writer)
+    server.close()
+
+
+async def _shown(server: Server) -> bytes:
+    _, writer = await server.connect()
+    certificate = writer.get_extra_info("ssl_object").getpeercert(binary_form=True)
+    await leave(writer)
+    return cast("bytes", certificate)
+
+
+async def _strangers_keep_nobody_out(directory: Path) -> None:
+    """The longest silent ones are cut if there are too many, and each after its time."""
+    server = Server(directory)
+    await server.start()
+    strangers = [await asyncio.open_connection(HOST, server.port) for _ in range(20)]
+    assert await server.echo() == b"hello"
+    assert [await reader.read() for reader, _ in strangers] == [b""] * 20
+    for _, writer in strangers:
+        await leave(writer)
+    server.close()
+
+
+SCENARIOS = [
+    _bytes_go_both_ways,
+    _old_versions_are_refused,
+    _certificate_names_the_user,
+    _certificate_can_be_required,
+    _new_certificate_is_taken,
+    _strangers_keep_nobody_out,
+]
+
+
+@pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
+@pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.__name__.strip("_"))
+def test_tls(
+    scenario: Callable[[Path], Awaitable[None]], loop: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Each scenario on both event loops: uvloop's transports are not asyncio's."""
+    monkeypatch.setattr(handshakes, "HANDSHAKES_MAX", 10)
+    monkeypatch.setattr("node.net.tls.transport.TIMEOUT_S", 1.0)
+    run = uvloop.run if loop == "uvloop" else asyncio.run
+    run(scenario(tmp_path))  # type: ignore[arg-type]

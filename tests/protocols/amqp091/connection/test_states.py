@@ -1,0 +1,25 @@
+"""The states are called what error texts call them, and both kinds of ends go by the same steps."""
+
+import pytest
+
+from node.protocols.amqp091.connection.channel import Channel
+from node.protocols.amqp091.connection.connection import Connection
+from node.protocols.amqp091.connection.states import CONNECTION_STEPS, ChannelState, ConnectionState
+from node.protocols.amqp091.session.channel import ChannelSession
+from node.protocols.amqp091.session.session import AmqpSession
+
+
+@pytest.mark.parametrize("state", [*ConnectionState, *ChannelState])
+def test_state_has_one_name(state: ConnectionState | ChannelState) -> None:
+    assert state.name == state.value.upper()
+
+
+def test_each_state_says_what_may_follow() -> None:
+    assert set(CONNECTION_STEPS) == set(ConnectionState)
+
+
+@pytest.mark.parametrize("owner", [Connection, Channel, AmqpSession, ChannelSession])
+@pytest.mark.parametrize("step", ["leave", "finish", "fail", "end"])
+def test_end_goes_by_the_steps_that_the_states_describe(owner: type, step: str) -> None:
+    """See `node.protocols.amqp091.connection.states`. A step that others do not call is private."""
+    assert hasattr(owner, step) or hasattr(owner, f"_{step}")

@@ -1,0 +1,123 @@
+"""The stand-ins for RabbitMQ's tools in the image (deploy/docker/bin/), against a server that plays the node."""
+
+import os
+import subprocess
+import threading
+from collections.abc import Iterator
+from dataclasses import asdict
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from json import dumps
+from pathlib import Path
+
+import pytest
+
+from node.management.ports import AlarmStatus
+from node.runtime.rabbitmq_compat.image import publish_addresses
+from node.runtime.rabbitmq_compat.translation import PLUGINS_BUILT_IN
+from tests.runtime.rabbitmq_compat.conftest import Container
+
+DOCKER = Path(__file__).parents[3] / "deploy/docker"
+CHECKS = [
+    "rabbitmq-diagnostics -q ping",
+    "rabbitmq-diagnostics check_port_connectivity",
+    "rabbitmq-diagnostics check_running --quiet",
+    "rabbitmq-diagnostics -q check_local_alarms",
+    "rabbitmq-diagnostics check_port_listener 5673",
+    "rabbitmq-diagnostics check_protocol_listener amqp",
+    "rabbitmq-diagnostics -n rabbit@localhost check_virtual_hosts",
+    "rabbitmqctl status",
+    "rabbitmqctl node_health_check",
+    "rabbitmqctl await_startup --timeout 0",
+    "rabbitmqctl -t 0 wait /var/run/rabbitmq.pid",
+]
+
+
+class Answers(BaseHTTPRequestHandler):
+    server: "Node"
+
+    def do_GET(self) -> None:
+        node = self.server
+        self.send_response(200 if node.is_ready else 503)
+        self.end_headers()
+        status = dumps({"name": "disk", "alarms": [asdict(alarm) for alarm in node.alarms]})
+        ready = "ready\n" if node.is_ready else "no majority\n"
+        self.wfile.write((ready if self.path == "/health/ready" else status).encode())
+
+    def log_message(self, *_: object) -> None:
+        pass
+
+
+class Node(HTTPServer):
+    is_ready = True
+    alarms: tuple[AlarmStatus, ...] = ()
+    root: Path
+
+    def run(self, line: str) -> tuple[int, str]:
+        """Without a PATH, because a health check starts no other program."""
+        tool, *arguments = line.split()
+        files = {"ASK_FILE": DOCKER / "ask.sh", "ADDRESSES_FILE": self.root / "dev/shm/warren-addresses"}
+        script = f'PATH=/nowhere; . {DOCKER}/bin/rabbitmqctl "$@"'
+        done = subprocess.run(
+            ["bash", "-c", script, tool, *arguments],
+            env={**os.environ, **files},
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+        )
+        return done.returncode, done.stdout
+
+
+@pytest.fixture
+def node(container: Container) -> Iterator[Node]:
+    with Node(("127.0.0.1", 0), Answers) as server:
+        server.root = container.root
+        conf = f"listeners.tcp.default = 5673\nmanagement.tcp.port = {server.server_port}"
+        publish_addresses(container.load(conf), container.root)
+        thread = threading.Thread(target=server.serve_forever, args=(0.005,))
+        thread.start()
+        yield server
+        server.shutdown()
+        thread.join()
+
+
+@pytest.mark.parametrize("check", CHECKS)
+def test_check_passes_only_while_the_node_is_ready(node: Node, check: str) -> None:
+    assert node.run(check)[0] == 0
+    node.is_ready = False
+    assert node.run(check) == (69, "Error: no majority\n")
+
+
+def test_check_fails_without_a_node(node: Node) -> None:
+    node.shutdown()
+    node.server_close()
+    assert node.run("rabbitmqctl status") == (69, f"Error: nobody listens on 0.0.0.0:{node.server_port}\n")
+
+
+def test_checks_of_listeners_and_alarms_can_fail(node: Node) -> None:
+    assert node.run("rabbitmq-diagnostics check_port_listener 5672")[0] == 69
+    assert node.run("rabbitmq-diagnostics check_protocol_listener mqtt")[0] == 69
+    node.alarms = (AlarmStatus("certificate", "expires soon", 1),)
+    assert node.run("rabbitmq-diagnostics -q check_local_alarms") == (0, "")
+    node.alarms = (AlarmStatus("memory", "too little", 1),)
+    assert node.run("rabbitmq-diagnostics -q check_local_alarms")[0] == 69
+
+
+@pytest.mark.parametrize(
+    ("line", "advice"),
+    [
+        ("rabbitmqctl list_queues -p shop name", "use warren queues\n"),
+        ("rabbitmqctl add_user mia private", "use warren users add\n"),
+        ("rabbitmqctl import_definitions /d.json", "use warren definitions import\n"),
+        ("rabbitmqctl -n rabbit@another status", "use warren status --url\n"),
+        ("rabbitmq-diagnostics observer", "use warren --help\n"),
+    ],
+)
+def test_other_command_fails_and_says_what_to_use(node: Node, line: str, advice: str) -> None:
+    code, output = node.run(line)
+    assert (code, output[-len(advice) :]) == (64, advice)
+
+
+def test_plugins_that_a_node_lacks_are_named_and_stop_no_start_script(node: Node) -> None:
+    line = f"rabbitmq-plugins enable --offline {' '.join(sorted(PLUGINS_BUILT_IN))} rabbitmq_mqtt"
+    assert node.run(line) == (0, "rabbitmq-plugins: Warren does not have these plugins: rabbitmq_mqtt\n")
+    assert node.run("rabbitmq-plugins is_enabled rabbitmq_mqtt")[0] == 69

@@ -1,0 +1,161 @@
+"""The configured user: the first one of a new cluster, and later a way back in."""
+
+import asyncio
+from pathlib import Path
+
+import pytest
+
+from node.broker.metadata import changes
+from node.broker.metadata.accounts.passwords import verify_password
+from node.config.settings import load
+from node.management.administration import Administration
+from node.runtime.default_user import DefaultUser
+from node.storage.data_directory import OPEN_TO_GUEST
+from tests.node.test_core import Alone
+
+
+def start(alone: Alone, settings: dict[str, str], *, is_new: bool = False) -> None:
+    """What a node does at its start, with these settings."""
+    administration = Administration(alone.core, alone.turn)
+    user = DefaultUser(load(None, settings), alone.core, administration)
+    asyncio.run(user.create() if is_new else user.compare())
+
+
+def new_cluster() -> Alone:
+    alone = Alone()
+    start(alone, {"default_user": "shop", "default_password": "first"}, is_new=True)
+    return alone
+
+
+def knows(alone: Alone, password: str) -> bool:
+    return verify_password(alone.core.metadata.user("shop"), password)
+
+
+def test_new_cluster_has_the_configured_user_and_not_guest() -> None:
+    alone = new_cluster()
+    assert [(user.name, user.tags) for user in alone.core.metadata.users()] == [("shop", ("administrator",))]
+    assert alone.core.metadata.permission("shop", "/") == (".*", ".*", ".*")
+    assert knows(alone, "first")
+
+
+def test_all_nodes_of_a_new_cluster_make_the_same_hash() -> None:
+    """Otherwise the second one would seem to change the password."""
+    users = []
+    for _ in range(2):
+        alone = Alone()
+        settings = {"default_user": "shop", "default_password": "first", "cluster_secret": "s" * 16}
+        start(alone, settings, is_new=True)
+        users.append(alone.core.metadata.user("shop"))
+    assert users[0] == users[1]
+
+
+def test_guest_stays_where_nothing_is_configured() -> None:
+    alone = Alone()
+    start(alone, {}, is_new=True)
+    assert verify_password(alone.core.metadata.user("guest"), "guest")
+
+
+@pytest.mark.parametrize(
+    ("settings", "said"),
+    [
+        ({"default_user": "shop", "default_password": "first"}, ""),
+        ({"default_user": "shop"}, ""),
+        ({"default_user": "shop", "default_password": "second"}, "'shop' is not the stored one"),
+        ({"default_user": "mia", "default_password": "first"}, "no such user"),
+    ],
+)
+def test_password_that_differs_is_said_and_changes_nothing(
+    settings: dict[str, str], said: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    """Whoever changed only the configuration reads in the log why nobody can log in with the new password."""
+    alone = new_cluster()
+    start(alone, settings)
+    assert [record.levelname for record in caplog.records] == (["WARNING"] if said else [])
+    assert said in caplog.text
+    assert settings.get("default_password", "none") not in caplog.text.replace("first user", "")
+    assert knows(alone, "first")
+
+
+@pytest.mark.parametrize(
+    "harm",
+    [
+        changes.add_user(0, "shop", b"", b"", ("administrator",)),
+        changes.delete_user(0, "shop"),
+        changes.clear_permissions(0, "shop", "/"),
+    ],
+    ids=["password", "user", "permissions"],
+)
+def test_reset_gives_back_what_was_lost(harm: changes.Parts, caplog: pytest.LogCaptureFixture) -> None:
+    """A lost password is no lost cluster. Where nothing is lost, nothing changes."""
+    alone = new_cluster()
+    alone.core.submit(0, harm)
+    alone.turn()
+    for _ in range(2):
+        start(alone, {"default_user": "shop", "default_password": "second", "reset_default_user": "true"})
+    assert len(caplog.records) == 1
+    assert knows(alone, "second")
+    user = alone.core.metadata.user("shop")
+    assert user is not None
+    assert user.tags == ("administrator",)
+    assert alone.core.metadata.permission("shop", "/") == (".*", ".*", ".*")
+
+
+def default_user(alone: Alone, settings: dict[str, str]) -> DefaultUser:
+    config = load(None, settings)
+    config = config.with_members([member.name for member in config.members])  # as `node.app.run` does
+    return DefaultUser(config, alone.core, Administration(alone.core, alone.turn))
+
+
+@pytest.mark.parametrize("user", ["guest", "shop"])
+def test_default_vhost_is_made_for_the_default_user(user: str) -> None:
+    alone = Alone()
+    start(alone, {"default_user": user, "default_vhost": "orders"}, is_new=True)
+    assert alone.core.metadata.permission(user, "orders") == (".*", ".*", ".*")
+
+
+@pytest.mark.parametrize(
+    ("settings", "imported", "users"),
+    [
+        ({}, {"mia"}, []),
+        ({}, set(), ["guest"]),
+        ({"default_user": "shop"}, {"mia"}, ["shop"]),
+        ({"default_user": "guest"}, {"mia"}, ["guest"]),
+        ({"definitions_replace_guest": "false"}, {"mia"}, ["guest"]),
+        ({"peers": "n1=a:1,n2=b:1", "cluster_secret": "s" * 16}, {"guest"}, ["guest"]),
+    ],
+)
+def test_definitions_with_users_replace_guest(
+    settings: dict[str, str], imported: set[str], users: list[str]
+) -> None:
+    """A default user that is set by name is made all the same. In a cluster, guest may be the imported one already."""
+    alone = Alone()
+    asyncio.run(default_user(alone, {"definitions_replace_guest": "true"} | settings).create(imported))
+    assert [user.name for user in alone.core.metadata.users()] == users
+
+
+def test_data_remember_that_they_are_open_to_guest_until_they_are_closed_once(tmp_path: Path) -> None:
+    alone, closed = Alone(), {"data": str(tmp_path)}
+    opened = closed | {"loopback_users": ""}
+    marks = []
+    for settings, is_new in ((opened, True), (opened, False), (closed, False), (opened, False)):
+        start(alone, settings, is_new=is_new)
+        marks.append((tmp_path / OPEN_TO_GUEST).exists())
+    assert marks == [True, True, False, False]
+
+
+@pytest.mark.parametrize(
+    ("settings", "is_warned"),
+    [
+        ({"loopback_users": ""}, True),
+        ({}, False),
+        ({"loopback_users": "", "default_password": "another"}, False),
+        ({"loopback_users": "", "default_user": "shop"}, False),
+    ],
+)
+def test_warning_comes_only_if_guest_gets_in_from_afar(
+    settings: dict[str, str], is_warned: bool, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    user = default_user(Alone(), settings | {"data": str(tmp_path)})
+    asyncio.run(user.create())
+    asyncio.run(user.warn_of_guest())
+    assert ("may log in from other machines" in caplog.text) == is_warned

@@ -1,0 +1,157 @@
+"""Unfinished messages of all connections together are bounded: who finds no room waits, and nobody waits for ever."""
+
+import struct
+
+from node.message.properties import BasicProperties, encode_header
+from node.protocols.amqp091.wire import methods as m
+from node.protocols.amqp091.wire.methods import method_frame
+from node.session.flow_control.input_budget import STALL_TIMEOUT_MS
+from tests.session.client import Client
+from tests.session.loopback import Loopback
+from tests.session.ready import ready, ready_count, watched
+
+ROOM = 1_000_000
+LARGE = 600_000
+"""Larger than a run, so that its frames are taken one by one."""
+FRAME = 100_000
+PIECE = 1000
+"""Of a body, so small that nobody who sends one a second is seen to go on."""
+
+
+def _frame(kind: int, channel: int, payload: bytes) -> bytes:
+    return struct.pack(">BHI", kind, channel, len(payload)) + payload + b"\xce"
+
+
+def _begin(client: Client, channel: int = 1, size: int = LARGE) -> None:
+    """The header of a message, and a first piece of it."""
+    client.write(
+        method_frame(channel, m.BasicPublish(routing_key="q"))
+        + _frame(2, channel, encode_header(size, BasicProperties()))
+        + _frame(3, channel, bytes(PIECE))
+    )
+
+
+def _finish(client: Client, channel: int = 1, size: int = LARGE) -> None:
+    for sent in range(PIECE, size, FRAME):
+        client.write(_frame(3, channel, bytes(min(FRAME, size - sent))))
+
+
+def _pass_time(broker: Loopback, time_ms: int) -> None:
+    for _ in range(0, time_ms, 1000):
+        broker.tick(1000)
+
+
+def _closes(client: Client) -> list[m.ConnectionClose]:
+    return [method for method in client.take_methods() if isinstance(method, m.ConnectionClose)]
+
+
+def test_publisher_waits_for_room_until_another_has_finished() -> None:
+    broker = Loopback(budget_bytes_max=ROOM)
+    first, second, third = ready(broker), ready(broker), ready(broker)
+    for client in (first, second, third):
+        _begin(client)
+    assert [client.paused for client in (first, second, third)] == [False, True, True]
+    _finish(first)
+    assert [client.paused for client in (first, second, third)] == [False, False, True]
+    _finish(second)
+    _finish(third)
+    assert ready_count(watched(broker)) == 3
+    assert broker.frontend.partial_bytes == 0
+
+
+def test_publisher_that_was_let_in_is_not_stopped_again_when_others_wait() -> None:
+    """Its frames come in pieces that end anywhere."""
+    broker = Loopback(budget_bytes_max=ROOM)
+    first, second = ready(broker), ready(broker)
+    _begin(first)
+    _begin(second)
+    body = _frame(3, 1, bytes(FRAME))
+    for at in range(0, len(body), 30_000):
+        first.write(body[at : at + 30_000])
+        assert not first.paused
+
+
+def test_small_messages_and_consumers_go_on_when_there_is_no_room() -> None:
+    broker = Loopback(budget_bytes_max=ROOM)
+    for _ in range(3):
+        _begin(ready(broker))
+    client = ready(broker)
+    client.call(m.BasicConsume(queue="q"), m.BasicConsumeOk)
+    _begin(client, size=3000)
+    assert not client.paused
+    _finish(client, size=3000)
+    assert [len(item.body or b"") for item in client.take()] == [3000]
+
+
+def test_silent_client_is_refused_when_others_wait_for_its_room() -> None:
+    """The text names the setting, for the client did nothing that was wrong yesterday."""
+    broker = Loopback(budget_bytes_max=ROOM)
+    silent, other = ready(broker), ready(broker)
+    _begin(silent)
+    _begin(other)
+    _pass_time(broker, STALL_TIMEOUT_MS + 2000)
+    (close,) = _closes(silent)
+    assert (close.reply_code, "memory_bytes_max" in close.reply_text) == (506, True)
+    assert (other.paused, _closes(other)) == (False, [])
+    _finish(other)
+    assert ready_count(watched(broker)) == 1
+
+
+def test_client_that_goes_on_is_not_refused() -> None:
+    """However long it takes, and though another one waits."""
+    broker = Loopback(budget_bytes_max=10 * ROOM)
+    slow, other = ready(broker), ready(broker)
+    _begin(slow, size=6 * ROOM)
+    _begin(other, size=6 * ROOM)
+    for _ in range(40):
+        slow.write(_frame(3, 1, bytes(FRAME)))
+        broker.tick(1000)
+    assert (other.paused, _closes(slow)) == (True, [])
+
+
+def test_half_a_message_may_rest_when_nobody_waits() -> None:
+    broker = Loopback(budget_bytes_max=ROOM)
+    client = ready(broker)
+    _begin(client)
+    for _ in range(5):
+        _pass_time(broker, STALL_TIMEOUT_MS)
+        client.write(_frame(8, 0, b""))
+    _finish(client)
+    assert ready_count(watched(broker)) == 1
+
+
+def test_clients_that_wait_for_each_other_are_parted() -> None:
+    """Each has begun a message on one channel, and finds no room for that on another."""
+    broker = Loopback(budget_bytes_max=ROOM)
+    one, other = ready(broker), ready(broker)
+    for client in (one, other):
+        client.open(2)
+        _begin(client, size=300_000)
+    for client in (one, other):
+        _begin(client, channel=2, size=300_000 + client.conn)
+    assert (one.paused, other.paused) == (True, True)
+    _pass_time(broker, STALL_TIMEOUT_MS + 2000)
+    assert [len(_closes(client)) for client in (one, other)] == [1, 0]
+    assert not other.paused
+
+
+def test_waiting_publisher_is_told_why_and_when_it_is_over() -> None:
+    broker = Loopback(budget_bytes_max=ROOM)
+    first, second = ready(broker), ready(broker, "connection.blocked")
+    _begin(first)
+    _begin(second)
+    broker.tick(1000)
+    assert second.take_methods() == [m.ConnectionBlocked(reason="low on memory")]
+    _finish(first)
+    assert second.take_methods() == [m.ConnectionUnblocked()]
+
+
+def test_room_is_free_again_when_those_who_held_it_are_gone() -> None:
+    broker = Loopback(budget_bytes_max=ROOM)
+    clients = [ready(broker) for _ in range(10)]
+    for client in clients:
+        _begin(client)
+    assert broker.frontend.partial_bytes <= ROOM
+    for client in clients:
+        broker.lose(client)
+    assert (broker.frontend.partial_bytes, broker.frontend.waiting_count) == (0, 0)

@@ -1,0 +1,76 @@
+"""What clients do not read is bounded for all together: who reads goes on, who does not read is cut off."""
+
+from node.protocols.amqp091.wire import methods as m
+from node.session.flow_control.output_budget import STALL_TIMEOUT_MS
+from tests.session.client import Client
+from tests.session.loopback import Loopback
+from tests.session.ready import ready, ready_count, watched
+
+BOUND = 100_000
+
+
+def _consumer(broker: Loopback) -> Client:
+    client = ready(broker)
+    client.call(m.BasicConsume(queue="q"), m.BasicConsumeOk)
+    return client
+
+
+def _holds(broker: Loopback, client: Client, size_bytes: int) -> None:
+    """What the socket of a client still has to send."""
+    broker.frontend.unread(client.conn, size_bytes)
+    broker.run()
+
+
+def test_who_reads_everything_goes_on_when_the_others_have_too_much_to_read() -> None:
+    broker = Loopback(budget_bytes_max=BOUND)
+    slow, fast = _consumer(broker), _consumer(broker)
+    _holds(broker, slow, BOUND + 1)
+    watched(broker).publish("q", b"1", b"2", channel=9)
+    assert ([item.body for item in slow.take()], [item.body for item in fast.take()]) == ([], [b"2"])
+    _holds(broker, slow, 0)
+    assert [item.body for item in slow.take()] == [b"1"]
+
+
+def test_nobody_is_sent_messages_when_twice_the_bound_is_unread() -> None:
+    broker = Loopback(budget_bytes_max=BOUND)
+    slow, fast = _consumer(broker), _consumer(broker)
+    _holds(broker, slow, 2 * BOUND + 1)
+    watched(broker).publish("q", b"1", b"2", channel=9)
+    assert slow.take() + fast.take() == []
+    _holds(broker, slow, BOUND)
+    assert [item.body for item in slow.take() + fast.take()] == [b"1", b"2"]
+
+
+def test_messages_of_one_turn_are_bounded_too() -> None:
+    """A hundred consumers may get a large message each, before it is known that none of them reads."""
+    broker = Loopback(budget_bytes_max=BOUND)
+    clients = [_consumer(broker) for _ in range(6)]
+    broker.held.update(dict.fromkeys((1, 2)))
+    for _ in clients:
+        watched(broker).publish("q", bytes(BOUND), channel=9)
+    broker.held.clear()
+    broker._apply()
+    assert broker.frontend._shared.output_budget.built_bytes < 4 * BOUND
+    broker.run()
+    assert [len(client.take()) for client in clients] == [1] * 6
+
+
+def test_who_reads_nothing_is_cut_off_and_its_messages_go_to_others() -> None:
+    broker = Loopback(budget_bytes_max=BOUND)
+    silent = _consumer(broker)
+    watched(broker).publish("q", b"1", channel=9)
+    _holds(broker, silent, BOUND + 1)
+    broker.tick(STALL_TIMEOUT_MS // 2)
+    assert not silent.is_closed
+    broker.tick(STALL_TIMEOUT_MS // 2)
+    assert silent.is_closed
+    assert ready_count(watched(broker)) == 1
+
+
+def test_who_reads_slowly_stays() -> None:
+    broker = Loopback(budget_bytes_max=BOUND)
+    slow = _consumer(broker)
+    for left in range(9, 0, -1):
+        _holds(broker, slow, left * BOUND)
+        broker.tick(STALL_TIMEOUT_MS - 1000)
+    assert not slow.is_closed

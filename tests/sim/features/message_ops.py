@@ -1,0 +1,133 @@
+"""Somebody deletes, moves and delays single messages: each happens once, and nothing else gets lost."""
+
+import random
+from typing import TYPE_CHECKING, Any
+
+from cluster.types import GroupId
+from node.broker.queues import commands, commands_read
+from node.broker.queues.browse import START, MessageState, cursor_after
+from node.broker.queues.commands import MessageAction, MessageRange
+from node.broker.version import Behaviour
+from node.core import NodeCore
+from node.message.records import read_record
+from node.protocols.amqp091.wire import codec
+from tests.amqp_client import Received
+from tests.sim.actors import Actor, Consumer
+from tests.sim.features.base import FeaturePublisher, Plain
+from tests.sim.history import Message
+
+if TYPE_CHECKING:
+    from tests.sim.run import Run
+
+PICKED_MAX = 4
+DELAYS_MS = (0, 20, 300)
+
+
+class Picking(Plain):
+    """A queue whose messages are also moved to the queue of its dead letters."""
+
+    name = "picked"
+    reasons = ("rejected",)
+
+    def __init__(self, run: "Run", rng: random.Random) -> None:
+        super().__init__(run, rng)
+        self.deeds = [MessageAction.DELETE, MessageAction.MOVE]
+        if rng.random() < 0.5:
+            self.deeds.append(MessageAction.DELAY)
+            run.history.unordered[self.name] = None
+
+    def clients(self) -> list[Actor]:
+        return [
+            FeaturePublisher(self),
+            Operator(self),
+            Consumer(self.run, "consumer-picked", self.name),
+        ]
+
+    def buried(self, _: Consumer, message: Message, event: Received) -> None:
+        """What was moved tells of no death."""
+
+
+class Operator(Actor):
+    """Looks into the queue on any node, and picks some messages of what it sees."""
+
+    def __init__(self, feature: Picking) -> None:
+        super().__init__(feature.run, "operator")
+        self.feature = feature
+
+    def act(self) -> None:
+        assert self.client is not None
+        core = self.run.cluster.cores[self.client.node]
+        group = GroupId(self.run.groups[self.feature.name])
+        target = core.metadata.queue("/", self.feature.letters)
+        record = core.metadata.queue("/", self.feature.name)
+        if self.run.world.nodes[self.client.node].paused or record is None or target is None:
+            return
+        if not core.has_version(group, Behaviour.PICKED):
+            return
+        deed, state = (
+            self.rng.choice(self.feature.deeds),
+            self.rng.choice((MessageState.READY, MessageState.DELAYED)),
+        )
+        steps = core.shards[group].browse(record.uid, state, START)
+        runs = [seen for step in steps for seen in step][:50]
+        if not runs:
+            return
+        seen = self.rng.choice(runs)
+        first = self.rng.randrange(seen.messages)
+        count = min(seen.messages - first, self.rng.randint(1, PICKED_MAX))
+        pick = MessageRange(
+            *cursor_after(seen, first)[3:], count, seen.position[0] if state == MessageState.DELAYED else 0
+        )
+        value = {
+            MessageAction.MOVE: target.uid,
+            MessageAction.DELAY: core.host.log_time(group) + self.rng.choice(DELAYS_MS),
+        }
+        deleted = self._read(core, group, pick) if deed == MessageAction.DELETE else []
+        if deleted is None:
+            return
+        for message in deleted:
+            self.run.history.acked[self.feature.name, message] = None
+        self.run.world.note(f"n{core.node_id}", deed.name.lower(), *pick)
+        core.frontend.submit_request(
+            Awaiting(self, deleted),
+            group,
+            lambda request_id: commands.message_op(request_id, record.uid, deed, value.get(deed, 0), [pick]),
+        )
+        self.run.world.wake(self.run.world.nodes[core.node_id])
+
+    @staticmethod
+    def _read(core: NodeCore, group: GroupId, pick: MessageRange) -> list[Message] | None:
+        """Which messages these are. None: this node cannot read them now."""
+        try:
+            data = core.host.repair.entry(group, pick.index).data
+        except Exception:  # the row is damaged, or the last message has gone
+            return None
+        start, _ = commands_read.enqueue_layout(data, pick.command_offset)
+        offset = codec.skip(data, start, pick.first_record)
+        found = []
+        for _ in range(pick.messages):
+            record, offset = read_record(data, offset)
+            channel, _, number = record.body[1:].partition(b">")[0].partition(b":")
+            found.append((int(channel), int(number)))
+        return found
+
+
+class Awaiting:
+    """Waits for the answer to a pick. Args: deleted: the messages, if that is what happens to them."""
+
+    session = None
+
+    def __init__(self, operator: Operator, deleted: list[Message]) -> None:
+        self.operator, self.deleted = operator, deleted
+
+    def answered(self, value: Any) -> None:
+        """If all were there, none of them may come again."""
+        if self.deleted and value == len(self.deleted):
+            name = self.operator.feature.name
+            self.operator.run.history.settled.update({(name, message): None for message in self.deleted})
+
+    def expired(self) -> None:
+        """Nobody knows whether it has happened."""
+
+    def abandoned(self) -> None:
+        """As above."""

@@ -1,0 +1,171 @@
+"""What a node claims before it serves, and the one line where it cannot."""
+
+import os
+import socket
+from pathlib import Path
+
+import pytest
+
+from node.config.addresses import Address
+from node.config.settings import Config, load
+from node.net.sockets import listen
+from node.storage.data_directory import StartupError, claim, is_running, read_pid, stored_cluster_id
+
+
+def config(path: Path, **flags: str) -> Config:
+    return load(None, {"data": str(path / "data"), **flags})
+
+
+def founded(settings: Config) -> None:
+    """A start that founds a cluster, and its end."""
+    directory = claim(settings)
+    directory.keep_identity("c1")
+    directory.close()
+
+
+def refusal(settings: Config) -> str:
+    with pytest.raises(StartupError) as caught:
+        claim(settings).close()
+    assert "\n" not in str(caught.value)
+    return str(caught.value)
+
+
+def test_directory_is_claimed_and_given_back(tmp_path: Path) -> None:
+    settings = config(tmp_path)
+    directory = claim(settings)
+    assert read_pid(settings.data) == os.getpid()
+    assert is_running(settings.data)
+    directory.close()
+    assert not is_running(settings.data)
+    assert read_pid(settings.data) is None
+    claim(settings).close()
+
+
+def test_free_space_that_the_disk_can_never_have_is_named(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    """The node starts, so that consumers get their messages, but every publisher waits for ever."""
+    settings = config(tmp_path, disk_free_bytes_min="900T", store_size_bytes_max="999T")
+    claim(settings).close()
+    (text,) = caplog.messages
+    assert text.startswith(
+        f"disk_free_bytes_min is {settings.disk_free_bytes_min >> 20} MiB, but the whole disk"
+    )
+    assert text.endswith("set it lower, otherwise publishers wait for ever")
+
+
+def test_directory_in_use_is_refused(tmp_path: Path) -> None:
+    directory = claim(config(tmp_path))
+    assert refusal(config(tmp_path)) == f"data directory {tmp_path}/data is in use by process {os.getpid()}"
+    directory.close()
+
+
+def test_directory_of_another_cluster_is_refused(tmp_path: Path) -> None:
+    founded(config(tmp_path))
+    assert refusal(config(tmp_path, cluster_name="other")) == (
+        f"data directory {tmp_path}/data belongs to node 'n1' of cluster "
+        "'warren', not to node 'n1' of cluster 'other': correct the setting data, name or cluster_name"
+    )
+    assert "was made with shards = 16, but the configuration says 4" in refusal(config(tmp_path, shards="4"))
+
+
+def test_directory_with_something_else_is_refused(tmp_path: Path) -> None:
+    (tmp_path / "data").mkdir()
+    (tmp_path / "data" / "holiday.jpg").touch()
+    assert "holds other files (holiday.jpg)" in refusal(config(tmp_path))
+
+
+def test_directory_with_a_damaged_identity_gets_a_new_one(tmp_path: Path) -> None:
+    """The store knows the cluster and the node as well, and refuses another one."""
+    founded(config(tmp_path))
+    (tmp_path / "data" / "identity.json").write_text("{")
+    founded(config(tmp_path))
+    assert "belongs to node 'n1'" in refusal(config(tmp_path, cluster_name="other"))
+
+
+def test_directory_of_a_node_that_found_no_cluster_belongs_to_nobody(tmp_path: Path) -> None:
+    """What it waited for was perhaps a mistake in the configuration."""
+    claim(config(tmp_path)).close()
+    claim(config(tmp_path, cluster_name="other")).close()
+
+
+def test_cluster_goes_on_with_its_members_when_the_configuration_names_more(tmp_path: Path) -> None:
+    """A node that refused to start would take the data from its users. Members that are missing are an error."""
+    three = {"peers": "n1=h:1,n2=h:2,n3=h:3", "cluster_secret": "0123456789abcdef"}
+    founded(config(tmp_path))
+    directory = claim(config(tmp_path, **three))
+    assert directory.identity.nodes == ["n1"]
+    assert config(tmp_path, **three).with_members(["n1"]).node_id == 1
+    directory.close()
+    (tmp_path / "data" / "identity.json").unlink()
+    founded(config(tmp_path, **three))
+    assert "was made with nodes = ['n1', 'n2', 'n3'], but the configuration says ['n1']" in refusal(
+        config(tmp_path)
+    )
+
+
+def test_directory_that_cannot_be_made_is_refused(tmp_path: Path) -> None:
+    (tmp_path / "data").touch()
+    assert refusal(config(tmp_path)) == f"data directory {tmp_path}/data: File exists"
+
+
+def test_full_disk_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def fail(_file: int) -> None:
+        raise OSError(28, "No space left on device")
+
+    monkeypatch.setattr(os, "fsync", fail)
+    assert refusal(config(tmp_path)) == f"data directory {tmp_path}/data: no space left on the disk"
+
+
+def test_member_claims_its_directory_on_a_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """It does without a pid file, and keeps the identity that it has."""
+
+    def fail(_file: int) -> None:
+        raise OSError(28, "No space left on device")
+
+    founded(config(tmp_path))
+    monkeypatch.setattr(os, "fsync", fail)
+    directory = claim(config(tmp_path))
+    directory.keep_identity("c2")
+    assert (read_pid(directory.path), stored_cluster_id(directory.path)) == (None, "c1")
+    directory.close()
+
+
+def test_identity_of_a_later_format_is_refused_and_kept(tmp_path: Path) -> None:
+    """It is not taken for a damaged one, which would be written anew."""
+    founded(config(tmp_path))
+    (tmp_path / "data" / "identity.json").write_text('{"format": 2}')
+    assert "has format 2, this program knows 1" in refusal(config(tmp_path))
+
+
+def test_port_in_use_is_named() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        port = taken.getsockname()[1]
+        with pytest.raises(StartupError) as caught:
+            listen(Address("127.0.0.1", port), "amqp")
+    assert str(caught.value) == f"cannot listen on 127.0.0.1:{port} (amqp): the port is in use"
+
+
+def test_strange_address_is_named() -> None:
+    with pytest.raises(
+        StartupError, match=r"cannot listen on 192\.0\.2\.1:1 \(http\): this machine has no such address"
+    ):
+        listen(Address("192.0.2.1", 1), "http")
+
+
+def test_listen_opens_each_address_of_a_host(monkeypatch: pytest.MonkeyPatch) -> None:
+    """`localhost` means 127.0.0.1 and ::1. Addresses that this machine does not have are left out."""
+
+    def resolve(host: str, port: int, **_: object) -> list[tuple[int, int, int, str, tuple[str, int]]]:
+        hosts = ("127.0.0.1", "127.0.0.2", "192.0.2.1")
+        return [(socket.AF_INET, socket.SOCK_STREAM, 6, "", (each, port)) for each in hosts]
+
+    with socket.create_server(("127.0.0.1", 0)) as probe:
+        port = probe.getsockname()[1]
+    monkeypatch.setattr(socket, "getaddrinfo", resolve)
+    opened = listen(Address("somewhere", port), "amqp")
+    try:
+        assert [each.getsockname()[0] for each in opened] == ["127.0.0.1", "127.0.0.2"]
+    finally:
+        for each in opened:
+            each.close()

@@ -1,0 +1,100 @@
+"""A store without space waits and loses nothing, and what is trimmed makes space again."""
+
+import errno
+import os
+from pathlib import Path
+
+import pytest
+
+from cluster.ports import GroupWrite
+from node.runtime.disk_alarm import disk_alarm
+from node.storage import flusher, writer
+from node.storage.disk_space import RESERVE_SEGMENTS, release_reserve
+from node.storage.errors import DiskFull
+from tests.storage.conftest import FIRST, SEGMENT_BYTES, Harness, entries, entry
+
+BODY = b"x" * 50_000
+
+
+@pytest.fixture(autouse=True)
+def quick_attempts(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(flusher, "AGAIN_S", 0.002)
+    monkeypatch.setattr(writer, "AGAIN_S", 0.002)
+
+
+def filled(harness: Harness) -> int:
+    """Write entries until LMDB has no space for the oldest segment. Returns the last index."""
+    harness.environment.lmdb.set_mapsize(2 << 20)
+    index = 0
+    while not harness.environment.space.stalled:
+        index += 1
+        harness.write(GroupWrite(1, entries=[entry(index, BODY)]))
+        harness.writer.flush_soon()
+        while harness.environment.journal.unflushed_bytes and not harness.environment.space.stalled:
+            harness.run()
+            os.sched_yield()
+    return index
+
+
+def test_store_without_space_waits_and_loses_nothing(harness: Harness) -> None:
+    """It raises the alarm, can be read and closed, and has everything at the next start."""
+    last = filled(harness)
+    assert harness.store.is_full
+    assert "writes of this node wait for space" in str(disk_alarm(harness.environment, 0))
+    assert harness.store.view(1).entries(1, last + 1, 1 << 40) == entries(1, last + 1, BODY)
+    again = harness.reopen()
+    assert harness.failures == []
+    assert again.store.view(1).entries(1, last + 1, 1 << 40) == entries(1, last + 1, BODY)
+    again.close()
+
+
+def test_trims_make_space_for_the_records_before_them(harness: Harness) -> None:
+    """The purge stands behind the record for which LMDB has no space. Free pages count, though the file stays."""
+    last = filled(harness)
+    harness.write(GroupWrite(1, compact_to=last - 1, compact_term=1, trims=list(range(1, last))))
+    while harness.environment.space.stalled:
+        harness.run()
+        os.sched_yield()
+    assert disk_alarm(harness.environment, 1 << 20) is None
+    again = harness.reopen()
+    assert list(again.store.stored_below(1, last)) == [last]
+    assert again.store.entry(1, last) == entry(last, BODY)
+    again.close()
+
+
+def test_large_record_waits_until_its_file_can_grow(
+    harness: Harness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def refuse(*_: object) -> int:
+        raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+
+    write = GroupWrite(1, entries=[entry(1, bytes(2 * SEGMENT_BYTES))])
+    with monkeypatch.context() as full:
+        full.setattr(os, "pwrite", refuse)
+        harness.writer.submit(harness.note(write), [write])
+        harness.run()
+        assert (harness.durable, harness.failures, harness.store.is_full) == ([], [], True)
+    harness.wait()
+    assert (harness.durable, harness.store.is_full) == ([1], False)
+
+
+def test_reserve_lies_behind_the_end_of_the_file(tmp_path: Path) -> None:
+    """The file is no longer for it, so a copy has no reserve; a store in quarantine gives it back."""
+    harness = Harness(tmp_path)
+    harness.store.form(1, FIRST)
+    harness.close()
+    file = tmp_path / "data.mdb"
+    size = file.stat().st_size
+    assert size < RESERVE_SEGMENTS * SEGMENT_BYTES <= file.stat().st_blocks * 512
+    release_reserve(tmp_path)
+    assert file.stat().st_blocks * 512 < RESERVE_SEGMENTS * SEGMENT_BYTES
+    assert file.stat().st_size == size
+
+
+def test_no_store_is_begun_on_a_full_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Half a store would be taken for a damaged one."""
+    disk = os.statvfs(tmp_path)
+    monkeypatch.setattr(os, "statvfs", lambda _: os.statvfs_result((*disk[:3], 0, 0, *disk[5:])))
+    with pytest.raises(DiskFull, match="0 MiB are free"):
+        Harness(tmp_path)
+    assert not (tmp_path / "data.mdb").exists()

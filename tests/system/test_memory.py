@@ -1,0 +1,107 @@
+"""A node in a container has the container's memory, not the machine's."""
+
+import ctypes
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from node.system.memory import HeapTrimmer, usable_bytes
+
+MIB = 1 << 20
+MACHINE = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
+
+
+@pytest.mark.parametrize(
+    ("group", "files", "expected"),
+    [
+        ("0::/", {"memory.max": "max"}, MACHINE),
+        ("0::/", {"memory.max": f"{64 * MIB}"}, 64 * MIB),
+        ("0::/pod/box", {"pod/memory.max": f"{64 * MIB}", "pod/box/memory.max": "max"}, 64 * MIB),
+        ("0::/pod/box", {"pod/memory.max": f"{64 * MIB}", "pod/box/memory.max": f"{32 * MIB}"}, 32 * MIB),
+        ("9:cpu:/\n8:memory,hugetlb:/box", {"memory/box/memory.limit_in_bytes": f"{64 * MIB}"}, 64 * MIB),
+        ("8:memory:/docker/box\n0::/", {"memory/memory.limit_in_bytes": f"{64 * MIB}"}, 64 * MIB),
+        ("8:memory:/", {"memory/memory.limit_in_bytes": "9223372036854771712"}, MACHINE),
+    ],
+)
+def test_usable_memory_is_the_least_of_all_limits(
+    tmp_path: Path, group: str, files: dict[str, str], expected: int
+) -> None:
+    """Version 2 and 1 of control groups, nested, seen from the machine and from a container."""
+    (tmp_path / "proc/self").mkdir(parents=True)
+    (tmp_path / "proc/self/cgroup").write_text(f"{group}\n")
+    for name, value in files.items():
+        file = tmp_path / "sys/fs/cgroup" / name
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(f"{value}\n")
+    assert usable_bytes(tmp_path) == expected
+
+
+def test_usable_memory_is_the_machines_when_there_are_no_control_groups(tmp_path: Path) -> None:
+    assert usable_bytes(tmp_path) == MACHINE
+
+
+def test_memory_is_given_back_when_large_messages_are_gone() -> None:
+    """Once for each flood, and not while others of its messages are still there."""
+    given: list[int] = []
+    slack = HeapTrimmer(lambda: given.append(1))
+    counts: list[int] = []
+    for held_mib in (0, 10, 0, 500, 400, 100, 10, 0, 0, 200, 0, 0):
+        slack.poll(held_mib * MIB)
+        counts.append(len(given))
+    assert counts == [0, 0, 0, 0, 0, 0, 1, 1, 1, 1, 2, 2]
+
+
+KEPT = """
+import ctypes, threading
+from node.broker.metadata.accounts.passwords import hash_password
+from node.system.memory import set_mmap_threshold
+
+class Mallinfo(ctypes.Structure):  # struct mallinfo2 of malloc.h
+    _fields_ = [(name, ctypes.c_size_t) for name in "arena ordblks smblks hblks hblkhd usm fsm uord ford keep".split()]
+
+library = ctypes.CDLL(None)
+library.mallinfo2.restype = Mallinfo
+set_mmap_threshold()
+before = library.mallinfo2().arena
+for _ in range(3):
+    check = threading.Thread(target=hash_password, args=("guest", bytes(16)))
+    check.start()
+    check.join()
+print(library.mallinfo2().arena - before)
+"""
+
+
+@pytest.mark.skipif(not hasattr(ctypes.CDLL(None), "mallinfo2"), reason="this C library does not tell")
+def test_password_checks_leave_no_memory_behind() -> None:
+    """Each takes 16 MiB. In a process of its own: what the C library keeps depends on all that was there before."""
+    told = subprocess.run([sys.executable, "-c", KEPT], capture_output=True, check=True, text=True)
+    assert int(told.stdout) < MIB
+
+
+GARBAGE = """
+import gc
+from node.system.memory import tune_gc
+looked_at = []
+def note(phase, search):
+    if phase == "start":
+        looked_at.append(sum([len(gc.get_objects(generation=each)) for each in range(search["generation"] + 1)]))
+gc.callbacks.append(note)
+tune_gc()
+kept = [[] for _ in range(100_000)]
+for _ in range(1000):
+    [[] for _ in range(6000)]
+print(len(looked_at) > 0, max(looked_at) <= 10_000)
+"""
+"""Makes many objects that stay, as 5,000 new connections do, and then some that go, as the rows of long answers do.
+
+It counts those that Python looks at in one go.
+"""
+
+
+def test_search_for_garbage_goes_through_few_objects_at_once() -> None:
+    """The clients of the node wait for it."""
+    done = subprocess.run([sys.executable, "-c", GARBAGE], capture_output=True, text=True, check=True)
+    assert done.stdout == "True True\n"

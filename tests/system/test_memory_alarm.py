@@ -1,0 +1,73 @@
+"""The memory alarm begins before a limit ends the process, and ends when memory is free again."""
+
+import resource
+import subprocess
+import sys
+from dataclasses import dataclass, field
+
+from node.system.memory import RECLAIM_INTERVAL_S, MemoryAlarm, Reusable, Usage
+
+MIB = 1 << 20
+
+
+@dataclass
+class Process:
+    """A process that may count on 100 MiB, as its alarm sees it."""
+
+    limits: dict[int, int] = field(default_factory=dict)
+    used: Usage = field(default_factory=lambda: Usage(0, 0, 0))
+    reusable: Reusable = field(default_factory=Reusable)
+    now_s: float = 0.0
+
+    def __post_init__(self) -> None:
+        self.alarm = MemoryAlarm(
+            100 * MIB,
+            usage=lambda: self.used,
+            reclaim=lambda: self.reusable,
+            process_limit=lambda kind: self.limits.get(kind, 0),
+            clock=lambda: self.now_s,
+        )
+
+    def poll(self, resident: int, data: int = 0, address_space: int = 0) -> str:
+        self.used = Usage(resident * MIB, data * MIB, address_space * MIB)
+        self.now_s += RECLAIM_INTERVAL_S
+        return self.alarm.poll() or ""
+
+
+def test_alarm_ends_lower_than_it_begins() -> None:
+    """Publishers are not switched on and off by every message."""
+    process = Process()
+    assert [bool(process.poll(mib)) for mib in (79, 81, 76, 74, 79)] == [False, True, True, False, False]
+
+
+def test_alarm_names_the_limit_that_is_near() -> None:
+    """Limits of the process count what is mapped, which is more than what is resident."""
+    assert "81 MiB of memory are in use, of the 100 MiB that the node" in Process().poll(81)
+    assert "200 MiB that RLIMIT_DATA" in Process({resource.RLIMIT_DATA: 200 * MIB}).poll(10, 170, 9000)
+    assert Process({resource.RLIMIT_AS: 1200 * MIB}).poll(10, 150, 1150) == ""
+    assert "200 MiB that RLIMIT_AS" in Process({resource.RLIMIT_AS: 1200 * MIB}).poll(10, 170, 1170)
+
+
+def test_alarm_ends_when_the_allocators_keep_what_was_freed() -> None:
+    """But not if the kernel is about to end the process for it."""
+    process = Process({resource.RLIMIT_DATA: 200 * MIB})
+    assert process.poll(82, 180)
+    process.reusable = Reusable(heap=30 * MIB, objects=40 * MIB)
+    assert process.poll(82, 180) == ""
+    assert process.poll(91, 180)
+
+
+def test_alarm_of_a_real_process_comes_before_its_limit_and_ends_with_scattered_survivors() -> None:
+    """Each arena of Python keeps a few objects, so the kernel gets nothing back."""
+    program = """
+import itertools, resource
+from node.system.memory import MemoryAlarm, usable_bytes
+resource.setrlimit(resource.RLIMIT_DATA, (64 << 20, 64 << 20))
+assert usable_bytes() == 64 << 20
+alarm, kept = MemoryAlarm(usable_bytes(), clock=itertools.count(0, 10).__next__), []
+while alarm.poll() is None:
+    kept.append([bytes(400) for _ in range(500)])
+kept = [some[0] for some in kept]
+assert alarm.poll() is None
+"""
+    subprocess.run([sys.executable, "-c", program], check=True)
