@@ -10,7 +10,7 @@ from cpython.unicode cimport PyUnicode_DecodeUTF8
 from libc.stdint cimport int16_t, int32_t, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy
 
-from node.protocols.amqp091.wire import primitives
+from node.message import field_types
 from node.message.field_types import TABLE_DEPTH_MAX
 from node.message.content_header import frame_fault, header_fault
 
@@ -642,10 +642,10 @@ def is_special(bytes payload not None):
 # Field tables. A frame holds up to 131,000 values, and Python takes a microsecond for each.
 # What is malformed goes to `primitives`, so that the errors and their texts exist once.
 
-cdef object Byte = primitives.Byte, UnsignedByte = primitives.UnsignedByte
-cdef object Short = primitives.Short, UnsignedShort = primitives.UnsignedShort
-cdef object UnsignedInt = primitives.UnsignedInt, Long = primitives.Long, Timestamp = primitives.Timestamp
-cdef object Float = primitives.Float, Decimal = primitives.Decimal, LongstrBytes = primitives.LongstrBytes
+cdef object Byte = field_types.Byte, UnsignedByte = field_types.UnsignedByte
+cdef object Short = field_types.Short, UnsignedShort = field_types.UnsignedShort
+cdef object UnsignedInt = field_types.UnsignedInt, Long = field_types.Long, Timestamp = field_types.Timestamp
+cdef object Float = field_types.Float, Decimal = field_types.Decimal, LongstrBytes = field_types.LongstrBytes
 cdef tuple BYTES = tuple([Byte(octet - 256 if octet > 127 else octet) for octet in range(256)])
 cdef tuple UNSIGNED_BYTES = tuple([UnsignedByte(octet) for octet in range(256)])
 cdef object new_tuple = tuple.__new__
@@ -662,7 +662,7 @@ def read_table(bytes data not None, int64_t offset, str text_errors not None):
             return table, pos
         except UnicodeDecodeError:
             pass
-    reader = primitives.Reader(data, offset, text_errors=text_errors)
+    reader = field_types.Reader(data, offset, text_errors=text_errors)
     return reader.table(), reader.offset
 
 
@@ -743,7 +743,7 @@ def write_table(table):
     try:
         put_table(out, table, 1)
     except (OverflowError, TypeError):
-        return primitives.encode_table(table)
+        return field_types.encode_table(table)
     return bytes(out)
 
 
@@ -851,4 +851,4 @@ cdef int put_value(bytearray out, value, int depth) except -1:
             return put_tagged(out, c"u", whole, 2)
         if kind is UnsignedInt and whole == <uint32_t> whole:
             return put_tagged(out, c"i", whole, 4)
-    return put_bytes(out, primitives.encode_value(value))
+    return put_bytes(out, field_types.encode_value(value))
