@@ -1,1 +1,1 @@
-"""The benchmark of record: what Warren does in a second, and how long a message takes. See docs/performance.md."""
+"""Throughput and latency benchmarks, of Warren alone or against RabbitMQ. See docs/performance.md."""

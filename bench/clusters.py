@@ -1,4 +1,4 @@
-"""The clusters that are measured: a Warren started here, or any that runs somewhere."""
+"""The clusters that are measured: a local Warren, or a remote broker."""
 
 import http.client
 import json
@@ -14,14 +14,14 @@ from types import TracebackType
 from typing import Any, Protocol, Self
 
 NODES = 3
-# Below the ports that Linux gives to clients: there, who polls a port that nobody holds may connect to itself.
+# Below the ephemeral ports: in that range, a client that polls a closed port may connect to itself.
 AMQP_PORT = 26410
 HTTP_PORT = 26420
 CLUSTER_PORT = 26430
-BESIDE = 200
+SECOND_OFFSET = 200
 """How far above these the ports of a second cluster are."""
 READY_S_MAX = 90.0
-END_S_MAX = 30.0
+STOP_S_MAX = 30.0
 TICKS = os.sysconf("SC_CLK_TCK")
 SCRATCH = Path("/var/tmp")
 """Where data goes: kept over a reboot, so never a file system in memory, on which fsync costs nothing."""
@@ -68,13 +68,13 @@ class Remote:
 
 
 class Warren:
-    """Three nodes of this checkout on this machine, with data of their own that goes with them."""
+    """Three nodes of this checkout on this machine, in a temporary data directory."""
 
-    def __init__(self, settings: dict[str, str] | None = None, *, is_beside: bool = False) -> None:
-        """`settings`: of every node, by the name of the variable without its prefix; `is_beside`: another one runs."""
-        self.name = "warren"
-        self._above = BESIDE if is_beside else 0
-        self.hosts = [f"127.0.0.1:{AMQP_PORT + self._above + i}" for i in range(NODES)]
+    def __init__(self, settings: dict[str, str] | None = None, *, is_second: bool = False) -> None:
+        """`settings`: of every node, by the name of the variable without its prefix; `is_second`: another one runs."""
+        self.name = "Warren"
+        self._offset = SECOND_OFFSET if is_second else 0
+        self.hosts = [f"127.0.0.1:{AMQP_PORT + self._offset + i}" for i in range(NODES)]
         self._settings = settings or {}
         self._folder = tempfile.TemporaryDirectory(
             prefix="warren-bench-", dir=SCRATCH, ignore_cleanup_errors=True
@@ -129,13 +129,13 @@ class Warren:
             time.sleep(0.05)
 
     def stop(self) -> None:
-        """End all nodes; the data stays."""
+        """Stop all nodes; the data stays."""
         process, self._process = self._process, None
         if process is None:
             return
         process.send_signal(signal.SIGTERM)
         try:
-            process.wait(END_S_MAX)
+            process.wait(STOP_S_MAX)
         except subprocess.TimeoutExpired:
             process.kill()
             process.wait()
@@ -166,10 +166,10 @@ class Warren:
 
     def http(self, node: int) -> str:
         """The address of a node's HTTP, from 0."""
-        return f"http://127.0.0.1:{HTTP_PORT + self._above + node}"
+        return f"http://127.0.0.1:{HTTP_PORT + self._offset + node}"
 
     def status(self, node: int) -> dict[str, Any] | None:
-        """What a node says of itself; None if it says nothing."""
+        """The /status of a node; None if it does not answer."""
         try:
             with urllib.request.urlopen(f"{self.http(node)}/status?queues=0", timeout=1) as answer:
                 status: dict[str, Any] = json.load(answer)
@@ -179,7 +179,7 @@ class Warren:
 
     def _command(self) -> list[str]:
         ports = (("--amqp-port", AMQP_PORT), ("--http-port", HTTP_PORT), ("--cluster-port", CLUSTER_PORT))
-        given = [text for flag, first in ports for text in (flag, str(first + self._above))]
+        given = [text for flag, first in ports for text in (flag, str(first + self._offset))]
         return [sys.executable, "-m", "node", "dev", "--data", str(self.data), *given]
 
 
@@ -199,7 +199,7 @@ def private_bytes(pid: int) -> int:
     for line in Path(f"/proc/{pid}/smaps_rollup").read_text().splitlines():
         if line.startswith("Anonymous:"):
             return int(line.split()[1]) * 1024
-    raise ClusterError("the kernel tells no private memory")
+    raise ClusterError("the kernel reports no private memory")
 
 
 def written_bytes(pid: int) -> int:

@@ -26,7 +26,7 @@ class LoadError(Exception):
 
 
 def build() -> Path:
-    """The program, compiled anew only when a source has changed."""
+    """The program, recompiled only when a source has changed."""
     files = sorted([*SOURCES.glob("*.c"), *SOURCES.glob("*.h")])
     digest = hashlib.sha256(b"\0".join(file.read_bytes() for file in files)).hexdigest()[:12]
     program = BUILT / f"load-{digest}"
@@ -59,7 +59,7 @@ def run(job: str, hosts: list[str], settings: Settings, *, timeout_s: float = 60
     """Run a job to its end.
 
     Raises:
-        LoadError: with what the load generator said.
+        LoadError: with the load generator's error message.
     """
     command = arguments(job, hosts, settings)
     try:
@@ -73,21 +73,21 @@ def run(job: str, hosts: list[str], settings: Settings, *, timeout_s: float = 60
 
 def figures(report: dict[str, Any]) -> Figures:
     """Read the report of a job: percentiles in place of histograms."""
-    found: Figures = {}
+    result: Figures = {}
     for key, value in report.items():
         if not isinstance(value, list):
-            found[key] = float(value)
+            result[key] = float(value)
             continue
         histogram = Histogram(cast("list[tuple[int, int]]", value))
         prefix = "" if key == "latency" else f"{key.removesuffix('_latency')}_"
         for name, share in (("p50", 0.5), ("p99", 0.99), ("max", 1.0)):
             figure = histogram.percentile_ms(share)
             if figure is not None:
-                found[f"{prefix}{name}_ms"] = figure
+                result[f"{prefix}{name}_ms"] = figure
     for name, (above, below) in RATIOS.items():
-        if above in found and below in found:
-            found[name] = found[above] / found[below]
-    found.setdefault(
-        "rate", found["consume_rate"] if found.get("consumed") else found.get("confirm_rate", 0.0)
+        if above in result and below in result:
+            result[name] = result[above] / result[below]
+    result.setdefault(
+        "rate", result["consume_rate"] if result.get("consumed") else result.get("confirm_rate", 0.0)
     )
-    return found
+    return result

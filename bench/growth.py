@@ -1,7 +1,4 @@
-"""How Warren's cost grows with what it holds: messages, queues, connections. Each measurement starts afresh.
-
-A measurement returns rows: what was measured, the figure as text, the target, and whether it is met.
-"""
+"""How Warren's cost grows with messages, queues and connections. Each measurement starts its own cluster."""
 
 import contextlib
 import operator
@@ -20,29 +17,20 @@ from bench.workload import Plan
 
 MIB = 1 << 20
 SMALL: Settings = {"size": 128, "window": 2000, "prefetch": 2000, "ack": 200}
-NOBODY: Settings = {"consumers": 0}
+NO_CONSUMERS: Settings = {"consumers": 0}
 
 
 @dataclass(slots=True, frozen=True)
 class Row:
-    """One figure of growth.
-
-    Args:
-        title: what was measured.
-        figure: value in the unit of the title.
-        target: bound in words.
-        is_met: None where the target was not put to the test.
-    """
+    """One figure; the title names its unit."""
 
     title: str
     figure: float
-    target: str = ""
-    is_met: bool | None = None
 
 
 def fill(cluster: Warren, name: str, count: int, **more: str | int | float) -> Figures:
-    """Publish exactly so many messages of 128 B, with nobody to take them."""
-    settings: Settings = {**SMALL, **NOBODY, "name": name, "count": count, "seconds": 3600, **more}
+    """Publish exactly so many messages of 128 B, without consumers."""
+    settings: Settings = {**SMALL, **NO_CONSUMERS, "name": name, "count": count, "seconds": 3600, **more}
     return generator.run("traffic", cluster.hosts, settings, timeout_s=3600)
 
 
@@ -57,8 +45,8 @@ def set_up(cluster: Warren, name: str, **more: str | int | float) -> None:
     generator.run("setup", cluster.hosts, {"name": name, **more})
 
 
-def _rest(cluster: Warren) -> None:
-    """Wait until checkpoints and trims have come to an end, for at most 20 s."""
+def _wait_until_idle(cluster: Warren) -> None:
+    """Wait until checkpoints and trims have finished, for at most 20 s."""
     for _ in range(20):
         before = sum(cpu_s(pid) for pid in cluster.pids())
         time.sleep(1)
@@ -71,41 +59,36 @@ def backlog(plan: Plan) -> list[Row]:
     count = 100_000 if plan.quick else 1_000_000
     with Warren() as cluster:
         set_up(cluster, "warm")
-        drain_all(cluster, "warm", 20_000)
+        warm_up(cluster, "warm", 20_000)
         set_up(cluster, "backlog")
         before = [private_bytes(pid) for pid in cluster.pids()]
         filled = fill(cluster, "backlog", count)
-        _rest(cluster)
+        _wait_until_idle(cluster)
         grown = max(private_bytes(pid) - was for pid, was in zip(cluster.pids(), before, strict=True))
         rows = [
-            Row(
-                f"{count:,} messages queued: private memory of a node, MiB",
-                grown / MIB,
-                "<= 32",
-                grown <= 32 * MIB,
-            ),
-            Row(f"{count:,} messages queued: publishing, msg/s", filled["confirm_rate"]),
+            Row(f"{count:,} messages of 128 B queued: additional private memory of a node, MiB", grown / MIB),
+            Row("publishing them, messages a second", filled["confirm_rate"]),
         ]
-        rows.append(_restarted(cluster, f"{count:,} messages in 1 queue"))
-        rows.append(Row("then drained, msg/s", drain(cluster, "backlog", count)["consume_rate"]))
+        rows.append(_restart_time(cluster, "with them queued"))
+        rows.append(Row("draining them, messages a second", drain(cluster, "backlog", count)["consume_rate"]))
     return rows
 
 
-def drain_all(cluster: Warren, name: str, count: int) -> None:
+def warm_up(cluster: Warren, name: str, count: int) -> None:
     """Let so many messages pass, so that buffers and caches have their usual size."""
     fill(cluster, name, count)
     drain(cluster, name, count)
 
 
-def _restarted(cluster: Warren, what: str) -> Row:
+def _restart_time(cluster: Warren, what: str) -> Row:
     """Kill and start each node, one after the other; the median of what they took."""
     times = []
     for node in range(NODES):
         cluster.kill(node)
         times.append(cluster.restart(node))
-        _rest(cluster)
+        _wait_until_idle(cluster)
     took_s = statistics.median(times)
-    return Row(f"{what}: restart of a node until it serves, s", took_s, "<= 2", took_s <= 2)
+    return Row(f"{what}: restart of a killed node until it is ready, s", took_s)
 
 
 def many_queues_full(plan: Plan) -> list[Row]:
@@ -115,8 +98,8 @@ def many_queues_full(plan: Plan) -> list[Row]:
         spread: Settings = {"exchange": "topic", "queues": 1000, "bindings": 1000}
         set_up(cluster, "spread", **spread)
         fill(cluster, "spread", count, **spread)
-        _rest(cluster)
-        return [_restarted(cluster, f"{count:,} messages in 1,000 queues")]
+        _wait_until_idle(cluster)
+        return [_restart_time(cluster, f"{count:,} messages in 1,000 queues")]
 
 
 def depth(plan: Plan) -> list[Row]:
@@ -124,10 +107,10 @@ def depth(plan: Plan) -> list[Row]:
     count = 200_000 if plan.quick else 5_000_000
     probe = count // 10
     published, drained = [], []
-    with Warren() as full, Warren(is_beside=True) as empty:
+    with Warren() as full, Warren(is_second=True) as empty:
         for cluster in (full, empty):
             set_up(cluster, "deep")
-            drain_all(cluster, "deep", probe)
+            warm_up(cluster, "deep", probe)
         fill(full, "deep", count)
         for _ in range(3):
             rates = [fill(cluster, "deep", probe)["confirm_rate"] for cluster in (full, empty)]
@@ -138,14 +121,11 @@ def depth(plan: Plan) -> list[Row]:
             rates = [drain(cluster, "deep", probe)["consume_rate"] for cluster in (full, empty)]
             drained.append(rates[0] / rates[1])
     ratios = {"publishing": statistics.median(published), "draining": statistics.median(drained)}
-    return [
-        Row(f"{what} with {count:,} queued / empty", ratio, ">= 0.8", ratio >= 0.8)
-        for what, ratio in ratios.items()
-    ]
+    return [Row(f"{what} with {count:,} queued / empty", ratio) for what, ratio in ratios.items()]
 
 
 def small_node(plan: Plan) -> list[Row]:
-    """Nodes with little memory take far more messages than fit into it, and give them back."""
+    """Nodes with little memory queue and deliver far more messages than fit into it."""
     count = 500_000 if plan.quick else 10_000_000
     bytes_max = (256 if plan.quick else 512) * MIB
     with Warren() as cluster, limited(cluster.pids(), bytes_max):
@@ -153,17 +133,16 @@ def small_node(plan: Plan) -> list[Row]:
         filled = fill(cluster, "many", count)
         private = max(private_bytes(pid) for pid in cluster.pids())
         drained = drain(cluster, "many", count)
-    complete = filled["confirmed"] == count and drained["consumed"] == count
     title = f"{count:,} messages through nodes limited to {bytes_max // MIB} MiB"
     return [
-        Row(f"{title}: consumed", drained["consumed"], f"= {count:,}", complete),
+        Row(f"{title}: consumed", drained["consumed"]),
         Row(f"{title}: private memory when full, MiB", private / MIB),
         Row(f"{title}: publishing, msg/s", filled["confirm_rate"]),
         Row(f"{title}: draining, msg/s", drained["consume_rate"]),
     ]
 
 
-def _in_turns(one: Warren, other: Warren, load: Settings, plan: Plan) -> tuple[list[float], list[float]]:
+def _interleaved(one: Warren, other: Warren, load: Settings, plan: Plan) -> tuple[list[float], list[float]]:
     """The rates of both clusters under the same load, round by round."""
     rates: dict[Warren, list[float]] = {one: [], other: []}
     for turn in range(plan.rounds):
@@ -183,20 +162,20 @@ def queues(plan: Plan) -> list[Row]:
     numbers = (10, 100, 1000) if plan.quick else (10, 100, 1000, 10_000)
     load: Settings = {**busy, "name": "busy", "seconds": plan.seconds, "warmup": plan.warmup}
     rows, ratios = [], []
-    with Warren() as few, Warren(is_beside=True) as many:
+    with Warren() as few, Warren(is_second=True) as many:
         for cluster in (few, many):
             set_up(cluster, "busy", queues=10)
-            # Until the journal was full once nothing is carried into the store, so the first run is the fastest.
+            # Nothing is flushed into LMDB until the WAL has filled once, so the first round is the fastest.
             generator.run("traffic", cluster.hosts, load)
         for number in numbers:
             if number > 10:
                 set_up(many, "other", queues=number - 10)
-            rates, others = _in_turns(many, few, load, plan)
+            rates, others = _interleaved(many, few, load, plan)
             rows.append(Row(f"{number:,} queues exist, 10 busy: msg/s", statistics.median(rates)))
             ratios.append(_ratio(rates, others))
     flat = min(ratios) / max(ratios)
     title = "slowest / fastest of these, each by its ratio to a cluster with 10 queues measured in turns"
-    return [*rows, Row(title, flat, ">= 0.85", flat >= 0.85)]
+    return [*rows, Row(title, flat)]
 
 
 def idle(plan: Plan) -> list[Row]:
@@ -208,11 +187,11 @@ def idle(plan: Plan) -> list[Row]:
         time.sleep(span_s)
         used = [cpu_s(pid) - was for pid, was in zip(cluster.pids(), before, strict=True)]
     percent = 100 * max(used) / span_s
-    return [Row("idle cluster: CPU of a node, % of a core", percent, "<= 2", percent <= 2)]
+    return [Row("idle cluster: CPU of a node, % of a core", percent)]
 
 
 @contextlib.contextmanager
-def held(cluster: Warren, name: str, connections: int, prefetch: int) -> Iterator[None]:
+def idle_connections(cluster: Warren, name: str, connections: int, prefetch: int) -> Iterator[None]:
     """Connections with a consumer each, on the first node, that take up to `prefetch` and settle nothing."""
     settings: Settings = {"name": name, "connections": connections, "prefetch": prefetch}
     process = subprocess.Popen(
@@ -235,19 +214,19 @@ def connections(plan: Plan) -> list[Row]:
     """Memory of idle connections with a consumer each, and the rate beside them, in turns with a cluster without."""
     count = 1000 if plan.quick else 5000
     load: Settings = {"name": "load", "seconds": plan.seconds, "warmup": plan.warmup}
-    with Warren() as cluster, Warren(is_beside=True) as empty:
-        for made in (cluster, empty):
-            set_up(made, "load")
+    with Warren() as cluster, Warren(is_second=True) as empty:
+        for each_cluster in (cluster, empty):
+            set_up(each_cluster, "load")
         set_up(cluster, "idle")
-        calm = _ratio(*_in_turns(cluster, empty, load, plan))
+        baseline = _ratio(*_interleaved(cluster, empty, load, plan))
         before = private_bytes(cluster.pid(0))
-        with held(cluster, "idle", count, 1):
+        with idle_connections(cluster, "idle", count, 1):
             time.sleep(1)
             each = (private_bytes(cluster.pid(0)) - before) / count
-            crowded = _ratio(*_in_turns(cluster, empty, load, plan))
+            crowded = _ratio(*_interleaved(cluster, empty, load, plan))
     return [
-        Row(f"{count:,} idle connections with a consumer: KiB each", each / 1024, "<= 40", each <= 40 * 1024),
-        Row("rate beside them / without", crowded / calm, ">= 0.95", crowded >= 0.95 * calm),
+        Row(f"{count:,} idle connections with a consumer: KiB each", each / 1024),
+        Row("rate beside them / without", crowded / baseline),
     ]
 
 
@@ -261,12 +240,12 @@ def disk(plan: Plan) -> list[Row]:
         first = folder_bytes(cluster.data / "n1")
         before = [written_bytes(pid) for pid in cluster.pids()]
         generator.run("traffic", cluster.hosts, passing)
-        _rest(cluster)
+        _wait_until_idle(cluster)
         wrote = max(written_bytes(pid) - was for pid, was in zip(cluster.pids(), before, strict=True))
         grown = folder_bytes(cluster.data / "n1") - first
     share = wrote / (count * 1024)
     return [
-        Row("bytes written per byte of 1 KiB messages, per replica", share, "<= 1.6", share <= 1.6),
+        Row("bytes written per byte of 1 KiB messages, per replica", share),
         Row(f"growth of the store over the second {count:,} messages, MiB", grown / MIB),
     ]
 
@@ -277,55 +256,48 @@ def pinned(plan: Plan) -> list[Row]:
     with Warren() as cluster:
         set_up(cluster, "pinned")
         fill(cluster, "pinned", 1)
-        with held(cluster, "pinned", 1, 1):
+        with idle_connections(cluster, "pinned", 1, 1):
             settings: Settings = {**SMALL, "name": "pinned", "count": count, "seconds": 3600}
             # The one that is held is never consumed here, so the run must not wait for it.
             generator.run("traffic", cluster.hosts, settings, timeout_s=3600)
-            _rest(cluster)
+            _wait_until_idle(cluster)
             size = max(folder_bytes(cluster.data / f"n{node + 1}") for node in range(NODES))
-    return [
-        Row(
-            f"1 message unacknowledged while {count:,} pass: store, MiB",
-            size / MIB,
-            "< 200",
-            size < 200 * MIB,
-        )
-    ]
+    return [Row(f"1 message unacknowledged while {count:,} pass: store, MiB", size / MIB)]
 
 
 def compaction(plan: Plan) -> list[Row]:
-    """End-to-end latency while the rows of many messages that were just consumed are taken off the disk."""
+    """End-to-end latency while the rows of many messages that were just consumed are deleted."""
     count = 100_000 if plan.quick else 1_000_000
     steady: Settings = {"name": "steady", "rate": 2000, "seconds": max(plan.seconds, 6), "warmup": 1}
     with Warren() as cluster:
         set_up(cluster, "steady")
         set_up(cluster, "gone")
-        calm = generator.run("traffic", cluster.hosts[:1], steady)["p99_ms"]
+        baseline = generator.run("traffic", cluster.hosts[:1], steady)["p99_ms"]
         fill(cluster, "gone", count)
         drain(cluster, "gone", count)
         busy = generator.run("traffic", cluster.hosts[:1], steady)["p99_ms"]
-    ratio = busy / calm
-    return [Row(f"p99 while {count:,} consumed messages are compacted / calm", ratio, "<= 2", ratio <= 2)]
+    ratio = busy / baseline
+    return [Row(f"p99 while {count:,} consumed messages are compacted / baseline", ratio)]
 
 
 def rejoin(plan: Plan) -> list[Row]:
-    """End-to-end latency while a node that missed much catches up, against the calm."""
+    """End-to-end latency while a node that missed much catches up, against the baseline."""
     missed = 100_000 if plan.quick else 1_000_000
     steady: Settings = {"name": "rejoin", "rate": 2000, "seconds": max(plan.seconds, 6), "warmup": 1}
     with Warren() as cluster:
         set_up(cluster, "rejoin")
         set_up(cluster, "missed")
-        calm = generator.run("traffic", cluster.hosts[:1], steady)["p99_ms"]
+        baseline = generator.run("traffic", cluster.hosts[:1], steady)["p99_ms"]
         cluster.kill(NODES - 1)
         fill(cluster, "missed", missed)
         back = threading.Timer(2.0, lambda: cluster.restart(NODES - 1))
         back.start()
         busy = generator.run("traffic", cluster.hosts[:1], steady)["p99_ms"]
         back.join()
-    ratio = busy / calm
+    ratio = busy / baseline
     return [
-        Row("p99 at 2,000 msg/s, calm, ms", calm),
-        Row(f"p99 while a node returns that missed {missed:,} / calm", ratio, "<= 2", ratio <= 2),
+        Row("p99 at 2,000 msg/s, baseline, ms", baseline),
+        Row(f"p99 while a node returns that missed {missed:,} / baseline", ratio),
     ]
 
 

@@ -41,11 +41,11 @@ class Histogram:
 
     def percentile_ms(self, share: float) -> float | None:
         """The middle of the bucket that holds the value below which `share` of all lie; None without values."""
-        wanted = share * self.count
+        rank = share * self.count
         seen = 0
         for bucket in sorted(self.counts):
             seen += self.counts[bucket]
-            if seen >= wanted:
+            if seen >= rank:
                 low, high = bounds(bucket)
                 return (low + high - 1) / 2e6
         return None

@@ -1,4 +1,4 @@
-"""Where and when figures were taken: they mean nothing without."""
+"""The machine and the versions on which figures were measured."""
 
 import importlib.metadata
 import os
@@ -7,13 +7,16 @@ import subprocess
 from datetime import UTC, datetime
 from pathlib import Path
 
+import node
+
 ROOT = Path(__file__).parent.parent
 LIBRARIES = ("grpcio", "lmdb", "uvloop")
 
 
 def describe() -> dict[str, str | int | float | bool]:
-    """Commit, machine and versions. `is_dirty`: there were changes that are in no commit."""
+    """Commit, machine and versions. `is_dirty`: the product has uncommitted changes."""
     return {
+        "warren": node.__version__,
         "commit": _git("rev-parse", "--short=12", "HEAD") or "unknown",
         "is_dirty": bool(_git("status", "--porcelain", "--untracked-files=no", "--", "node", "cluster")),
         "taken": datetime.now(UTC).strftime("%Y-%m-%d %H:%M UTC"),
@@ -45,6 +48,6 @@ def _processor() -> str:
 
 
 def processor_ticks(stat: Path = Path("/proc/stat")) -> tuple[int, int]:
-    """The processor time since the boot: how much of it the host has taken from this virtual machine, and all."""
+    """CPU ticks since boot: those stolen by the hypervisor, and all."""
     ticks = [int(field) for field in stat.read_text().split()[1:9]]
     return ticks[-1], sum(ticks)

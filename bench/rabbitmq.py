@@ -73,7 +73,7 @@ class RabbitMq:
             plugins: their names.
             settings: more lines of each node's rabbitmq.conf.
         """
-        self.name = "rabbitmq"
+        self.name = "RabbitMQ"
         self.version = ""  # known once it has started
         self.hosts = [f"127.0.0.1:{ports_from + i}" for i in range(nodes)]
         self._folder = folder

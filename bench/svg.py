@@ -1,7 +1,7 @@
-"""Plots for the documentation, written by hand: horizontal bars, and curves over time."""
+"""SVG charts for the docs: horizontal bars, and curves over time."""
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from html import escape
 from typing import NamedTuple
 
@@ -36,12 +36,7 @@ def curves(title: str, unit: str, panels: Sequence[Panel]) -> str:
     left, width = 60, WIDTH - 80
     end = max(x for panel in panels for points in panel.series.values() for x, _ in points) or 1
     height = TOP + (PANEL + PANEL_GAP) * len(panels)
-    out = [
-        f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {height}" {FONT}>',
-        f'<rect width="{WIDTH}" height="{height}" fill="#fff"/>',
-        f'<text x="10" y="18" font-size="14">{escape(title)}</text>',
-        *_legend(panels[0].series),
-    ]
+    out = _header(title, height, panels[0].series)
     for row, panel in enumerate(panels):
         top = TOP + row * (PANEL + PANEL_GAP)
         step = _step(max(y for points in panel.series.values() for _, y in points))
@@ -70,9 +65,9 @@ GRID_LINES = 4
 
 def _step(highest: float) -> float:
     """The least round number of which `GRID_LINES` reach the highest value."""
-    wanted = max(highest, 1e-9) / GRID_LINES
-    power = 10.0 ** math.floor(math.log10(wanted))
-    return next(step * power for step in STEPS if step * power >= wanted * 0.999)
+    step_min = max(highest, 1e-9) / GRID_LINES
+    power = 10.0 ** math.floor(math.log10(step_min))
+    return next(step * power for step in STEPS if step * power >= step_min * 0.999)
 
 
 def _thinned(points: Points) -> Points:
@@ -90,82 +85,34 @@ def _time_axis(end: float, unit: str, left: int, width: int, y: int) -> list[str
 
 
 def bars(title: str, labels: Sequence[str], series: Mapping[str, Sequence[float | None]]) -> str:
-    """One group of bars for each label, one bar in it for each series. All share a logarithmic scale."""
-    values = [value for found in series.values() for value in found if value]
-    low = math.floor(math.log10(min(values))) if values else 0
-    high = max(math.ceil(math.log10(max(values))), low + 1) if values else 1
-    scale = (WIDTH - LEFT - RIGHT) / (high - low)
-    height = _height(labels, series)
-    groups = [
-        [value and (math.log10(value) - low) * scale for value in row]
-        for row in zip(*series.values(), strict=True)
-    ]
-    return _drawn(title, labels, series, groups, _grid(low, high, scale, height))
+    """A group of bars for each label, with a bar for each series that has a value. Each group has its own scale."""
+    body = []
+    y = TOP - 20
+    for row, label in enumerate(labels):
+        shown = [(i, value) for i, values in enumerate(series.values()) if (value := values[row])]
+        middle = y + BAR * len(shown) / 2 + 4
+        body.append(f'<text x="{LEFT - 8}" y="{middle:.0f}" text-anchor="end">{escape(label)}</text>')
+        for i, value in shown:
+            length = value / max(value for _, value in shown) * (WIDTH - LEFT - RIGHT)
+            body.append(
+                f'<rect x="{LEFT}" y="{y}" width="{length:.1f}" height="{BAR - 1}" fill="{COLOURS[i % len(COLOURS)]}"/>'
+                f'<text x="{LEFT + length + 4:.1f}" y="{y + 9}" font-size="10">{_short(value)}</text>'
+            )
+            y += BAR
+        y += GAP
+    return "\n".join([*_header(title, y, series), *body, "</svg>"]) + "\n"
 
 
-def beside(title: str, labels: Sequence[str], series: Mapping[str, Sequence[float | None]]) -> str:
-    """The same, but the longest bar of each group is as long as any: a group compares its own bars only."""
-    groups = []
-    for row in zip(*series.values(), strict=True):
-        longest = max((value for value in row if value), default=1)
-        groups.append([value and value / longest * (WIDTH - LEFT - RIGHT) for value in row])
-    return _drawn(title, labels, series, groups, [])
-
-
-def _height(labels: Sequence[str], series: Mapping[str, Sequence[float | None]]) -> int:
-    return TOP + (BAR * len(series) + GAP) * len(labels) + 10
-
-
-def _drawn(
-    title: str,
-    labels: Sequence[str],
-    series: Mapping[str, Sequence[float | None]],
-    groups: Sequence[Sequence[float | None]],
-    grid: Sequence[str],
-) -> str:
-    """The picture of the values of `series`, whose bars are as long as `groups` says."""
-    height = _height(labels, series)
+def _header(title: str, height: int, legend: Iterable[str]) -> list[str]:
     out = [
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {height}" {FONT}>',
         f'<rect width="{WIDTH}" height="{height}" fill="#fff"/>',
         f'<text x="10" y="18" font-size="14">{escape(title)}</text>',
-        *_legend(series),
-        *grid,
     ]
-    for row, (label, lengths) in enumerate(zip(labels, groups, strict=True)):
-        y = TOP + row * (BAR * len(series) + GAP)
-        middle = y + BAR * len(series) / 2 + 4
-        out.append(f'<text x="{LEFT - 8}" y="{middle:.0f}" text-anchor="end">{escape(label)}</text>')
-        for i, (found, length) in enumerate(zip(series.values(), lengths, strict=True)):
-            value = found[row]
-            if not value or length is None:
-                continue
-            at = y + i * BAR
-            out.append(
-                f'<rect x="{LEFT}" y="{at}" width="{length:.1f}" height="{BAR - 1}" '
-                f'fill="{COLOURS[i % len(COLOURS)]}"/>'
-                f'<text x="{LEFT + length + 4:.1f}" y="{at + 9}" font-size="10">{_short(value)}</text>'
-            )
-    return "\n".join([*out, "</svg>"]) + "\n"
-
-
-def _legend(series: Mapping[str, Sequence[float | None]]) -> list[str]:
-    out = []
-    for i, name in enumerate(series):
-        x = LEFT + 110 * i
+    for i, name in enumerate(legend):
+        x = LEFT + 140 * i
         out.append(f'<rect x="{x}" y="9" width="10" height="10" fill="{COLOURS[i % len(COLOURS)]}"/>')
         out.append(f'<text x="{x + 15}" y="18">{escape(name)}</text>')
-    return out
-
-
-def _grid(low: int, high: int, scale: float, height: int) -> list[str]:
-    out = []
-    for power in range(low, high + 1):
-        x = LEFT + (power - low) * scale
-        out.append(f'<line x1="{x:.1f}" y1="{TOP - 8}" x2="{x:.1f}" y2="{height - 8}" stroke="#ddd"/>')
-        out.append(
-            f'<text x="{x:.1f}" y="{TOP - 13}" text-anchor="middle" fill="#777">{_short(10.0**power)}</text>'
-        )
     return out
 
 

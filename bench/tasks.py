@@ -21,27 +21,26 @@ from bench.machine import ROOT
 
 QUEUE = "bench-celery"
 WAIT_S_MAX = 120.0
-END_S_MAX = 20.0
+STOP_S_MAX = 20.0
 
 
 def make_app(broker: str) -> Celery:
     """An application without any settings but the name of its queue."""
-    made = Celery("bench", broker=broker)
-    made.conf.task_default_queue = QUEUE
-    return made
+    application = Celery("bench", broker=broker)
+    application.conf.task_default_queue = QUEUE
+    return application
 
 
 app = make_app(os.environ.get("WARREN_BENCH_BROKER", "amqp://"))
 
 
 @app.task
-def nothing() -> None:
-    """An empty task: only the way to it costs time."""
+def noop() -> None:
+    """An empty task: only its transport costs time."""
 
 
 @app.task
-def tell(file: str) -> None:
-    """Write the time into a new file."""
+def write_time(file: str) -> None:
     unfinished = Path(f"{file}.new")
     unfinished.write_text(str(time.monotonic()))
     unfinished.rename(file)
@@ -50,22 +49,22 @@ def tell(file: str) -> None:
 def run(hosts: list[str], settings: Settings) -> Figures:
     """Send `count` tasks to one worker; how many are sent and done in a second.
 
-    Tasks begin in their order, so the last one tells when all are done but those that the other processes of the
-    worker have under way.
+    Tasks begin in their order, so when the last one runs, all are done but those in flight in the other
+    processes of the worker.
     """
     count = int(settings["count"])
     broker = f"amqp://guest:guest@{hosts[0]}//"
     client = make_app(broker)
     with tempfile.TemporaryDirectory() as folder, _worker(broker, Path(folder) / "log") as worker:
         ready, end = Path(folder) / "ready", Path(folder) / "end"
-        client.send_task(tell.name, [str(ready)])
-        _told(ready, worker)
+        client.send_task(write_time.name, [str(ready)])
+        _wait_for_time(ready, worker)
         began = time.monotonic()
         for _ in range(count):
-            client.send_task(nothing.name)
+            client.send_task(noop.name)
         sent = time.monotonic()
-        client.send_task(tell.name, [str(end)])
-        done = _told(end, worker)
+        client.send_task(write_time.name, [str(end)])
+        done = _wait_for_time(end, worker)
     _clean(client)
     return {"done": float(count), "publish_rate": count / (sent - began), "rate": count / (done - began)}
 
@@ -89,13 +88,13 @@ def _worker(broker: str, log: Path) -> Iterator[subprocess.Popen[bytes]]:
     finally:
         process.terminate()
         try:
-            process.wait(END_S_MAX)
+            process.wait(STOP_S_MAX)
         except subprocess.TimeoutExpired:
             os.killpg(process.pid, signal.SIGKILL)
             process.wait()
 
 
-def _told(file: Path, worker: subprocess.Popen[bytes]) -> float:
+def _wait_for_time(file: Path, worker: subprocess.Popen[bytes]) -> float:
     """Wait until a task has written its time."""
     deadline = time.monotonic() + WAIT_S_MAX
     while not file.exists():
@@ -111,4 +110,4 @@ def _clean(client: Celery) -> None:
         queue = client.amqp.queues[QUEUE](connection)
         queue.delete()
         queue.exchange.delete()
-    pools.reset()  # they take for declared what was declared once
+    pools.reset()  # the pools cache declarations

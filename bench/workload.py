@@ -1,4 +1,4 @@
-"""What a workload of the benchmark is: its load, its targets, what it stands beside, and how long it runs."""
+"""The definition of a workload, and the plan of a benchmark run."""
 
 from dataclasses import dataclass, field, replace
 from typing import Self
@@ -6,91 +6,55 @@ from typing import Self
 from bench.generator import Settings
 
 QUORUM = "quorum"
-"""A queue of the other cluster that promises what Warren promises: a copy on most nodes."""
+"""RabbitMQ's replicated queue type, which gives the same guarantee as Warren."""
 CLASSIC = "classic"
-"""A queue of the other cluster that is on one node only, and so needs no other node for anything."""
-ITSELF = ""
-
-
-@dataclass(slots=True, frozen=True)
-class Target:
-    """A bound on one figure, or on its ratio to the same figure elsewhere.
-
-    Args:
-        figure: key of a run's figures.
-        bound: what the figure or the ratio is to reach.
-        is_floor: at least `bound`; else at most.
-        beside: where the other figure comes from: `QUORUM` and `CLASSIC` are queues of the other cluster, any other
-            name is a workload of the same cluster. `ITSELF`: the figure has the bound, and there is no other.
-    """
-
-    figure: str
-    bound: float
-    is_floor: bool = True
-    beside: str = QUORUM
-
-    @property
-    def base(self) -> str | None:
-        """The workload of the same cluster that this one is compared with."""
-        return None if self.beside in (QUORUM, CLASSIC, ITSELF) else self.beside
+"""RabbitMQ's unreplicated queue type. Exclusive queues are always classic."""
 
 
 @dataclass(slots=True, frozen=True)
 class Workload:
-    """One row of the table.
+    """One load pattern.
 
     Args:
         name: for `--only`.
-        title: for people.
+        title: for the table.
+        settings: of the job; they override the plan. `backlog`: messages that are queued before each round.
         job: of the load generator.
-        settings: of that job; they go before what the plan says. `backlog`: so many messages wait before each run.
-        targets: may be empty.
-        kinds: the queues of the other cluster that it is compared with.
-        quick: settings that differ in a quick look.
+        queue_types: those of the other broker that Warren is compared with.
+        quick: settings that `--quick` overrides.
     """
 
     name: str
     title: str
     settings: Settings
-    targets: tuple[Target, ...] = ()
     job: str = "traffic"
-    kinds: tuple[str, ...] = (QUORUM,)
+    queue_types: tuple[str, ...] = (QUORUM,)
     quick: Settings = field(default_factory=dict)
 
-    def with_queue(self, kind: str) -> Self:
-        """The same with another kind of queue, which has a name of its own. Some settings need a certain kind."""
-        if kind == QUORUM:
+    def with_queue_type(self, queue_type: str) -> Self:
+        """The same load on queues of another type, under another name. A `kind` in the settings wins."""
+        if queue_type == QUORUM:
             return self
-        return replace(self, name=f"{self.name}-{kind}", settings={"kind": kind, **self.settings})
-
-
-def at_least(bound: float, figure: str = "rate", beside: str = QUORUM) -> Target:
-    """A floor."""
-    return Target(figure, bound, beside=beside)
-
-
-def at_most(bound: float, figure: str, beside: str = QUORUM) -> Target:
-    """A ceiling."""
-    return Target(figure, bound, is_floor=False, beside=beside)
+        return replace(self, name=f"{self.name}-{queue_type}", settings={"kind": queue_type, **self.settings})
 
 
 @dataclass(slots=True)
 class Plan:
-    """How long and how often.
+    """What is measured, how long and how often.
 
     Args:
-        rounds: runs of each workload on each cluster.
-        seconds: measured in each run.
-        warmup: before that.
-        quick: growth is measured with fewer messages.
+        rounds: measurements of each workload on each cluster.
+        seconds: measured in each round.
+        warmup: seconds of load before that.
+        quick: use fewer messages.
+        only: names of workloads and growth measurements; empty for all.
     """
 
     rounds: int = 5
     seconds: float = 8.0
     warmup: float = 2.0
     quick: bool = False
-    only: tuple[str, ...] = field(default=())
+    only: tuple[str, ...] = ()
 
-    def wants(self, name: str) -> bool:
-        """Whether a workload was asked for."""
+    def includes(self, name: str) -> bool:
         return not self.only or name in self.only

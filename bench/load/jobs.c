@@ -1,4 +1,4 @@
-/* What is one answer at a time: the topology of a workload, and the jobs declare, connect, get, rpc and idle. */
+/* Synchronous jobs: the topology of a workload, and the jobs declare, connect, get, rpc and idle. */
 #include "load.h"
 
 #include <pthread.h>
@@ -141,7 +141,7 @@ void purge(void) {
     hang_up(conn);
 }
 
-/* -- clients that each do one thing after the other ------------------------------------------------ */
+/* -- synchronous clients --------------------------------------------------------------------------- */
 
 static void run_clients(void *(*body)(void *)) {
     Client *clients = allocate((size_t)settings.clients * sizeof *clients);

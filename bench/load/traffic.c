@@ -260,7 +260,7 @@ static void *produce_all(void *argument) {
         int count = epoll_wait(epoll, events, EVENTS_MAX, IDLE_MS);
         for (int i = 0; i < count; i++) {
             Producer *self = events[i].data.ptr;
-            /* A timer and a socket look alike here; to look at both costs one call that would block. */
+            /* A timer and a socket look alike here; to read both costs one call that would block. */
             if (self->timer != -1) {
                 uint64_t ticks;
                 (void)!read(self->timer, &ticks, sizeof ticks);
@@ -340,7 +340,7 @@ static void *consume_all(void *argument) {
     for (int i = worker->first; i < settings.consumers; i += worker->step)
         watch(epoll, EPOLL_CTL_ADD, consumers[i].conn->fd, &consumers[i], true, false);
     pthread_barrier_wait(&ready);
-    /* What came together with basic.consume-ok is in the buffer already, and no event tells of it. */
+    /* What came together with basic.consume-ok is in the buffer already, and no event reports it. */
     for (int i = worker->first; i < settings.consumers; i += worker->step) consume(&consumers[i]);
     struct epoll_event events[EVENTS_MAX];
     while (!is_over) {
@@ -422,18 +422,18 @@ static void measure_for(double seconds) {
     part_latency = NULL;
 }
 
-/* Until no more messages wait than may be under way to the consumers and from the producers, or for `seconds`. */
+/* Until no more messages wait than may be in flight to the consumers and from the producers, or for `seconds`. */
 static void catch_up(double seconds) {
-    int64_t began = now_ns(), under_way = settings.prefetch + (settings.producers > 0 ? settings.window : 0), left;
+    int64_t began = now_ns(), in_flight = settings.prefetch + (settings.producers > 0 ? settings.window : 0), left;
     double past_s;
     do {
         sleep_s(0.001);
         Totals sum = totals();
         left = settings.backlog + sum.published - sum.consumed;
         past_s = (double)(now_ns() - began) / 1e9;
-    } while (left > under_way && past_s < seconds);
+    } while (left > in_flight && past_s < seconds);
     if (settings.producers == 0) return;
-    if (left > under_way) report_number("left", (double)left);
+    if (left > in_flight) report_number("left", (double)left);
     else report_number("caught_up_s", past_s);
 }
 

@@ -88,7 +88,7 @@ class Cluster:
             machines: dict[GroupId, Any] = {GroupId(group): Counter() for group in self.groups}
             machines[GroupId(TRANSIENT_GROUP + node)] = Counter()
             self.machines[node] = machines
-            # Timeouts differ by the node's number: one of them is first, without chance.
+            # Timeouts differ by the node's number: one of them is first, deterministically.
             self.hosts[node] = Host(
                 HostOptions(node, NODES, 1), self.disks[node], machines, lambda low, high: low, self.now_ms
             )

@@ -28,7 +28,7 @@ QUEUES = 10_000
 BINDINGS = 100_000
 CONNECTIONS = 5_000
 TOGETHER = 500
-"""Commands that the node carries out in one turn, while it is filled."""
+"""Commands that the node applies in one turn, while it is filled."""
 TIMES = 3
 """Each question is measured so often, after a first answer for which Python loads what it needs."""
 HEADERS = {"Authorization": f"Basic {b64encode(b'guest:right').decode()}", "Accept-Encoding": "gzip"}
@@ -120,18 +120,18 @@ def _ask(url: str) -> bytes:
 
 @contextlib.asynccontextmanager
 async def _longest_round() -> AsyncIterator[Callable[[], float]]:
-    """Look at the clock in each round of the event loop. Gives what tells the time of the longest one, in ms."""
+    """Time each pass of the event loop. Returns a function that gives the longest one, in ms."""
     loop = asyncio.get_running_loop()
     before_s, longest_s, is_over = time.thread_time(), 0.0, False
 
-    def look() -> None:
+    def sample() -> None:
         nonlocal before_s, longest_s
         now_s = time.thread_time()
         before_s, longest_s = now_s, max(longest_s, now_s - before_s)
         if not is_over:
-            loop.call_soon(look)
+            loop.call_soon(sample)
 
-    look()
+    sample()
     yield lambda: 1000 * longest_s
     is_over = True
 

@@ -63,12 +63,12 @@ class Topology:
             return route(VHOST, exchange, key.format(*next(numbers)), dict)
 
         same = key.format(KEYS // 2, 0)
-        found = route(VHOST, exchange, same, dict) or ()
+        queues = route(VHOST, exchange, same, dict) or ()
         text = best_us(lambda: key.format(*next(numbers)))
         return (
             best_us(first) - text,
             best_us(lambda: route(VHOST, exchange, same, dict)),
-            len(list(found)),
+            len(list(queues)),
         )
 
 
@@ -88,8 +88,8 @@ def main() -> None:
     )
     print(f"{'route':<28} {'first':>9} {'again':>9}  queues   (us a call)")
     for name, topology, exchange, key in rows:
-        first, again, found = topology.cost_us(exchange, key)
-        print(f"{name:<28} {first:>9.2f} {again:>9.2f}  {found:>6}")
+        first, again, queues = topology.cost_us(exchange, key)
+        print(f"{name:<28} {first:>9.2f} {again:>9.2f}  {queues:>6}")
     plans, args = PlanCache(), b"\x00\x02q1\x00"
     plans.known(1)
     plans.keep(args, "", RoutePlan(((1, (7,)),)))

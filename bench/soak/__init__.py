@@ -1,1 +1,1 @@
-"""Hours of life as in an office: what is made, used and left, and what a node still holds of it afterwards."""
+"""A soak test: hours of churn of queues, connections and consumers, to find leaks of memory and disk."""

@@ -33,7 +33,7 @@ def main() -> int:
     samples = options.to / "samples.csv"
     errors: Counter[str] = Counter()
     if not options.draw:
-        # The cluster must end with us, however we are told to.
+        # The cluster must also be stopped on SIGTERM.
         signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
         options.to.mkdir(parents=True, exist_ok=True)
         about = machine.describe()
@@ -43,8 +43,8 @@ def main() -> int:
         except ClusterError as error:
             print(f"soak: {error}", file=sys.stderr)
             return 1
-    found = [Sample.read(line) for line in samples.read_text().splitlines()[1:]]
-    (options.to / "curves.svg").write_text(draw(found))
+    rows = [Sample.read(line) for line in samples.read_text().splitlines()[1:]]
+    (options.to / "curves.svg").write_text(draw(rows))
     for text, count in errors.most_common(ERRORS_SHOWN):
         print(f"{count} times: {text}", file=sys.stderr)
     return 1 if errors else 0

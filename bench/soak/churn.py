@@ -11,7 +11,7 @@ from node.message.field_types import Table
 from node.protocols.amqp091.wire import methods
 
 BODY = bytes(16_384)
-"""Large enough for the journal to be full, and written anew, every few minutes."""
+"""Large enough for the journal to be full, and overwritten, every few minutes."""
 SMALL_BODY = bytes(256)
 IDS = 40
 """Messages with an id in a round: a queue's window of ids is full after some minutes."""
@@ -19,7 +19,7 @@ KEPT_ROUNDS = 20
 """How many rounds a durable queue lives."""
 DEAD = "soak.dead"
 WORK = "soak.work"
-NEWS = "amq.fanout"
+EVENTS = "amq.fanout"
 
 Scene = Callable[[str, int], None]
 """Takes the address of a node, and the number of the round."""
@@ -34,12 +34,12 @@ def prepare(host: str) -> None:
 
 
 def listener(host: str, number: int) -> None:
-    """An event listener: an exclusive queue, some news, and away, with or without a goodbye."""
+    """An event listener: an exclusive queue, some events, and a clean or abrupt disconnect."""
     client = Client(host)
     queue = client.call(methods.QueueDeclare(exclusive=True), methods.QueueDeclareOk).queue
-    client.call(methods.QueueBind(queue=queue, exchange=NEWS), methods.QueueBindOk)
+    client.call(methods.QueueBind(queue=queue, exchange=EVENTS), methods.QueueBindOk)
     client.call(methods.BasicConsume(queue=queue, no_ack=True), methods.BasicConsumeOk)
-    client.publish("", BODY, 20, exchange=NEWS)
+    client.publish("", BODY, 20, exchange=EVENTS)
     client.take(20)
     if number % 2:
         client.close()

@@ -1,4 +1,4 @@
-"""A client that does one thing after the other, so that it costs little beside the nodes."""
+"""A minimal synchronous AMQP client, which takes little CPU from the nodes."""
 
 import socket
 import struct
@@ -92,7 +92,7 @@ class Client:
             self._read()
 
     def close(self) -> None:
-        """Say goodbye."""
+        """Close the connection cleanly."""
         self.send(methods.ConnectionClose(200, "bye", 0, 0), channel=0)
         self.wait(methods.ConnectionCloseOk)
         self._socket.close()

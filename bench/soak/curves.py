@@ -1,4 +1,4 @@
-"""The samples of a run as curves, one panel for each thing that must not grow."""
+"""The samples of a run as curves, one panel for each figure that must not grow."""
 
 from collections.abc import Callable, Sequence
 

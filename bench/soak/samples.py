@@ -1,4 +1,4 @@
-"""What a node holds, looked at from outside while it runs."""
+"""Samples of a running node's memory, disk and rows, taken from outside."""
 
 import re
 import urllib.request
@@ -12,7 +12,7 @@ from bench.clusters import Warren, folder_bytes, private_bytes
 
 TABLES_MAX = 1100
 MAP_BYTES = 1 << 40
-"""Address space for the store's file, which grows while it is looked at."""
+"""Address space for the store's file, which grows while it is read."""
 _METRIC = re.compile(r"^warren_(\w+)(?:\{[^}]*\})? (\S+)$", re.MULTILINE)
 
 
@@ -27,7 +27,7 @@ class Sample:
         blocks: pieces of memory that Python's objects take.
         disk_bytes: the whole data directory.
         used_bytes: pages of the store that hold something; the others are used again.
-        log_rows, live_rows, state_rows: rows of the store: logs, messages that outlived their log, saved state.
+        log_rows, live_rows, state_rows: rows of the store: logs, messages that outlived their log, checkpoints.
         said_bytes: size of what the process has logged.
         queues, connections: as the node counts them.
     """
@@ -61,7 +61,7 @@ class Sample:
 
 
 class Sampler:
-    """Looks at all nodes of a cluster that runs here."""
+    """Samples all nodes of a cluster that runs here."""
 
     def __init__(self, cluster: Warren) -> None:
         self._cluster = cluster

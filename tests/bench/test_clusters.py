@@ -26,9 +26,9 @@ def test_nodes_end_when_their_start_is_broken_off(monkeypatch: pytest.MonkeyPatc
     assert process is not None and process.returncode is not None
 
 
-def test_clusters_that_run_beside_each_other_share_no_port() -> None:
+def test_clusters_that_run_together_share_no_port() -> None:
     """Each port is the first of one for each node. epmd has one for all of them."""
     ours = (clusters.AMQP_PORT, clusters.HTTP_PORT, clusters.HTTP_PORT + METRICS_ABOVE, clusters.CLUSTER_PORT)
     theirs = (rabbitmq.AMQP_PORT, rabbitmq.AMQP_PORT + 10, rabbitmq.AMQP_PORT + 20)
-    firsts = sorted([*ours, *[port + clusters.BESIDE for port in ours], *theirs])
+    firsts = sorted([*ours, *[port + clusters.SECOND_OFFSET for port in ours], *theirs])
     assert all(later - earlier >= clusters.NODES for earlier, later in pairwise(firsts))
