@@ -127,7 +127,7 @@ proto-check: install
 golden: install ## rewrite the golden files; read the diff line by line
 	$(PYTEST) --rewrite tests
 
-golden-log: install ## make the logs of a new version of behaviour, see docs/changing-behaviour.md
+golden-log: install ## make the logs of a new version of behaviour, see docs/internals/versioning.md
 	$(BIN)/python -m tests.broker.golden_log
 
 integration: install ## real clients against real processes (minutes)

@@ -1,4 +1,4 @@
-"""The versions of the behaviour of queues and the topology. docs/changing-behaviour.md says when to add one, and how.
+"""The versions of the behaviour of queues and the topology. docs/internals/versioning.md says when to add one, and how.
 
 `apply` asks `self.version >= Behaviour.X` wherever behaviour has changed. If a command is new in a version, its sender
 asks `NodePort.has_version` first. The numbers stand in logs, so they are never changed and never used again.

@@ -1,4 +1,4 @@
-"""The rules of the house that a machine can check, on the real tree. docs/STYLE.md says why they are rules."""
+"""The rules of the house that a machine can check, on the real tree. docs/internals/style.md says why they are rules."""
 
 import ast
 import builtins
@@ -221,7 +221,7 @@ def test_names_in_comments_exist() -> None:
 
 ARCHITECTURE = [
     "ARCHITECTURE.md",
-    *(name(file) for file in sorted((ROOT / "docs/architecture").glob("*.md"))),
+    *(name(file) for file in sorted((ROOT / "docs/internals").glob("*.md"))),
 ]
 
 
@@ -250,7 +250,7 @@ def test_architecture_leaves_no_package_out() -> None:
 
 @pytest.mark.parametrize("part", ["Status", "Context", "Decision", "Consequences"])
 def test_decisions_have_their_parts(part: str) -> None:
-    files = sorted((ROOT / "docs/adr").glob("*.md"))
+    files = sorted((ROOT / "docs/internals/adr").glob("*.md"))
     assert [
         name(file) for file in files if not re.search(rf"(?mi)^(#+ |\*\*|- )?{part}\b", file.read_text())
     ] == []
