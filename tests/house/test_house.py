@@ -248,7 +248,7 @@ def test_architecture_leaves_no_package_out() -> None:
     assert [name(package) for package in packages if f"{name(package)}/" not in text] == []
 
 
-@pytest.mark.parametrize("part", ["Status", "Context", "Decision", "Consequences"])
+@pytest.mark.parametrize("part", ["Context", "Decision", "Consequences", "Rejected"])
 def test_decisions_have_their_parts(part: str) -> None:
     files = sorted((ROOT / "docs/internals/adr").glob("*.md"))
     assert [
