@@ -110,7 +110,7 @@ fuzz: install ## feed codec, connections and nodes garbage, mostly coverage-guid
 	$(PIP) install --quiet '.[fuzz]'
 	$(BIN)/python -m tests.fuzz --seconds $(SECONDS_MAX)
 
-bench: install ## the benchmark of record; ARGS="--quick --against rabbitmq" and more, see docs/performance.md
+bench: install ## the benchmark; ARGS="--quick --against rabbitmq" and more, see docs/performance.md
 	$(BIN)/python -m bench $(ARGS)
 
 PROTOC := $(BIN)/python -m grpc_tools.protoc -I proto proto/cluster/wire/peer.proto

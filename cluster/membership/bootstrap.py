@@ -11,7 +11,7 @@ them apart. So it asks all nodes that its configuration names, before it takes p
 
 A node that has been a member remembers this outside its store. It joins only the cluster that it was a member of, and
 it offers no store for a founding. So no second cluster can begin beside one that has data, or in the place of one whose
-nodes have all lost or quarantined their stores, whatever a configuration says (ADR 46).
+nodes have all lost or quarantined their stores, whatever a configuration says (ADR 27).
 """
 
 from collections.abc import Callable, Mapping

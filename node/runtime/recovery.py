@@ -1,6 +1,6 @@
 """What a node does with a store that it cannot trust: it quarantines the store and begins anew with an empty one.
 
-The other nodes then give it back what it lacks (ADR 27). If they cannot, an operator can put the store back (ADR 46).
+The other nodes then give it back what it lacks. If they cannot, an operator can put the store back (ADR 27).
 """
 
 import asyncio

@@ -1,7 +1,7 @@
 """Moves a store that cannot be trusted out of the way, and keeps it until its own cluster has given the data back.
 
 The verdict on a store may be wrong, and may be the same on all nodes. So a quarantine changes nothing in the store,
-and never replaces an earlier one. It only adds a label that names the store's cluster (ADR 46).
+and never replaces an earlier one. It only adds a label that names the store's cluster (ADR 27).
 """
 
 import contextlib

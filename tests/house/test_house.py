@@ -1,4 +1,4 @@
-"""The rules of the house that a machine can check, on the real tree. docs/internals/style.md says why they are rules."""
+"""The rules of the house that a machine can check, on the real tree. See docs/internals/style.md."""
 
 import ast
 import builtins

@@ -4,7 +4,7 @@ Records stand one behind the other, and each one begins with a new block. So a t
 record. The files of the ring (segments) are filled once, and then written again and again. So an append changes neither
 the size of a file nor its place on the disk, and needs only one flush. A segment may still hold records of its last
 use. Their sequences tell this, because LMDB has already reached them. Records go to the disk from memory of our own,
-past the page cache (ADR 20).
+past the page cache (ADR 13).
 
 Every sector says which record wrote it (blocks.py). So a start can tell a torn record from damage (replay.py).
 Offsets in a `RowLocation` count only the bytes of records, not those of stamps.
