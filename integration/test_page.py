@@ -8,9 +8,9 @@ import pika
 import pytest
 from pika.exceptions import ConnectionClosedByBroker
 
+from integration.browser import needs_browser, run_scenario
 from integration.harness import Cluster, Node
 from integration.nothing_lost import connected
-from integration.stories import needs_browser, play
 
 
 @pytest.mark.timeout(300)  # axe looks at six pages, each in three looks
@@ -18,7 +18,7 @@ from integration.stories import needs_browser, play
 def test_people_can_use_the_page(cluster: Cluster) -> None:
     """They log in, make a queue, publish, browse, purge, search, and close a connection. Axe looks at each page."""
     client = pika.Connection(pika.URLParameters(cluster.nodes[1].url))
-    play("story", cluster.nodes[0])
+    run_scenario("smoke", cluster.nodes[0])
     with pytest.raises(ConnectionClosedByBroker):
         client.channel()
 
@@ -29,7 +29,7 @@ def test_people_put_messages_right(cluster: Cluster) -> None:
     """They publish files and headers, and move, delay, delete and send back messages, also all that a search finds."""
     cluster.nodes[0].api("PUT", "queues/%2F/other", {"durable": True})
     lose_a_cup(cluster.nodes[0])
-    play("messages", cluster.nodes[0])
+    run_scenario("messages", cluster.nodes[0])
     assert cluster.nodes[0].api("GET", "queues/%2F/other")["messages_ready"] == 3
 
 
@@ -51,7 +51,7 @@ def test_people_see_a_node_die_and_come_back(cluster: Cluster) -> None:
     first, _, third = cluster.nodes
     first.api("PUT", "queues/%2F/flow", {"durable": True, "arguments": {"x-max-length": 10}})
     with publishing(first, "flow"):
-        play(
+        run_scenario(
             "overview",
             first,
             {"kill n3": third.kill, "start n3": lambda: cluster.restart(third)},

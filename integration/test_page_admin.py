@@ -2,8 +2,8 @@
 
 import pytest
 
+from integration.browser import needs_browser, run_scenario
 from integration.harness import Cluster
-from integration.stories import needs_browser, play
 
 MESSAGE = {"properties": {}, "payload": "two cups", "payload_encoding": "string"}
 
@@ -19,7 +19,7 @@ def test_administrators_can_use_the_page(cluster: Cluster) -> None:
     for key in ("order.new", "stock.low"):
         node.api("POST", "bindings/%2F/e/amq.topic/q/jobs", {"routing_key": key})
     node.api("POST", "exchanges/shop/amq.default/publish", {**MESSAGE, "routing_key": "jobs"})
-    play("admin", node)
+    run_scenario("admin", node)
     assert node.api("GET", "queues/%2F/cups")["durable"]
 
 
@@ -27,4 +27,4 @@ def test_administrators_can_use_the_page(cluster: Cluster) -> None:
 @needs_browser
 def test_a_login_can_end_and_other_sites_can_do_nothing(cluster: Cluster) -> None:
     """What was typed is still there after the next login. Forms, scripts and frames of other sites fail."""
-    play("safety", cluster.nodes[0])
+    run_scenario("security", cluster.nodes[0])

@@ -6,8 +6,8 @@ import pika
 import pytest
 from pika.exceptions import ConnectionClosedByBroker
 
+from integration.browser import needs_browser, run_scenario
 from integration.harness import HOST, Cluster
-from integration.stories import needs_browser, play
 
 SCRIPT = "<img src=x onerror=alert(1)>"
 BINDINGS = 200
@@ -19,7 +19,7 @@ BINDINGS = 200
 def test_people_bind_queues_and_see_where_messages_go(cluster: Cluster) -> None:
     """They make an exchange, bind a queue by a header, publish, and take it all back."""
     cluster.nodes[0].api("PUT", f"queues/%2F/{quote(SCRIPT)}", {"durable": True})
-    play("exchanges", cluster.nodes[0])
+    run_scenario("exchanges", cluster.nodes[0])
 
 
 @pytest.mark.timeout(300)
@@ -40,7 +40,7 @@ def test_people_see_the_way_of_a_message(cluster: Cluster) -> None:
     node.api("POST", "bindings/%2F/e/shop/q/shop%20letters", {"routing_key": "letter.#"})
     node.api("POST", f"bindings/%2F/e/shop%20by%20kind/q/{quote(SCRIPT)}", {"arguments": {"kind": 1}})
     before = sum([queue["messages"] for queue in node.api("GET", "queues")])
-    play("topology", node)
+    run_scenario("topology", node)
     assert sum([queue["messages"] for queue in node.api("GET", "queues")]) == before
 
 
@@ -72,7 +72,7 @@ def test_people_see_what_a_client_keeps_and_no_name_is_run(cluster: Cluster) -> 
         channel.basic_publish(name, name, name.encode(), pika.BasicProperties(headers={name: name}))
     channel.basic_qos(prefetch_count=2)
     channel.basic_consume(name, lambda *_: None, consumer_tag=name)
-    play("connections", node)
+    run_scenario("connections", node)
     with pytest.raises(ConnectionClosedByBroker):
         client.channel()
     assert node.api("GET", f"queues/{path}") == []

@@ -3,8 +3,8 @@
 import pytest
 
 from integration import shop
+from integration.browser import needs_browser, run_scenario
 from integration.harness import Cluster
-from integration.stories import needs_browser, play
 
 
 @pytest.mark.timeout(600)  # axe looks at each page four times
@@ -13,4 +13,4 @@ from integration.stories import needs_browser, play
 def test_each_page_can_be_read_in_all_looks(cluster: Cluster) -> None:
     """Light and dark, wide and narrow: nothing sticks out, and everybody can read it."""
     with shop.opened(cluster.nodes):
-        play("gallery", cluster.nodes[0])
+        run_scenario("gallery", cluster.nodes[0])

@@ -2,8 +2,8 @@
 
 import pytest
 
+from integration.browser import needs_browser, run_scenario
 from integration.harness import Cluster
-from integration.stories import needs_browser, play
 
 QUEUES = 5000
 
@@ -21,11 +21,11 @@ def test_people_use_long_lists(cluster: Cluster) -> None:
         {"queues": [{"name": name, "durable": True, "arguments": {}} for name in names]},
     )
     node.api("POST", "bindings/%2F/e/amq.fanout/q/=1+1", {})
-    play("lists", node)
+    run_scenario("lists", node)
 
 
 @pytest.mark.timeout(300)
 @needs_browser
 def test_people_read_the_log(cluster: Cluster) -> None:
     """That of all nodes, with the names that clients have chosen."""
-    play("log", cluster.nodes[0])
+    run_scenario("log", cluster.nodes[0])

@@ -2,9 +2,9 @@
 
 import pytest
 
+from integration.browser import needs_browser, run_scenario
 from integration.harness import Cluster
 from integration.nothing_lost import connected
-from integration.stories import needs_browser, play
 
 
 @pytest.mark.timeout(300)  # axe looks at the pages, each in three looks
@@ -17,7 +17,7 @@ def test_people_see_which_queue_waits(cluster: Cluster) -> None:
         for queue in ("tea comes", "tea waits"):
             channel.queue_declare(queue, durable=True)
         channel.basic_publish("", "tea waits", b"green")
-    play("queues", node)
+    run_scenario("queues", node)
 
 
 @needs_browser
@@ -29,5 +29,5 @@ def test_people_with_few_rights_are_told_what_they_lack(cluster: Cluster) -> Non
     for name, tag in (("anna", "management"), ("paul", "policymaker")):
         node.api("PUT", f"users/{name}", {"password": "guest", "tags": tag})
     nothing = {"configure": "", "write": "", "read": ""}
-    play("rights", node, {"let anna in": lambda: node.api("PUT", "permissions/%2F/anna", nothing)})
+    run_scenario("permissions", node, {"let anna in": lambda: node.api("PUT", "permissions/%2F/anna", nothing)})
     assert node.api("GET", "queues/%2F/tea")["durable"]

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { complaints, enter, look, page } from "./stage";
+import { complaints, enter, look, page } from "./harness";
 
 /** Whoever forgets to escape a name finds out. */
 const NAME = "<img src=x onerror=alert(1)>";

@@ -3,7 +3,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { complaints, enter, look, page } from "./stage";
+import { complaints, enter, look, page } from "./harness";
 
 /** Whoever forgets to escape a name finds out. */
 const SCRIPT = "<img src=x onerror=alert(1)>";

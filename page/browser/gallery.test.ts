@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
-import { complaints, enter, look, page } from "./stage";
+import { complaints, enter, look, page } from "./harness";
 
 const { GALLERY, PAGE = "" } = process.env;
 

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { test } from "node:test";
-import { complaints, enter, look, page } from "./stage";
+import { complaints, enter, look, page } from "./harness";
 
 /** A browser leaves out such a part of an address, unless somebody thinks of it. */
 const QUEUE = "..";

@@ -1,7 +1,7 @@
 /** What people see of the cluster: charts of any time, and a node that dies and comes back. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { complaints, enter, look, page, please } from "./stage";
+import { complaints, enter, look, page, please } from "./harness";
 
 const rates = () => page.locator("figure").filter({ hasText: "Messages a second" });
 const published = () => rates().getByRole("button", { name: /^published/ });

@@ -4,7 +4,7 @@
  * If the login expires, the page is only hidden. So what somebody has typed is still there after the next login.
  */
 import { isExpired, login } from "./state/session";
-import { Inside } from "./inside";
+import { Inside } from "./layout";
 import { LoginPage } from "./pages/login";
 
 export function App() {

@@ -1,8 +1,8 @@
 /** Alarms of all nodes stand together, each once. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { alarmsOf } from "../src/pages/overview/found";
-import { en } from "../src/texts/en";
+import { alarmsOf } from "../src/pages/overview/merge-alarms";
+import { en } from "../src/i18n/en";
 
 test("a node that is down comes first, and what several nodes tell stands there once", () => {
   const leader = { name: "no_leader", text: "group 3 has no leader" };

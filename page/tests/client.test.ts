@@ -1,7 +1,7 @@
 /** Any name can stand in the path of a request. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import "./browser";
+import "./browser-stubs";
 
 const { urlOf } = await import("../src/api/client");
 

@@ -1,7 +1,7 @@
 /** The form of a policy says what people mean, and loses nothing that it does not know. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import "./browser";
+import "./browser-stubs";
 
 const { definitionOf, inUnit, settingsFor, written } = await import("../src/pages/admin/policies/settings");
 const SETTINGS = settingsFor("policies", "all");

@@ -1,9 +1,9 @@
 /** The time of charts is the same on all pages, and survives whatever stands in the address. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import "./browser";
+import "./browser-stubs";
 
-const { address, to } = await import("../src/state/address");
+const { address, to } = await import("../src/state/router");
 const { parse, rangeS, USUAL } = await import("../src/state/range");
 
 test("a range is a number and a unit", () => {

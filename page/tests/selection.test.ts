@@ -1,7 +1,7 @@
 /** A deed for many rows is not stopped by one that is refused. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import "./browser";
+import "./browser-stubs";
 
 const { each } = await import("../src/state/selection");
 

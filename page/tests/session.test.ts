@@ -1,7 +1,7 @@
 /** An expired login loses nothing: what was asked meanwhile is done when the same user is back. */
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
-import "./browser";
+import "./browser-stubs";
 
 const { ask } = await import("../src/api/client");
 const { isExpired, login, logIn, logOut } = await import("../src/state/session");

@@ -1,5 +1,5 @@
 /** Asks the node's public HTTP API, `/api`. Everything that the page knows or changes goes through `ask`. */
-import { told } from "../state/feed";
+import { told } from "../state/subscriptions";
 import { expire, validLogin } from "../state/session";
 
 /** The node has refused, or did not answer (status 0). The message is what it said, also of single fields. */

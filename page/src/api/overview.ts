@@ -1,6 +1,6 @@
 /** What the overview shows: `/api/overview`, and for users who may see nodes `/api/nodes` and `/api/status`. */
 import { historyOf, type Row } from "../state/history";
-import { noteLeaders } from "../state/leaders";
+import { noteLeaders } from "../state/leader-changes";
 import { isMonitor } from "../state/session";
 import { ask } from "./client";
 import { rate, type MessageStats } from "./stats";

@@ -1,9 +1,9 @@
 /** Asks for a user and a password. */
 import { useState } from "preact/hooks";
 import { ApiError, tryLogin } from "../api/client";
-import { Looks } from "../parts/looks";
+import { Looks } from "../components/preferences";
 import { authorizationOf, isExpired, logIn, login } from "../state/session";
-import { t } from "../texts";
+import { t } from "../i18n";
 
 export function LoginPage() {
   const texts = t.value.login;

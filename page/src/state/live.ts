@@ -1,7 +1,7 @@
 /** Data that stays up to date. What is shown stays until newer data is there, and has its age. */
 import { useCallback, useEffect, useRef, useState } from "preact/hooks";
 import { ApiError } from "../api/client";
-import { follow, signalFor } from "./feed";
+import { follow, signalFor } from "./subscriptions";
 
 const EVERY_MS = 3000;
 

@@ -1,6 +1,6 @@
 /** The time that all charts show, up to now. It stands in the address, like `last=15m`, and goes along to other pages. */
 import { computed } from "@preact/signals";
-import { address, filter } from "./address";
+import { address, filter } from "./router";
 
 /** Seconds. */
 export const UNITS = { m: 60, h: 3600, d: 86_400 } as const;

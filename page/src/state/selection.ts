@@ -1,6 +1,6 @@
 /** Which rows of a list somebody has selected. Only those that are still shown count. */
 import { useState } from "preact/hooks";
-import { reasonOf } from "../texts/reason";
+import { reasonOf } from "../i18n/error-message";
 
 export interface Selection<Row> {
   rows: readonly Row[];

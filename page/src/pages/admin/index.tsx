@@ -1,8 +1,8 @@
 /** Users, virtual hosts, policies and definitions: for people who say how the cluster is to be used. */
-import "../../looks/admin.css";
-import { address, to } from "../../state/address";
+import "../../styles/admin.css";
+import { address, to } from "../../state/router";
 import { login } from "../../state/session";
-import { t } from "../../texts";
+import { t } from "../../i18n";
 import { DefinitionsPage } from "./definitions";
 import { PoliciesPage } from "./policies";
 import { NewPolicyPage, PolicyPage } from "./policies/policy";

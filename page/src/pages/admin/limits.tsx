@@ -1,10 +1,10 @@
 /** The limits of a user or of a virtual host. What is wrong with one stands beside its field. */
 import { LIMITS, loadLimits, setLimits, type Scope } from "../../api/limits";
-import { Field } from "../../parts/field";
-import { textsOf } from "../../state/deed";
+import { Field } from "../../components/field";
+import { textsOf } from "../../state/action";
 import { useLive } from "../../state/live";
-import { t } from "../../texts";
-import { SavedForm } from "./saved-form";
+import { t } from "../../i18n";
+import { SavedForm } from "./form-card";
 
 export function LimitsCard({ of, name }: { of: Scope; name: string }) {
   const texts = t.value.admin.limits;

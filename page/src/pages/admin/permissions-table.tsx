@@ -1,9 +1,9 @@
 /** Permissions as rows: those of a user, or those in a virtual host. */
 import type { Permission } from "../../api/users";
 import { clearPermission } from "../../api/users";
-import { Careful } from "../../parts/careful";
-import { to } from "../../state/address";
-import { t } from "../../texts";
+import { Careful } from "../../components/confirm-button";
+import { to } from "../../state/router";
+import { t } from "../../i18n";
 
 export const ACTIONS = ["configure", "write", "read"] as const;
 

@@ -2,7 +2,7 @@
 import { useEffect, useId } from "preact/hooks";
 import { loadVhostNames } from "../../api/vhosts";
 import { useLive } from "../../state/live";
-import { t } from "../../texts";
+import { t } from "../../i18n";
 
 export function VhostField({ value, onChange }: { value: string; onChange: (vhost: string) => void }) {
   const id = useId();

@@ -1,8 +1,8 @@
 /** The channels of a connection. */
 import type { Channel } from "../../api/connections";
 import { rate } from "../../api/stats";
-import { t } from "../../texts";
-import { count, perSecond } from "../../texts/show";
+import { t } from "../../i18n";
+import { count, perSecond } from "../../i18n/format";
 
 export function Channels({ channels }: { channels: readonly Channel[] }) {
   const texts = t.value.connection;

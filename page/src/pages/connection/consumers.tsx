@@ -1,8 +1,8 @@
 /** The consumers of a connection, and since when each of them keeps messages that it has not acknowledged. */
 import type { Consumer } from "../../api/queues";
-import { to } from "../../state/address";
-import { t } from "../../texts";
-import { count, when } from "../../texts/show";
+import { to } from "../../state/router";
+import { t } from "../../i18n";
+import { count, when } from "../../i18n/format";
 
 export function Consumers({ consumers }: { consumers: readonly Consumer[] }) {
   const texts = t.value.connection;

@@ -1,12 +1,12 @@
 /** One connection: who it is, what it does on its channels, and which messages it keeps. */
 import { closeConnection, loadConnection } from "../../api/connections";
-import { Careful } from "../../parts/careful";
-import { Copy } from "../../parts/copy";
-import { Freshness } from "../../parts/freshness";
-import { to } from "../../state/address";
+import { Careful } from "../../components/confirm-button";
+import { Copy } from "../../components/copy";
+import { Freshness } from "../../components/load-status";
+import { to } from "../../state/router";
 import { useLive } from "../../state/live";
-import { t } from "../../texts";
-import { About } from "./about";
+import { t } from "../../i18n";
+import { About } from "./summary";
 import { Channels } from "./channels";
 import { Consumers } from "./consumers";
 

@@ -1,11 +1,11 @@
 /** The clients of all nodes. Several can be closed at once. */
 import { closeConnection, CONNECTIONS } from "../../api/connections";
-import { Careful } from "../../parts/careful";
-import { ListPage, useList } from "../../parts/list-page";
-import { Selected } from "../../parts/selected";
+import { Careful } from "../../components/confirm-button";
+import { ListPage, useList } from "../../components/list-page";
+import { Selected } from "../../components/bulk-actions";
 import { each, useSelection } from "../../state/selection";
-import { t } from "../../texts";
-import { count } from "../../texts/show";
+import { t } from "../../i18n";
+import { count } from "../../i18n/format";
 import { ConnectionsTable } from "./table";
 
 export function ConnectionsPage() {

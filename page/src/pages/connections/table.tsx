@@ -1,11 +1,11 @@
 /** Connections as rows. They can be selected. */
 import type { Connection } from "../../api/connections";
-import { Select } from "../../parts/select";
-import { Table } from "../../parts/table";
-import { to } from "../../state/address";
+import { Select } from "../../components/row-checkbox";
+import { Table } from "../../components/table";
+import { to } from "../../state/router";
 import type { Selection } from "../../state/selection";
-import { t } from "../../texts";
-import { count, size } from "../../texts/show";
+import { t } from "../../i18n";
+import { count, size } from "../../i18n/format";
 
 interface Props {
   connections: readonly Connection[];

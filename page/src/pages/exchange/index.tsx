@@ -1,17 +1,17 @@
 /** One exchange: what goes through it, what is bound to it, and a way to try it out. */
 import { DEFAULT, deleteExchange, isFixed, loadExchange, type Exchange } from "../../api/exchanges";
-import { Bindings } from "../../parts/bindings";
-import { Careful } from "../../parts/careful";
-import { Chart } from "../../parts/chart";
-import { Copy } from "../../parts/copy";
-import { Freshness } from "../../parts/freshness";
-import { Publish } from "../../parts/publish";
-import { RangeChoice } from "../../parts/range";
-import { to } from "../../state/address";
+import { Bindings } from "../../components/bindings";
+import { Careful } from "../../components/confirm-button";
+import { Chart } from "../../components/chart";
+import { Copy } from "../../components/copy";
+import { Freshness } from "../../components/load-status";
+import { Publish } from "../../components/publish";
+import { RangeChoice } from "../../components/range-picker";
+import { to } from "../../state/router";
 import { historyOf } from "../../state/history";
 import { useLive } from "../../state/live";
-import { t } from "../../texts";
-import { About } from "./about";
+import { t } from "../../i18n";
+import { About } from "./summary";
 
 export function ExchangePage({ vhost, name: called }: { vhost: string; name: string }) {
   const texts = t.value.exchanges;

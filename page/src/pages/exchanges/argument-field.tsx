@@ -1,5 +1,5 @@
 /** A field for one argument of a new exchange: a choice, if only a few values make sense. */
-import { t } from "../../texts";
+import { t } from "../../i18n";
 import type { Argument } from "./types";
 
 export function ArgumentField({ argument: { name, isNeeded = false, values } }: { argument: Argument }) {

@@ -1,8 +1,8 @@
 /** All exchanges. The node searches, sorts and cuts the list into pages. */
 import { EXCHANGES } from "../../api/exchanges";
-import { ListPage, useList } from "../../parts/list-page";
-import { to } from "../../state/address";
-import { t } from "../../texts";
+import { ListPage, useList } from "../../components/list-page";
+import { to } from "../../state/router";
+import { t } from "../../i18n";
 import { NewExchange } from "./new";
 import { ExchangesTable } from "./table";
 

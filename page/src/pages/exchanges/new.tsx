@@ -1,9 +1,9 @@
 /** Makes an exchange, and opens its page. The form has the arguments that fit the chosen type. */
 import { useState } from "preact/hooks";
 import { declareExchange } from "../../api/exchanges";
-import { to } from "../../state/address";
-import { textsOf, useDeed } from "../../state/deed";
-import { t } from "../../texts";
+import { to } from "../../state/router";
+import { textsOf, useDeed } from "../../state/action";
+import { t } from "../../i18n";
 import { ArgumentField } from "./argument-field";
 import { argumentsOf, TYPES, type ExchangeType } from "./types";
 

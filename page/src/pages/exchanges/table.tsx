@@ -1,9 +1,9 @@
 /** Exchanges as rows. */
 import { DEFAULT, type Exchange } from "../../api/exchanges";
-import { Table } from "../../parts/table";
-import { to } from "../../state/address";
-import { t } from "../../texts";
-import { perSecond } from "../../texts/show";
+import { Table } from "../../components/table";
+import { to } from "../../state/router";
+import { t } from "../../i18n";
+import { perSecond } from "../../i18n/format";
 
 export function ExchangesTable({ exchanges }: { exchanges: readonly Exchange[] }) {
   const texts = t.value.exchanges;

@@ -2,13 +2,13 @@
 import { useState } from "preact/hooks";
 import { AREAS, LINES_MAX, loadLog } from "../../api/log";
 import { loadNodeNames } from "../../api/overview";
-import { Choice } from "../../parts/choice";
-import { Freshness } from "../../parts/freshness";
-import { Search } from "../../parts/search";
-import { address, filter } from "../../state/address";
+import { Choice } from "../../components/filter-select";
+import { Freshness } from "../../components/load-status";
+import { Search } from "../../components/search";
+import { address, filter } from "../../state/router";
 import { useLive } from "../../state/live";
-import { t } from "../../texts";
-import { when } from "../../texts/show";
+import { t } from "../../i18n";
+import { when } from "../../i18n/format";
 
 export function LogPage() {
   const texts = t.value.log;

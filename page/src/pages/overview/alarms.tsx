@@ -1,8 +1,8 @@
 /** What needs attention, and what to do about it. */
 import type { NodeRow } from "../../api/overview";
-import { t } from "../../texts";
-import { when } from "../../texts/show";
-import { alarmsOf } from "./found";
+import { t } from "../../i18n";
+import { when } from "../../i18n/format";
+import { alarmsOf } from "./merge-alarms";
 
 export function Alarms({ nodes }: { nodes: readonly NodeRow[] }) {
   const texts = t.value;

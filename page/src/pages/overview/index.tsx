@@ -1,12 +1,12 @@
 /** The cluster at a glance: what needs attention, what flows, and which node does what. */
 import { OVERVIEW, type Seen } from "../../api/overview";
-import { Chart } from "../../parts/chart";
-import { Number } from "../../parts/number";
-import { RangeChoice } from "../../parts/range";
-import { to } from "../../state/address";
+import { Chart } from "../../components/chart";
+import { Number } from "../../components/stat";
+import { RangeChoice } from "../../components/range-picker";
+import { to } from "../../state/router";
 import { historyOf } from "../../state/history";
 import { isMonitor } from "../../state/session";
-import { t } from "../../texts";
+import { t } from "../../i18n";
 import { Alarms } from "./alarms";
 import { Nodes } from "./nodes";
 import { Shards } from "./shards";

@@ -1,8 +1,8 @@
 /** The nodes and their machines. */
 import type { NodeRow, Shard } from "../../api/overview";
-import { to } from "../../state/address";
-import { t } from "../../texts";
-import { count, duration, size } from "../../texts/show";
+import { to } from "../../state/router";
+import { t } from "../../i18n";
+import { count, duration, size } from "../../i18n/format";
 
 export function Nodes({ nodes, shards }: { nodes: readonly NodeRow[]; shards: readonly Shard[] }) {
   const texts = t.value.nodes;

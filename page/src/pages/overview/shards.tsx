@@ -1,8 +1,8 @@
 /** Which node leads which shard, and how far the copies are. A failover can be watched here. */
 import type { NodeRow, Shard } from "../../api/overview";
-import { moves } from "../../state/leaders";
-import { t } from "../../texts";
-import { count, when } from "../../texts/show";
+import { moves } from "../../state/leader-changes";
+import { t } from "../../i18n";
+import { count, when } from "../../i18n/format";
 
 export function Shards({ shards, nodes }: { shards: readonly Shard[]; nodes: readonly NodeRow[] }) {
   const texts = t.value.shards;

@@ -1,10 +1,10 @@
 /** Who takes messages from a queue. */
 import type { ComponentChildren } from "preact";
 import { loadConsumers } from "../../api/queues";
-import { to } from "../../state/address";
+import { to } from "../../state/router";
 import { useLive } from "../../state/live";
-import { t } from "../../texts";
-import { count, when } from "../../texts/show";
+import { t } from "../../i18n";
+import { count, when } from "../../i18n/format";
 
 /** Args: children: what can be done with all of them. */
 export function Consumers({ vhost, name, children }: { vhost: string; name: string; children?: ComponentChildren }) {

@@ -1,11 +1,11 @@
 /** The messages of a queue: what to look for, what was found, and a way to add one. To look changes nothing. */
 import { useState } from "preact/hooks";
-import { Choice } from "../../parts/choice";
-import { Publish } from "../../parts/publish";
-import { Search } from "../../parts/search";
-import { address } from "../../state/address";
-import { t } from "../../texts";
-import { FoundMessages } from "./found-messages";
+import { Choice } from "../../components/filter-select";
+import { Publish } from "../../components/publish";
+import { Search } from "../../components/search";
+import { address } from "../../state/router";
+import { t } from "../../i18n";
+import { FoundMessages } from "./message-list";
 
 const STATES = ["ready", "held", "delayed"] as const;
 

@@ -1,7 +1,7 @@
 /** Pauses the consumers of a queue, or lets them go on. It asks first, because others may have work that waits. */
 import { pauseQueue, type Queue } from "../../api/queues";
-import { Careful } from "../../parts/careful";
-import { t } from "../../texts";
+import { Careful } from "../../components/confirm-button";
+import { t } from "../../i18n";
 
 export function Pause({ queue: { vhost, name, state }, onChange }: { queue: Queue; onChange: () => void }) {
   const isPaused = state === "paused";

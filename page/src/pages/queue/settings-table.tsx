@@ -1,7 +1,7 @@
 /** The settings that count for a queue, each with where it comes from. */
 import type { Queue, QueueSetting } from "../../api/queues";
-import { to } from "../../state/address";
-import { t } from "../../texts";
+import { to } from "../../state/router";
+import { t } from "../../i18n";
 import { inUnit } from "../admin/policies/settings";
 
 export function Settings({ queue }: { queue: Queue }) {

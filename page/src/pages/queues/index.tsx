@@ -1,10 +1,10 @@
 /** All queues. The node searches, sorts and cuts the list into pages, so it is quick with any number of queues. */
 import { QUEUES } from "../../api/queues";
-import { ListPage, useList } from "../../parts/list-page";
+import { ListPage, useList } from "../../components/list-page";
 import { useSelection } from "../../state/selection";
-import { t } from "../../texts";
+import { t } from "../../i18n";
 import { NewQueue } from "./new";
-import { SelectedQueues } from "./selected";
+import { SelectedQueues } from "./bulk-actions";
 import { QueuesTable } from "./table";
 
 export function QueuesPage() {

@@ -1,9 +1,9 @@
 /** Makes a durable queue, and opens its page. */
 import { useState } from "preact/hooks";
 import { declareQueue } from "../../api/queues";
-import { to } from "../../state/address";
-import { t } from "../../texts";
-import { reasonOf } from "../../texts/reason";
+import { to } from "../../state/router";
+import { t } from "../../i18n";
+import { reasonOf } from "../../i18n/error-message";
 
 export function NewQueue() {
   const texts = t.value.queues.new;

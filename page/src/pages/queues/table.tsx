@@ -1,12 +1,12 @@
 /** Queues as rows. */
 import type { Queue } from "../../api/queues";
 import { rate } from "../../api/stats";
-import { Heads } from "../../parts/heads";
-import { Select } from "../../parts/select";
-import { to } from "../../state/address";
+import { Heads } from "../../components/sortable-header";
+import { Select } from "../../components/row-checkbox";
+import { to } from "../../state/router";
 import type { Selection } from "../../state/selection";
-import { t } from "../../texts";
-import { count, perSecond, when } from "../../texts/show";
+import { t } from "../../i18n";
+import { count, perSecond, when } from "../../i18n/format";
 
 export function QueuesTable({ queues, selection }: { queues: readonly Queue[]; selection: Selection<Queue> }) {
   const texts = t.value.queues;

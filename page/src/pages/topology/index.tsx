@@ -2,17 +2,17 @@
 import { useMemo } from "preact/hooks";
 import { loadBindingsFile, loadTopology, loadWay, type Place } from "../../api/bindings";
 import { DEFAULT } from "../../api/exchanges";
-import { Export } from "../../parts/export";
-import { Freshness } from "../../parts/freshness";
-import { Search } from "../../parts/search";
-import { headersOf } from "../../parts/publish/draft";
-import { address, to } from "../../state/address";
+import { Export } from "../../components/export";
+import { Freshness } from "../../components/load-status";
+import { Search } from "../../components/search";
+import { headersOf } from "../../components/publish/properties";
+import { address, to } from "../../state/router";
 import { useLive } from "../../state/live";
-import { t } from "../../texts";
-import { count } from "../../texts/show";
+import { t } from "../../i18n";
+import { count } from "../../i18n/format";
 import { graphOf } from "./graph";
-import { Outcome } from "./outcome";
-import { WayForm } from "./way-form";
+import { Outcome } from "./trace-result";
+import { WayForm } from "./trace-form";
 
 /** More lines than these nobody can follow, and the browser needs a second for them. */
 const DRAWN_MAX = 150;
@@ -33,7 +33,7 @@ export function TopologyPage({ vhost }: { vhost: string }) {
     JSON.stringify([vhost, via, key, headers]),
     null,
   );
-  const drawing = useLive(() => import("./drawing"), "", null);
+  const drawing = useLive(() => import("./diagram"), "", null);
   const graph = useMemo(
     () => live.value && graphOf(live.value, way.value, centre),
     [live.value, way.value, JSON.stringify(centre)],

@@ -1,11 +1,11 @@
 /** Imports a file. As soon as it is chosen, the node says what it would change, and only a button changes it. */
 import { useState } from "preact/hooks";
 import { importDefinitions, planImport, type Plan } from "../../../api/definitions";
-import { useDeed } from "../../../state/deed";
-import { t } from "../../../texts";
-import { afterImport } from "./differences";
+import { useDeed } from "../../../state/action";
+import { t } from "../../../i18n";
+import { afterImport } from "./diff";
 import { PlanView } from "./plan";
-import { Part } from "./part";
+import { Part } from "./scope-select";
 
 export function Import() {
   const texts = t.value.admin.definitions;

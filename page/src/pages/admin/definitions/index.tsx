@@ -1,10 +1,10 @@
 /** Definitions: export them, and import a file after a look at what it would change. */
 import { useState } from "preact/hooks";
 import { exportDefinitions } from "../../../api/definitions";
-import { Download } from "../../../parts/download";
-import { t } from "../../../texts";
+import { Download } from "../../../components/download";
+import { t } from "../../../i18n";
 import { Import } from "./import";
-import { Part } from "./part";
+import { Part } from "./scope-select";
 
 export function DefinitionsPage() {
   const { definitions: texts, sections } = t.value.admin;

@@ -1,9 +1,9 @@
 /** What an import would do: numbers first, then each thing that is left out, has no effect, is changed or added. */
 import type { Change, Plan, Thing } from "../../../api/definitions";
-import { Number } from "../../../parts/number";
-import { t } from "../../../texts";
-import { count } from "../../../texts/show";
-import { differencesOf, nameOf } from "./differences";
+import { Number } from "../../../components/stat";
+import { t } from "../../../i18n";
+import { count } from "../../../i18n/format";
+import { differencesOf, nameOf } from "./diff";
 
 const SHOWN_MAX = 200;
 

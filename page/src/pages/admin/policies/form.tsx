@@ -2,12 +2,12 @@
 import { useId, useState } from "preact/hooks";
 import { numberOr } from "../../../api/limits";
 import { APPLY_TO, putPolicy, type Policy, type PolicyKind } from "../../../api/policies";
-import { Field } from "../../../parts/field";
-import { PatternField } from "../../../parts/pattern";
-import { to } from "../../../state/address";
-import { textsOf } from "../../../state/deed";
-import { t } from "../../../texts";
-import { SavedForm } from "../saved-form";
+import { Field } from "../../../components/field";
+import { PatternField } from "../../../components/pattern-field";
+import { to } from "../../../state/router";
+import { textsOf } from "../../../state/action";
+import { t } from "../../../i18n";
+import { SavedForm } from "../form-card";
 import { VhostField } from "../vhost-field";
 import { SettingField } from "./setting-field";
 import { definitionOf, settingsFor, written } from "./settings";

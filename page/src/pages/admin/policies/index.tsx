@@ -1,10 +1,10 @@
 /** All policies, or all operator policies. */
 import { POLICIES, type Policy, type PolicyKind } from "../../../api/policies";
-import { ListPage, useList } from "../../../parts/list-page";
-import { Table } from "../../../parts/table";
-import { to } from "../../../state/address";
-import { t } from "../../../texts";
-import { count } from "../../../texts/show";
+import { ListPage, useList } from "../../../components/list-page";
+import { Table } from "../../../components/table";
+import { to } from "../../../state/router";
+import { t } from "../../../i18n";
+import { count } from "../../../i18n/format";
 
 export function PoliciesPage({ kind }: { kind: PolicyKind }) {
   const { policies: texts, search, sections } = t.value.admin;

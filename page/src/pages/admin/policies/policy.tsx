@@ -1,11 +1,11 @@
 /** One policy, or a new one: for which queues and exchanges it is, and what it sets. */
 import { deletePolicy, loadPolicy, type Policy, type PolicyKind } from "../../../api/policies";
-import { Careful } from "../../../parts/careful";
-import { Copy } from "../../../parts/copy";
-import { Freshness } from "../../../parts/freshness";
-import { to } from "../../../state/address";
+import { Careful } from "../../../components/confirm-button";
+import { Copy } from "../../../components/copy";
+import { Freshness } from "../../../components/load-status";
+import { to } from "../../../state/router";
 import { useLive } from "../../../state/live";
-import { t } from "../../../texts";
+import { t } from "../../../i18n";
 import { PolicyForm } from "./form";
 
 interface Props {

@@ -1,7 +1,7 @@
 /** A field for one setting of a policy. Beside a large number, it says the same in a unit that people know. */
 import { useId, useState } from "preact/hooks";
-import { Field } from "../../../parts/field";
-import { t } from "../../../texts";
+import { Field } from "../../../components/field";
+import { t } from "../../../i18n";
 import { inUnit, type PolicySetting } from "./settings";
 
 interface Props {

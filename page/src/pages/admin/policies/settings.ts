@@ -1,8 +1,8 @@
 /** What a policy can set: which kind of value, and for what. tests/management/http/test_page_settings.py compares it with a node. */
 import { numberOr } from "../../../api/limits";
 import type { PolicyKind } from "../../../api/policies";
-import type { Texts } from "../../../texts/en";
-import { duration, size } from "../../../texts/show";
+import type { Texts } from "../../../i18n/en";
+import { duration, size } from "../../../i18n/format";
 import known from "./settings.json";
 
 export interface PolicySetting {

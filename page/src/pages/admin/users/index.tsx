@@ -1,9 +1,9 @@
 /** All users. */
 import { USERS } from "../../../api/users";
-import { ListPage, useList } from "../../../parts/list-page";
-import { Table } from "../../../parts/table";
-import { to } from "../../../state/address";
-import { t } from "../../../texts";
+import { ListPage, useList } from "../../../components/list-page";
+import { Table } from "../../../components/table";
+import { to } from "../../../state/router";
+import { t } from "../../../i18n";
 import { NewUser } from "./new";
 
 export function UsersPage() {

@@ -1,9 +1,9 @@
 /** Adds a user, and opens the user's page, where permissions are given. */
 import { addUser } from "../../../api/users";
-import { Field } from "../../../parts/field";
-import { to } from "../../../state/address";
-import { textsOf, useDeed } from "../../../state/deed";
-import { t } from "../../../texts";
+import { Field } from "../../../components/field";
+import { to } from "../../../state/router";
+import { textsOf, useDeed } from "../../../state/action";
+import { t } from "../../../i18n";
 import { Tags, tagsIn } from "./tags";
 
 export function NewUser() {

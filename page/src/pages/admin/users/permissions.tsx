@@ -1,13 +1,13 @@
 /** What a user may do in each virtual host, and a form to change it, which shows what each pattern finds. */
 import { useState } from "preact/hooks";
 import { loadPermissions, setPermission } from "../../../api/users";
-import { Freshness } from "../../../parts/freshness";
-import { PatternField } from "../../../parts/pattern";
-import { textsOf } from "../../../state/deed";
+import { Freshness } from "../../../components/load-status";
+import { PatternField } from "../../../components/pattern-field";
+import { textsOf } from "../../../state/action";
 import { useLive } from "../../../state/live";
-import { t } from "../../../texts";
+import { t } from "../../../i18n";
 import { ACTIONS, PermissionsTable } from "../permissions-table";
-import { SavedForm } from "../saved-form";
+import { SavedForm } from "../form-card";
 import { VhostField } from "../vhost-field";
 
 /** What a new permission begins with. */

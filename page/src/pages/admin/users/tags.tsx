@@ -1,6 +1,6 @@
 /** The tags of a user as boxes to tick. */
 import { TAGS } from "../../../api/users";
-import { t } from "../../../texts";
+import { t } from "../../../i18n";
 
 const PREFIX = "tag ";
 

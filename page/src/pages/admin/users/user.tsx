@@ -1,18 +1,18 @@
 /** One user: what it may do, its password, tags and limits. */
 import { changePassword, changeTags, deleteUser, loadUser } from "../../../api/users";
-import { Careful } from "../../../parts/careful";
-import { Copy } from "../../../parts/copy";
-import { Field } from "../../../parts/field";
-import { Freshness } from "../../../parts/freshness";
-import { to } from "../../../state/address";
-import { textsOf } from "../../../state/deed";
+import { Careful } from "../../../components/confirm-button";
+import { Copy } from "../../../components/copy";
+import { Field } from "../../../components/field";
+import { Freshness } from "../../../components/load-status";
+import { to } from "../../../state/router";
+import { textsOf } from "../../../state/action";
 import { useLive } from "../../../state/live";
-import { t } from "../../../texts";
+import { t } from "../../../i18n";
 import { LimitsCard } from "../limits";
 import { Permissions } from "./permissions";
-import { SavedForm } from "../saved-form";
+import { SavedForm } from "../form-card";
 import { Tags, tagsIn } from "./tags";
-import { Topics } from "./topics";
+import { Topics } from "./topic-permissions";
 
 export function UserPage({ name }: { name: string }) {
   const texts = t.value.admin.users;

@@ -1,10 +1,10 @@
 /** All virtual hosts. */
 import { VHOSTS } from "../../../api/vhosts";
-import { ListPage, useList } from "../../../parts/list-page";
-import { Table } from "../../../parts/table";
-import { to } from "../../../state/address";
-import { t } from "../../../texts";
-import { count } from "../../../texts/show";
+import { ListPage, useList } from "../../../components/list-page";
+import { Table } from "../../../components/table";
+import { to } from "../../../state/router";
+import { t } from "../../../i18n";
+import { count } from "../../../i18n/format";
 import { NewVhost } from "./new";
 
 export function VhostsPage() {

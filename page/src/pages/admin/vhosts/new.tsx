@@ -1,10 +1,10 @@
 /** Adds a virtual host, and opens its page. */
 import { putVhost } from "../../../api/vhosts";
-import { Field } from "../../../parts/field";
-import { to } from "../../../state/address";
-import { textsOf } from "../../../state/deed";
-import { t } from "../../../texts";
-import { SavedForm } from "../saved-form";
+import { Field } from "../../../components/field";
+import { to } from "../../../state/router";
+import { textsOf } from "../../../state/action";
+import { t } from "../../../i18n";
+import { SavedForm } from "../form-card";
 
 export function NewVhost() {
   const texts = t.value.admin.vhosts;

@@ -1,19 +1,19 @@
 /** One virtual host: what it is for, who may enter, its limits, and at the end how to delete it. */
 import { loadPermissions } from "../../../api/users";
 import { deleteVhost, loadVhost, putVhost } from "../../../api/vhosts";
-import { Careful } from "../../../parts/careful";
-import { Copy } from "../../../parts/copy";
-import { Field } from "../../../parts/field";
-import { Freshness } from "../../../parts/freshness";
-import { Number } from "../../../parts/number";
-import { to } from "../../../state/address";
-import { textsOf } from "../../../state/deed";
+import { Careful } from "../../../components/confirm-button";
+import { Copy } from "../../../components/copy";
+import { Field } from "../../../components/field";
+import { Freshness } from "../../../components/load-status";
+import { Number } from "../../../components/stat";
+import { to } from "../../../state/router";
+import { textsOf } from "../../../state/action";
 import { useLive } from "../../../state/live";
-import { t } from "../../../texts";
-import { count } from "../../../texts/show";
+import { t } from "../../../i18n";
+import { count } from "../../../i18n/format";
 import { LimitsCard } from "../limits";
 import { PermissionsTable } from "../permissions-table";
-import { SavedForm } from "../saved-form";
+import { SavedForm } from "../form-card";
 
 export function VhostPage({ name }: { name: string }) {
   const { vhosts: texts, permissions, save } = t.value.admin;

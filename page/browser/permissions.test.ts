@@ -1,0 +1,51 @@
+/** People who may do little. integration/test_page_queues.py starts it, with a queue "tea" that anna may not see yet. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { complaints, enter, page, please } from "./harness";
+
+const FORBIDDEN = "You do not have the permission for this.";
+
+test("who may enter no virtual host is told so, and sees a queue as soon as it is allowed", async () => {
+  const isFollowed = page.waitForRequest((asked) => /api\/news.*tea/.test(asked.url()));
+  await enter("#/queues/%2F/tea", undefined, "anna");
+  await page.getByText("There is no virtual host that you may enter.").waitFor();
+  await page.getByText(FORBIDDEN).waitFor();
+  // The page does not ask again and again: the node tells it.
+  await isFollowed;
+  await please("let anna in");
+  await page.getByRole("heading", { name: "Messages", exact: true }).waitFor();
+});
+
+test("what the permissions do not allow is refused in one sentence", async () => {
+  await page.getByRole("region", { name: "Messages", exact: true }).getByText(FORBIDDEN).waitFor();
+  const danger = page.getByRole("region", { name: "What cannot be undone" });
+  await danger.getByRole("button", { name: "Delete queue" }).click();
+  await page.getByRole("dialog").getByRole("button", { name: "Delete queue" }).click();
+  await danger.getByText(FORBIDDEN).waitFor();
+});
+
+test("a drawing of one virtual host never stands under the name of another one", async () => {
+  await page.goto(page.url().replace(/#.*/, "#/exchanges/%2F"));
+  await page.getByText("Nothing is bound here.").waitFor();
+  await page.goto(page.url().replace(/#.*/, "#/exchanges/closed"));
+  await page.getByText(FORBIDDEN, { exact: true }).waitFor();
+  assert.equal(await page.getByText("Nothing is bound here.").count(), 0);
+});
+
+test("the log and the administration say which tag they need", async () => {
+  await page.goto(page.url().replace(/#.*/, "#/log"));
+  await page.getByText("This needs a user with the tag monitoring or administrator.").waitFor();
+  await page.getByRole("link", { name: "Admin" }).click();
+  await page.getByText("This needs a user with the tag administrator.").waitFor();
+});
+
+test("a policymaker sees the policies, and nothing else of the administration", async () => {
+  await page.getByRole("button", { name: "Log out" }).click();
+  await enter("#/admin/users", undefined, "paul");
+  await page.getByRole("heading", { name: "Policies" }).waitFor();
+  assert.deepEqual(await page.getByRole("navigation", { name: "Administration" }).getByRole("link").allTextContents(), ["Policies"]);
+});
+
+test("the browser has noted the refusals, and nobody else has complained", () => {
+  assert.deepEqual(complaints.filter((each) => !each.includes("status of 401")), []);
+});

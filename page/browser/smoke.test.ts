@@ -1,0 +1,69 @@
+/** What people do with the page, in a real browser against a real cluster. integration/test_page.py starts both. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { complaints, enter, look, page } from "./harness";
+
+/** Whoever forgets to escape a name finds out. */
+const QUEUE = "<img src=x onerror=alert(1)>";
+
+test("who logs in comes to the page that the address names", async () => {
+  await enter("#/queues", () => look("login"));
+  await page.getByRole("heading", { name: "Queues", exact: true }).waitFor();
+});
+
+test("a queue is made, and a message published to it can be read", async () => {
+  await page.getByText("New queue").click();
+  await page.getByLabel("Name", { exact: true }).fill(QUEUE);
+  await page.getByRole("button", { name: "Make the queue" }).click();
+  await page.getByRole("heading", { name: QUEUE }).waitFor();
+  await page.getByLabel("Publish a message to this queue").fill('{"cups":2}');
+  await page.getByRole("button", { name: "Publish", exact: true }).click();
+  await page.locator("summary", { hasText: '{"cups":2}' }).click();
+  assert.equal(await page.locator("pre").textContent(), '{\n  "cups": 2\n}');
+  await look("queue");
+});
+
+test("a purge asks with the name and the number, and only then takes the messages", async () => {
+  const [purge, question] = [page.getByRole("button", { name: "Purge messages" }), page.getByRole("dialog")];
+  await page.locator(".numbers dd", { hasText: "1" }).waitFor();
+  await purge.click();
+  assert.equal(await question.locator("p").textContent(), `Purge queue “${QUEUE}”? Messages that are lost: 1.`);
+  await page.keyboard.press("Escape");
+  await question.waitFor({ state: "detached" });
+  await page.getByRole("button", { name: "Look again" }).click();
+  await page.locator("summary", { hasText: '{"cups":2}' }).waitFor();
+  await purge.click();
+  await question.getByRole("button", { name: "Purge messages" }).click();
+  await page.getByText("No message was found.").waitFor();
+});
+
+test("the keyboard searches queues, and the search survives a reload", async () => {
+  await page.getByRole("link", { name: "Queues", exact: true }).click();
+  await page.getByRole("heading", { name: "Queues", exact: true }).waitFor();
+  await page.keyboard.press("/");
+  await page.keyboard.type("ONERROR");
+  await page.waitForURL(/name=ONERROR/);
+  await page.reload();
+  await page.getByRole("link", { name: QUEUE }).waitFor();
+  assert.equal(await page.getByRole("searchbox").inputValue(), "ONERROR");
+  await look("queues");
+});
+
+test("the overview shows each node and each leader", async () => {
+  await page.getByRole("link", { name: "Overview" }).click();
+  await page.getByRole("rowheader", { name: "n3" }).waitFor();
+  await page.getByText("Metadata").waitFor();
+  await look("overview");
+});
+
+test("a connection on another node is closed after a question", async () => {
+  await page.getByRole("link", { name: "Connections" }).click();
+  await page.getByRole("heading", { name: "Connections", exact: true }).waitFor();
+  await page.getByRole("checkbox", { name: "Select all" }).check();
+  await look("connections");
+  await page.getByRole("button", { name: "Close" }).click();
+  await page.getByRole("dialog").getByRole("button", { name: "Close" }).click();
+  await page.getByText("There is no such connection.").waitFor();
+});
+
+test("nobody has complained", () => assert.deepEqual(complaints, []));

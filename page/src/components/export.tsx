@@ -1,0 +1,14 @@
+/** Saves all rows that a search has found, not only those that are shown. */
+import { FORMATS, type Format } from "../api/lists";
+import { t } from "../i18n";
+import { Download } from "./download";
+
+export function Export({ name, load }: { name: string; load: (format: Format) => Promise<Blob> }) {
+  return (
+    <span class="export">
+      {FORMATS.map((format) => (
+        <Download key={format} name={`${name}.${format}`} label={t.value.export(format.toUpperCase())} load={() => load(format)} />
+      ))}
+    </span>
+  );
+}

@@ -1,0 +1,23 @@
+/** The part of the form for a message that most people leave as it is: its way, its headers and its properties. */
+import { t } from "../../i18n";
+import { TEXTS } from "./properties";
+
+export function More({ exchange, routingKey }: { exchange: string; routingKey: string }) {
+  const texts = t.value.publish;
+  return (
+    <details class="new">
+      <summary>{texts.more}</summary>
+      <div class="fields">
+        <label>{texts.exchange}<input name="exchange" value={exchange} placeholder={texts.usual} /></label>
+        {routingKey !== "" && <label>{texts.routingKey}<input name="routing_key" value={routingKey} /></label>}
+        <label class="whole">
+          {texts.headers}
+          <textarea name="headers" rows={2} placeholder={"customer=anna\nx-delay=60000"} />
+        </label>
+        {TEXTS.map((name) => <label key={name}>{name}<input name={name} /></label>)}
+        <label>priority<input name="priority" type="number" min={0} max={255} /></label>
+        <label class="check"><input name="persistent" type="checkbox" defaultChecked />{texts.persistent}</label>
+      </div>
+    </details>
+  );
+}

@@ -1,0 +1,24 @@
+/** A box that selects one row of a table, or all of them. */
+import type { Selection } from "../state/selection";
+import { t } from "../i18n";
+
+interface Props<Row> {
+  selection: Selection<Row>;
+  rows: readonly Row[];
+  /** What the row is called; absent: the box selects all rows. */
+  name?: string;
+}
+
+export function Select<Row>({ selection, rows, name }: Props<Row>) {
+  const { all, one } = t.value.select;
+  return (
+    <td class="select">
+      <input
+        type="checkbox"
+        aria-label={name === undefined ? all : one(name)}
+        checked={rows.length > 0 && rows.every(selection.has)}
+        onChange={(event) => selection.select(rows, event.currentTarget.checked)}
+      />
+    </td>
+  );
+}

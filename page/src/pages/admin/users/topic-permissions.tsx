@@ -1,0 +1,77 @@
+/** The routing keys that a user may use at topic exchanges. Few people need it, so it is folded up until somebody does. */
+import { clearTopicPermission, loadTopicPermissions, setTopicPermission } from "../../../api/users";
+import { useState } from "preact/hooks";
+import { Careful } from "../../../components/confirm-button";
+import { Field } from "../../../components/field";
+import { PatternField } from "../../../components/pattern-field";
+import { textsOf } from "../../../state/action";
+import { useLive } from "../../../state/live";
+import { t } from "../../../i18n";
+import { SavedForm } from "../form-card";
+import { VhostField } from "../vhost-field";
+
+export function Topics({ user }: { user: string }) {
+  const { topics: texts, remove, permissions } = t.value.admin;
+  const live = useLive((signal) => loadTopicPermissions(user, signal), "", null);
+  const [vhost, setVhost] = useState("/");
+  const [exchange, setExchange] = useState("amq.topic");
+  const found = live.value ?? [];
+
+  async function save(event: SubmitEvent) {
+    const { exchange = "", write = "", read = "" } = textsOf(event);
+    await setTopicPermission({ user, vhost, exchange, write, read });
+    live.again();
+  }
+
+  return (
+    <details class="card" open={found.length > 0}>
+      <summary><h2>{texts.title}</h2></summary>
+      <p class="hint">{texts.about}</p>
+      {found.length > 0 && (
+        <div class="wide" tabIndex={0} role="group" aria-label={texts.title}>
+          <table>
+            <thead>
+              <tr><th>{texts.exchange}</th><th>{permissions.vhost}</th><th>{texts.write}</th><th>{texts.read}</th><td /></tr>
+            </thead>
+            <tbody>
+              {found.map((each) => (
+                <tr key={JSON.stringify([each.vhost, each.exchange])}>
+                  <th scope="row">{each.exchange}</th>
+                  <td>{each.vhost}</td>
+                  <td><code>{each.write}</code></td>
+                  <td><code>{each.read}</code></td>
+                  <td class="buttons">
+                    <Careful
+                      isPlain
+                      deed={remove}
+                      label={`${remove}: ${each.exchange}`}
+                      question={texts.question(user, each.exchange)}
+                      onYes={async () => { await clearTopicPermission(each); live.again(); }}
+                    />
+                  </td>
+                </tr>
+              ))}
+            </tbody>
+          </table>
+        </div>
+      )}
+      <SavedForm title={texts.set} deed={t.value.admin.save} onSave={save} isInner>
+        {() => (
+          <div class="columns">
+            <VhostField value={vhost} onChange={setVhost} />
+            <Field
+              name="exchange"
+              label={texts.exchange}
+              required
+              value={exchange}
+              onInput={(event) => setExchange(event.currentTarget.value)}
+            />
+            {(["write", "read"] as const).map((action) => (
+              <PatternField key={action} name={action} label={texts[action]} value=".*" place={{ vhost, topic: { exchange, user } }} />
+            ))}
+          </div>
+        )}
+      </SavedForm>
+    </details>
+  );
+}

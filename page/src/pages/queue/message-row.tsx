@@ -1,0 +1,73 @@
+/** A message in a line. Opened, it shows all that is known of it. */
+import { canChange, payloadOf, type Message, type QueueName } from "../../api/messages";
+import { Copy } from "../../components/copy";
+import { Download } from "../../components/download";
+import { t } from "../../i18n";
+import { size, when } from "../../i18n/format";
+import { show } from "./payload";
+
+interface Props {
+  queue: QueueName;
+  message: Message;
+  isSelected: boolean;
+  /** null: all are selected. */
+  onSelect: ((id: string, isSelected: boolean) => void) | null;
+}
+
+const BEGINNING = 120;
+const ENDINGS = { JSON: "json", text: "txt", hex: "bin" };
+
+export function MessageRow({ queue, message, isSelected, onSelect }: Props) {
+  const texts = t.value.messages;
+  const { kind, text } = show(message);
+  const { headers = {}, ...properties } = message.properties;
+  const beginning = kind === "hex" ? texts.binary : message.payload.slice(0, BEGINNING);
+  const isCut = message.payload_encoding === "string" && new Blob([message.payload]).size < message.payload_bytes;
+  return (
+    <li>
+      <input
+        type="checkbox"
+        aria-label={texts.select(beginning)}
+        checked={isSelected}
+        disabled={onSelect === null || !canChange(message)}
+        onChange={(event) => onSelect?.(message.id, event.currentTarget.checked)}
+      />
+      <details>
+        <summary>
+          <code>{beginning}</code>
+          <span class="hint">
+            {aboutOf(message)}
+          </span>
+        </summary>
+        <div class="row">
+          <strong>{kind}</strong> <Copy text={text} />
+          <Download name={`${queue[1]}-${message.id}.${ENDINGS[kind]}`} load={() => payloadOf(queue, message.id)} />
+          {isCut && texts.cut}
+        </div>
+        <pre tabIndex={0}>{text}</pre>
+        <dl class="values">
+          {Object.entries({ exchange: message.exchange, routing_key: message.routing_key, ...properties, ...headers })
+            .map(([name, value]) => (
+              <div key={name}><dt>{name}</dt><dd>{typeof value === "string" ? value : JSON.stringify(value)}</dd></div>
+            ))}
+        </dl>
+      </details>
+    </li>
+  );
+}
+
+/** Where a message is, and since when. */
+function aboutOf(message: Message): string {
+  const texts = t.value.messages;
+  const { deliver_at_ms: due, held_since_ms: since, holder } = message;
+  const state = texts.states[message.state];
+  const parts = [
+    holder?.consumer_tag === undefined ? state : `${state}: ${holder.consumer_tag}`,
+    due !== undefined && texts.due(when(due)),
+    since != null && texts.delivered(when(since)),
+    texts.came(when(Date.now() - message.age_ms)),
+    size(message.payload_bytes),
+    message.redelivered && texts.redelivered,
+  ];
+  return parts.filter((part) => part !== false).join(", ");
+}

@@ -1,0 +1,21 @@
+/** What somebody writes into the form for a message becomes its headers and properties. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { headersOf, propertiesOf } from "../src/components/publish/properties";
+
+test("headers keep the types of JSON, and all else is text", () => {
+  const lines = 'customer=anna\n x-delay = 5000 \n\nnote="7"\nsum=a=b\nfast=true\nid=12345678901234567890';
+  assert.deepEqual(headersOf(lines), {
+    customer: "anna", "x-delay": 5000, note: "7", sum: "a=b", fast: true, id: "12345678901234567890",
+  });
+});
+
+test("what is empty is no property, and a message is kept unless somebody says otherwise", () => {
+  const form = new FormData();
+  for (const [name, value] of [["type", "order"], ["message_id", ""], ["priority", "3"], ["headers", ""]] as const) {
+    form.set(name, value);
+  }
+  assert.deepEqual(propertiesOf(form), { type: "order", delivery_mode: 1, priority: 3 });
+  form.set("persistent", "on");
+  assert.equal(propertiesOf(form)["delivery_mode"], 2);
+});
