@@ -32,10 +32,10 @@ DEFINITIONS: Final[dict[str, Any]] = {
     "policies": [
         {
             "vhost": "/",
-            "name": "letters",
+            "name": "dead-letters",
             "pattern": "^(orders|stock)",
             "apply-to": "queues",
-            "definition": {"dead-letter-exchange": "letters", "delivery-limit": 5},
+            "definition": {"dead-letter-exchange": "dead-letters", "delivery-limit": 5},
             "priority": 1,
         },
         {
@@ -49,11 +49,20 @@ DEFINITIONS: Final[dict[str, Any]] = {
     ],
     "exchanges": [
         {"vhost": "/", "name": name, "type": kind, "durable": True, "auto_delete": False, "arguments": {}}
-        for name, kind in (("shop", "topic"), ("letters", "fanout"), ("later", "x-delayed-message"))
+        for name, kind in (("shop", "topic"), ("dead-letters", "fanout"), ("later", "x-delayed-message"))
     ],
     "queues": [
         {"vhost": "/", "name": name, "durable": True, "auto_delete": False, "arguments": {}}
-        for name in ("audit", "emails", "invoices", "letters", "orders", "reviews", "stock", "thumbnails")
+        for name in (
+            "audit",
+            "emails",
+            "invoices",
+            "dead-letters",
+            "orders",
+            "reviews",
+            "stock",
+            "thumbnails",
+        )
     ],
     "bindings": [
         {
@@ -70,7 +79,7 @@ DEFINITIONS: Final[dict[str, Any]] = {
             ("shop", "emails", "order.*"),
             ("shop", "stock", "stock.#"),
             ("shop", "audit", "#"),
-            ("letters", "letters", ""),
+            ("dead-letters", "dead-letters", ""),
         )
     ],
 }
@@ -85,22 +94,22 @@ EVENTS: Final = (
 
 
 @contextlib.contextmanager
-def opened(nodes: list[Node]) -> Iterator[None]:
+def running(nodes: list[Node]) -> Iterator[None]:
     """Set the shop up, and let its programs work."""
     nodes[0].api("POST", "definitions", DEFINITIONS)
-    for name in ("orders", "orders", "stock"):  # three messages that nobody could handle
+    for name in ("orders", "orders", "stock"):  # three dead letters
         message = {"properties": {}, "routing_key": name, "payload": "{}", "payload_encoding": "string"}
         nodes[0].api("POST", "exchanges/%2F/amq.default/publish", message)
         how = {"count": 1, "ackmode": "reject_requeue_false", "encoding": "auto"}
         nodes[0].api("POST", f"queues/%2F/{name}/get", how)
     stopped = threading.Event()
-    thread = threading.Thread(target=_sell, args=(nodes[0], stopped))
+    thread = threading.Thread(target=_publish_events, args=(nodes[0], stopped))
     with contextlib.ExitStack() as stack:
         for node, program, queue in zip(
             nodes, ("billing", "mailer", "warehouse"), ("invoices", "emails", "orders"), strict=True
         ):
             channel = stack.enter_context(_connected(node, program)).channel()
-            if program == "warehouse":  # it packs, and acks later than anybody looks
+            if program == "warehouse":  # it never acks, so that there are unacked messages
                 channel.basic_qos(prefetch_count=3)
             channel.basic_consume(
                 queue, lambda *_: None, auto_ack=program != "warehouse", consumer_tag=program
@@ -120,8 +129,8 @@ def _connected(node: Node, program: str) -> Client:
     return Client(parameters)
 
 
-def _sell(node: Node, stopped: threading.Event) -> None:
-    """Tell what happens in the shop, sometimes more and sometimes less."""
+def _publish_events(node: Node, stopped: threading.Event) -> None:
+    """Publish the shop's events at a varying rate."""
     with _connected(node, "web shop") as client:
         channel = client.channel()
         for number, (key, event) in enumerate(itertools.cycle(EVENTS)):

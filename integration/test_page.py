@@ -1,4 +1,4 @@
-"""The management page in a real Chromium, against three nodes. page/browser/ tells what is done there."""
+"""The management page in a real Chromium, against three nodes. The scenarios are in page/browser/."""
 
 import contextlib
 import threading
@@ -13,10 +13,10 @@ from integration.harness import Cluster, Node
 from integration.nothing_lost import connected
 
 
-@pytest.mark.timeout(300)  # axe looks at six pages, each in three looks
+@pytest.mark.timeout(300)  # axe checks each page in four variants
 @needs_browser
-def test_people_can_use_the_page(cluster: Cluster) -> None:
-    """They log in, make a queue, publish, browse, purge, search, and close a connection. Axe looks at each page."""
+def test_basic_use(cluster: Cluster) -> None:
+    """They log in, make a queue, publish, browse, purge, search, and close a connection. Axe checks each page."""
     client = pika.Connection(pika.URLParameters(cluster.nodes[1].url))
     run_scenario("smoke", cluster.nodes[0])
     with pytest.raises(ConnectionClosedByBroker):
@@ -25,18 +25,18 @@ def test_people_can_use_the_page(cluster: Cluster) -> None:
 
 @pytest.mark.timeout(300)
 @needs_browser
-def test_people_put_messages_right(cluster: Cluster) -> None:
-    """They publish files and headers, and move, delay, delete and send back messages, also all that a search finds."""
+def test_message_operations(cluster: Cluster) -> None:
+    """They publish files and headers, and move, delay, delete and redrive messages, also all that a search finds."""
     cluster.nodes[0].api("PUT", "queues/%2F/other", {"durable": True})
-    lose_a_cup(cluster.nodes[0])
+    make_dead_letter(cluster.nodes[0])
     run_scenario("messages", cluster.nodes[0])
     assert cluster.nodes[0].api("GET", "queues/%2F/other")["messages_ready"] == 3
 
 
-def lose_a_cup(node: Node) -> None:
-    """Make a message that nobody could handle: it was in the queue `work`, and is a dead letter in `letters` now."""
-    arguments = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "letters"}
-    node.api("PUT", "queues/%2F/letters", {"durable": True})
+def make_dead_letter(node: Node) -> None:
+    """Reject a message in the queue `work`, so that it is dead-lettered to `dead-letters`."""
+    arguments = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead-letters"}
+    node.api("PUT", "queues/%2F/dead-letters", {"durable": True})
     node.api("PUT", "queues/%2F/work", {"durable": True, "arguments": arguments})
     with connected(node) as channel:
         channel.basic_publish("", "work", b"lost cup")
@@ -46,8 +46,8 @@ def lose_a_cup(node: Node) -> None:
 
 @pytest.mark.timeout(300)
 @needs_browser
-def test_people_see_a_node_die_and_come_back(cluster: Cluster) -> None:
-    """Charts begin with what the nodes remember. Others lead the shards of a dead node, and it gets some back."""
+def test_failover_is_shown(cluster: Cluster) -> None:
+    """Charts begin with the nodes' history. Others lead the shards of a dead node, and it gets some back."""
     first, _, third = cluster.nodes
     first.api("PUT", "queues/%2F/flow", {"durable": True, "arguments": {"x-max-length": 10}})
     with publishing(first, "flow"):
@@ -60,7 +60,7 @@ def test_people_see_a_node_die_and_come_back(cluster: Cluster) -> None:
 
 @contextlib.contextmanager
 def publishing(node: Node, queue: str) -> Iterator[None]:
-    """Somebody publishes to a queue again and again."""
+    """Publish to a queue in the background."""
     stopped = threading.Event()
 
     def publish() -> None:

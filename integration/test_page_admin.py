@@ -8,7 +8,7 @@ from integration.harness import Cluster
 MESSAGE = {"properties": {}, "payload": "two cups", "payload_encoding": "string"}
 
 
-@pytest.mark.timeout(300)  # axe looks at many pages, each in three looks
+@pytest.mark.timeout(300)  # axe checks each page in four variants
 @needs_browser
 def test_administrators_can_use_the_page(cluster: Cluster) -> None:
     """They add users, give permissions, set limits, delete a vhost, write policies, and import definitions."""

@@ -14,9 +14,9 @@ BINDINGS = 200
 """More than the page draws."""
 
 
-@pytest.mark.timeout(300)  # axe looks at many pages, each in three looks
+@pytest.mark.timeout(300)  # axe checks each page in four variants
 @needs_browser
-def test_people_bind_queues_and_see_where_messages_go(cluster: Cluster) -> None:
+def test_exchanges_and_bindings(cluster: Cluster) -> None:
     """They make an exchange, bind a queue by a header, publish, and take it all back."""
     cluster.nodes[0].api("PUT", f"queues/%2F/{quote(SCRIPT)}", {"durable": True})
     run_scenario("exchanges", cluster.nodes[0])
@@ -24,8 +24,8 @@ def test_people_bind_queues_and_see_where_messages_go(cluster: Cluster) -> None:
 
 @pytest.mark.timeout(300)
 @needs_browser
-def test_people_see_the_way_of_a_message(cluster: Cluster) -> None:
-    """In a drawing that has a part of many bindings, and whatever part it has."""
+def test_route_of_a_message_is_traced(cluster: Cluster) -> None:
+    """Also where the graph is truncated. Nothing is published."""
     node = cluster.nodes[0]
     for queue in ("many", SCRIPT, "shop letters"):
         node.api("PUT", f"queues/%2F/{quote(queue)}", {"durable": True})
@@ -46,7 +46,7 @@ def test_people_see_the_way_of_a_message(cluster: Cluster) -> None:
 
 @pytest.mark.timeout(300)
 @needs_browser
-def test_people_see_what_a_client_keeps_and_no_name_is_run(cluster: Cluster) -> None:
+def test_connections_and_escaping_of_names(cluster: Cluster) -> None:
     """Everything that a client can name is a script: the page shows it as text, wherever it stands."""
     node = cluster.nodes[0]
     name = SCRIPT.replace("1", "2")  # other tests leave queues with the other name

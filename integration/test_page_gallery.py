@@ -7,10 +7,10 @@ from integration.browser import needs_browser, run_scenario
 from integration.harness import Cluster
 
 
-@pytest.mark.timeout(600)  # axe looks at each page four times
+@pytest.mark.timeout(600)  # axe checks each page in four variants
 @needs_browser
 @pytest.mark.long
-def test_each_page_can_be_read_in_all_looks(cluster: Cluster) -> None:
-    """Light and dark, wide and narrow: nothing sticks out, and everybody can read it."""
-    with shop.opened(cluster.nodes):
+def test_each_page_passes_the_checks_in_all_variants(cluster: Cluster) -> None:
+    """Light and dark, wide and narrow: nothing overflows, and axe finds no violation."""
+    with shop.running(cluster.nodes):
         run_scenario("gallery", cluster.nodes[0])

@@ -11,7 +11,7 @@ QUEUES = 5000
 @pytest.mark.timeout(300)
 @needs_browser
 @pytest.mark.long
-def test_people_use_long_lists(cluster: Cluster) -> None:
+def test_long_lists_are_paginated_and_exported(cluster: Cluster) -> None:
     """Only one page of a list is drawn, and all that a search finds can be saved as a file."""
     node = cluster.nodes[0]
     names = ["=1+1", *[f"orders.{number}" for number in range(1, QUEUES)]]
@@ -26,6 +26,6 @@ def test_people_use_long_lists(cluster: Cluster) -> None:
 
 @pytest.mark.timeout(300)
 @needs_browser
-def test_people_read_the_log(cluster: Cluster) -> None:
+def test_log(cluster: Cluster) -> None:
     """That of all nodes, with the names that clients have chosen."""
     run_scenario("log", cluster.nodes[0])

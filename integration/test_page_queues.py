@@ -7,10 +7,10 @@ from integration.harness import Cluster
 from integration.nothing_lost import connected
 
 
-@pytest.mark.timeout(300)  # axe looks at the pages, each in three looks
+@pytest.mark.timeout(300)  # axe checks each page in four variants
 @needs_browser
 @pytest.mark.long
-def test_people_see_which_queue_waits(cluster: Cluster) -> None:
+def test_queues_sort_by_oldest_message(cluster: Cluster) -> None:
     """They find the queue with the oldest message."""
     node = cluster.nodes[0]
     with connected(node) as channel:
@@ -29,5 +29,7 @@ def test_people_with_few_rights_are_told_what_they_lack(cluster: Cluster) -> Non
     for name, tag in (("anna", "management"), ("paul", "policymaker")):
         node.api("PUT", f"users/{name}", {"password": "guest", "tags": tag})
     nothing = {"configure": "", "write": "", "read": ""}
-    run_scenario("permissions", node, {"let anna in": lambda: node.api("PUT", "permissions/%2F/anna", nothing)})
+    run_scenario(
+        "permissions", node, {"let anna in": lambda: node.api("PUT", "permissions/%2F/anna", nothing)}
+    )
     assert node.api("GET", "queues/%2F/tea")["durable"]

@@ -2,20 +2,20 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { complaints, enter, look, page } from "./harness";
+import { problems, openAndLogIn, checkPage, page } from "./harness";
 
-/** Whoever forgets to escape a name finds out. */
+/** Runs as a script wherever a name is not escaped. */
 const NAME = "<img src=x onerror=alert(1)>";
 
 test("an administrator adds a user, and is asked to let the user in", async () => {
-  await enter("#/admin");
+  await openAndLogIn("#/admin");
   await page.getByRole("link", { name: "guest" }).waitFor();
-  await look("users");
+  await checkPage("users");
   await page.getByText("New user").click();
   await page.getByLabel("Name", { exact: true }).fill(NAME);
   await page.getByLabel("Password", { exact: true }).fill("cups");
   await page.getByRole("checkbox", { name: /^monitoring/ }).check();
-  await look("new-user");
+  await checkPage("new-user");
   await page.getByRole("button", { name: "Add the user" }).click();
   await page.getByRole("heading", { name: NAME }).waitFor();
   await page.getByText("This user may not enter any virtual host yet.").waitFor();
@@ -33,7 +33,7 @@ test("a pattern shows what it finds while somebody types it", async () => {
   await below.getByText("Exchanges: 1 (amq.default)").waitFor();
   await page.getByRole("button", { name: "Set the permission" }).click();
   await page.getByRole("cell", { name: "^jobs$|^amq.default$" }).waitFor();
-  await look("user");
+  await checkPage("user");
 });
 
 test("a pattern for routing keys shows those of the bindings", async () => {
@@ -41,7 +41,7 @@ test("a pattern for routing keys shows those of the bindings", async () => {
   const write = page.getByLabel("May publish with", { exact: true });
   await write.fill("^order");
   await page.locator(".field", { has: write }).getByText("Keys of bindings: 1 (order.new)").waitFor();
-  await look("topics");
+  await checkPage("topics");
   await page.getByRole("form", { name: "Set the routing keys" }).getByRole("button").click();
   await page.getByRole("cell", { name: "^order", exact: true }).waitFor();
 });
@@ -58,7 +58,7 @@ test("what is wrong with a limit stands beside it, and the others are set", asyn
   await form.getByText("Saved.").waitFor();
 });
 
-test("a user is deleted after a question", async () => {
+test("a user is deleted after a confirmation", async () => {
   await page.getByRole("button", { name: "Delete user" }).click();
   const question = page.getByRole("dialog");
   assert.match((await question.textContent()) ?? "", /Delete user “<img src=x onerror=alert\(1\)>”\?/);
@@ -68,7 +68,7 @@ test("a user is deleted after a question", async () => {
   assert.equal(await page.getByRole("link", { name: NAME }).count(), 0);
 });
 
-test("whoever deletes a virtual host is told how much is lost", async () => {
+test("whoever deletes a virtual host sees how much would be lost", async () => {
   await page.getByRole("link", { name: "Virtual hosts" }).click();
   await page.getByText("New virtual host").first().click();
   await page.getByLabel("Name", { exact: true }).fill(NAME);
@@ -76,10 +76,10 @@ test("whoever deletes a virtual host is told how much is lost", async () => {
   await page.getByRole("heading", { name: NAME }).waitFor();
   await page.getByRole("link", { name: "Virtual hosts" }).click();
   await page.getByRole("link", { name: NAME }).waitFor();
-  await look("vhosts");
+  await checkPage("vhosts");
   await page.getByRole("link", { name: "shop" }).click();
   await page.getByRole("cell", { name: ".*" }).first().waitFor();
-  await look("vhost");
+  await checkPage("vhost");
   await page.getByRole("button", { name: "Delete virtual host" }).click();
   const question = page.getByRole("dialog");
   assert.equal(
@@ -107,12 +107,12 @@ test("a policy is refused beside the field that is wrong, and shows the queues t
   await ttl.fill("3600000");
   await page.locator(".field", { has: ttl }).getByText("= 60 min").waitFor();
   await page.getByText('"an hour" is not').waitFor({ state: "detached" });
-  await look("new-policy");
+  await checkPage("new-policy");
   await page.getByRole("button", { name: "Save" }).click();
   await page.getByRole("heading", { name: NAME }).waitFor();
   await page.getByRole("link", { name: "Policies", exact: true }).click();
   await page.getByText("message-ttl: 3600000").waitFor();
-  await look("policies");
+  await checkPage("policies");
 });
 
 test("a queue leads to the policy that its settings come from", async () => {
@@ -142,17 +142,17 @@ test("an import shows what would change, and then changes it", async () => {
   });
   const numbers = page.locator(".numbers");
   await numbers.waitFor();
-  const told = (await numbers.locator("dd").allTextContents()).map(Number);
-  assert.deepEqual([told[0], told[1], told[3]], [2, 1, 1]);
+  const status = (await numbers.locator("dd").allTextContents()).map(Number);
+  assert.deepEqual([status[0], status[1], status[3]], [2, 1, 1]);
   await page.getByText("Warren has no shovels").waitFor();
   await page.getByText('unsupported queue type').waitFor();
-  await look("import");
+  await checkPage("import");
   await page.getByRole("button", { name: "Import the file" }).click();
   await page.getByText("The file is imported.").waitFor();
   await page.getByText("Nothing would change.").waitFor();
 });
 
-test("nobody has complained", () => {
-  // A browser tells of each answer 400. Here they say what is wrong with a field.
-  assert.deepEqual(complaints.filter((each) => !each.includes("status of 400")), []);
+test("the console has no errors, and no other host was contacted", () => {
+  // The browser logs each 400. Here they are the expected validation errors.
+  assert.deepEqual(problems.filter((each) => !each.includes("status of 400")), []);
 });

@@ -4,20 +4,20 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { complaints, enter, look, page } from "./harness";
+import { problems, openAndLogIn, checkPage, page } from "./harness";
 
-/** Whoever forgets to escape a name finds out. */
+/** Runs as a script wherever a name is not escaped. */
 const SCRIPT = "<img src=x onerror=alert(2)>";
 const PATH = encodeURIComponent(SCRIPT);
 
-test("a connection tells which consumer keeps messages, and since when", async () => {
-  await enter("#/connections");
+test("a connection shows which consumer has unacked messages, and since when", async () => {
+  await openAndLogIn("#/connections");
   await page.getByRole("link", { name: SCRIPT }).click();
   await page.getByRole("heading", { name: SCRIPT }).waitFor();
   const consumer = page.getByRole("row", { name: SCRIPT });
   await consumer.getByRole("cell", { name: /\d s ago$/ }).waitFor();
   assert.match((await consumer.textContent()) ?? "", /122\d+ s ago$/);  // channel 1, prefetch 2, 2 unacknowledged
-  await look("connection");
+  await checkPage("connection");
   await consumer.getByRole("link", { name: SCRIPT }).click();
   await page.getByText("Messages that are not acknowledged: 2.").waitFor();
 });
@@ -35,9 +35,9 @@ test("no name, key, header or text is run, on whichever page it stands", async (
   assert.equal(await page.locator("img").count(), 0);
 });
 
-test("what is selected is closed or deleted at once, after a question", async () => {
+test("what is selected is closed or deleted at once, after a confirmation", async () => {
   await page.getByRole("link", { name: "Connections" }).click();
-  await page.getByRole("checkbox", { name: /^Select .+:/ }).check();
+  await page.getByRole("checkbox", { name: /^RowCheckbox .+:/ }).check();
   await page.getByRole("button", { name: "Close" }).click();
   await page.getByRole("dialog").getByRole("button", { name: "Close" }).click();
   await page.getByText("There is no such connection.").waitFor();
@@ -46,7 +46,7 @@ test("what is selected is closed or deleted at once, after a question", async ()
   await page.getByRole("searchbox").fill("alert(2)");
   await page.getByText("1 of ").waitFor();
   await page.getByRole("checkbox", { name: "Select all" }).check();
-  await look("queues-selected");
+  await checkPage("queues-selected");
   await page.getByRole("button", { name: "Delete queue" }).click();
   const question = page.getByRole("dialog");
   assert.match((await question.textContent()) ?? "", /Messages that are lost with it: 3\./);
@@ -54,4 +54,4 @@ test("what is selected is closed or deleted at once, after a question", async ()
   await page.getByText("No queue has such a name.").waitFor();
 });
 
-test("nobody has complained", () => assert.deepEqual(complaints, []));
+test("the console has no errors, and no other host was contacted", () => assert.deepEqual(problems, []));

@@ -3,18 +3,18 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { complaints, enter, look, page } from "./harness";
+import { problems, openAndLogIn, checkPage, page } from "./harness";
 
-/** Whoever forgets to escape a name finds out. */
+/** Runs as a script wherever a name is not escaped. */
 const SCRIPT = "<img src=x onerror=alert(1)>";
 
 test("a form for an exchange has the arguments of its type", async () => {
-  await enter("#/exchanges");
+  await openAndLogIn("#/exchanges");
   await page.getByText("New exchange").click();
   const form = page.getByRole("form", { name: "New exchange" });
   await form.getByLabel("Type").selectOption("x-delayed-message");
   await form.getByLabel("Finds the way like").waitFor();
-  await look("new-exchange");
+  await checkPage("new-exchange");
   await form.getByLabel("Type").selectOption("headers");
   await form.getByLabel("Name", { exact: true }).fill(SCRIPT);
   await form.getByRole("button", { name: "Make the exchange" }).click();
@@ -28,7 +28,7 @@ test("a binding has conditions, and a message shows which queue took it", async 
   await form.getByRole("textbox", { name: "Queue" }).fill("absent");
   await form.getByRole("button", { name: "Bind" }).click();
   await form.getByText("no queue 'absent' in vhost '/'").waitFor();
-  assert.match(complaints.pop() ?? "", /404/);  // the browser notes each refusal
+  assert.match(problems.pop() ?? "", /404/);  // the browser logs each error response
   await form.getByRole("textbox", { name: "Queue" }).fill(SCRIPT);
   await form.getByLabel("Conditions for headers").fill(`kind=${SCRIPT}`);
   await form.getByRole("button", { name: "Bind" }).click();
@@ -40,13 +40,13 @@ test("a binding has conditions, and a message shows which queue took it", async 
   await page.getByLabel("Headers, one a line", { exact: true }).fill(`kind=${SCRIPT}`);
   await page.getByRole("button", { name: "Publish", exact: true }).click();
   await page.getByText("These queues took it:").getByRole("link", { name: SCRIPT }).waitFor();
-  await look("exchange");
+  await checkPage("exchange");
 });
 
-test("the queue has the same binding, and removes it after a question", async () => {
+test("the queue has the same binding, and removes it after a confirmation", async () => {
   await page.getByText("These queues took it:").getByRole("link", { name: SCRIPT }).click();
   await page.getByRole("cell", { name: `kind=${SCRIPT}` }).waitFor();
-  await look("queue-bindings");
+  await checkPage("queue-bindings");
   await page.getByRole("button", { name: /^Remove: / }).click();
   const question = page.getByRole("dialog");
   assert.match((await question.textContent()) ?? "", new RegExp(`from “${SCRIPT.replace(/[()]/g, "\\$&")}” to`));
@@ -54,9 +54,9 @@ test("the queue has the same binding, and removes it after a question", async ()
   await page.getByText("There is no binding.").waitFor();
 });
 
-test("an exchange is deleted after a question, and is no longer in the list", async () => {
+test("an exchange is deleted after a confirmation, and is no longer in the list", async () => {
   await page.getByRole("link", { name: "Exchanges" }).click();
-  await look("exchanges");
+  await checkPage("exchanges");
   await page.getByRole("link", { name: SCRIPT }).click();
   await page.getByRole("button", { name: "Delete exchange" }).click();
   await page.getByRole("dialog").getByRole("button", { name: "Delete exchange" }).click();
@@ -64,4 +64,4 @@ test("an exchange is deleted after a question, and is no longer in the list", as
   assert.equal(await page.getByRole("link", { name: SCRIPT }).count(), 0);
 });
 
-test("nobody has complained", () => assert.deepEqual(complaints, []));
+test("the console has no errors, and no other host was contacted", () => assert.deepEqual(problems, []));

@@ -1,5 +1,5 @@
 /**
- * Each page in all looks, with the data of integration/shop.py.
+ * Every page in all variants, with the data of integration/shop.py.
  *
  * GALLERY: a folder for the pictures in docs/, if somebody renews them.
  */
@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
-import { complaints, enter, look, page } from "./harness";
+import { problems, openAndLogIn, checkPage, page } from "./harness";
 
 const { GALLERY, PAGE = "" } = process.env;
 
@@ -25,7 +25,7 @@ const PAGES = {
   vhosts: ["admin/vhosts", "staging"],
   vhost: ["admin/vhosts/staging", "anna"],
   policies: ["admin/policies", "max-length"],
-  policy: ["admin/policies/%2F/letters", "delivery-limit"],
+  policy: ["admin/policies/%2F/dead-letters", "delivery-limit"],
   "operator-policies": ["admin/operator-policies", "There is none."],
   definitions: ["admin/definitions", "Import"],
   // At last, because its charts become longer meanwhile.
@@ -33,32 +33,32 @@ const PAGES = {
 } as const;
 
 /** A picture for docs/. It is WebP, which takes a third of a PNG. */
-async function photograph(name: string, colorScheme: "light" | "dark", width: number, height: number): Promise<void> {
+async function screenshot(name: string, colorScheme: "light" | "dark", width: number, height: number): Promise<void> {
   if (GALLERY === undefined) return;
   await page.emulateMedia({ colorScheme });
   await page.setViewportSize({ width, height });
-  const camera = await page.context().newCDPSession(page);
-  const { data } = await camera.send("Page.captureScreenshot", { format: "webp", quality: 80 });
+  const devtools = await page.context().newCDPSession(page);
+  const { data } = await devtools.send("Page.captureScreenshot", { format: "webp", quality: 80 });
   await writeFile(join(GALLERY, `${name}.webp`), Buffer.from(data, "base64"));
 }
 
 test("somebody logs in", async () => {
-  await enter("#/overview");
+  await openAndLogIn("#/overview");
   await page.getByRole("rowheader", { name: "n3" }).waitFor();
 });
 
-for (const [name, [address, there]] of Object.entries(PAGES)) {
-  test(`${name} can be read in all looks`, async () => {
+for (const [name, [address, marker]] of Object.entries(PAGES)) {
+  test(`${name} passes the checks in all variants`, async () => {
     await page.goto(`${PAGE}#/${address}`);
-    await page.getByText(there).first().waitFor();
-    await look(name);
-    await photograph(name, "light", 1280, 800);
+    await page.getByText(marker).first().waitFor();
+    await checkPage(name);
+    await screenshot(name, "light", 1280, 800);
   });
 }
 
 test("the overview is there in the dark and on a phone, too", async () => {
-  await photograph("overview-dark", "dark", 1280, 800);
-  await photograph("overview-phone", "light", 390, 800);
+  await screenshot("overview-dark", "dark", 1280, 800);
+  await screenshot("overview-phone", "light", 390, 800);
 });
 
-test("nobody has complained", () => assert.deepEqual(complaints, []));
+test("the console has no errors, and no other host was contacted", () => assert.deepEqual(problems, []));

@@ -1,7 +1,7 @@
 /**
- * A real browser for a story, and what must be true of each page in it.
+ * Starts Chromium for a scenario, and checks what must hold for every page.
  *
- * PAGE: the address. CHROMIUM: the program. PICTURES: a folder for pictures of each page, if somebody wants some.
+ * Environment: PAGE, the URL; CHROMIUM, the executable; PICTURES, an optional folder for screenshots.
  */
 import assert from "node:assert/strict";
 import { once } from "node:events";
@@ -13,7 +13,7 @@ import { chromium, type Browser, type Page } from "playwright-core";
 
 const { PAGE = "", CHROMIUM = "", PICTURES } = process.env;
 const AXE = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
-const LOOKS = [
+const VARIANTS = [
   { name: "light", colorScheme: "light", width: 1280 },
   { name: "dark", colorScheme: "dark", width: 1280 },
   { name: "phone", colorScheme: "light", width: 390 },
@@ -23,7 +23,7 @@ const LOOKS = [
 let browser: Browser;
 export let page: Page;
 /** Errors in the console, scripts that have run, and requests to other hosts. */
-export const complaints: string[] = [];
+export const problems: string[] = [];
 
 before(async () => {
   browser = await chromium.launch({
@@ -32,10 +32,10 @@ before(async () => {
   });
   page = await browser.newPage({ locale: "en" });
   page.setDefaultTimeout(20_000);
-  page.on("console", (said) => said.type() === "error" && complaints.push(said.text()));
-  page.on("pageerror", (error) => complaints.push(error.message));
-  page.on("dialog", (dialog) => complaints.push(`a script has run: ${dialog.message()}`));
-  page.on("request", (asked) => isOwn(asked.url()) || complaints.push(`asks another host: ${asked.url()}`));
+  page.on("console", (message) => message.type() === "error" && problems.push(message.text()));
+  page.on("pageerror", (error) => problems.push(error.message));
+  page.on("dialog", (dialog) => problems.push(`a script has run: ${dialog.message()}`));
+  page.on("request", (request) => isOwn(request.url()) || problems.push(`asks another host: ${request.url()}`));
 });
 
 after(async () => {
@@ -43,23 +43,19 @@ after(async () => {
   process.stdin.unref();
 });
 
-/** What somebody saves as a file has an address within the page. */
+/** Downloads have blob URLs. */
 function isOwn(url: string): boolean {
   return url.startsWith(PAGE) || url.startsWith(`blob:${PAGE}`);
 }
 
-/** Have integration/stories.py do something with the cluster, such as `kill n3`, and wait until it is done. */
-export async function please(deed: string): Promise<void> {
-  console.log(`please ${deed}`);
+/** Have integration/browser.py run a command on the cluster, such as `kill n3`, and wait for it. */
+export async function control(command: string): Promise<void> {
+  console.log(`control ${command}`);
   await once(process.stdin, "data");
 }
 
-/**
- * Open the page at an address, and log in.
- *
- * Args: before: is done while the page asks for the login; user: whose password is "guest".
- */
-export async function enter(address: string, before?: () => Promise<void>, user = "guest"): Promise<void> {
+/** Open a URL and log in with the password "guest". `before` runs while the login form is shown. */
+export async function openAndLogIn(address: string, before?: () => Promise<void>, user = "guest"): Promise<void> {
   await page.goto(`${PAGE}${address}`);
   await before?.();
   await page.getByLabel("User").fill(user);
@@ -67,19 +63,19 @@ export async function enter(address: string, before?: () => Promise<void>, user 
   await page.keyboard.press("Enter");
 }
 
-/** Look at the page in light and dark, wide and narrow: axe finds nothing wrong, and nothing sticks out. */
-export async function look(name: string): Promise<void> {
-  for (const { name: look, colorScheme, width } of LOOKS) {
+/** Check the page in light and dark, wide and narrow: axe finds no violation, and nothing overflows. */
+export async function checkPage(name: string): Promise<void> {
+  for (const { name: variant, colorScheme, width } of VARIANTS) {
     await page.emulateMedia({ colorScheme });
     await page.setViewportSize({ width, height: 900 });
     await page.evaluate(AXE);
-    const found = await page.evaluate<string[]>(
+    const violations = await page.evaluate<string[]>(
       "axe.run().then(({ violations }) => violations.map(({ id, nodes }) => `${id}: ${nodes.map((each) => each.html)}`))",
     );
-    assert.deepEqual(found, [], `${name}, ${look}`);
+    assert.deepEqual(violations, [], `${name}, ${variant}`);
     const isWider = await page.evaluate<boolean>("document.documentElement.scrollWidth > innerWidth");
-    assert.equal(isWider, false, `${name} is wider than the window, ${look}`);
-    if (PICTURES) await page.screenshot({ path: join(PICTURES, `${name}-${look}.png`), fullPage: true });
+    assert.equal(isWider, false, `${name} is wider than the window, ${variant}`);
+    if (PICTURES) await page.screenshot({ path: join(PICTURES, `${name}-${variant}.png`), fullPage: true });
   }
   await page.setViewportSize({ width: 1280, height: 900 });
 }

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { complaints, enter, page } from "./harness";
+import { problems, openAndLogIn, page } from "./harness";
 
 /** Click on something that saves a file, and read the file. */
 async function saved(button: string): Promise<string> {
@@ -11,7 +11,7 @@ async function saved(button: string): Promise<string> {
 }
 
 test("of a list of thousands, the browser draws one page", async () => {
-  await enter("#/overview");
+  await openAndLogIn("#/overview");
   await page.getByRole("link", { name: "Queues", exact: true }).click();
   await page.getByText("5,000 of 5,000", { exact: true }).waitFor();
   assert.equal(await page.locator("tbody tr").count(), 50);
@@ -38,4 +38,4 @@ test("bindings are saved, too", async () => {
   assert.match(await saved("Export CSV"), /"amq\.fanout","\/","'=1\+1"/);
 });
 
-test("nobody has complained", () => assert.deepEqual(complaints, []));
+test("the console has no errors, and no other host was contacted", () => assert.deepEqual(problems, []));

@@ -1,7 +1,7 @@
 /** The logs of the nodes can be read in the page. integration/test_page_lists.py starts it. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { complaints, enter, look, page } from "./harness";
+import { problems, openAndLogIn, checkPage, page } from "./harness";
 
 /** A name that somebody has given a virtual host. */
 const SCRIPT = "<img src=x onerror=alert(3)>";
@@ -14,7 +14,7 @@ async function addVhost(name: string): Promise<void> {
 }
 
 test("the log of all nodes is read in one place, and new lines appear by themselves", async () => {
-  await enter("#/overview");
+  await openAndLogIn("#/overview");
   await page.getByRole("link", { name: "Read the log" }).click();
   for (const node of ["n1", "n2", "n3"]) await lines().filter({ hasText: `node ${node} of cluster` }).waitFor();
   await addVhost(SCRIPT);
@@ -22,7 +22,7 @@ test("the log of all nodes is read in one place, and new lines appear by themsel
   // Newest first. Another node may have written an even newer line.
   const texts = await lines().allTextContents();
   assert.ok(texts.findIndex((text) => text.includes(SCRIPT)) < texts.findIndex((text) => text.includes("of cluster")));
-  await look("log");
+  await checkPage("log");
 });
 
 test("lines are found by their text, level, area and node", async () => {
@@ -38,5 +38,5 @@ test("lines are found by their text, level, area and node", async () => {
 
 test("a name in the log is only a text", async () => {
   assert.equal(await page.locator("img").count(), 0);
-  assert.deepEqual(complaints, []);
+  assert.deepEqual(problems, []);
 });

@@ -1,15 +1,15 @@
-/** What people do with messages: publish, find, put right. integration/test_page.py starts both. */
+/** Publishing, browsing and message operations. integration/test_page.py starts both. */
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { test } from "node:test";
-import { complaints, enter, look, page } from "./harness";
+import { problems, openAndLogIn, checkPage, page } from "./harness";
 
 /** A browser leaves out such a part of an address, unless somebody thinks of it. */
 const QUEUE = "..";
 const BYTES = Buffer.from([0, 255, 60, 98, 62, 10]);
 
 const button = (name: string) => page.getByRole("button", { name, exact: true });
-const told = (text: string) => page.getByRole("status").filter({ hasText: text }).waitFor();
+const waitForStatus = (text: string) => page.getByRole("status").filter({ hasText: text }).waitFor();
 const line = (text: string | RegExp) => page.locator("summary", { hasText: text });
 
 async function publish(text: string): Promise<void> {
@@ -18,8 +18,8 @@ async function publish(text: string): Promise<void> {
   await line(text).waitFor();
 }
 
-test("a queue may be called like a way in a tree", async () => {
-  await enter("#/queues");
+test("a queue may be named like a dot segment", async () => {
+  await openAndLogIn("#/queues");
   await page.getByText("New queue").click();
   await page.getByLabel("Name", { exact: true }).fill(QUEUE);
   await button("Make the queue").click();
@@ -34,7 +34,7 @@ test("a file is published with headers, and comes back as it was", async () => {
   await page.getByText("Exchange, headers and properties").click();
   await page.locator("form.publish").getByLabel("Headers, one a line").fill("customer=anna");
   await page.getByLabel("content_type").fill("application/x-cup");
-  await look("publish");
+  await checkPage("publish");
   await button("Publish").click();
   await line("binary data").click();
   await page.getByText("application/x-cup").waitFor();
@@ -43,7 +43,7 @@ test("a file is published with headers, and comes back as it was", async () => {
   assert.deepEqual(await readFile(await (await saving).path()), BYTES);
 });
 
-test("a delayed message is put to another time, and then comes at once", async () => {
+test("a delayed message is rescheduled, and then delivered at once", async () => {
   await page.locator("form.publish").getByLabel("Headers, one a line").fill("x-delay=3600000");
   await publish("call Ben");
   await page.getByLabel("State").selectOption("delayed");
@@ -51,7 +51,7 @@ test("a delayed message is put to another time, and then comes at once", async (
   await page.getByLabel("Select all that match").check();
   await page.getByText("Selected: 1").waitFor();
   await page.getByLabel("Time", { exact: true }).fill("2100-01-01T12:00");
-  await look("delayed");
+  await checkPage("delayed");
   await button("Deliver at this time").click();
   await line(/comes in [\d,]{5,} days/).waitFor();
   await page.getByLabel("Select message call Ben").check();
@@ -70,13 +70,13 @@ test("all messages that match a search are moved, and no others", async () => {
   await page.getByText("Selected: 3").waitFor();
   await page.getByLabel("Queue", { exact: true }).fill("other");
   await button("Move there").click();
-  await told("Messages moved: 3.");
+  await waitForStatus("Messages moved: 3.");
   await page.getByLabel("Header: customer=anna").fill("");
   await line("one pot").waitFor();
   assert.equal(await page.locator(".messages li").count(), 2);
 });
 
-test("all messages are deleted after a question with their number", async () => {
+test("all messages are deleted after a confirmation with their number", async () => {
   await page.getByLabel("Select all that match").check();
   await page.getByText("Selected: 2").waitFor();
   await button("Delete messages").click();
@@ -86,16 +86,16 @@ test("all messages are deleted after a question with their number", async () => 
   await page.getByText("No message was found.").waitFor();
 });
 
-test("a dead letter goes back to where it came from with one click", async () => {
-  await page.goto(`${process.env["PAGE"]}#/queues/%2F/letters`);
+test("a dead letter is redriven with one click", async () => {
+  await page.goto(`${process.env["PAGE"]}#/queues/%2F/dead-letters`);
   await line("lost cup").waitFor();
   await page.getByRole("checkbox", { name: "Select message lost cup" }).check();
   await button("Send back to where they came from").click();
-  await told("Messages sent back: 1.");
+  await waitForStatus("Messages sent back: 1.");
   await page.goto(`${process.env["PAGE"]}#/queues/%2F/work`);
   await page.locator(".numbers dd", { hasText: "1" }).first().waitFor();
   await button("Look again").click();
   await line("lost cup").waitFor();
 });
 
-test("nobody has complained", () => assert.deepEqual(complaints, []));
+test("the console has no errors, and no other host was contacted", () => assert.deepEqual(problems, []));

@@ -1,14 +1,14 @@
 /** What people see of the cluster: charts of any time, and a node that dies and comes back. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { complaints, enter, look, page, please } from "./harness";
+import { problems, openAndLogIn, checkPage, page, control } from "./harness";
 
 const rates = () => page.locator("figure").filter({ hasText: "Messages a second" });
 const published = () => rates().getByRole("button", { name: /^published/ });
 const drawn = () => page.evaluate<string>("new Promise(requestAnimationFrame).then(() => document.querySelector('canvas').toDataURL())");
 
-test("charts begin with what the nodes remember, and keep moving", async () => {
-  await enter("#/overview");
+test("charts begin with the nodes' history, and keep moving", async () => {
+  await openAndLogIn("#/overview");
   await rates().getByText("This begins at").waitFor();
   await rates().getByRole("button", { name: /^published [1-9]/ }).waitFor();
   const before = await drawn();
@@ -26,7 +26,7 @@ test("a click on a name hides its line, and the pointer shows the values of its 
   await page.mouse.move(0, 0);
 });
 
-test("times are told by the clock that somebody chooses, also after a reload", async () => {
+test("the time format survives a reload", async () => {
   await page.getByLabel("Times").selectOption("UTC");
   await page.reload();
   await rates().getByText(/begins at .*\d\d:\d\d:\d\d UTC\./).waitFor();
@@ -65,17 +65,17 @@ test("the time of charts goes along to other pages, and survives a reload", asyn
 
 test("a node dies, others lead its shards, and the page says what to do until it is back", async () => {
   await page.getByText("Nothing needs attention.").waitFor();
-  await please("kill n3");
+  await control("kill n3");
   const alarms = page.locator(".alarms");
   await alarms.getByText("Node n3 does not answer.").waitFor();
   await alarms.getByText("start it again").waitFor();
   await page.getByText(/^n3 until /).first().waitFor();
   await page.locator(".tiles strong", { hasText: "n3" }).waitFor({ state: "detached" });
-  await look("failover");
-  await please("start n3");
+  await checkPage("failover");
+  await control("start n3");
   await page.getByText("Nothing needs attention.").waitFor();
   await page.getByRole("row").filter({ hasText: "n3" }).getByText("running").waitFor();
   await page.locator(".tiles strong", { hasText: "n3" }).first().waitFor();
 });
 
-test("nobody has complained", () => assert.deepEqual(complaints, []));
+test("the console has no errors, and no other host was contacted", () => assert.deepEqual(problems, []));

@@ -1,18 +1,18 @@
 /** People who may do little. integration/test_page_queues.py starts it, with a queue "tea" that anna may not see yet. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { complaints, enter, page, please } from "./harness";
+import { problems, openAndLogIn, page, control } from "./harness";
 
 const FORBIDDEN = "You do not have the permission for this.";
 
 test("who may enter no virtual host is told so, and sees a queue as soon as it is allowed", async () => {
-  const isFollowed = page.waitForRequest((asked) => /api\/news.*tea/.test(asked.url()));
-  await enter("#/queues/%2F/tea", undefined, "anna");
+  const isFollowed = page.waitForRequest((request) => /api\/news.*tea/.test(request.url()));
+  await openAndLogIn("#/queues/%2F/tea", undefined, "anna");
   await page.getByText("There is no virtual host that you may enter.").waitFor();
   await page.getByText(FORBIDDEN).waitFor();
   // The page does not ask again and again: the node tells it.
   await isFollowed;
-  await please("let anna in");
+  await control("let anna in");
   await page.getByRole("heading", { name: "Messages", exact: true }).waitFor();
 });
 
@@ -41,11 +41,11 @@ test("the log and the administration say which tag they need", async () => {
 
 test("a policymaker sees the policies, and nothing else of the administration", async () => {
   await page.getByRole("button", { name: "Log out" }).click();
-  await enter("#/admin/users", undefined, "paul");
+  await openAndLogIn("#/admin/users", undefined, "paul");
   await page.getByRole("heading", { name: "Policies" }).waitFor();
   assert.deepEqual(await page.getByRole("navigation", { name: "Administration" }).getByRole("link").allTextContents(), ["Policies"]);
 });
 
-test("the browser has noted the refusals, and nobody else has complained", () => {
-  assert.deepEqual(complaints.filter((each) => !each.includes("status of 401")), []);
+test("the console has no errors but the 401s", () => {
+  assert.deepEqual(problems.filter((each) => !each.includes("status of 401")), []);
 });

@@ -1,7 +1,7 @@
 /** What people see in the list of queues, and do with a queue. integration/test_page_queues.py starts it. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { complaints, enter, look, page } from "./harness";
+import { problems, openAndLogIn, checkPage, page } from "./harness";
 
 /** By its name it would come last. */
 const WAITING = "tea waits";
@@ -10,31 +10,31 @@ const EMPTY = "tea comes";
 const queues = () => page.locator("tbody th").allTextContents();
 
 test("the queue with the oldest message comes first", async () => {
-  await enter("#/queues?name=tea");
+  await openAndLogIn("#/queues?name=tea");
   await page.getByRole("link", { name: WAITING }).waitFor();
   assert.deepEqual(await queues(), [EMPTY, WAITING]);
   await page.getByRole("button", { name: "Oldest" }).click();
   await page.locator("tbody tr:first-child", { hasText: WAITING }).waitFor();
   await page.locator("th[aria-sort=descending]", { hasText: "Oldest" }).waitFor();
   await page.getByRole("cell", { name: /^\d+ (s|min) ago$/ }).waitFor();
-  await look("oldest");
+  await checkPage("oldest");
 });
 
-test("the consumers of a queue are paused, and go on", async () => {
-  const [question, deed] = [page.getByRole("dialog"), (name: string) => page.getByRole("button", { name, exact: true })];
+test("the consumers of a queue are paused, and resumed", async () => {
+  const [question, command] = [page.getByRole("dialog"), (name: string) => page.getByRole("button", { name, exact: true })];
   await page.getByRole("link", { name: WAITING }).click();
-  await deed("Pause the consumers").click();
+  await command("Pause the consumers").click();
   await question.getByText(`Pause the consumers of queue “${WAITING}”?`).waitFor();
   await question.getByRole("button", { name: "Pause the consumers" }).click();
   await page.getByRole("status").filter({ hasText: "User guest paused the consumers" }).waitFor();
-  await look("paused");
+  await checkPage("paused");
   await page.goBack();
   await page.getByRole("rowheader", { name: `${WAITING} paused` }).waitFor();
-  await look("paused-in-list");
+  await checkPage("paused-in-list");
   await page.goForward();
-  await deed("Continue").click();
+  await command("Continue").click();
   await question.getByRole("button", { name: "Continue" }).click();
-  await deed("Pause the consumers").waitFor();
+  await command("Pause the consumers").waitFor();
 });
 
-test("nobody has complained", () => assert.deepEqual(complaints, []));
+test("the console has no errors, and no other host was contacted", () => assert.deepEqual(problems, []));

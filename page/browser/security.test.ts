@@ -3,19 +3,19 @@ import assert from "node:assert/strict";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { test } from "node:test";
-import { look, page } from "./harness";
+import { checkPage, page } from "./harness";
 
 const { PAGE = "" } = process.env;
 const GUEST = { username: "guest", password: "guest" };
 
-async function askAsGuest(method: string, path: string, body?: unknown): Promise<Response> {
+async function requestAsGuest(method: string, path: string, body?: unknown): Promise<Response> {
   const authorization = `Basic ${btoa(`${GUEST.username}:${GUEST.password}`)}`;
   const given = typeof body === "string" ? body : JSON.stringify(body) ?? null;
   return fetch(`${PAGE}api/${path}`, { method, headers: { authorization }, body: given });
 }
 
 function setPassword(password: string): Promise<Response> {
-  return askAsGuest("PUT", "users/anna", { password, tags: "administrator" });
+  return requestAsGuest("PUT", "users/anna", { password, tags: "administrator" });
 }
 
 async function logIn(password: string): Promise<void> {
@@ -36,7 +36,7 @@ test("what somebody has typed and sent outlives the login", async () => {
   await page.getByRole("button", { name: "Add the virtual host" }).click();
   await page.getByText("The login is no longer valid.").waitFor();
   assert.equal(await name.isVisible(), false);
-  await look("login-again");
+  await checkPage("login-again");
   assert.equal(await page.getByLabel("User").inputValue(), "anna");
   await logIn("new");
   // The virtual host is added without another click.
@@ -62,16 +62,16 @@ test("a form of another site changes nothing", async () => {
   // As text, the form sends JSON that the API would take from anybody else.
   const body = '{"users":["bo"],"x":"="}';
   const [name, value] = body.split("=");
-  await askAsGuest("PUT", "users/bo", { password: "x", tags: "" });
+  await requestAsGuest("PUT", "users/bo", { password: "x", tags: "" });
   const { victim, leave } = await visit(`
     <form method="post" enctype="text/plain" action="${PAGE}api/users/bulk-delete">
       <input name='${name}' value='${value}'><button>Win a prize</button>
     </form>`);
   await victim.getByRole("button").click();
   await victim.getByText("a page of another site may not change anything here").waitFor();
-  assert.equal((await askAsGuest("GET", "users/bo")).status, 200);
-  assert.equal((await askAsGuest("POST", "users/bulk-delete", body)).status, 204);
-  assert.equal((await askAsGuest("GET", "users/bo")).status, 404);
+  assert.equal((await requestAsGuest("GET", "users/bo")).status, 200);
+  assert.equal((await requestAsGuest("POST", "users/bulk-delete", body)).status, 204);
+  assert.equal((await requestAsGuest("GET", "users/bo")).status, 404);
   await leave();
 });
 

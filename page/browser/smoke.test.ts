@@ -1,13 +1,13 @@
 /** What people do with the page, in a real browser against a real cluster. integration/test_page.py starts both. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { complaints, enter, look, page } from "./harness";
+import { problems, openAndLogIn, checkPage, page } from "./harness";
 
-/** Whoever forgets to escape a name finds out. */
+/** Runs as a script wherever a name is not escaped. */
 const QUEUE = "<img src=x onerror=alert(1)>";
 
 test("who logs in comes to the page that the address names", async () => {
-  await enter("#/queues", () => look("login"));
+  await openAndLogIn("#/queues", () => checkPage("login"));
   await page.getByRole("heading", { name: "Queues", exact: true }).waitFor();
 });
 
@@ -20,7 +20,7 @@ test("a queue is made, and a message published to it can be read", async () => {
   await page.getByRole("button", { name: "Publish", exact: true }).click();
   await page.locator("summary", { hasText: '{"cups":2}' }).click();
   assert.equal(await page.locator("pre").textContent(), '{\n  "cups": 2\n}');
-  await look("queue");
+  await checkPage("queue");
 });
 
 test("a purge asks with the name and the number, and only then takes the messages", async () => {
@@ -46,24 +46,24 @@ test("the keyboard searches queues, and the search survives a reload", async () 
   await page.reload();
   await page.getByRole("link", { name: QUEUE }).waitFor();
   assert.equal(await page.getByRole("searchbox").inputValue(), "ONERROR");
-  await look("queues");
+  await checkPage("queues");
 });
 
 test("the overview shows each node and each leader", async () => {
   await page.getByRole("link", { name: "Overview" }).click();
   await page.getByRole("rowheader", { name: "n3" }).waitFor();
   await page.getByText("Metadata").waitFor();
-  await look("overview");
+  await checkPage("overview");
 });
 
-test("a connection on another node is closed after a question", async () => {
+test("a connection on another node is closed after a confirmation", async () => {
   await page.getByRole("link", { name: "Connections" }).click();
   await page.getByRole("heading", { name: "Connections", exact: true }).waitFor();
   await page.getByRole("checkbox", { name: "Select all" }).check();
-  await look("connections");
+  await checkPage("connections");
   await page.getByRole("button", { name: "Close" }).click();
   await page.getByRole("dialog").getByRole("button", { name: "Close" }).click();
   await page.getByText("There is no such connection.").waitFor();
 });
 
-test("nobody has complained", () => assert.deepEqual(complaints, []));
+test("the console has no errors, and no other host was contacted", () => assert.deepEqual(problems, []));

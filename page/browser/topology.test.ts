@@ -1,13 +1,13 @@
 /** The drawing of bindings. integration/test_page_exchanges.py starts it, with more bindings than are drawn, and a way through two exchanges. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { complaints, enter, look, page } from "./harness";
+import { problems, openAndLogIn, checkPage, page } from "./harness";
 
 const SCRIPT = "<img src=x onerror=alert(1)>";
 const node = (name: string) => page.locator(".node", { hasText: name });
 
-test("the drawing is reached from the exchanges, and has a part of many bindings", async () => {
-  await enter("#/exchanges");
+test("the graph is linked from the exchanges, and truncates many bindings", async () => {
+  await openAndLogIn("#/exchanges");
   await page.getByRole("link", { name: "Draw the bindings" }).click();
   await page.getByText("The first 150 bindings are drawn.").waitFor();
   await node("many").waitFor();
@@ -18,10 +18,10 @@ test("a search finds bindings that were not drawn", async () => {
   await node(SCRIPT).waitFor();
   await node("many").waitFor({ state: "detached" });
   assert.equal(await page.getByText("are drawn").count(), 0);
-  await look("topology");
+  await checkPage("topology");
 });
 
-test("the way of a message is shown, and nothing is published", async () => {
+test("the route of a message is traced, and nothing is published", async () => {
   await page.getByText("Which way would a message go?").click();
   const form = page.getByRole("form", { name: "Which way would a message go?" });
   await form.getByLabel("Exchange").fill("shop");
@@ -29,9 +29,9 @@ test("the way of a message is shown, and nothing is published", async () => {
   await form.getByLabel("Headers").fill("kind=1");
   await form.getByRole("button", { name: "Show the way" }).click();
   await page.getByText("The message would reach:").getByRole("link", { name: SCRIPT }).waitFor();
-  const onWay = await page.locator(".node.on text").allTextContents();
-  assert.deepEqual(onWay.sort(), [SCRIPT, "shop", "shop by kind"]);
-  await look("topology-way");
+  const onRoute = await page.locator(".node.on text").allTextContents();
+  assert.deepEqual(onRoute.sort(), [SCRIPT, "shop", "shop by kind"]);
+  await checkPage("topology-way");
   await page.reload();
   await page.locator(".node.on", { hasText: "shop by kind" }).waitFor();
 });
@@ -45,4 +45,4 @@ test("a click on an exchange shows what is around it", async () => {
   await page.getByRole("heading", { name: "shop by kind" }).waitFor();
 });
 
-test("nobody has complained", () => assert.deepEqual(complaints, []));
+test("the console has no errors, and no other host was contacted", () => assert.deepEqual(problems, []));

@@ -1,19 +1,19 @@
 /**
- * Who has not logged in sees the login, wherever the address leads. After it, the address is still the same.
+ * Shows the login form, at any URL, until a user is logged in.
  *
- * If the login expires, the page is only hidden. So what somebody has typed is still there after the next login.
+ * When the login expires the page is hidden, not unmounted, so that what was typed survives the next login.
  */
 import { isExpired, login } from "./state/session";
-import { Inside } from "./layout";
+import { Layout } from "./layout";
 import { LoginPage } from "./pages/login";
 
 export function App() {
   const user = login.value?.user;
-  const isAsking = user === undefined || isExpired.value;
+  const needsLogin = user === undefined || isExpired.value;
   return (
     <>
-      {isAsking && <LoginPage />}
-      {user !== undefined && <div class={isAsking ? "away" : ""}><Inside key={user} /></div>}
+      {needsLogin && <LoginPage />}
+      {user !== undefined && <div class={needsLogin ? "suspended" : ""}><Layout key={user} /></div>}
     </>
   );
 }

@@ -1,7 +1,7 @@
-/** The frame around each page, and the choice of the page by the address. */
+/** The frame around every page, and the routing from the URL to a page. */
 import { loadOverview } from "./api/overview";
 import { Header } from "./components/header";
-import { Freshness } from "./components/load-status";
+import { LoadStatus } from "./components/load-status";
 import { AdminPage } from "./pages/admin";
 import { ConnectionPage } from "./pages/connection";
 import { ConnectionsPage } from "./pages/connections";
@@ -12,34 +12,34 @@ import { OverviewPage } from "./pages/overview";
 import { QueuePage } from "./pages/queue";
 import { QueuesPage } from "./pages/queues";
 import { TopologyPage } from "./pages/topology";
-import { address } from "./state/router";
+import { route } from "./state/router";
 import { useLive } from "./state/live";
 import { isMonitor } from "./state/session";
 import { t } from "./i18n";
 
-/** Pages that show something also to people who may enter no virtual host. */
+/** Pages that are of use to a user without access to any vhost. */
 const OUTSIDE_VHOSTS: readonly string[] = ["admin", "connections", "log"];
 
-export function Inside() {
-  // Asked for on every page, so that the charts have no gap when somebody comes back to them.
+export function Layout() {
+  // Loaded on every page, so that the overview's charts have no gaps.
   const overview = useLive(loadOverview, "");
-  const { path } = address.value;
-  // Each virtual host has exchanges.
+  const { path } = route.value;
+  // Every vhost has exchanges, so none means no accessible vhost.
   const hasNoVhost = overview.value?.object_totals.exchanges === 0 && !OUTSIDE_VHOSTS.includes(path[0] ?? "");
   return (
     <>
       <a class="skip" href="#main" onClick={focusMain}>{t.value.skip}</a>
       <Header cluster={overview.value?.cluster_name ?? ""} />
       <main id="main" tabIndex={-1}>
-        <Freshness of={overview} />
-        {hasNoVhost && <p class="stale">{t.value.nowhere}</p>}
-        {choose(path, <OverviewPage overview={overview.value} />)}
+        <LoadStatus of={overview} />
+        {hasNoVhost && <p class="stale">{t.value.noVhost}</p>}
+        {pageFor(path, <OverviewPage overview={overview.value} />)}
       </main>
     </>
   );
 }
 
-function choose(path: readonly string[], overview: preact.JSX.Element) {
+function pageFor(path: readonly string[], overview: preact.JSX.Element) {
   const [page, vhost, name] = path;
   if (page === "admin") return <AdminPage />;
   if (page === "log") return isMonitor() ? <LogPage /> : <p class="stale">{t.value.log.closed}</p>;
@@ -56,7 +56,7 @@ function choose(path: readonly string[], overview: preact.JSX.Element) {
     : <QueuePage key={JSON.stringify(path)} vhost={vhost} name={name} />;
 }
 
-/** By hand, because the address says which page is shown. */
+/** A plain `#main` link would be taken for a route. */
 function focusMain(event: Event) {
   event.preventDefault();
   document.getElementById("main")?.focus();

@@ -1,4 +1,4 @@
-/** The beginning: puts the page into the document. */
+/** The entry point. */
 import { render } from "preact";
 import "uplot/dist/uPlot.min.css";
 import "./styles/main.css";

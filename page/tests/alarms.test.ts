@@ -1,17 +1,17 @@
 /** Alarms of all nodes stand together, each once. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { alarmsOf } from "../src/pages/overview/merge-alarms";
+import { mergeAlarms } from "../src/pages/overview/merge-alarms";
 import { en } from "../src/i18n/en";
 
-test("a node that is down comes first, and what several nodes tell stands there once", () => {
+test("a node that is down comes first, and an alarm of several nodes is listed once", () => {
   const leader = { name: "no_leader", text: "group 3 has no leader" };
   const nodes = [
     { name: "n1", running: true, alarms: [{ ...leader, since_ms: 9 }, { name: "disk", text: "2 MiB are free", since_ms: 5 }] },
     { name: "n2", running: false },
     { name: "n3", running: true, alarms: [{ ...leader, since_ms: 7 }] },
   ];
-  assert.deepEqual(alarmsOf(nodes, en.alarms), [
+  assert.deepEqual(mergeAlarms(nodes, en.alarms), [
     { name: "node_down", text: "Node n2 does not answer.", nodes: [], since_ms: null },
     { ...leader, nodes: ["n1", "n3"], since_ms: 7 },
     { name: "disk", text: "2 MiB are free", nodes: ["n1"], since_ms: 5 },

@@ -1,4 +1,4 @@
-/** The few things of a browser that modules ask for when they are loaded. */
+/** Stubs for the browser globals that modules use at import time. */
 const kept = new Map<string, string>();
 const storage = {
   getItem: (name: string) => kept.get(name) ?? null,

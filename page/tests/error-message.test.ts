@@ -1,20 +1,20 @@
-/** Why something was refused, in the words of the page. */
+/** Errors as the page shows them. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import "./browser-stubs";
 
 const { ApiError } = await import("../src/api/client");
-const { choose } = await import("../src/i18n");
-const { reasonOf } = await import("../src/i18n/error-message");
+const { setLanguage } = await import("../src/i18n");
+const { errorMessage } = await import("../src/i18n/error-message");
 
-test("a missing permission is told in the reader's language", () => {
-  const refused = new ApiError(401, "Access refused.");
-  assert.equal(reasonOf(refused), "You do not have the permission for this.");
-  choose("ko");
-  assert.equal(reasonOf(refused), "필요한 권한이 없습니다.");
-  choose("en");
+test("a missing permission is translated", () => {
+  const failure = new ApiError(401, "Access refused.");
+  assert.equal(errorMessage(failure), "You do not have the permission for this.");
+  setLanguage("ko");
+  assert.equal(errorMessage(failure), "필요한 권한이 없습니다.");
+  setLanguage("en");
 });
 
-test("what is wrong with a request is told as the node says it", () => {
-  assert.equal(reasonOf(new ApiError(400, "invalid pattern")), "invalid pattern");
+test("other errors keep the node's text", () => {
+  assert.equal(errorMessage(new ApiError(400, "invalid pattern")), "invalid pattern");
 });

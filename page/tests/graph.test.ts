@@ -1,9 +1,9 @@
-/** A graph has what the node has answered, and the way of a message in any case. */
+/** A graph has what the node has answered, and always the traced route. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Binding, Topology } from "../src/api/bindings";
 import { graphOf } from "../src/pages/topology/graph";
-import { place } from "../src/pages/topology/layout";
+import { layOutGraph } from "../src/pages/topology/layout";
 
 function binding(source: string, destination: string, key: string): Binding {
   return { vhost: "/", source, destination, destination_type: "queue", routing_key: key, arguments: {}, properties_key: key };
@@ -23,15 +23,15 @@ test("bindings between the same two are one line, and an exchange is no queue of
   ]);
 });
 
-test("the way of a message is there, also where the rest was cut", () => {
-  const way = { exchange: "x", queues: ["late"], queue_count: 1, by_chance: false, alternates: [], bindings: [binding("x", "late", "z")] };
-  const { nodes, edges } = graphOf(BOUND, way, null);
-  assert.deepEqual([...nodes.values()].filter((node) => node.isOnWay).map(({ id }) => id), ["exchange x", "queue late"]);
-  assert.equal([...edges.values()].filter((edge) => edge.isOnWay).length, 1);
+test("the traced route is included in a truncated topology", () => {
+  const trace = { exchange: "x", queues: ["late"], queue_count: 1, by_chance: false, alternates: [], bindings: [binding("x", "late", "z")] };
+  const { nodes, edges } = graphOf(BOUND, trace, null);
+  assert.deepEqual([...nodes.values()].filter((node) => node.isOnRoute).map(({ id }) => id), ["exchange x", "queue late"]);
+  assert.equal([...edges.values()].filter((edge) => edge.isOnRoute).length, 1);
 });
 
 test("each node has a place of its own, and long names are cut", () => {
-  const { nodes, edges } = place(graphOf(BOUND, null, null), ({ name }) => name.repeat(50));
+  const { nodes, edges } = layOutGraph(graphOf(BOUND, null, null), ({ name }) => name.repeat(50));
   assert.equal(new Set(nodes.map(({ x, y }) => `${x} ${y}`)).size, 4);
   assert.ok(nodes.every(({ label }) => [...label].length <= 32));
   assert.ok(edges.every(({ path, x, y }) => path.includes(`${x.toFixed(1)},${y.toFixed(1)}`)), "a line passes its keys");

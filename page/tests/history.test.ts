@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { History } from "../src/state/history";
 
-test("a line goes on where the memory of the nodes ends", () => {
+test("samples continue the history of the nodes", () => {
   const history = new History();
   assert.equal(history.isOld(100_000), true);
   history.begin([[80, 1, 2], [90, 3, 4]]);
@@ -12,7 +12,7 @@ test("a line goes on where the memory of the nodes ends", () => {
   assert.equal(history.isOld(100_000), false);
 });
 
-test("a time in which nothing was heard is a gap", () => {
+test("a period without samples is a gap", () => {
   const history = new History();
   history.add([1], 10_000);
   history.add([2], 500_000);

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import "./browser-stubs";
 
-const { definitionOf, inUnit, settingsFor, written } = await import("../src/pages/admin/policies/settings");
+const { definitionOf, humanized, settingsFor, toFieldText } = await import("../src/pages/admin/policies/settings");
 const SETTINGS = settingsFor("policies", "all");
 
 test("numbers become numbers, and what is none goes to the node as it is", () => {
@@ -13,7 +13,7 @@ test("numbers become numbers, and what is none goes to the node as it is", () =>
 
 test("the default exchange has a name in the form only", () => {
   const setting = SETTINGS.find(({ key }) => key === "dead-letter-exchange")!;
-  assert.equal(written(setting, ""), "amq.default");
+  assert.equal(toFieldText(setting, ""), "amq.default");
   assert.deepEqual(definitionOf(SETTINGS, { "dead-letter-exchange": "amq.default" }, {}), { "dead-letter-exchange": "" });
 });
 
@@ -21,9 +21,9 @@ test("a setting that the form does not know stays", () => {
   assert.deepEqual(definitionOf(SETTINGS, { "max-length": "" }, { "ha-mode": "all", "max-length": 5 }), { "ha-mode": "all" });
 });
 
-test("a long time and many bytes are told in a unit that people know", () => {
-  assert.deepEqual([inUnit("message-ttl", 3_600_000), inUnit("max-length-bytes", "1048576")], ["60 min", "1 MiB"]);
-  assert.deepEqual([inUnit("max-length", 5000), inUnit("message-ttl", "soon"), inUnit("x", 5000)], ["", "", ""]);
+test("a long time and many bytes are shown in a readable unit", () => {
+  assert.deepEqual([humanized("message-ttl", 3_600_000), humanized("max-length-bytes", "1048576")], ["60 min", "1 MiB"]);
+  assert.deepEqual([humanized("max-length", 5000), humanized("message-ttl", "soon"), humanized("x", 5000)], ["", "", ""]);
 });
 
 test("an operator policy has limits only", () => {

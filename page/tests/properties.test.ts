@@ -1,11 +1,11 @@
 /** What somebody writes into the form for a message becomes its headers and properties. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { headersOf, propertiesOf } from "../src/components/publish/properties";
+import { parseHeaders, propertiesOf } from "../src/components/publish/properties";
 
 test("headers keep the types of JSON, and all else is text", () => {
   const lines = 'customer=anna\n x-delay = 5000 \n\nnote="7"\nsum=a=b\nfast=true\nid=12345678901234567890';
-  assert.deepEqual(headersOf(lines), {
+  assert.deepEqual(parseHeaders(lines), {
     customer: "anna", "x-delay": 5000, note: "7", sum: "a=b", fast: true, id: "12345678901234567890",
   });
 });

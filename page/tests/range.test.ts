@@ -3,17 +3,17 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import "./browser-stubs";
 
-const { address, to } = await import("../src/state/router");
-const { parse, rangeS, USUAL } = await import("../src/state/range");
+const { route, linkTo } = await import("../src/state/router");
+const { parse, rangeS, DEFAULT_RANGE } = await import("../src/state/range");
 
 test("a range is a number and a unit", () => {
   assert.deepEqual(parse("36h"), { count: 36, unit: "h" });
-  for (const text of [undefined, "", "0m", "-1h", "1e9d", "5y", "1000d"]) assert.deepEqual(parse(text), USUAL);
+  for (const text of [undefined, "", "0m", "-1h", "1e9d", "5y", "1000d"]) assert.deepEqual(parse(text), DEFAULT_RANGE);
 });
 
 test("links lead on with the same range", () => {
-  address.value = { path: [], query: { last: "2d" } };
+  route.value = { path: [], query: { last: "2d" } };
   assert.equal(rangeS.value, 172_800);
-  assert.equal(to(["queues"], { name: "a" }), "#/queues?last=2d&name=a");
-  assert.equal(to(["queues"], { last: "" }), "#/queues");
+  assert.equal(linkTo(["queues"], { name: "a" }), "#/queues?last=2d&name=a");
+  assert.equal(linkTo(["queues"], { last: "" }), "#/queues");
 });

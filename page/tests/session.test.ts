@@ -1,9 +1,9 @@
-/** An expired login loses nothing: what was asked meanwhile is done when the same user is back. */
+/** An expired login loses nothing: pending requests are sent when the same user is back. */
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
 import "./browser-stubs";
 
-const { ask } = await import("../src/api/client");
+const { request } = await import("../src/api/client");
 const { isExpired, login, logIn, logOut } = await import("../src/state/session");
 
 const REFUSED = JSON.stringify({ error: "not_authorized", reason: "Login failed" });
@@ -30,7 +30,7 @@ function expired(): Promise<void> {
 
 test("a change waits for the login, and is made once", async () => {
   right = "new";
-  const changes = [ask(["a"], { method: "PUT" }), ask(["b"], { method: "PUT" })];
+  const changes = [request(["a"], { method: "PUT" }), request(["b"], { method: "PUT" })];
   await expired();
   assert.equal(login.value?.user, "anna");
   logIn({ user: "anna", authorization: "new", tags: [] });
@@ -41,7 +41,7 @@ test("a change waits for the login, and is made once", async () => {
 
 test("nothing is done in the name of another user", async () => {
   right = "other";
-  const change = assert.rejects(ask(["a"], { method: "DELETE" }), /another user/);
+  const change = assert.rejects(request(["a"], { method: "DELETE" }), /another user/);
   await expired();
   logIn({ user: "bo", authorization: "other", tags: [] });
   await change;
@@ -50,7 +50,7 @@ test("nothing is done in the name of another user", async () => {
 
 test("who logs out ends what waits", async () => {
   right = "new";
-  const change = assert.rejects(ask(["a"], { method: "DELETE" }));
+  const change = assert.rejects(request(["a"], { method: "DELETE" }));
   await expired();
   logOut();
   await change;

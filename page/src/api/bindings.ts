@@ -1,5 +1,5 @@
-/** What is bound to what. */
-import { ask } from "./client";
+/** Bindings, and the routes that messages take through them. */
+import { request } from "./client";
 import { DEFAULT } from "./exchanges";
 import { loadFile, type Format } from "./lists";
 
@@ -10,75 +10,75 @@ export interface Binding {
   destination_type: "queue" | "exchange";
   routing_key: string;
   arguments: Record<string, unknown>;
-  /** Tells the binding from others between the same two. */
+  /** Distinguishes bindings with the same source and destination. */
   properties_key: string;
 }
 
 /** An exchange or a queue. */
-export interface Place {
+export interface Endpoint {
   kind: "exchange" | "queue";
   name: string;
 }
 
 export interface Topology {
   bindings: Binding[];
-  /** Those in the bindings. */
+  /** The exchanges that the bindings name. */
   exchanges: { name: string; type: string; alternate: string | null }[];
   /** There are more bindings. */
   is_cut: boolean;
 }
 
-/** Bindings of a virtual host, or of one place in it, whose names or routing key contain a text. */
+/** Bindings of a vhost, or of one endpoint in it, whose names or routing key contain `text`. */
 export interface Search {
   vhost: string;
-  around: Place | null;
+  around: Endpoint | null;
   text?: string | undefined;
 }
 
 /** The first bindings that match. */
 export function loadTopology({ vhost, ...search }: Search, count: number, signal: AbortSignal): Promise<Topology> {
-  return ask(["vhosts", vhost, "topology"], { query: { ...wordsOf(search), count }, signal });
+  return request(["vhosts", vhost, "topology"], { query: { ...toQuery(search), count }, signal });
 }
 
 /** All bindings that match. */
 export function loadBindingsFile({ vhost, ...search }: Search, format: Format): Promise<Blob> {
-  return loadFile(["vhosts", vhost, "topology", "bindings"], wordsOf(search), format);
+  return loadFile(["vhosts", vhost, "topology", "bindings"], toQuery(search), format);
 }
 
-function wordsOf({ around, text }: Omit<Search, "vhost">): Record<string, string | undefined> {
+function toQuery({ around, text }: Omit<Search, "vhost">): Record<string, string | undefined> {
   return { text, ...(around === null ? {} : { [around.kind]: around.name }) };
 }
 
-/** The way that a message would take. */
-export interface Way {
+/** The route that a message would take. */
+export interface RouteTrace {
   /** Where it begins. */
   exchange: string;
-  /** The first ones of them. */
+  /** Truncated; `queue_count` has the total. */
   queues: string[];
   queue_count: number;
   bindings: Binding[];
   alternates: { source: string; destination: string }[];
-  /** The next message may go elsewhere. */
+  /** Routing is random: the next message may go elsewhere. */
   by_chance: boolean;
 }
 
-/** Ask which way a message would take. Nothing is published. */
-export async function loadWay(
+/** A dry run of routing. Nothing is published. */
+export async function traceRoute(
   vhost: string, exchange: string, key: string, headers: Record<string, unknown>, signal: AbortSignal,
-): Promise<Way> {
+): Promise<RouteTrace> {
   const body = { routing_key: key, properties: { headers } };
-  const way = await ask<Omit<Way, "exchange">>(["exchanges", vhost, exchange, "route"], { method: "POST", body, signal });
-  return { exchange: exchange === DEFAULT ? "" : exchange, ...way };
+  const trace = await request<Omit<RouteTrace, "exchange">>(["exchanges", vhost, exchange, "route"], { method: "POST", body, signal });
+  return { exchange: exchange === DEFAULT ? "" : exchange, ...trace };
 }
 
-export type Bound = Pick<Binding, "source" | "destination" | "destination_type" | "routing_key" | "arguments">;
+export type BindingSpec = Pick<Binding, "source" | "destination" | "destination_type" | "routing_key" | "arguments">;
 
-export function bind(vhost: string, { routing_key, arguments: given, ...ends }: Bound): Promise<void> {
-  return ask(pathOf(vhost, ends), { method: "POST", body: { routing_key, arguments: given } });
+export function bind(vhost: string, { routing_key, arguments: given, ...ends }: BindingSpec): Promise<void> {
+  return request(pathOf(vhost, ends), { method: "POST", body: { routing_key, arguments: given } });
 }
 
 export function unbind({ vhost, properties_key, ...ends }: Binding): Promise<void> {
-  return ask([...pathOf(vhost, ends), properties_key], { method: "DELETE" });
+  return request([...pathOf(vhost, ends), properties_key], { method: "DELETE" });
 }
 
 function pathOf(vhost: string, ends: Pick<Binding, "source" | "destination" | "destination_type">): string[] {

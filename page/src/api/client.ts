@@ -1,45 +1,45 @@
-/** Asks the node's public HTTP API, `/api`. Everything that the page knows or changes goes through `ask`. */
-import { told } from "../state/subscriptions";
-import { expire, validLogin } from "../state/session";
+/** The client of the node's public HTTP API. Every request of the page goes through this file. */
+import { cachedResponse } from "../state/subscriptions";
+import { expire, awaitLogin } from "../state/session";
 
-/** The node has refused, or did not answer (status 0). The message is what it said, also of single fields. */
+/** An error response, or status 0 if the node is unreachable. `fields` has validation errors by field name. */
 export class ApiError extends Error {
   constructor(readonly status: number, reason: string, readonly fields: Readonly<Record<string, string>> = {}) {
     super(reason);
   }
 }
 
-export interface Question {
+export interface RequestOptions {
   method?: "GET" | "PUT" | "POST" | "DELETE";
   query?: Record<string, string | number | undefined>;
-  /** A file goes as it is, and all else as JSON. */
+  /** A Blob is sent as it is, anything else as JSON. */
   body?: unknown;
   signal?: AbortSignal;
 }
 
-/** Ask for a path, which is given in parts that are not encoded yet: `["queues", "/", "orders"]`. */
-export async function ask<T>(path: readonly string[], question: Question = {}): Promise<T> {
-  const known = question.method === undefined ? told(urlOf(path, question.query), question.signal) : undefined;
-  if (known !== undefined) {
-    if (known.status < 400) return known.body as T;
-    throw new ApiError(known.status, String((known.body as { reason?: unknown } | null)?.reason));
+/** Request JSON. The path is given as unencoded segments: `["queues", "/", "orders"]`. */
+export async function request<T>(path: readonly string[], options: RequestOptions = {}): Promise<T> {
+  const cached = options.method === undefined ? cachedResponse(apiUrl(path, options.query), options.signal) : undefined;
+  if (cached !== undefined) {
+    if (cached.status < 400) return cached.body as T;
+    throw new ApiError(cached.status, String((cached.body as { reason?: unknown } | null)?.reason));
   }
-  const response = await answerTo(path, question);
+  const response = await fetchResponse(path, options);
   return (response.status === 200 ? await response.json() : null) as T;
 }
 
 /**
- * The answer before it is read. Raises ApiError if the node refuses.
+ * The raw response. Throws ApiError on an error status.
  *
- * If the login has expired, nothing was done. So the same request goes out again as soon as the user is back.
+ * A request that is rejected for an expired login had no effect, so it is retried after the next login.
  */
-export async function answerTo(path: readonly string[], question: Question = {}): Promise<Response> {
+export async function fetchResponse(path: readonly string[], options: RequestOptions = {}): Promise<Response> {
   for (;;) {
-    const login = await validLogin();
-    const response = await send(urlOf(path, question.query), login?.authorization ?? "", question);
+    const login = await awaitLogin();
+    const response = await send(apiUrl(path, options.query), login?.authorization ?? "", options);
     if (response.ok) return response;
-    const { error, reason, fields } = await refusalOf(response);
-    // A refusal of a single thing is "not_authorised", with an s.
+    const { error, reason, fields } = await parseError(response);
+    // A missing permission is "not_authorised", with an s; bad credentials are "not_authorized".
     if (response.status !== 401 || error !== "not_authorized" || login === null) {
       throw new ApiError(response.status, reason, fields);
     }
@@ -47,45 +47,45 @@ export async function answerTo(path: readonly string[], question: Question = {})
   }
 }
 
-/** Try a login, and learn what the user may see. Raises ApiError if it is refused. */
+/** Check credentials, and return the user's name and tags. Throws ApiError. */
 export async function tryLogin(authorization: string): Promise<{ name: string; tags: string[] }> {
-  const response = await send(urlOf(["whoami"]), authorization, {});
+  const response = await send(apiUrl(["whoami"]), authorization, {});
   if (!response.ok) {
-    throw new ApiError(response.status, (await refusalOf(response)).reason);
+    throw new ApiError(response.status, (await parseError(response)).reason);
   }
   return response.json();
 }
 
-export function urlOf(path: readonly string[], query: Question["query"] = {}): string {
-  const given = Object.entries(query).filter(([, value]) => value !== undefined && value !== "");
-  const words = new URLSearchParams(given.map(([name, value]) => [name, String(value)]));
+export function apiUrl(path: readonly string[], query: RequestOptions["query"] = {}): string {
+  const present = Object.entries(query).filter(([, value]) => value !== undefined && value !== "");
+  const params = new URLSearchParams(present.map(([name, value]) => [name, String(value)]));
   let parts = path.map((part) => encodeURIComponent(part.toWellFormed()));
-  // Browsers leave out such parts, also if they are encoded once.
+  // Browsers remove dot segments, even percent-encoded ones.
   if (parts.some((part) => part === "." || part === "..")) {
     parts = parts.map((part) => encodeURIComponent(part.replaceAll(".", "%2E")));
-    words.set("encoded", "twice");
+    params.set("encoded", "twice");
   }
-  return `api/${parts.join("/")}${words.size > 0 ? `?${words}` : ""}`;
+  return `api/${parts.join("/")}${params.size > 0 ? `?${params}` : ""}`;
 }
 
-async function send(url: string, authorization: string, question: Question): Promise<Response> {
+async function send(url: string, authorization: string, options: RequestOptions): Promise<Response> {
   try {
     return await fetch(url, {
-      method: question.method ?? "GET",
-      // No page of another site can send the second header. By it the node knows this page behind any proxy.
+      method: options.method ?? "GET",
+      // Other sites cannot set X-Requested-With, so it identifies this page behind any proxy.
       headers: { Authorization: authorization, "X-Requested-With": "warren" },
-      // Without it, the browser would ask for a password in a window of its own, and remember it.
+      // Otherwise a 401 opens the browser's own password dialog, which caches the credentials.
       credentials: "omit",
-      body: question.body instanceof Blob ? question.body : question.body === undefined ? null : JSON.stringify(question.body),
-      signal: question.signal ?? null,
+      body: options.body instanceof Blob ? options.body : options.body === undefined ? null : JSON.stringify(options.body),
+      signal: options.signal ?? null,
     });
   } catch (error) {
-    question.signal?.throwIfAborted();
+    options.signal?.throwIfAborted();
     throw new ApiError(0, String(error));
   }
 }
 
-async function refusalOf(response: Response): Promise<{ error: string; reason: string; fields?: Record<string, string> }> {
+async function parseError(response: Response): Promise<{ error: string; reason: string; fields?: Record<string, string> }> {
   const text = await response.text();
   try {
     const { error, reason, fields } = JSON.parse(text);

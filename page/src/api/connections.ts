@@ -1,5 +1,5 @@
-/** Connections of clients, on whichever node they are. */
-import { ask } from "./client";
+/** Client connections, on all nodes. */
+import { request } from "./client";
 import { listOf } from "./lists";
 import type { Consumer } from "./queues";
 import type { MessageStats } from "./stats";
@@ -44,13 +44,13 @@ export const CONNECTIONS = listOf<Connection>("connections", [
 
 export async function loadConnection(name: string, signal: AbortSignal): Promise<OpenConnection> {
   const [connection, channels, consumers] = await Promise.all([
-    ask<ConnectionDetails>(["connections", name], { signal }),
-    ask<Channel[]>(["connections", name, "channels"], { signal }),
-    ask<Consumer[]>(["connections", name, "consumers"], { signal }),
+    request<ConnectionDetails>(["connections", name], { signal }),
+    request<Channel[]>(["connections", name, "channels"], { signal }),
+    request<Consumer[]>(["connections", name, "consumers"], { signal }),
   ]);
   return { connection, channels: channels.sort((a, b) => a.number - b.number), consumers };
 }
 
 export function closeConnection(name: string): Promise<void> {
-  return ask(["connections", name], { method: "DELETE" });
+  return request(["connections", name], { method: "DELETE" });
 }

@@ -1,47 +1,47 @@
-/** All that was set up, as one file. */
-import { answerTo, ask } from "./client";
+/** Export and import of definitions. */
+import { fetchResponse, request } from "./client";
 
-export type Thing = Record<string, unknown>;
+export type Entity = Record<string, unknown>;
 
 export interface Change {
   action: "add" | "change";
   /** Such as "queue". */
   kind: string;
   name?: string;
-  before: Thing | null;
-  after: Thing;
+  before: Entity | null;
+  after: Entity;
 }
 
-export interface Remark extends Thing {
+export interface ImportWarning extends Entity {
   kind: string;
   reason: string;
 }
 
-/** The parts of a file that do not do what they say. A node of an earlier release names only what it leaves out. */
-export interface Remarks {
-  left_out: Remark[];
-  no_effect?: Remark[];
+/** Entries of a file that are skipped or have no effect. Older nodes send only `left_out`. */
+export interface ImportWarnings {
+  left_out: ImportWarning[];
+  no_effect?: ImportWarning[];
 }
 
 /** What an import would do. */
-export interface Plan extends Remarks {
+export interface Plan extends ImportWarnings {
   changes: Change[];
-  /** How many things of each kind are in the cluster as the file has them. */
+  /** The number of unchanged entities, by kind. */
   same: Record<string, number>;
 }
 
-/** Args: vhost: only what is in it; empty: everything. */
+/** An empty `vhost` means the whole cluster. */
 export async function exportDefinitions(vhost: string): Promise<Blob> {
-  return (await answerTo(pathOf(vhost))).blob();
+  return (await fetchResponse(pathOf(vhost))).blob();
 }
 
 export function planImport(file: Blob, vhost: string): Promise<Plan> {
-  return ask(pathOf(vhost), { method: "POST", query: { dry_run: "true" }, body: file });
+  return request(pathOf(vhost), { method: "POST", query: { dry_run: "true" }, body: file });
 }
 
-/** Null: there is nothing to remark. */
-export function importDefinitions(file: Blob, vhost: string): Promise<Remarks | null> {
-  return ask(pathOf(vhost), { method: "POST", body: file });
+/** null: no warnings. */
+export function importDefinitions(file: Blob, vhost: string): Promise<ImportWarnings | null> {
+  return request(pathOf(vhost), { method: "POST", body: file });
 }
 
 function pathOf(vhost: string): string[] {

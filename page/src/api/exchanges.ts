@@ -1,5 +1,5 @@
 /** Exchanges. */
-import { ask } from "./client";
+import { request } from "./client";
 import { listOf } from "./lists";
 
 export interface Exchange {
@@ -14,10 +14,9 @@ export interface Exchange {
   message_stats?: { publish_in_details?: { rate: number }; publish_out_details?: { rate: number } };
 }
 
-/** What a new exchange is to be. */
-export type Wish = Pick<Exchange, "type" | "durable" | "auto_delete" | "internal" | "arguments">;
+export type ExchangeOptions = Pick<Exchange, "type" | "durable" | "auto_delete" | "internal" | "arguments">;
 
-/** How addresses call the default exchange, which has no name. */
+/** The default exchange's name in URLs and permissions. */
 export const DEFAULT = "amq.default";
 
 export const EXCHANGES = listOf<Exchange>("exchanges", [
@@ -26,18 +25,18 @@ export const EXCHANGES = listOf<Exchange>("exchanges", [
 ]);
 
 export function loadExchange(vhost: string, name: string, signal: AbortSignal): Promise<Exchange> {
-  return ask(["exchanges", vhost, name || DEFAULT], { signal });
+  return request(["exchanges", vhost, name || DEFAULT], { signal });
 }
 
-export function declareExchange(vhost: string, name: string, wish: Wish): Promise<void> {
-  return ask(["exchanges", vhost, name], { method: "PUT", body: wish });
+export function declareExchange(vhost: string, name: string, wish: ExchangeOptions): Promise<void> {
+  return request(["exchanges", vhost, name], { method: "PUT", body: wish });
 }
 
 export function deleteExchange(vhost: string, name: string): Promise<void> {
-  return ask(["exchanges", vhost, name], { method: "DELETE" });
+  return request(["exchanges", vhost, name], { method: "DELETE" });
 }
 
-/** Whether nobody can delete the exchange, because each virtual host has it from the start. */
-export function isFixed(name: string): boolean {
+/** Predeclared exchanges cannot be deleted. */
+export function isPredeclared(name: string): boolean {
   return name === "" || name.startsWith("amq.");
 }

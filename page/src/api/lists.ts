@@ -1,5 +1,5 @@
-/** Lists that the node searches, sorts and cuts into pages. */
-import { ApiError, answerTo, ask } from "./client";
+/** Lists that the node filters, sorts and paginates. */
+import { ApiError, fetchResponse, request } from "./client";
 
 export interface ListPage<Row> {
   items: Row[];
@@ -9,7 +9,7 @@ export interface ListPage<Row> {
   total_count: number;
 }
 
-/** The filters of the address, so they may be anything. */
+/** Taken from the URL, so not validated. */
 export type Filters = Readonly<Record<string, string>>;
 export const FORMATS = ["csv", "json"] as const;
 export type Format = (typeof FORMATS)[number];
@@ -24,30 +24,30 @@ export interface List<Row> {
 
 const PAGE_SIZE = 50;
 
-/** Args: name: of the list in the API; columns: those that are shown, or all if there are none. */
+/** `name` is the list's path in the API. Without `columns`, all are loaded. */
 export function listOf<Row>(name: string, columns: readonly string[] = []): List<Row> {
-  const wordsOf = ({ name, sort, reverse }: Filters) => ({ name, sort, sort_reverse: reverse, columns: columns.join() });
+  const toQuery = ({ name, sort, reverse }: Filters) => ({ name, sort, sort_reverse: reverse, columns: columns.join() });
   async function page(filters: Filters, signal: AbortSignal): Promise<ListPage<Row>> {
-    const query = { ...wordsOf(filters), page_size: PAGE_SIZE };
+    const query = { ...toQuery(filters), page_size: PAGE_SIZE };
     const { page = "1" } = filters;
     try {
-      return await ask([name], { query: { ...query, page }, signal });
+      return await request([name], { query: { ...query, page }, signal });
     } catch (error) {
-      // There are fewer pages than a moment ago, or the address was written by hand.
+      // The list has shrunk, or the URL was edited.
       if (error instanceof ApiError && error.status === 400 && page !== "1") {
-        return ask([name], { query: { ...query, page: 1 }, signal });
+        return request([name], { query: { ...query, page: 1 }, signal });
       }
       throw error;
     }
   }
-  return { name, page, file: (filters, format) => loadFile([name], wordsOf(filters), format) };
+  return { name, page, file: (filters, format) => loadFile([name], toQuery(filters), format) };
 }
 
 /** All rows of a list that match, as a file. */
 export async function loadFile(
   path: readonly string[], query: Readonly<Record<string, string | undefined>>, format: Format,
 ): Promise<Blob> {
-  const file = await (await answerTo(path, { query: { ...query, format } })).blob();
-  // By this letter, spreadsheets know that the text is in UTF-8.
+  const file = await (await fetchResponse(path, { query: { ...query, format } })).blob();
+  // The byte order mark tells spreadsheets that the file is UTF-8.
   return format === "csv" ? new Blob(["\ufeff", file], { type: file.type }) : file;
 }

@@ -1,15 +1,15 @@
-/** The newest lines that the nodes have written to their logs. */
-import { ask } from "./client";
+/** The tail of the nodes' logs. */
+import { request } from "./client";
 import type { Filters } from "./lists";
 
 export const AREAS = ["logins", "changes", "clients", "cluster", "disk", "tls", "node"] as const;
-/** So many are shown if somebody wants more than usual. */
+/** The limit after "Show more". */
 export const LINES_MAX = 1000;
-const LINES_USUAL = 200;
+const LINES_DEFAULT = 200;
 
 export interface Line {
   node: string;
-  /** Of the lines of this node, since it was started. */
+  /** A sequence number per node, since its start. */
   number: number;
   at_ms: number;
   level: string;
@@ -20,14 +20,14 @@ export interface Line {
 export interface Log {
   /** The newest comes first. */
   lines: Line[];
-  /** Nodes that do not answer. Their lines are missing. */
+  /** Unreachable nodes, whose lines are missing. */
   silent: string[];
   /** There may be more lines. */
-  isCut: boolean;
+  isTruncated: boolean;
 }
 
 export async function loadLog({ text, level, area, node, count }: Filters, signal: AbortSignal): Promise<Log> {
-  const most = Math.min(Number(count) || LINES_USUAL, LINES_MAX);
-  const found = await ask<Omit<Log, "isCut">>(["log"], { query: { text, level, area, node, count: most }, signal });
-  return { ...found, isCut: found.lines.length === most && most < LINES_MAX };
+  const limit = Math.min(Number(count) || LINES_DEFAULT, LINES_MAX);
+  const log = await request<Omit<Log, "isCut">>(["log"], { query: { text, level, area, node, count: limit }, signal });
+  return { ...log, isTruncated: log.lines.length === limit && limit < LINES_MAX };
 }

@@ -1,5 +1,5 @@
-/** Messages in a queue. To look at them changes nothing: none is taken, moved or marked. */
-import { answerTo, ask } from "./client";
+/** Messages in a queue. Browsing has no side effects: nothing is consumed, reordered or marked as redelivered. */
+import { fetchResponse, request } from "./client";
 
 export type State = "ready" | "held" | "ahead" | "delayed";
 
@@ -21,9 +21,9 @@ export interface Message {
   held_since_ms?: number | null;
 }
 
-export interface Found {
+export interface MessagePage {
   messages: Message[];
-  /** Where the search goes on; null: nothing is left. */
+  /** The cursor of the next page; null at the end. */
   next: string | null;
 }
 
@@ -31,7 +31,7 @@ export interface Found {
 export type QueueName = readonly [string, string];
 export type Filters = Readonly<Record<string, string>>;
 /** Messages by their ids, or all that a search finds. */
-export type Choice = { ids: readonly string[] } | { filters: Filters };
+export type MessageSelection = { ids: readonly string[] } | { filters: Filters };
 
 const COUNT = 50;
 /** So much is shown of each message. */
@@ -39,29 +39,29 @@ const SHOWN_BYTES_MAX = 65_536;
 const COUNTED_MAX = 500;
 const FILTERS = ["state", "text", "header", "routing_key"] as const;
 
-export function browse(queue: QueueName, filters: Filters, from: string, signal: AbortSignal): Promise<Found> {
-  const query = { ...wordsOf(filters), from, count: COUNT, truncate: SHOWN_BYTES_MAX };
-  return ask(["queues", ...queue, "messages"], { query, signal });
+export function browse(queue: QueueName, filters: Filters, from: string, signal: AbortSignal): Promise<MessagePage> {
+  const query = { ...toQuery(filters), from, count: COUNT, truncate: SHOWN_BYTES_MAX };
+  return request(["queues", ...queue, "messages"], { query, signal });
 }
 
-/** How many messages a search finds that can be changed. There may be more than are counted. */
-export async function countFound(queue: QueueName, filters: Filters): Promise<{ count: number; isAll: boolean }> {
-  const query = { ...wordsOf(filters), count: COUNTED_MAX, truncate: 0 };
-  const { messages, next } = await ask<Found>(["queues", ...queue, "messages"], { query });
+/** Count the matching messages that can be changed, up to COUNTED_MAX. */
+export async function countMatches(queue: QueueName, filters: Filters): Promise<{ count: number; isAll: boolean }> {
+  const query = { ...toQuery(filters), count: COUNTED_MAX, truncate: 0 };
+  const { messages, next } = await request<MessagePage>(["queues", ...queue, "messages"], { query });
   return { count: messages.filter(canChange).length, isAll: next === null };
 }
 
-/** Messages that a consumer has stay with it. */
+/** Unacked messages belong to their consumer. */
 export function canChange({ state }: Message): boolean {
   return state === "ready" || state === "delayed";
 }
 
-/** All bytes of a message, also if it is long. */
+/** The untruncated body. */
 export async function payloadOf(queue: QueueName, id: string): Promise<Blob> {
-  return (await answerTo(["queues", ...queue, "messages", id, "payload"])).blob();
+  return (await fetchResponse(["queues", ...queue, "messages", id, "payload"])).blob();
 }
 
-export type Deed =
+export type MessageAction =
   | { do: "delete" | "redrive" }
   | { do: "move"; to: string }
   | { do: "reschedule"; delay_ms: number }
@@ -70,20 +70,20 @@ export type Deed =
 const DONE = { delete: "deleted", move: "moved", redrive: "redriven", reschedule: "rescheduled" } as const;
 
 /**
- * Change messages. The node changes some thousands at once, so `onProgress` hears how many are done.
+ * Apply an action in batches of some thousand messages, and report progress after each.
  *
  * Returns how many were changed: a consumer may have taken some meanwhile.
  */
 export async function change(
-  queue: QueueName, deed: Deed, choice: Choice, onProgress: (done: number) => void,
+  queue: QueueName, action: MessageAction, selection: MessageSelection, onProgress: (done: number) => void,
 ): Promise<number> {
-  const { do: name, ...how } = deed;
-  const which = "ids" in choice ? choice : { ...wordsOf(choice.filters), all: true };
+  const { do: name, ...params } = action;
+  const selector = "ids" in selection ? selection : { ...toQuery(selection.filters), all: true };
   let done = 0;
   let from: string | undefined;
   do {
-    const answer: Record<string, number> & { next: string | null } = await ask(
-      ["queues", ...queue, "messages", name], { method: "POST", body: { ...how, ...which, from } },
+    const answer: Record<string, number> & { next: string | null } = await request(
+      ["queues", ...queue, "messages", name], { method: "POST", body: { ...params, ...selector, from } },
     );
     done += answer[DONE[name]] ?? 0;
     from = answer.next ?? undefined;
@@ -92,7 +92,7 @@ export async function change(
   return done;
 }
 
-function wordsOf(filters: Filters): Record<string, string> {
+function toQuery(filters: Filters): Record<string, string> {
   const given = FILTERS.map((name) => [name, filters[name]] as const);
   return Object.fromEntries(given.filter((each): each is [typeof each[0], string] => Boolean(each[1])));
 }

@@ -1,8 +1,8 @@
-/** What the overview shows: `/api/overview`, and for users who may see nodes `/api/nodes` and `/api/status`. */
-import { historyOf, type Row } from "../state/history";
-import { noteLeaders } from "../state/leader-changes";
+/** The overview's data: `/api/overview`, and with the monitoring tag `/api/nodes` and `/api/status`. */
+import { historyFor, type Row } from "../state/history";
+import { recordLeaders } from "../state/leader-changes";
 import { isMonitor } from "../state/session";
-import { ask } from "./client";
+import { request } from "./client";
 import { rate, type MessageStats } from "./stats";
 
 export interface Overview {
@@ -25,7 +25,7 @@ export interface NodeRow {
   disk_free_alarm?: boolean;
   sockets_used?: number;
   alarms?: Alarm[];
-  /** Copies of the shards that this node leads, as far as they lack entries. */
+  /** Lagging replicas of the shards that this node leads. */
   behind?: { group: number; node: string; lag: number }[];
 }
 
@@ -46,29 +46,29 @@ export interface Status {
   shards: Shard[];
 }
 
-export interface Seen extends Overview {
+export interface ClusterOverview extends Overview {
   /** null: the user may not see them. */
   nodes: NodeRow[] | null;
   status: Status | null;
 }
 
 export async function loadNodeNames(signal: AbortSignal): Promise<string[]> {
-  return (await ask<NodeRow[]>(["nodes"], { query: { columns: "name" }, signal })).map(({ name }) => name);
+  return (await request<NodeRow[]>(["nodes"], { query: { columns: "name" }, signal })).map(({ name }) => name);
 }
 
 export const OVERVIEW = "overview";
 
-export async function loadOverview(signal: AbortSignal): Promise<Seen> {
-  const history = historyOf(OVERVIEW);
-  const [overview, nodes, status, remembered] = await Promise.all([
-    ask<Overview>(["overview"], { signal }),
-    isMonitor() ? ask<NodeRow[]>(["nodes"], { signal }) : null,
-    isMonitor() ? ask<Status>(["status"], { signal }) : null,
-    // Once, so it has no signal by which it would be asked for again and again.
-    isMonitor() && history.isOld() ? ask<{ rows: Row[] }>(["history"]) : null,
+export async function loadOverview(signal: AbortSignal): Promise<ClusterOverview> {
+  const history = historyFor(OVERVIEW);
+  const [overview, nodes, status, stored] = await Promise.all([
+    request<Overview>(["overview"], { signal }),
+    isMonitor() ? request<NodeRow[]>(["nodes"], { signal }) : null,
+    isMonitor() ? request<Status>(["status"], { signal }) : null,
+    // Without the signal, so that it is loaded once and not watched.
+    isMonitor() && history.isOld() ? request<{ rows: Row[] }>(["history"]) : null,
   ]);
-  noteLeaders(status?.shards ?? []);
-  if (remembered !== null) history.begin(remembered.rows);
+  recordLeaders(status?.shards ?? []);
+  if (stored !== null) history.begin(stored.rows);
   const { message_stats: stats, queue_totals: totals } = overview;
   history.add([
     rate(stats, "publish"), rate(stats, "deliver_get"), rate(stats, "ack"),

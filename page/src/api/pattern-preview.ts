@@ -1,17 +1,16 @@
-/** What a pattern finds, while somebody writes it. */
-import { ask } from "./client";
+/** Previews the names that a pattern matches. */
+import { request } from "./client";
 
-export interface Found {
+export interface MatchList {
   count: number;
   /** The first ones. */
   names: string[];
 }
 
-/** Things of some kinds. */
-export type Matches = Partial<Record<"queues" | "exchanges" | "routing_keys", Found>>;
+export type Matches = Partial<Record<"queues" | "exchanges" | "routing_keys", MatchList>>;
 
-/** What a pattern is for. A part that does not fit is left out. */
-export interface PatternPlace {
+/** What a pattern belongs to: a permission, a policy or a topic permission. */
+export interface PatternContext {
   vhost: string;
   /** Of a policy. Without it, the pattern is one of a permission. */
   applyTo?: string;
@@ -19,8 +18,8 @@ export interface PatternPlace {
   topic?: { exchange: string; user: string };
 }
 
-export function loadMatches(pattern: string, { vhost, applyTo, topic }: PatternPlace, signal: AbortSignal): Promise<Matches> {
+export function loadMatches(pattern: string, { vhost, applyTo, topic }: PatternContext, signal: AbortSignal): Promise<Matches> {
   return topic === undefined
-    ? ask(["matches", vhost], { query: { pattern, "apply-to": applyTo }, signal })
-    : ask(["matches", vhost, topic.exchange], { query: { pattern, user: topic.user }, signal });
+    ? request(["matches", vhost], { query: { pattern, "apply-to": applyTo }, signal })
+    : request(["matches", vhost, topic.exchange], { query: { pattern, user: topic.user }, signal });
 }

@@ -1,5 +1,5 @@
 /** Policies and operator policies. */
-import { ask } from "./client";
+import { request } from "./client";
 import { listOf } from "./lists";
 
 export type PolicyKind = "policies" | "operator-policies";
@@ -21,14 +21,14 @@ export const POLICIES = {
 };
 
 export function loadPolicy(kind: PolicyKind, vhost: string, name: string, signal: AbortSignal): Promise<Policy> {
-  return ask([kind, vhost, name], { signal });
+  return request([kind, vhost, name], { signal });
 }
 
-/** The values may be of a wrong kind: the node says what is wrong with each. */
+/** Not validated here: the node reports each invalid field. */
 export function putPolicy(kind: PolicyKind, { vhost, name, ...rest }: Record<keyof Policy, unknown>): Promise<void> {
-  return ask([kind, String(vhost), String(name)], { method: "PUT", body: rest });
+  return request([kind, String(vhost), String(name)], { method: "PUT", body: rest });
 }
 
 export function deletePolicy(kind: PolicyKind, { vhost, name }: Policy): Promise<void> {
-  return ask([kind, vhost, name], { method: "DELETE" });
+  return request([kind, vhost, name], { method: "DELETE" });
 }

@@ -1,5 +1,5 @@
 /** Queues and their consumers. */
-import { ask } from "./client";
+import { request } from "./client";
 import { listOf } from "./lists";
 import type { MessageStats } from "./stats";
 
@@ -15,12 +15,12 @@ export interface Queue {
   /** Who has paused the consumers, and when, in ms since 1970. Absent: nobody. */
   pause?: { by: string; since_ms: number };
   arguments: Record<string, unknown>;
-  /** What counts, and where it comes from. Lists do not have it. */
+  /** The effective settings and their sources. Absent in lists. */
   settings: Record<string, QueueSetting>;
   messages: number;
   messages_ready: number;
   messages_unacknowledged: number;
-  /** When the oldest message that waits came, in seconds since 1970. */
+  /** When the oldest ready message was enqueued, in seconds since 1970. */
   head_message_timestamp?: number | null;
   consumers: number;
   message_stats: MessageStats;
@@ -43,7 +43,7 @@ export interface Consumer {
   prefetch_count: number;
   ack_required: boolean;
   messages_unacknowledged?: number;
-  /** When it got the oldest message that it has not acknowledged, in ms since 1970; absent: it holds none. */
+  /** When its oldest unacked message was delivered, in ms since 1970; absent if it has none. */
   held_since_ms?: number;
   active: boolean;
   channel_details: { connection_name: string; number: number; user: string; node: string };
@@ -55,25 +55,25 @@ export const QUEUES = listOf<Queue>("queues", [
 ]);
 
 export function loadQueue(vhost: string, name: string, signal: AbortSignal): Promise<Queue> {
-  return ask(["queues", vhost, name], { signal });
+  return request(["queues", vhost, name], { signal });
 }
 
 export function loadConsumers(vhost: string, name: string, signal: AbortSignal): Promise<Consumer[]> {
-  return ask(["queues", vhost, name, "consumers"], { signal });
+  return request(["queues", vhost, name, "consumers"], { signal });
 }
 
 export function declareQueue(vhost: string, name: string): Promise<void> {
-  return ask(["queues", vhost, name], { method: "PUT", body: { durable: true } });
+  return request(["queues", vhost, name], { method: "PUT", body: { durable: true } });
 }
 
 export function pauseQueue(vhost: string, name: string, isPaused: boolean): Promise<void> {
-  return ask(["queues", vhost, name, "pause"], { method: isPaused ? "PUT" : "DELETE" });
+  return request(["queues", vhost, name, "pause"], { method: isPaused ? "PUT" : "DELETE" });
 }
 
 export function purgeQueue(vhost: string, name: string): Promise<void> {
-  return ask(["queues", vhost, name, "contents"], { method: "DELETE" });
+  return request(["queues", vhost, name, "contents"], { method: "DELETE" });
 }
 
 export function deleteQueue(vhost: string, name: string): Promise<void> {
-  return ask(["queues", vhost, name], { method: "DELETE" });
+  return request(["queues", vhost, name], { method: "DELETE" });
 }

@@ -1,26 +1,25 @@
-/** Reads the stream in which the node tells the answers to several questions again and again. */
-import { answerTo } from "./client";
+/** Reads the server-sent events in which the node pushes the responses to several GET requests as they change. */
+import { fetchResponse } from "./client";
 
-/** What a question would be answered with now. */
-export interface Told {
+export interface WatchResponse {
   status: number;
   body: unknown;
 }
 
-/** A node says something every few seconds. After such a silence, something on the way holds the stream back. */
-const SILENCE_MS = 12_000;
+/** The node sends an event every few seconds. A longer silence means that a proxy buffers the stream. */
+const IDLE_TIMEOUT_MS = 12_000;
 
-/** Hear answers until the stream ends. Raises an error if it breaks. */
-export async function hear(
-  questions: readonly string[], signal: AbortSignal, onAnswer: (question: string, told: Told) => void, onRound: () => void,
+/** Deliver responses until the stream ends. Throws if it breaks. */
+export async function watch(
+  urls: readonly string[], signal: AbortSignal, onResponse: (url: string, response: WatchResponse) => void, onRound: () => void,
 ): Promise<void> {
-  const broken = new AbortController();
-  const query = { ask: JSON.stringify(questions.map((url) => url.replace(/^api\//, ""))) };
-  const response = await answerTo(["news"], { query, signal: AbortSignal.any([signal, broken.signal]) });
+  const timeout = new AbortController();
+  const query = { ask: JSON.stringify(urls.map((url) => url.replace(/^api\//, ""))) };
+  const response = await fetchResponse(["news"], { query, signal: AbortSignal.any([signal, timeout.signal]) });
   const reader = response.body!.pipeThrough(new TextDecoderStream()).getReader();
   let rest = "";
   for (;;) {
-    const timer = setTimeout(() => broken.abort(new Error("the node is silent")), SILENCE_MS);
+    const timer = setTimeout(() => timeout.abort(new Error("the node is silent")), IDLE_TIMEOUT_MS);
     const { value, done } = await reader.read().finally(() => clearTimeout(timer));
     if (done) return;
     const events = (rest + value).split("\n\n");
@@ -30,7 +29,7 @@ export async function hear(
       if (name === "round") onRound();
       if (name === "answer") {
         const [number, status, body] = JSON.parse(data) as [number, number, unknown];
-        onAnswer(questions[number] ?? "", { status, body });
+        onResponse(urls[number] ?? "", { status, body });
       }
     }
   }

@@ -1,39 +1,39 @@
-/** A button for what cannot be undone: it asks first, and says if the node has refused. */
+/** A button that asks for confirmation first, and shows the error if the action fails. */
 import { useState } from "preact/hooks";
-import { useDeed } from "../state/action";
-import { Question } from "./confirm-dialog";
+import { useAction } from "../state/action";
+import { ConfirmDialog } from "./confirm-dialog";
 
 interface Props {
-  /** What the button does. */
-  deed: string;
-  /** The same for people who cannot see where the button stands. */
+  /** The button's text. */
+  action: string;
+  /** The accessible name, where the text alone is ambiguous. */
   label?: string;
-  /** What the question says. It may be made when somebody asks. */
+  /** A function is called on the click, so that it can quote current numbers. */
   question: string | (() => Promise<string>);
-  onYes: () => Promise<unknown>;
+  onConfirm: () => Promise<unknown>;
   isPlain?: boolean;
 }
 
-export function Careful({ deed, label, question, onYes, isPlain = false }: Props) {
-  const [asked, setAsked] = useState<string | null>(null);
-  const { error, run } = useDeed();
+export function ConfirmButton({ action, label, question, onConfirm, isPlain = false }: Props) {
+  const [prompt, setPrompt] = useState<string | null>(null);
+  const { error, run } = useAction();
   return (
     <>
       <button
         type="button"
         class={isPlain ? "" : "danger"}
         aria-label={label}
-        onClick={() => run(async () => setAsked(typeof question === "string" ? question : await question()))}
+        onClick={() => run(async () => setPrompt(typeof question === "string" ? question : await question()))}
       >
-        {deed}
+        {action}
       </button>
       <span role="alert" class="error">{error}</span>
-      {asked !== null && (
-        <Question
-          text={asked}
-          deed={deed}
-          onYes={() => { setAsked(null); void run(onYes); }}
-          onNo={() => setAsked(null)}
+      {prompt !== null && (
+        <ConfirmDialog
+          text={prompt}
+          action={action}
+          onConfirm={() => { setPrompt(null); void run(onConfirm); }}
+          onCancel={() => setPrompt(null)}
         />
       )}
     </>

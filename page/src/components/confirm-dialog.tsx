@@ -1,27 +1,27 @@
-/** Asks before something is lost. It names what would be lost, and the buttons say what they do. */
+/** A modal confirmation. Cancel has the focus, and the other button names the action. */
 import { useEffect, useRef } from "preact/hooks";
 import { isExpired } from "../state/session";
 import { t } from "../i18n";
 
 interface Props {
   text: string;
-  /** What the dangerous button says. */
-  deed: string;
-  onYes: () => void;
-  onNo: () => void;
+  /** The text of the confirming button. */
+  action: string;
+  onConfirm: () => void;
+  onCancel: () => void;
 }
 
-export function Question({ text, deed, onYes, onNo }: Props) {
+export function ConfirmDialog({ text, action, onConfirm, onCancel }: Props) {
   const dialog = useRef<HTMLDialogElement>(null);
   useEffect(() => dialog.current?.showModal(), []);
-  // Nobody could log in behind it.
+  // A modal dialog would block the login form.
   useEffect(() => { if (isExpired.value) dialog.current?.close(); }, [isExpired.value]);
   return (
-    <dialog ref={dialog} aria-labelledby="question" onClose={onNo}>
+    <dialog ref={dialog} aria-labelledby="question" onClose={onCancel}>
       <p id="question">{text}</p>
       <div class="row">
         <button type="button" autofocus onClick={() => dialog.current?.close()}>{t.value.cancel}</button>
-        <button type="button" class="danger" onClick={onYes}>{deed}</button>
+        <button type="button" class="danger" onClick={onConfirm}>{action}</button>
       </div>
     </dialog>
   );

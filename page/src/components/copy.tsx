@@ -1,4 +1,4 @@
-/** Copies a text, for example a name. */
+/** A button that copies text to the clipboard. */
 import { useState } from "preact/hooks";
 import { t } from "../i18n";
 
@@ -15,7 +15,7 @@ export function Copy({ text }: { text: string }) {
 }
 
 async function write(text: string): Promise<void> {
-  // Browsers have the clipboard only for pages with TLS and for those of the same machine.
+  // The clipboard API exists only in secure contexts: HTTPS and localhost.
   if (navigator.clipboard !== undefined) return navigator.clipboard.writeText(text);
   const area = document.createElement("textarea");
   area.value = text;

@@ -1,10 +1,10 @@
-/** Saves something as a file. */
+/** A button that loads a file and saves it. */
 import { useState } from "preact/hooks";
 import { t } from "../i18n";
-import { reasonOf } from "../i18n/error-message";
+import { errorMessage } from "../i18n/error-message";
 
 interface Props {
-  /** Of the file. */
+  /** The file name. */
   name: string;
   label?: string;
   load: () => Promise<Blob>;
@@ -14,15 +14,15 @@ export function Download({ name, label, load }: Props) {
   const [error, setError] = useState("");
   async function save() {
     try {
-      const address = URL.createObjectURL(await load());
+      const url = URL.createObjectURL(await load());
       const link = document.createElement("a");
-      link.href = address;
+      link.href = url;
       link.download = name;
       link.click();
-      URL.revokeObjectURL(address);
+      URL.revokeObjectURL(url);
       setError("");
-    } catch (refused) {
-      setError(reasonOf(refused as Error));
+    } catch (failure) {
+      setError(errorMessage(failure as Error));
     }
   }
   return (

@@ -1,4 +1,4 @@
-/** Saves all rows that a search has found, not only those that are shown. */
+/** Exports all rows that match the search, not only the visible page. */
 import { FORMATS, type Format } from "../api/lists";
 import { t } from "../i18n";
 import { Download } from "./download";

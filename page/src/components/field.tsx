@@ -1,10 +1,10 @@
-/** A field of a form with its name above, and below it a hint and what is wrong with it. */
+/** A labelled input with a hint and a validation error. */
 import type { ComponentChildren, LooseInputHTMLAttributes } from "preact";
 import { useId } from "preact/hooks";
 
-type Usual = "value" | "defaultValue" | "required" | "maxLength" | "inputMode" | "autocomplete" | "spellcheck" | "onInput";
+type InputAttribute = "value" | "defaultValue" | "required" | "maxLength" | "inputMode" | "autocomplete" | "spellcheck" | "onInput";
 
-interface Props extends Pick<LooseInputHTMLAttributes<HTMLInputElement>, Usual> {
+interface Props extends Pick<LooseInputHTMLAttributes<HTMLInputElement>, InputAttribute> {
   name: string;
   label: string;
   isSecret?: boolean;
@@ -12,7 +12,7 @@ interface Props extends Pick<LooseInputHTMLAttributes<HTMLInputElement>, Usual> 
   error?: string | undefined;
 }
 
-export function Field({ name, label, hint, error = "", isSecret = false, ...given }: Props) {
+export function Field({ name, label, hint, error = "", isSecret = false, ...attributes }: Props) {
   const id = useId();
   const input = {
     id,
@@ -20,7 +20,7 @@ export function Field({ name, label, hint, error = "", isSecret = false, ...give
     autocomplete: "off",
     "aria-describedby": `${id}-hint ${id}-error`,
     "aria-invalid": error !== "",
-    ...given,
+    ...attributes,
   };
   return (
     <div class="field">

@@ -1,20 +1,20 @@
-/** A filter of the address that has a few values. */
-import { address, filter } from "../state/router";
+/** A drop-down bound to a query parameter of the URL. */
+import { route, setQuery } from "../state/router";
 
 interface Props {
-  /** Of the filter. */
+  /** The query parameter. */
   name: string;
   label: string;
-  /** Values with what people read. The empty one stands for no filter. */
+  /** Pairs of value and label. The empty value means no filter. */
   values: readonly (readonly [string, string])[];
 }
 
-export function Choice({ name, label, values }: Props) {
+export function FilterSelect({ name, label, values }: Props) {
   return (
     <select
       aria-label={label}
-      value={address.value.query[name] ?? ""}
-      onChange={(event) => filter({ [name]: event.currentTarget.value, page: "" })}
+      value={route.value.query[name] ?? ""}
+      onChange={(event) => setQuery({ [name]: event.currentTarget.value, page: "" })}
     >
       {values.map(([value, text]) => <option key={value} value={value}>{text}</option>)}
     </select>

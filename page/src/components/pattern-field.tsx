@@ -1,30 +1,30 @@
-/** A field for a pattern. While somebody types, it shows what the pattern finds, or why it is none. */
+/** An input for a regular expression, with a live preview of its matches or its syntax error. */
 import { useEffect, useState } from "preact/hooks";
-import { loadMatches, type Found, type PatternPlace } from "../api/pattern-preview";
+import { loadMatches, type MatchList, type PatternContext } from "../api/pattern-preview";
 import { useLive } from "../state/live";
 import { t } from "../i18n";
-import { reasonOf } from "../i18n/error-message";
+import { errorMessage } from "../i18n/error-message";
 import { count } from "../i18n/format";
 import { Field } from "./field";
 
-const PAUSE_MS = 200;
+const DEBOUNCE_MS = 200;
 
 interface Props {
   name: string;
   label: string;
   value: string;
-  place: PatternPlace;
+  context: PatternContext;
   hint?: string;
   error?: string | undefined;
 }
 
-export function PatternField({ name, label, value: first, place, hint = "", error = "" }: Props) {
+export function PatternField({ name, label, value: first, context, hint = "", error = "" }: Props) {
   const [value, setValue] = useState(first);
-  const pattern = useSettled(value);
-  const matches = useLive((signal) => loadMatches(pattern, place, signal), JSON.stringify([pattern, place]), null);
+  const pattern = useDebounced(value);
+  const matches = useLive((signal) => loadMatches(pattern, context, signal), JSON.stringify([pattern, context]), null);
   const texts = t.value.admin.matches;
   const lines = (["queues", "exchanges", "routing_keys"] as const)
-    .map((kind) => shownOf(texts[kind], matches.value?.[kind]))
+    .map((kind) => summarize(texts[kind], matches.value?.[kind]))
     .filter((line) => line !== "");
   return (
     <Field
@@ -34,24 +34,23 @@ export function PatternField({ name, label, value: first, place, hint = "", erro
       spellcheck={false}
       onInput={(event) => setValue(event.currentTarget.value)}
       hint={<>{hint} {matches.error === null && <output>{lines.length > 0 ? lines.map((line) => <span key={line}>{line}</span>) : texts.nothing}</output>}</>}
-      error={error || (matches.error === null ? "" : reasonOf(matches.error))}
+      error={error || (matches.error === null ? "" : errorMessage(matches.error))}
     />
   );
 }
 
-function shownOf(text: (n: string) => string, found: Found | undefined): string {
-  if (found === undefined || found.count === 0) return "";
-  const { count: all, names } = found;
+function summarize(text: (n: string) => string, matches: MatchList | undefined): string {
+  if (matches === undefined || matches.count === 0) return "";
+  const { count: all, names } = matches;
   const rest = all > names.length ? ` ${t.value.admin.matches.more}` : "";
   return `${text(count(all))} (${names.join(", ")}${rest})`;
 }
 
-/** The value, as soon as it has stayed the same for a moment. */
-function useSettled(value: string): string {
-  const [settled, setSettled] = useState(value);
+function useDebounced(value: string): string {
+  const [debounced, setDebounced] = useState(value);
   useEffect(() => {
-    const timer = setTimeout(() => setSettled(value), PAUSE_MS);
+    const timer = setTimeout(() => setDebounced(value), DEBOUNCE_MS);
     return () => clearTimeout(timer);
   }, [value]);
-  return settled;
+  return debounced;
 }

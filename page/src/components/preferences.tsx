@@ -1,12 +1,12 @@
 /** The choice of language, colours and times. */
-import { CLOCKS, clock, type Clock } from "../state/time-format";
+import { TIME_FORMATS, timeFormat, type TimeFormat } from "../state/time-format";
 import { THEMES, theme, type Theme } from "../state/theme";
-import { choose, language, LANGUAGES, t } from "../i18n";
+import { setLanguage, language, LANGUAGES, t } from "../i18n";
 
-export function Looks() {
+export function Preferences() {
   return (
-    <div class="looks">
-      <select aria-label={t.value.language} value={language.value} onChange={(e) => choose(e.currentTarget.value)}>
+    <div class="preferences">
+      <select aria-label={t.value.language} value={language.value} onChange={(e) => setLanguage(e.currentTarget.value)}>
         {Object.entries(LANGUAGES).map(([name, texts]) => <option key={name} value={name}>{texts.name}</option>)}
       </select>
       <select
@@ -17,11 +17,11 @@ export function Looks() {
         {THEMES.map((each) => <option key={each} value={each}>{t.value.themes[each]}</option>)}
       </select>
       <select
-        aria-label={t.value.clock}
-        value={clock.value}
-        onChange={(e) => { clock.value = e.currentTarget.value as Clock; }}
+        aria-label={t.value.timeFormat}
+        value={timeFormat.value}
+        onChange={(e) => { timeFormat.value = e.currentTarget.value as TimeFormat; }}
       >
-        {CLOCKS.map((each) => <option key={each} value={each}>{t.value.clocks[each]}</option>)}
+        {TIME_FORMATS.map((each) => <option key={each} value={each}>{t.value.timeFormats[each]}</option>)}
       </select>
     </div>
   );

@@ -1,8 +1,8 @@
-/** Chooses the time that all charts show. */
-import { choose, COUNT_MAX, range, UNITS, type Unit } from "../state/range";
+/** Selects the time range of all charts. */
+import { setRange, COUNT_MAX, range, UNITS, type Unit } from "../state/range";
 import { t } from "../i18n";
 
-export function RangeChoice() {
+export function RangePicker() {
   const texts = t.value.range;
   const { count, unit } = range.value;
   return (
@@ -14,12 +14,12 @@ export function RangeChoice() {
         min={1}
         max={COUNT_MAX}
         value={count}
-        onChange={(event) => event.currentTarget.reportValidity() && choose({ count: event.currentTarget.valueAsNumber, unit })}
+        onChange={(event) => event.currentTarget.reportValidity() && setRange({ count: event.currentTarget.valueAsNumber, unit })}
       />
       <select
         aria-label={texts.unit}
         value={unit}
-        onChange={(event) => choose({ count, unit: event.currentTarget.value as Unit })}
+        onChange={(event) => setRange({ count, unit: event.currentTarget.value as Unit })}
       >
         {(Object.keys(UNITS) as Unit[]).map((each) => <option key={each} value={each}>{texts.units[each]}</option>)}
       </select>

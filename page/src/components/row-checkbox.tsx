@@ -1,4 +1,4 @@
-/** A box that selects one row of a table, or all of them. */
+/** A checkbox that selects one row of a table, or all. */
 import type { Selection } from "../state/selection";
 import { t } from "../i18n";
 
@@ -9,7 +9,7 @@ interface Props<Row> {
   name?: string;
 }
 
-export function Select<Row>({ selection, rows, name }: Props<Row>) {
+export function RowCheckbox<Row>({ selection, rows, name }: Props<Row>) {
   const { all, one } = t.value.select;
   return (
     <td class="select">

@@ -1,34 +1,34 @@
-/** A field for a filter of the address. The key `/` leads to it, and Escape clears it. */
+/** A debounced search box bound to a query parameter of the URL. `/` focuses it, Escape clears it. */
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
-import { address, filter } from "../state/router";
+import { route, setQuery } from "../state/router";
 
-const PAUSE_MS = 150;
+const DEBOUNCE_MS = 150;
 
 export function Search({ name, label, isFirst = false }: { name: string; label: string; isFirst?: boolean }) {
   const field = useRef<HTMLInputElement>(null);
   const timer = useRef<ReturnType<typeof setTimeout> | undefined>(undefined);
-  const known = address.value.query[name] ?? "";
-  /** What somebody has written and the address does not have yet. New data must not take it away. */
-  const [written, setWritten] = useState<string | null>(null);
-  useLayoutEffect(() => { if (written === known) setWritten(null); }, [written, known]);
-  // Before the field is seen: whoever sees it can use the key.
+  const applied = route.value.query[name] ?? "";
+  /** Input that is not in the URL yet. A re-render must not discard it. */
+  const [pending, setPending] = useState<string | null>(null);
+  useLayoutEffect(() => { if (pending === applied) setPending(null); }, [pending, applied]);
+  // A layout effect, so that the shortcut works as soon as the box is visible.
   useLayoutEffect(() => {
     if (!isFirst) return undefined;
-    const go = (event: KeyboardEvent) => {
-      const isWriting = event.target instanceof Element && event.target.closest("input, textarea, select, dialog");
-      if (event.key !== "/" || event.ctrlKey || event.metaKey || isWriting) return;
+    const focusOnSlash = (event: KeyboardEvent) => {
+      const isTyping = event.target instanceof Element && event.target.closest("input, textarea, select, dialog");
+      if (event.key !== "/" || event.ctrlKey || event.metaKey || isTyping) return;
       event.preventDefault();
       field.current?.focus();
     };
-    document.addEventListener("keydown", go);
-    return () => document.removeEventListener("keydown", go);
+    document.addEventListener("keydown", focusOnSlash);
+    return () => document.removeEventListener("keydown", focusOnSlash);
   }, [isFirst]);
   useEffect(() => () => clearTimeout(timer.current), []);
 
-  function search(value: string, pauseMs: number) {
-    setWritten(value);
+  function search(value: string, delayMs: number) {
+    setPending(value);
     clearTimeout(timer.current);
-    timer.current = setTimeout(() => filter({ [name]: value, page: "" }), pauseMs);
+    timer.current = setTimeout(() => setQuery({ [name]: value, page: "" }), delayMs);
   }
 
   return (
@@ -37,8 +37,8 @@ export function Search({ name, label, isFirst = false }: { name: string; label: 
       type="search"
       aria-label={label}
       placeholder={isFirst ? `${label}  /` : label}
-      value={written ?? known}
-      onInput={(event) => search(event.currentTarget.value, PAUSE_MS)}
+      value={pending ?? applied}
+      onInput={(event) => search(event.currentTarget.value, DEBOUNCE_MS)}
       onKeyDown={(event) => {
         if (event.key !== "Escape") return;
         search("", 0);

@@ -1,7 +1,7 @@
-/** A number with its name below, as a part of a list `<dl class="numbers">`. It is a link if there is more to see. */
+/** A labelled figure inside `<dl class="numbers">`, optionally a link. */
 import { count } from "../i18n/format";
 
-export function Number({ name, value, href }: { name: string; value: number; href?: string }) {
+export function Stat({ name, value, href }: { name: string; value: number; href?: string }) {
   return (
     <div>
       <dt>{name}</dt>

@@ -1,17 +1,17 @@
 /** A table that the node sorts, for a page with a long list. */
 import type { ComponentChildren } from "preact";
-import { Heads, type Column } from "./sortable-header";
+import { SortableHeader, type Column } from "./sortable-header";
 
 interface Props<Row> {
   /** What the rows are. */
   name: string;
-  /** Is said if there are no rows. */
+  /** Shown if there are no rows. */
   none: string;
   columns: readonly Column[];
-  /** Cells before the first head. */
+  /** Header cells before the first column. */
   first?: ComponentChildren;
   rows: readonly Row[];
-  /** Makes a `tr` with a key. */
+  /** Renders a keyed `tr`. */
   children: (row: Row) => ComponentChildren;
 }
 
@@ -19,7 +19,7 @@ export function Table<Row>({ name, none, columns, first, rows, children }: Props
   return (
     <div class="wide card" tabIndex={0} role="group" aria-label={name}>
       <table>
-        <Heads columns={columns}>{first}</Heads>
+        <SortableHeader columns={columns}>{first}</SortableHeader>
         <tbody>{rows.map(children)}</tbody>
       </table>
       {rows.length === 0 && <p class="hint">{none}</p>}

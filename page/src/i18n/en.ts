@@ -9,8 +9,8 @@ export const en = {
   skip: "Go to the content",
   language: "Language",
   theme: "Colours",
-  clock: "Times",
-  clocks: { relative: "5 min ago", local: "Local time", utc: "UTC" },
+  timeFormat: "Times",
+  timeFormats: { relative: "5 min ago", local: "Local time", utc: "UTC" },
   themes: { system: "As the system", light: "Light", dark: "Dark" },
   pages: {
     name: "Pages", overview: "Overview", queues: "Queues", exchanges: "Exchanges", connections: "Connections", admin: "Admin",
@@ -30,9 +30,9 @@ export const en = {
   found: (found: string, all: string) => `${found} of ${all}`,
   loading: "Loading …",
   stale: (age: string, why: string) => `This is ${age} old. ${why}`,
-  absent: "This does not exist, or not any more.",
+  notFound: "This does not exist, or not any more.",
   forbidden: "You do not have the permission for this.",
-  nowhere: "There is no virtual host that you may enter.",
+  noVhost: "There is no virtual host that you may enter.",
   durations: {
     seconds: (n: string) => `${n} s`,
     minutes: (n: string) => `${n} min`,
@@ -45,16 +45,16 @@ export const en = {
     title: "Log in",
     user: "User",
     password: "Password",
-    enter: "Log in",
-    leave: "Log out",
+    submit: "Log in",
+    logOut: "Log out",
     /** By what the node says. */
-    refusals: {
+    errors: {
       "Login failed": "This user and this password do not fit.",
       "Not management user": "This user needs a tag, such as management, to open this page.",
       "User can only log in via localhost": "This user can log in only on the machine of the node.",
     },
     expired: "The login is no longer valid. Log in again to go on where you were.",
-    unanswered: "The node does not answer. Is it running?",
+    unreachable: "The node does not answer. Is it running?",
   },
   overview: {
     alarms: "What needs attention",
@@ -151,13 +151,13 @@ export const en = {
   },
   messages: {
     title: "Messages",
-    harmless: "You can look at messages here. They stay in the queue, and no consumer notices.",
+    readOnlyHint: "You can look at messages here. They stay in the queue, and no consumer notices.",
     text: "Search in texts",
     header: "Header: customer=anna",
     key: "Routing key",
     state: "State",
     states: { all: "All states", ready: "ready", held: "with a consumer", ahead: "on its way to a consumer", delayed: "delayed" },
-    again: "Look again",
+    reload: "Look again",
     none: "No message was found.",
     first: "Back to the first messages",
     more: "Next messages",
@@ -171,7 +171,7 @@ export const en = {
     delivered: (when: string) => `delivered ${when}`,
     due: (when: string) => `comes ${when}`,
   },
-  deeds: {
+  messageActions: {
     selected: (n: string) => `Selected: ${n}`,
     redrive: "Send back to where they came from",
     to: "Queue",

@@ -1,8 +1,8 @@
-/** Why something was not shown or not done, for people. The node says it in English, and often for programs. */
+/** An error as a sentence for the user. Common ones are translated; the rest keep the node's English. */
 import { t } from ".";
 import { ApiError } from "../api/client";
 
-export function reasonOf(error: Error): string {
+export function errorMessage(error: Error): string {
   const status = error instanceof ApiError ? error.status : null;
-  return status === 0 ? t.value.login.unanswered : status === 401 ? t.value.forbidden : error.message;
+  return status === 0 ? t.value.login.unreachable : status === 401 ? t.value.forbidden : error.message;
 }

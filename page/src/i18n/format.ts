@@ -1,5 +1,5 @@
-/** Numbers, sizes and times, as people write them in their language. */
-import { clock } from "../state/time-format";
+/** Locale-aware formatting of numbers, sizes and times. */
+import { timeFormat } from "../state/time-format";
 import { language, t } from ".";
 
 const SIZES = ["B", "KiB", "MiB", "GiB", "TiB"];
@@ -9,7 +9,7 @@ export function count(value: number): string {
 }
 
 /** Messages a second: small rates have a decimal. */
-export function perSecond(value: number): string {
+export function formatRate(value: number): string {
   return value.toLocaleString(language.value, { maximumFractionDigits: value < 10 ? 1 : 0 });
 }
 
@@ -19,7 +19,7 @@ export function size(bytes: number): string {
   return `${value} ${SIZES[unit]}`;
 }
 
-/** How long something takes, in its largest unit. */
+/** A duration, in its largest unit. */
 export function duration(ms: number): string {
   const { days, hours, minutes, seconds } = t.value.durations;
   const s = Math.max(ms, 0) / 1000;
@@ -29,39 +29,39 @@ export function duration(ms: number): string {
   return seconds(count(Math.floor(s)));
 }
 
-/** A day and a time by the reader's clock. */
-export function moment(atMs: number): string {
+/** Date and time, local or in UTC as the user prefers. */
+export function dateTime(atMs: number): string {
   const isOfThisYear = new Date(atMs).getFullYear() === new Date().getFullYear();
-  return onClock(atMs, { year: isOfThisYear ? undefined : "numeric", ...DAY, ...MINUTE, second: "2-digit" }) + zone();
+  return formatDate(atMs, { year: isOfThisYear ? undefined : "numeric", ...DAY, ...MINUTE, second: "2-digit" }) + zone();
 }
 
-/** When something was or will be, in the way that the reader has chosen. */
-export function when(atMs: number): string {
-  if (clock.value !== "relative") return moment(atMs);
+/** A point in time, relative or absolute as the user prefers. */
+export function timestamp(atMs: number): string {
+  if (timeFormat.value !== "relative") return dateTime(atMs);
   const { ago, ahead } = t.value.durations;
   const ms = Date.now() - atMs;
   return ms >= 0 ? ago(duration(ms)) : ahead(duration(-ms));
 }
 
-/** A time on the axis of a chart that shows so many seconds. */
+/** An axis label for a chart that spans `rangeS`. */
 export function tick(atMs: number, rangeS: number): string {
-  return onClock(atMs, { ...(rangeS > 86_400 ? DAY : { second: "2-digit" }), ...MINUTE });
+  return formatDate(atMs, { ...(rangeS > 86_400 ? DAY : { second: "2-digit" }), ...MINUTE });
 }
 
-/** The time in a field for a day and a time, as the reader's clock means it, in ms since 1970. */
-export function written(time: string): number {
-  return new Date(clock.value === "utc" ? `${time}Z` : time).getTime();
+/** The value of a datetime-local input, local or in UTC as the user prefers, in ms since 1970. */
+export function parseDateTime(time: string): number {
+  return new Date(timeFormat.value === "utc" ? `${time}Z` : time).getTime();
 }
 
-/** Follows a time that would mean something else by another clock. */
+/** The suffix for times that are not local. */
 export function zone(): string {
-  return clock.value === "utc" ? " UTC" : "";
+  return timeFormat.value === "utc" ? " UTC" : "";
 }
 
 const DAY = { month: "short", day: "numeric" } as const;
 const MINUTE = { hour: "2-digit", minute: "2-digit" } as const;
 
-function onClock(atMs: number, parts: Intl.DateTimeFormatOptions): string {
-  const timeZone = clock.value === "utc" ? "UTC" : undefined;
+function formatDate(atMs: number, parts: Intl.DateTimeFormatOptions): string {
+  const timeZone = timeFormat.value === "utc" ? "UTC" : undefined;
   return new Date(atMs).toLocaleString(language.value, { ...parts, timeZone, hourCycle: "h23" });
 }

@@ -1,4 +1,4 @@
-/** The texts of the page in the reader's language. A new language is a file like ko.ts, and a line here. */
+/** The texts in the user's language. To add a language, copy ko.ts and list it here. */
 import { computed, effect, signal } from "@preact/signals";
 import { en, type Texts } from "./en";
 import { ko } from "./ko";
@@ -12,19 +12,19 @@ function isLanguage(name: string | null | undefined): name is Language {
   return name != null && Object.hasOwn(LANGUAGES, name);
 }
 
-function first(): Language {
-  const wanted = [localStorage.getItem(KEY), ...navigator.languages.map((each) => each.split("-")[0])];
-  return wanted.find(isLanguage) ?? "en";
+function initialLanguage(): Language {
+  const preferred = [localStorage.getItem(KEY), ...navigator.languages.map((each) => each.split("-")[0])];
+  return preferred.find(isLanguage) ?? "en";
 }
 
-export const language = signal<Language>(first());
+export const language = signal<Language>(initialLanguage());
 export const t = computed<Texts>(() => LANGUAGES[language.value]);
 
 effect(() => {
   document.documentElement.lang = language.value;
 });
 
-export function choose(name: string): void {
+export function setLanguage(name: string): void {
   if (isLanguage(name)) {
     localStorage.setItem(KEY, name);
     language.value = name;

@@ -1,45 +1,45 @@
-/** A change that somebody asks for: one at a time, and with the reason if the node refuses it. */
+/** The state of a request that the user triggers: busy, done, or failed with an error. */
 import { useState } from "preact/hooks";
 import { ApiError } from "../api/client";
-import { reasonOf } from "../i18n/error-message";
+import { errorMessage } from "../i18n/error-message";
 
-export interface Deed {
-  /** Why the last change was refused; empty: it was not. */
+export interface Action {
+  /** The last attempt's error, or empty. */
   error: string;
-  /** The same for single parts of it, by their names. */
+  /** Validation errors, by field name. */
   fields: Readonly<Record<string, string>>;
   state: "idle" | "busy" | "done";
-  /** Carry out a change. Returns whether it was done. */
+  /** Resolves to whether the change succeeded; never rejects. */
   run: (change: () => Promise<unknown>) => Promise<boolean>;
-  /** Somebody is mending a field: what was wrong with it is no longer true. */
-  forget: (field: string) => void;
+  /** Call when the user edits a field. */
+  clearFieldError: (field: string) => void;
 }
 
-export function useDeed(): Deed {
-  const [deed, setDeed] = useState<Omit<Deed, "run" | "forget">>({ error: "", fields: {}, state: "idle" });
+export function useAction(): Action {
+  const [action, setAction] = useState<Omit<Action, "run" | "clearFieldError">>({ error: "", fields: {}, state: "idle" });
   async function run(change: () => Promise<unknown>): Promise<boolean> {
-    setDeed({ error: "", fields: {}, state: "busy" });
+    setAction({ error: "", fields: {}, state: "busy" });
     try {
       await change();
-      setDeed({ error: "", fields: {}, state: "done" });
+      setAction({ error: "", fields: {}, state: "done" });
       return true;
-    } catch (refused) {
-      const fields = refused instanceof ApiError ? refused.fields : {};
-      setDeed({ error: reasonOf(refused as Error), fields, state: "idle" });
+    } catch (failure) {
+      const fields = failure instanceof ApiError ? failure.fields : {};
+      setAction({ error: errorMessage(failure as Error), fields, state: "idle" });
       return false;
     }
   }
-  function forget(field: string) {
-    const { [field]: wrong, ...others } = deed.fields;
-    const error = Object.keys(others).length > 0 ? deed.error : "";
-    if (wrong !== undefined) setDeed({ ...deed, error, fields: others });
+  function clearFieldError(field: string) {
+    const { [field]: fieldError, ...others } = action.fields;
+    const error = Object.keys(others).length > 0 ? action.error : "";
+    if (fieldError !== undefined) setAction({ ...action, error, fields: others });
   }
-  return { ...deed, run, forget };
+  return { ...action, run, clearFieldError };
 }
 
-/** The fields of a form as texts. */
-export function textsOf(event: SubmitEvent): Record<string, string> {
+/** The submitted form's fields. Also prevents the browser's own submission. */
+export function formValues(event: SubmitEvent): Record<string, string> {
   event.preventDefault();
-  const given = new FormData(event.currentTarget as HTMLFormElement);
-  return Object.fromEntries([...given].map(([name, value]) => [name, String(value)]));
+  const form = new FormData(event.currentTarget as HTMLFormElement);
+  return Object.fromEntries([...form].map(([name, value]) => [name, String(value)]));
 }

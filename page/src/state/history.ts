@@ -1,13 +1,13 @@
-/** What charts show: values that this tab has seen. The overview begins with those that the nodes remember. */
+/** The samples behind the charts, collected by this tab. The overview is seeded with the nodes' own history. */
 import { signal } from "@preact/signals";
 
-/** A row with a time in seconds since 1970, and values. null: nothing is known of this time. */
+/** A Unix time in seconds, then the values; null marks a gap. */
 export type Row = readonly (number | null)[];
 
-/** Three hours with a sample every three seconds. Then the older half loses every second one. */
+/** Three hours at one sample every three seconds. Beyond that, the older half is downsampled. */
 const SAMPLES_MAX = 3600;
 const HISTORIES_MAX = 50;
-/** After such a time without values, the line has a gap: the browser was asleep, or the node did not answer. */
+/** Without a sample for this long, the line has a gap: the browser slept, or the node was unreachable. */
 const GAP_S = 60;
 
 export class History {
@@ -21,7 +21,7 @@ export class History {
     this.append([...gap, [at, ...values]]);
   }
 
-  /** Begin anew with older values, from the oldest to the newest. */
+  /** Replace all samples. Rows are ordered oldest first. */
   begin(rows: readonly Row[]): void {
     this.columns.value = [];
     this.append(rows);
@@ -36,23 +36,23 @@ export class History {
     const old = this.columns.value;
     const width = rows[0]?.length ?? 0;
     const joined = Array.from({ length: width }, (_, i) => [...(old[i] ?? []), ...rows.map((row) => row[i] ?? null)]);
-    this.columns.value = (joined[0]?.length ?? 0) > SAMPLES_MAX ? joined.map(thinned) : joined;
+    this.columns.value = (joined[0]?.length ?? 0) > SAMPLES_MAX ? joined.map(downsample) : joined;
   }
 }
 
-function thinned<T>(column: readonly T[]): T[] {
+function downsample<T>(column: readonly T[]): T[] {
   const half = column.length / 2;
   return column.filter((_, i) => i > half || i % 2 === 0);
 }
 
 const histories = new Map<string, History>();
 
-/** The history with this name. The one that was used least recently is forgotten if there are too many. */
-export function historyOf(name: string): History {
-  const found = histories.get(name) ?? new History();
+/** The history of that name, from an LRU cache. */
+export function historyFor(name: string): History {
+  const history = histories.get(name) ?? new History();
   histories.delete(name);
-  histories.set(name, found);
+  histories.set(name, history);
   const [oldest] = histories.keys();
   if (histories.size > HISTORIES_MAX && oldest !== undefined) histories.delete(oldest);
-  return found;
+  return history;
 }

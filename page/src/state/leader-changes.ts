@@ -1,25 +1,25 @@
-/** Remembers which node has led a shard before, so that people see leadership move. */
+/** Tracks each shard's previous leader, so that a failover can be seen. */
 import { signal } from "@preact/signals";
 
-export interface Move {
+export interface LeaderChange {
   from: string;
   atMs: number;
 }
 
 /** By the number of the shard. */
-export const moves = signal<ReadonlyMap<number, Move>>(new Map());
-const known = new Map<number, string>();
+export const leaderChanges = signal<ReadonlyMap<number, LeaderChange>>(new Map());
+const lastLeaders = new Map<number, string>();
 
-/** A move is shown for so long. */
+/** How long a change stays highlighted. */
 const SHOWN_MS = 120_000;
 
-export function noteLeaders(shards: readonly { group: number; leader: string | null }[], nowMs = Date.now()): void {
-  const found = new Map([...moves.value].filter(([, move]) => nowMs - move.atMs < SHOWN_MS));
+export function recordLeaders(shards: readonly { group: number; leader: string | null }[], nowMs = Date.now()): void {
+  const changes = new Map([...leaderChanges.value].filter(([, change]) => nowMs - change.atMs < SHOWN_MS));
   for (const { group, leader } of shards) {
-    const before = known.get(group);
+    const before = lastLeaders.get(group);
     if (leader === null || leader === before) continue;
-    known.set(group, leader);
-    if (before !== undefined) found.set(group, { from: before, atMs: nowMs });
+    lastLeaders.set(group, leader);
+    if (before !== undefined) changes.set(group, { from: before, atMs: nowMs });
   }
-  moves.value = found;
+  leaderChanges.value = changes;
 }

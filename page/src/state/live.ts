@@ -1,9 +1,9 @@
-/** Data that stays up to date. What is shown stays until newer data is there, and has its age. */
+/** A hook for data that stays up to date. The old value remains visible until a new one arrives. */
 import { useCallback, useEffect, useRef, useState } from "preact/hooks";
 import { ApiError } from "../api/client";
-import { follow, signalFor } from "./subscriptions";
+import { subscribe, trackedSignal } from "./subscriptions";
 
-const EVERY_MS = 3000;
+const POLL_INTERVAL_MS = 3000;
 
 export interface Live<T> {
   /** null: nothing has come yet. */
@@ -12,52 +12,52 @@ export interface Live<T> {
   error: Error | null;
   /** When the value came, in ms since 1970. */
   at: number;
-  /** Ask at once, for example after a change. */
-  again: () => void;
+  /** Load again now, for example after a change. */
+  reload: () => void;
 }
 
 /**
- * Call `load` at once, when the key changes, and whenever the stream of the node has told news.
+ * Call `load` on mount, when `key` changes, and after each round of the watch stream; poll while the stream is down.
  *
- * While the stream is broken, `load` asks every few seconds. Args: everyMs: ask so often, without the stream; null: never.
+ * @param intervalMs poll at this interval instead of watching; null: load once.
  */
-export function useLive<T>(load: (signal: AbortSignal) => Promise<T>, key: string, everyMs?: number | null): Live<T> {
-  const [state, setState] = useState<Omit<Live<T>, "again">>({ value: null, error: null, at: 0 });
-  const [turn, setTurn] = useState(0);
-  const newest = useRef(load);
-  newest.current = load;
+export function useLive<T>(load: (signal: AbortSignal) => Promise<T>, key: string, intervalMs?: number | null): Live<T> {
+  const [state, setState] = useState<Omit<Live<T>, "reload">>({ value: null, error: null, at: 0 });
+  const [generation, setGeneration] = useState(0);
+  const latestLoad = useRef(load);
+  latestLoad.current = load;
   useEffect(() => {
-    const ended = new AbortController();
+    const controller = new AbortController();
     let timer: ReturnType<typeof setTimeout> | undefined;
-    let unfollow = () => {};
-    /** Returns whether the node has answered. It may have refused, and the stream tells when it no longer does. */
-    async function take(signal: AbortSignal): Promise<boolean> {
+    let unsubscribe = () => {};
+    /** Returns whether the node responded. A 4xx counts: the stream reports when it turns into a 200. */
+    async function attempt(signal: AbortSignal): Promise<boolean> {
       try {
-        const value = await newest.current(signal);
-        if (!ended.signal.aborted) setState({ value, error: null, at: Date.now() });
+        const value = await latestLoad.current(signal);
+        if (!controller.signal.aborted) setState({ value, error: null, at: Date.now() });
         return true;
       } catch (error) {
-        if (!ended.signal.aborted) setState((old) => ({ ...old, error: error as Error }));
+        if (!controller.signal.aborted) setState((old) => ({ ...old, error: error as Error }));
         return error instanceof ApiError && error.status >= 400 && error.status < 500;
       }
     }
-    async function next() {
-      const signal = signalFor(ended.signal, false);
-      const isAnswered = await take(signal);
-      if (ended.signal.aborted || everyMs === null) return;
-      if (everyMs === undefined && isAnswered) unfollow = follow(signal, () => take(signalFor(ended.signal, true)), later);
-      else timer = setTimeout(next, everyMs ?? EVERY_MS);
+    async function refresh() {
+      const signal = trackedSignal(controller.signal, false);
+      const isAnswered = await attempt(signal);
+      if (controller.signal.aborted || intervalMs === null) return;
+      if (intervalMs === undefined && isAnswered) unsubscribe = subscribe(signal, () => attempt(trackedSignal(controller.signal, true)), scheduleRefresh);
+      else timer = setTimeout(refresh, intervalMs ?? POLL_INTERVAL_MS);
     }
-    function later(isUrgent: boolean) {
-      timer = setTimeout(next, isUrgent ? 0 : EVERY_MS);
+    function scheduleRefresh(isUrgent: boolean) {
+      timer = setTimeout(refresh, isUrgent ? 0 : POLL_INTERVAL_MS);
     }
-    void next();
+    void refresh();
     return () => {
-      ended.abort();
-      unfollow();
+      controller.abort();
+      unsubscribe();
       clearTimeout(timer);
     };
-  }, [key, turn, everyMs]);
-  const again = useCallback(() => setTurn((old) => old + 1), []);
-  return { ...state, again };
+  }, [key, generation, intervalMs]);
+  const reload = useCallback(() => setGeneration((old) => old + 1), []);
+  return { ...state, reload };
 }

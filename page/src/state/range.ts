@@ -1,6 +1,6 @@
-/** The time that all charts show, up to now. It stands in the address, like `last=15m`, and goes along to other pages. */
+/** The time range of all charts. It is kept in the URL (`last=15m`) and carries over to other pages. */
 import { computed } from "@preact/signals";
-import { address, filter } from "./router";
+import { route, setQuery } from "./router";
 
 /** Seconds. */
 export const UNITS = { m: 60, h: 3600, d: 86_400 } as const;
@@ -11,19 +11,19 @@ export interface Range {
   unit: Unit;
 }
 
-export const USUAL: Range = { count: 10, unit: "m" };
+export const DEFAULT_RANGE: Range = { count: 10, unit: "m" };
 export const COUNT_MAX = 999;
 
-export const range = computed<Range>(() => parse(address.value.query["last"]));
+export const range = computed<Range>(() => parse(route.value.query["last"]));
 export const rangeS = computed(() => range.value.count * UNITS[range.value.unit]);
 
-/** Whatever stands in the address, charts show something. */
+/** Anything invalid gives the default. */
 export function parse(text = ""): Range {
   const [, count, unit] = /^([1-9][0-9]{0,2})([mhd])$/.exec(text) ?? [];
-  return count === undefined ? USUAL : { count: Number(count), unit: unit as Unit };
+  return count === undefined ? DEFAULT_RANGE : { count: Number(count), unit: unit as Unit };
 }
 
-export function choose({ count, unit }: Range): void {
-  const isUsual = count === USUAL.count && unit === USUAL.unit;
-  filter({ last: isUsual ? "" : `${count}${unit}` });
+export function setRange({ count, unit }: Range): void {
+  const isDefault = count === DEFAULT_RANGE.count && unit === DEFAULT_RANGE.unit;
+  setQuery({ last: isDefault ? "" : `${count}${unit}` });
 }

@@ -1,22 +1,22 @@
 /**
- * The address says what is shown, with all filters: `#/queues/%2F/orders?text=cup`. So it can be sent to somebody.
+ * The URL's fragment holds the page and all its filters, so that it can be shared: `#/queues/%2F/orders?text=cup`.
  *
- * It stands behind the `#`, because the node serves one document. Nothing in it can make the page fail.
+ * Routing is by fragment because the node serves a single document. No fragment can make the page fail.
  */
 import { signal } from "@preact/signals";
 
-export interface Address {
+export interface Route {
   path: readonly string[];
   query: Readonly<Record<string, string>>;
 }
 
-export const address = signal(parse(location.hash));
+export const route = signal(parse(location.hash));
 
 addEventListener("hashchange", () => {
-  address.value = parse(location.hash);
+  route.value = parse(location.hash);
 });
 
-export function parse(hash: string): Address {
+export function parse(hash: string): Route {
   const [path = "", query = ""] = hash.replace(/^#\/?/, "").split(/\?(.*)/s);
   return {
     path: path.split("/").filter(Boolean).map(decoded),
@@ -24,19 +24,19 @@ export function parse(hash: string): Address {
   };
 }
 
-/** The address of a page. A part of the query that is empty is left out. The time of charts is the same on all pages. */
-export function to(path: readonly string[], query: Record<string, string> = {}): string {
-  const { last = "" } = address.value.query;
+/** The link to a page. Empty parameters are omitted; the charts' range carries over. */
+export function linkTo(path: readonly string[], query: Record<string, string> = {}): string {
+  const { last = "" } = route.value.query;
   const words = new URLSearchParams(Object.entries({ last, ...query }).filter(([, value]) => value !== "")).toString();
   return `#/${path.map((part) => encodeURIComponent(part.toWellFormed())).join("/")}${words && `?${words}`}`;
 }
 
-/** Change filters of the page that is shown. The button "back" leads to the page before, not to the filter before. */
-export function filter(changed: Record<string, string>): void {
-  // Somebody may have clicked on a link a moment ago. `address` hears of it later.
+/** Update the current page's query without adding an entry to the browser's history. */
+export function setQuery(changed: Record<string, string>): void {
+  // Not `route`: after a click on a link, `hashchange` may not have fired yet.
   const { path, query } = parse(location.hash);
-  history.replaceState(null, "", to(path, { ...query, ...changed }));
-  address.value = parse(location.hash);
+  history.replaceState(null, "", linkTo(path, { ...query, ...changed }));
+  route.value = parse(location.hash);
 }
 
 function decoded(part: string): string {

@@ -1,6 +1,6 @@
-/** Which rows of a list somebody has selected. Only those that are still shown count. */
+/** The selected rows of a list. Rows that are no longer visible do not count. */
 import { useState } from "preact/hooks";
-import { reasonOf } from "../i18n/error-message";
+import { errorMessage } from "../i18n/error-message";
 
 export interface Selection<Row> {
   rows: readonly Row[];
@@ -21,11 +21,11 @@ export function useSelection<Row>(shown: readonly Row[], keyOf: (row: Row) => st
   };
 }
 
-/** Do something with each thing, one after the other. If some are refused, the others are done all the same. */
-export async function each<Row>(rows: readonly Row[], act: (row: Row) => Promise<unknown>): Promise<void> {
-  const refused: string[] = [];
+/** Act on the rows one by one. A failure does not stop the rest; all errors are thrown together. */
+export async function applyToAll<Row>(rows: readonly Row[], act: (row: Row) => Promise<unknown>): Promise<void> {
+  const errors: string[] = [];
   for (const row of rows) {
-    await act(row).catch((error: Error) => refused.push(reasonOf(error)));
+    await act(row).catch((error: Error) => errors.push(errorMessage(error)));
   }
-  if (refused.length > 0) throw new Error([...new Set(refused)].join(" "));
+  if (errors.length > 0) throw new Error([...new Set(errors)].join(" "));
 }

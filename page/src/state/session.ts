@@ -1,7 +1,7 @@
 /**
- * Who is logged in. The login stays in this tab: in memory, and in sessionStorage for a reload.
+ * The login. It is confined to this tab: in memory, and in sessionStorage for a reload.
  *
- * There is no cookie. So no other site can have the browser send the login along, and none can be stolen.
+ * There is no cookie, so there is no CSRF and none can be stolen.
  */
 import { signal } from "@preact/signals";
 
@@ -9,16 +9,15 @@ const KEY = "warren.login";
 
 export interface Login {
   user: string;
-  /** The header of each request. */
+  /** The Authorization header. */
   authorization: string;
-  /** What the user may see and do, beside publishing and consuming. */
   tags: readonly string[];
 }
 
-export const login = signal<Login | null>(remembered());
-/** The nodes refuse the login, because it was changed or has ended. The page stays as it is until somebody logs in again. */
+export const login = signal<Login | null>(storedLogin());
+/** The credentials have changed or expired. The page keeps its state until the next login. */
 export const isExpired = signal(false);
-/** Requests that wait until the user is back. They are told whether it is the same one. */
+/** Requests that wait for the next login. They learn whether it is the same user's. */
 let waiting: ((isSame: boolean) => void)[] = [];
 
 /** Whether the user may see the nodes. */
@@ -26,8 +25,8 @@ export function isMonitor(): boolean {
   return login.value?.tags.some((tag) => ["administrator", "monitoring"].includes(tag)) ?? false;
 }
 
-/** The header for a user and a password, in which any letters may be. */
-export function authorizationOf(user: string, password: string): string {
+/** A Basic Authorization header, in UTF-8. */
+export function basicAuth(user: string, password: string): string {
   const bytes = new TextEncoder().encode(`${user}:${password}`);
   return `Basic ${btoa(String.fromCharCode(...bytes))}`;
 }
@@ -36,24 +35,24 @@ export function logIn(next: Login): void {
   sessionStorage.setItem(KEY, JSON.stringify(next));
   const isSame = login.value?.user === next.user;
   login.value = next;
-  end(isSame);
+  releaseWaiting(isSame);
 }
 
 export function logOut(): void {
   sessionStorage.removeItem(KEY);
   login.value = null;
-  end(false);
+  releaseWaiting(false);
 }
 
-/** Ask for the login again, unless somebody has already logged in anew. */
-export function expire(refused: Login): void {
-  if (login.value !== refused || isExpired.value) return;
+/** Prompt for a login, unless a newer one has replaced the rejected one. */
+export function expire(rejected: Login): void {
+  if (login.value !== rejected || isExpired.value) return;
   sessionStorage.removeItem(KEY);
   isExpired.value = true;
 }
 
-/** The login for a request. If it has expired, this waits until the same user is back. Raises Error if another one comes. */
-export async function validLogin(): Promise<Login | null> {
+/** The login for a request. If it has expired, waits for the same user; throws if another logs in. */
+export async function awaitLogin(): Promise<Login | null> {
   if (isExpired.value) {
     const isSame = await new Promise<boolean>((resolve) => waiting.push(resolve));
     if (!isSame) throw new Error("another user has logged in");
@@ -61,12 +60,12 @@ export async function validLogin(): Promise<Login | null> {
   return login.value;
 }
 
-function end(isSame: boolean): void {
+function releaseWaiting(isSame: boolean): void {
   isExpired.value = false;
   for (const resolve of waiting) resolve(isSame);
   waiting = [];
 }
 
-function remembered(): Login | null {
+function storedLogin(): Login | null {
   return JSON.parse(sessionStorage.getItem(KEY) ?? "null") as Login | null;
 }

@@ -1,91 +1,91 @@
 /**
- * One stream for all that the page shows. The node tells what has changed, so the page need not ask again and again.
+ * Multiplexes all live data of the page over one stream of server-sent events, instead of polling.
  *
- * Whoever loads data does not notice: `ask` gets the answer from here if it has come already (api/client.ts).
+ * Loaders are unaware of it: `request` records the URLs that they get, and serves them from this cache afterwards.
  */
-import { hear, type Told } from "../api/watch";
+import { watch, type WatchResponse } from "../api/watch";
 
-interface Follower {
-  questions: ReadonlySet<string>;
+interface Subscriber {
+  urls: ReadonlySet<string>;
   onRound: () => void;
-  /** `isUrgent`: somebody has come back to the page. */
-  onBreak: (isUrgent: boolean) => void;
+  /** `isUrgent`: the tab has become visible again. */
+  onDisconnect: (isUrgent: boolean) => void;
 }
 
-/** So long others have time to say what they want, too, before a new stream begins. */
-const PAUSE_MS = 100;
+/** Lets other components subscribe before the stream is reopened. */
+const DEBOUNCE_MS = 100;
 
-const followers = new Set<Follower>();
-const answers = new Map<string, Told>();
+const subscribers = new Set<Subscriber>();
+const responses = new Map<string, WatchResponse>();
 let stream: AbortController | null = null;
 let timer: ReturnType<typeof setTimeout> | undefined;
 
-/** What was asked with a signal, and whether answers of the stream are good enough for it. */
-const asked = new WeakMap<AbortSignal, { questions: Set<string>; isTold: boolean }>();
+/** By a load's signal: the URLs that it requested, and whether it accepts cached responses. */
+const loads = new WeakMap<AbortSignal, { urls: Set<string>; useCache: boolean }>();
 
-/** A signal for one load. `isTold`: the answers may be those of the stream. */
-export function signalFor(ended: AbortSignal, isTold: boolean): AbortSignal {
-  const signal = AbortSignal.any([ended]);
-  asked.set(signal, { questions: new Set(), isTold });
+/** A signal that identifies one load, so that its URLs can be recorded. */
+export function trackedSignal(aborted: AbortSignal, useCache: boolean): AbortSignal {
+  const signal = AbortSignal.any([aborted]);
+  loads.set(signal, { urls: new Set(), useCache });
   return signal;
 }
 
-/** Note a question, and give its answer if the stream has told it. */
-export function told(question: string, signal: AbortSignal | undefined): Told | undefined {
-  const load = signal && asked.get(signal);
-  load?.questions.add(question);
-  return load?.isTold ? answers.get(question) : undefined;
+/** Record a URL for the load, and return the stream's response to it if the load accepts one. */
+export function cachedResponse(url: string, signal: AbortSignal | undefined): WatchResponse | undefined {
+  const load = signal && loads.get(signal);
+  load?.urls.add(url);
+  return load?.useCache ? responses.get(url) : undefined;
 }
 
-/** Be told after each round of answers to all that was asked with a signal. Returns what ends it. */
-export function follow(signal: AbortSignal, onRound: () => void, onBreak: Follower["onBreak"]): () => void {
-  const follower = { questions: asked.get(signal)?.questions ?? new Set<string>(), onRound, onBreak };
-  const isNew = ![...follower.questions].every((question) => wanted().includes(question));
-  followers.add(follower);
-  if (isNew || stream === null) begin();
-  return () => followers.delete(follower);
+/** Watch the URLs that a load requested. Returns the function that unsubscribes. */
+export function subscribe(signal: AbortSignal, onRound: () => void, onDisconnect: Subscriber["onDisconnect"]): () => void {
+  const subscriber = { urls: loads.get(signal)?.urls ?? new Set<string>(), onRound, onDisconnect };
+  const isNew = ![...subscriber.urls].every((url) => watchedUrls().includes(url));
+  subscribers.add(subscriber);
+  if (isNew || stream === null) scheduleRestart();
+  return () => subscribers.delete(subscriber);
 }
 
-function wanted(): string[] {
-  return [...new Set([...followers].flatMap((each) => [...each.questions]))];
+function watchedUrls(): string[] {
+  return [...new Set([...subscribers].flatMap((each) => [...each.urls]))];
 }
 
-function begin(): void {
+function scheduleRestart(): void {
   clearTimeout(timer);
-  timer = setTimeout(listen, PAUSE_MS);
+  timer = setTimeout(openStream, DEBOUNCE_MS);
 }
 
-async function listen(): Promise<void> {
+async function openStream(): Promise<void> {
   stream?.abort();
-  const own = (stream = new AbortController());
-  answers.clear();
-  const questions = wanted();
-  if (questions.length === 0 || document.hidden) {
+  const current = (stream = new AbortController());
+  responses.clear();
+  const urls = watchedUrls();
+  if (urls.length === 0 || document.hidden) {
     stream = null;
     return;
   }
   try {
-    await hear(questions, own.signal, (question, answer) => answers.set(question, answer), () => {
-      for (const { onRound } of [...followers]) onRound();
+    await watch(urls, current.signal, (url, response) => responses.set(url, response), () => {
+      for (const { onRound } of [...subscribers]) onRound();
     });
-    if (stream === own) begin();
+    if (stream === current) scheduleRestart();
   } catch {
-    if (stream !== own) return;
+    if (stream !== current) return;
     stream = null;
-    askAnew(false);
+    fallBackToPolling(false);
   }
 }
 
-/** Without a stream, each follower asks for itself, and follows a new stream when it has an answer. */
-function askAnew(isUrgent: boolean): void {
-  const left = [...followers];
-  followers.clear();
-  for (const { onBreak } of left) onBreak(isUrgent);
+/** Each subscriber polls, and subscribes again after its first response. */
+function fallBackToPolling(isUrgent: boolean): void {
+  const dropped = [...subscribers];
+  subscribers.clear();
+  for (const { onDisconnect } of dropped) onDisconnect(isUrgent);
 }
 
-// Nobody looks at a page in the background. It costs the node nothing, and asks at once when somebody comes back.
+// A hidden tab costs the node nothing. It refreshes as soon as it is visible again.
 document.addEventListener("visibilitychange", () => {
   stream?.abort();
   stream = null;
-  if (!document.hidden) askAnew(true);
+  if (!document.hidden) fallBackToPolling(true);
 });

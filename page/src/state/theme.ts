@@ -1,4 +1,4 @@
-/** Light or dark: as the system has it, unless somebody chooses. */
+/** Light or dark; by default as the system. */
 import { effect, signal } from "@preact/signals";
 
 const KEY = "warren.theme";
@@ -12,7 +12,7 @@ system.addEventListener("change", () => {
   isSystemDark.value = system.matches;
 });
 
-/** For what is drawn on a canvas, which knows no styles. */
+/** For canvases, which CSS does not reach. */
 export function isDark(): boolean {
   return theme.value === "dark" || (theme.value === "system" && isSystemDark.value);
 }

@@ -1,10 +1,10 @@
-/** How times are told: how long ago, or by a clock. */
+/** Whether times are shown as relative, in local time or in UTC. */
 import { effect, signal } from "@preact/signals";
 
 const KEY = "warren.clock";
-export const CLOCKS = ["relative", "local", "utc"] as const;
-export type Clock = (typeof CLOCKS)[number];
+export const TIME_FORMATS = ["relative", "local", "utc"] as const;
+export type TimeFormat = (typeof TIME_FORMATS)[number];
 
-export const clock = signal<Clock>(CLOCKS.find((each) => each === localStorage.getItem(KEY)) ?? "relative");
+export const timeFormat = signal<TimeFormat>(TIME_FORMATS.find((each) => each === localStorage.getItem(KEY)) ?? "relative");
 
-effect(() => localStorage.setItem(KEY, clock.value));
+effect(() => localStorage.setItem(KEY, timeFormat.value));

@@ -1,38 +1,38 @@
-/** Makes a binding from or to an exchange, or to a queue. */
+/** The form that adds a binding. */
 import { useState } from "preact/hooks";
-import { bind, type Place } from "../../api/bindings";
-import { textsOf, useDeed } from "../../state/action";
+import { bind, type Endpoint } from "../../api/bindings";
+import { formValues, useAction } from "../../state/action";
 import { t } from "../../i18n";
-import { headersOf } from "../publish/properties";
+import { parseHeaders } from "../publish/properties";
 
 interface Props {
   vhost: string;
-  of: Place;
+  of: Endpoint;
   type: string | undefined;
   onDone: () => void;
 }
 
-const WAYS = ["toQueue", "toExchange", "fromExchange"] as const;
-type Way = (typeof WAYS)[number];
+const DIRECTIONS = ["toQueue", "toExchange", "fromExchange"] as const;
+type Direction = (typeof DIRECTIONS)[number];
 
 export function NewBinding({ vhost, of, type, onDone }: Props) {
   const texts = t.value.bindings;
-  const [way, setWay] = useState<Way>(of.kind === "queue" ? "fromExchange" : "toQueue");
-  const { error, run } = useDeed();
+  const [direction, setDirection] = useState<Direction>(of.kind === "queue" ? "fromExchange" : "toQueue");
+  const { error, run } = useAction();
   // The type of another exchange is not known here.
-  const source = way === "fromExchange" ? undefined : type;
+  const source = direction === "fromExchange" ? undefined : type;
 
-  async function make(event: SubmitEvent) {
+  async function create(event: SubmitEvent) {
     const form = event.currentTarget as HTMLFormElement;
-    const { name = "", routing_key = "", arguments: lines = "" } = textsOf(event);
-    const isMade = await run(() => bind(vhost, {
-      source: way === "fromExchange" ? name : of.name,
-      destination: way === "fromExchange" ? of.name : name,
-      destination_type: way === "fromExchange" ? of.kind : way === "toQueue" ? "queue" : "exchange",
+    const { name = "", routing_key = "", arguments: lines = "" } = formValues(event);
+    const isCreated = await run(() => bind(vhost, {
+      source: direction === "fromExchange" ? name : of.name,
+      destination: direction === "fromExchange" ? of.name : name,
+      destination_type: direction === "fromExchange" ? of.kind : direction === "toQueue" ? "queue" : "exchange",
       routing_key,
-      arguments: headersOf(lines),
+      arguments: parseHeaders(lines),
     }));
-    if (!isMade) return;
+    if (!isCreated) return;
     form.reset();
     onDone();
   }
@@ -40,17 +40,17 @@ export function NewBinding({ vhost, of, type, onDone }: Props) {
   return (
     <details class="new">
       <summary>{texts.new}</summary>
-      <form aria-label={texts.new} onSubmit={make}>
+      <form aria-label={texts.new} onSubmit={create}>
         <div class="fields">
           {of.kind === "exchange" && (
             <label>
-              {texts.way}
-              <select value={way} onChange={(event) => setWay(event.currentTarget.value as Way)}>
-                {WAYS.map((each) => <option key={each} value={each}>{texts.ways[each]}</option>)}
+              {texts.direction}
+              <select value={direction} onChange={(event) => setDirection(event.currentTarget.value as Direction)}>
+                {DIRECTIONS.map((each) => <option key={each} value={each}>{texts.directions[each]}</option>)}
               </select>
             </label>
           )}
-          <label>{way === "toQueue" ? texts.queue : texts.exchange}<input name="name" required maxLength={255} autocomplete="off" /></label>
+          <label>{direction === "toQueue" ? texts.queue : texts.exchange}<input name="name" required maxLength={255} autocomplete="off" /></label>
           {source !== "headers" && (
             <label>{source === "x-consistent-hash" ? texts.weight : texts.key}<input name="routing_key" maxLength={255} autocomplete="off" /></label>
           )}

@@ -1,13 +1,13 @@
 /** Bindings as rows. Each can be removed. */
-import type { Binding, Place } from "../../api/bindings";
-import { to } from "../../state/router";
+import type { Binding, Endpoint } from "../../api/bindings";
+import { linkTo } from "../../state/router";
 import { t } from "../../i18n";
-import { Careful } from "../confirm-button";
+import { ConfirmButton } from "../confirm-button";
 
 interface Props {
   bindings: readonly Binding[];
-  /** Where the reader is: it needs no link. */
-  of: Place;
+  /** The endpoint whose page this is. It gets no link. */
+  of: Endpoint;
   onRemove: (binding: Binding) => Promise<void>;
 }
 
@@ -25,17 +25,17 @@ export function BindingsTable({ bindings, of, onRemove }: Props) {
         <tbody>
           {bindings.map((binding) => (
             <tr key={JSON.stringify([binding.source, binding.destination_type, binding.destination, binding.properties_key])}>
-              <td><End place={{ kind: "exchange", name: binding.source }} vhost={binding.vhost} of={of} /></td>
-              <td><End place={{ kind: binding.destination_type, name: binding.destination }} vhost={binding.vhost} of={of} /></td>
+              <td><EndpointLink endpoint={{ kind: "exchange", name: binding.source }} vhost={binding.vhost} of={of} /></td>
+              <td><EndpointLink endpoint={{ kind: binding.destination_type, name: binding.destination }} vhost={binding.vhost} of={of} /></td>
               <td><code>{binding.routing_key}</code></td>
               <td><code>{argumentsIn(binding)}</code></td>
               <td class="n">
-                <Careful
+                <ConfirmButton
                   isPlain
-                  deed={texts.remove}
+                  action={texts.remove}
                   label={`${texts.remove}: ${binding.source} → ${binding.destination} ${binding.routing_key}`}
                   question={texts.question(binding.source, binding.destination)}
-                  onYes={() => onRemove(binding)}
+                  onConfirm={() => onRemove(binding)}
                 />
               </td>
             </tr>
@@ -46,9 +46,9 @@ export function BindingsTable({ bindings, of, onRemove }: Props) {
   );
 }
 
-function End({ place, vhost, of }: { place: Place; vhost: string; of: Place }) {
-  if (place.kind === of.kind && place.name === of.name) return <span class="hint">{t.value.bindings.this[of.kind]}</span>;
-  return <><a href={to([`${place.kind}s`, vhost, place.name])}>{place.name}</a> <small class="hint">{t.value.bindings.kinds[place.kind]}</small></>;
+function EndpointLink({ endpoint, vhost, of }: { endpoint: Endpoint; vhost: string; of: Endpoint }) {
+  if (endpoint.kind === of.kind && endpoint.name === of.name) return <span class="hint">{t.value.bindings.this[of.kind]}</span>;
+  return <><a href={linkTo([`${endpoint.kind}s`, vhost, endpoint.name])}>{endpoint.name}</a> <small class="hint">{t.value.bindings.kinds[endpoint.kind]}</small></>;
 }
 
 function argumentsIn(binding: Binding): string {

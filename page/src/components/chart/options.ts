@@ -1,8 +1,8 @@
-/** How charts are drawn. */
+/** The options for uPlot. */
 import uPlot from "uplot";
-import { clock } from "../../state/time-format";
+import { timeFormat } from "../../state/time-format";
 import { rangeS } from "../../state/range";
-import { perSecond, tick } from "../../i18n/format";
+import { formatRate, tick } from "../../i18n/format";
 
 export interface Line {
   name: string;
@@ -13,9 +13,9 @@ export interface Line {
 
 export const HEIGHT = 180;
 
-/** Args: onPoint: hears the number of the value under the pointer. */
+/** `onHover` gets the index of the sample under the pointer. */
 export function options(
-  within: HTMLElement, lines: readonly Line[], onPoint: (at: number | null) => void,
+  within: HTMLElement, lines: readonly Line[], onHover: (at: number | null) => void,
 ): uPlot.Options {
   const style = getComputedStyle(within);
   const colour = (name: string) => style.getPropertyValue(`--${name}`);
@@ -25,18 +25,18 @@ export function options(
     width: within.clientWidth,
     height: HEIGHT,
     // So that an axis has whole hours and days, also in UTC.
-    tzDate: (atS) => (clock.value === "utc" ? uPlot.tzDate(new Date(1000 * atS), "UTC") : new Date(1000 * atS)),
+    tzDate: (atS) => (timeFormat.value === "utc" ? uPlot.tzDate(new Date(1000 * atS), "UTC") : new Date(1000 * atS)),
     legend: { show: false },
     cursor: { y: false, drag: { x: false, y: false } },
-    hooks: { setCursor: [(plot) => onPoint(plot.cursor.idx ?? null)] },
+    hooks: { setCursor: [(plot) => onHover(plot.cursor.idx ?? null)] },
     scales: {
-      // Up to now, also if the last value is older. So charts move at every range.
+      // The axis ends now even if the last sample is older, so charts move at every range.
       x: { range: () => [Date.now() / 1000 - rangeS.value, Date.now() / 1000] },
       y: { range: (_, _from, to) => [0, Math.max(to * 1.1, 1)] },
     },
     axes: [
       { ...axis, space: 90, values: (_, times) => times.map((time) => tick(1000 * time, rangeS.value)) },
-      { ...axis, size: 60, values: (_, values) => values.map(perSecond) },
+      { ...axis, size: 60, values: (_, values) => values.map(formatRate) },
     ],
     series: [
       {},

@@ -1,8 +1,8 @@
-/** The part of the form for a message that most people leave as it is: its way, its headers and its properties. */
+/** The collapsed part of the publish form: exchange, routing key, headers and properties. */
 import { t } from "../../i18n";
-import { TEXTS } from "./properties";
+import { STRING_PROPERTIES } from "./properties";
 
-export function More({ exchange, routingKey }: { exchange: string; routingKey: string }) {
+export function AdvancedFields({ exchange, routingKey }: { exchange: string; routingKey: string }) {
   const texts = t.value.publish;
   return (
     <details class="new">
@@ -14,7 +14,7 @@ export function More({ exchange, routingKey }: { exchange: string; routingKey: s
           {texts.headers}
           <textarea name="headers" rows={2} placeholder={"customer=anna\nx-delay=60000"} />
         </label>
-        {TEXTS.map((name) => <label key={name}>{name}<input name={name} /></label>)}
+        {STRING_PROPERTIES.map((name) => <label key={name}>{name}<input name={name} /></label>)}
         <label>priority<input name="priority" type="number" min={0} max={255} /></label>
         <label class="check"><input name="persistent" type="checkbox" defaultChecked />{texts.persistent}</label>
       </div>

@@ -1,17 +1,17 @@
-/** Publishes a message, and shows which queues took it. */
+/** The publish form. It shows the queues to which the message was routed. */
 import { useState } from "preact/hooks";
 import { publish, type Outcome } from "../../api/publish";
-import { to } from "../../state/router";
+import { linkTo } from "../../state/router";
 import { t } from "../../i18n";
-import { reasonOf } from "../../i18n/error-message";
+import { errorMessage } from "../../i18n/error-message";
 import { propertiesOf } from "./properties";
-import { More } from "./advanced";
+import { AdvancedFields } from "./advanced";
 
 interface Props {
   vhost: string;
-  /** Where the message goes unless somebody writes another way. */
+  /** The preset exchange. */
   exchange: string;
-  /** Empty: it has to be written each time, so its field stands in front. */
+  /** The preset routing key. If empty, its field is shown outside the collapsed part. */
   routingKey: string;
   onDone: () => void;
 }
@@ -24,23 +24,23 @@ export function Publish({ vhost, exchange, routingKey, onDone }: Props) {
   async function send(event: SubmitEvent) {
     event.preventDefault();
     const form = event.currentTarget as HTMLFormElement;
-    const given = new FormData(form);
-    const file = given.get("file");
+    const data = new FormData(form);
+    const file = data.get("file");
     try {
-      const found = await publish({
+      const result = await publish({
         vhost,
-        exchange: String(given.get("exchange")),
-        routingKey: String(given.get("routing_key")),
-        properties: propertiesOf(given),
-        payload: file instanceof File && file.name !== "" ? file : new Blob([String(given.get("payload"))]),
+        exchange: String(data.get("exchange")),
+        routingKey: String(data.get("routing_key")),
+        properties: propertiesOf(data),
+        payload: file instanceof File && file.name !== "" ? file : new Blob([String(data.get("payload"))]),
       });
-      setError(found.routed ? "" : texts.lost);
-      setOutcome(found.routed ? found : null);
-      if (found.routed) clear(form);
+      setError(result.routed ? "" : texts.lost);
+      setOutcome(result.routed ? result : null);
+      if (result.routed) clear(form);
       onDone();
-    } catch (refused) {
+    } catch (failure) {
       setOutcome(null);
-      setError(reasonOf(refused as Error));
+      setError(errorMessage(failure as Error));
     }
   }
 
@@ -48,7 +48,7 @@ export function Publish({ vhost, exchange, routingKey, onDone }: Props) {
     <form class="publish" onSubmit={send}>
       {routingKey === "" && <label>{texts.routingKey}<input name="routing_key" autocomplete="off" /></label>}
       <label>{routingKey === "" ? texts.message : texts.payload}<textarea name="payload" rows={3} /></label>
-      <More exchange={exchange} routingKey={routingKey} />
+      <AdvancedFields exchange={exchange} routingKey={routingKey} />
       <div class="row">
         <button type="submit" class="main">{texts.publish}</button>
         <label>{texts.file} <input name="file" type="file" /></label>
@@ -56,13 +56,13 @@ export function Publish({ vhost, exchange, routingKey, onDone }: Props) {
       <p role="alert" class="error">{error}</p>
       <p role="status">
         {outcome !== null && <>{outcome.queues === undefined ? texts.arrived : texts.taken} </>}
-        {outcome?.queues?.map((name) => <a key={name} href={to(["queues", vhost, name])}>{name}</a>)}
+        {outcome?.queues?.map((name) => <a key={name} href={linkTo(["queues", vhost, name])}>{name}</a>)}
       </p>
     </form>
   );
 }
 
-/** The next message often has the same headers and properties. */
+/** Clears only the body: the next message often has the same headers and properties. */
 function clear(form: HTMLFormElement) {
   for (const name of ["payload", "file"]) {
     const field = form.elements.namedItem(name);

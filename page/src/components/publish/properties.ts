@@ -1,12 +1,12 @@
-/** Reads what somebody has written into the form for a message. */
+/** Parses the publish form into headers and properties. */
 
-/** Properties that are texts. */
-export const TEXTS = [
+/** The string properties. */
+export const STRING_PROPERTIES = [
   "content_type", "content_encoding", "correlation_id", "reply_to", "message_id", "type", "app_id", "expiration",
 ] as const;
 
-/** Headers that stand one a line, like `customer=anna`. A value that is JSON, such as 5 or true, keeps its type. */
-export function headersOf(lines: string): Record<string, unknown> {
+/** One header per line, like `customer=anna`. A JSON value, such as 5 or true, keeps its type. */
+export function parseHeaders(lines: string): Record<string, unknown> {
   const given = lines.split("\n").map((line) => line.trim()).filter((line) => line !== "");
   return Object.fromEntries(
     given.map((line) => {
@@ -19,8 +19,8 @@ export function headersOf(lines: string): Record<string, unknown> {
 /** The properties of a message. What is empty is left out. */
 export function propertiesOf(form: FormData): Record<string, unknown> {
   const text = (name: string) => String(form.get(name) ?? "");
-  const texts = TEXTS.map((name) => [name, text(name)]).filter(([, value]) => value !== "");
-  const headers = headersOf(text("headers"));
+  const texts = STRING_PROPERTIES.map((name) => [name, text(name)]).filter(([, value]) => value !== "");
+  const headers = parseHeaders(text("headers"));
   return {
     ...Object.fromEntries(texts),
     delivery_mode: form.get("persistent") === null ? 1 : 2,
@@ -32,7 +32,7 @@ export function propertiesOf(form: FormData): Record<string, unknown> {
 function valueOf(text: string): unknown {
   try {
     const value: unknown = JSON.parse(text);
-    // A number of many digits would become another one.
+    // A long number would lose precision.
     return typeof value === "number" && String(value) !== text ? text : value;
   } catch {
     return text;

@@ -94,7 +94,7 @@ export const admin = {
     pattern: "Pattern",
     patternHint: "It is found anywhere in a name. ^ is the beginning, $ the end.",
     applyTo: "For",
-    things: {
+    targets: {
       all: "queues and exchanges",
       queues: "queues",
       classic_queues: "classic queues",

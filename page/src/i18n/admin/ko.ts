@@ -96,7 +96,7 @@ export const admin: AdminTexts = {
     pattern: "패턴",
     patternHint: "이름의 어느 위치에서든 일치할 수 있습니다. ^는 처음, $는 끝입니다.",
     applyTo: "대상",
-    things: {
+    targets: {
       all: "큐와 익스체인지",
       queues: "큐",
       classic_queues: "클래식 큐",

@@ -1,6 +1,6 @@
-/** Users, virtual hosts, policies and definitions: for people who say how the cluster is to be used. */
+/** The admin section: users, vhosts, policies and definitions. */
 import "../../styles/admin.css";
-import { address, to } from "../../state/router";
+import { route, linkTo } from "../../state/router";
 import { login } from "../../state/session";
 import { t } from "../../i18n";
 import { DefinitionsPage } from "./definitions";
@@ -18,22 +18,22 @@ export function AdminPage() {
   const texts = t.value.admin;
   const tags = login.value?.tags ?? [];
   const sections = tags.includes("administrator") ? FOR_ADMINISTRATORS : tags.includes("policymaker") ? FOR_POLICYMAKERS : [];
-  const [, wanted, ...names] = address.value.path;
-  const section = sections.find((each) => each === wanted) ?? sections[0];
+  const [, requested, ...names] = route.value.path;
+  const section = sections.find((each) => each === requested) ?? sections[0];
   if (section === undefined) return <p class="stale">{texts.closed}</p>;
   return (
     <>
       <nav class="sections" aria-label={texts.sections.name}>
         {sections.map((each) => (
-          <a key={each} href={to(["admin", each])} aria-current={each === section ? "page" : undefined}>{texts.sections[each]}</a>
+          <a key={each} href={linkTo(["admin", each])} aria-current={each === section ? "page" : undefined}>{texts.sections[each]}</a>
         ))}
       </nav>
-      {choose(section, section === wanted ? names : [])}
+      {pageFor(section, section === requested ? names : [])}
     </>
   );
 }
 
-function choose(section: (typeof FOR_ADMINISTRATORS)[number], [first, second]: readonly string[]) {
+function pageFor(section: (typeof FOR_ADMINISTRATORS)[number], [first, second]: readonly string[]) {
   const key = JSON.stringify([section, first, second]);
   if (section === "users") return first === undefined ? <UsersPage /> : <UserPage key={key} name={first} />;
   if (section === "vhosts") return first === undefined ? <VhostsPage /> : <VhostPage key={key} name={first} />;

@@ -1,10 +1,10 @@
-/** The limits of a user or of a virtual host. What is wrong with one stands beside its field. */
+/** The form for the limits of a user or a vhost. */
 import { LIMITS, loadLimits, setLimits, type Scope } from "../../api/limits";
 import { Field } from "../../components/field";
-import { textsOf } from "../../state/action";
+import { formValues } from "../../state/action";
 import { useLive } from "../../state/live";
 import { t } from "../../i18n";
-import { SavedForm } from "./form-card";
+import { FormCard } from "./form-card";
 
 export function LimitsCard({ of, name }: { of: Scope; name: string }) {
   const texts = t.value.admin.limits;
@@ -13,18 +13,18 @@ export function LimitsCard({ of, name }: { of: Scope; name: string }) {
   if (limits === null) return null;
 
   async function save(event: SubmitEvent) {
-    const written = textsOf(event);
-    const values = LIMITS[of].map((limit) => [limit, written[limit] ?? ""] as const);
+    const input = formValues(event);
+    const values = LIMITS[of].map((limit) => [limit, input[limit] ?? ""] as const);
     try {
       await setLimits(of, name, new Map(values.filter(([limit, value]) => value !== textOf(limits?.[limit]))));
     } finally {
-      live.again();
+      live.reload();
     }
   }
 
   return (
-    <SavedForm title={texts.title} deed={t.value.admin.save} onSave={save}>
-      {(wrong) => (
+    <FormCard title={texts.title} action={t.value.admin.save} onSave={save}>
+      {(errors) => (
         <>
           <p class="hint">{texts.about}</p>
           <div class="columns">
@@ -35,17 +35,17 @@ export function LimitsCard({ of, name }: { of: Scope; name: string }) {
                 label={texts.names[limit]}
                 inputMode="numeric"
                 defaultValue={textOf(limits[limit])}
-                error={wrong[limit]}
+                error={errors[limit]}
               />
             ))}
           </div>
         </>
       )}
-    </SavedForm>
+    </FormCard>
   );
 }
 
-/** A negative number is no limit, as if there was none. */
+/** A negative value means no limit. */
 function textOf(limit: number | undefined): string {
   return limit === undefined || limit < 0 ? "" : String(limit);
 }

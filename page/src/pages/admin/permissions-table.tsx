@@ -1,15 +1,15 @@
 /** Permissions as rows: those of a user, or those in a virtual host. */
 import type { Permission } from "../../api/users";
 import { clearPermission } from "../../api/users";
-import { Careful } from "../../components/confirm-button";
-import { to } from "../../state/router";
+import { ConfirmButton } from "../../components/confirm-button";
+import { linkTo } from "../../state/router";
 import { t } from "../../i18n";
 
 export const ACTIONS = ["configure", "write", "read"] as const;
 
 interface Props {
   permissions: readonly Permission[];
-  /** What stands at the beginning of each row: it is what the rows do not have in common. */
+  /** The first column: the one in which the rows differ. */
   first: "user" | "vhost";
   onEdit?: (permission: Permission) => void;
   onRemoved: () => void;
@@ -26,18 +26,18 @@ export function PermissionsTable({ permissions, first, onEdit, onRemoved }: Prop
         <tbody>
           {permissions.map((each) => (
             <tr key={each[first]}>
-              <th scope="row"><a href={to(["admin", `${first}s`, each[first]])}>{each[first]}</a></th>
+              <th scope="row"><a href={linkTo(["admin", `${first}s`, each[first]])}>{each[first]}</a></th>
               {ACTIONS.map((action) => <td key={action}><code>{each[action]}</code></td>)}
               <td class="buttons">
                 {onEdit !== undefined && (
                   <button type="button" aria-label={`${change}: ${each[first]}`} onClick={() => onEdit(each)}>{change}</button>
                 )}
-                <Careful
+                <ConfirmButton
                   isPlain
-                  deed={remove}
+                  action={remove}
                   label={`${remove}: ${each[first]}`}
                   question={texts.question(each.user, each.vhost)}
-                  onYes={async () => { await clearPermission(each); onRemoved(); }}
+                  onConfirm={async () => { await clearPermission(each); onRemoved(); }}
                 />
               </td>
             </tr>

@@ -1,4 +1,4 @@
-/** A choice among the virtual hosts. */
+/** A drop-down of vhosts. */
 import { useEffect, useId } from "preact/hooks";
 import { loadVhostNames } from "../../api/vhosts";
 import { useLive } from "../../state/live";

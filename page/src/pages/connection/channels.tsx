@@ -2,7 +2,7 @@
 import type { Channel } from "../../api/connections";
 import { rate } from "../../api/stats";
 import { t } from "../../i18n";
-import { count, perSecond } from "../../i18n/format";
+import { count, formatRate } from "../../i18n/format";
 
 export function Channels({ channels }: { channels: readonly Channel[] }) {
   const texts = t.value.connection;
@@ -25,8 +25,8 @@ export function Channels({ channels }: { channels: readonly Channel[] }) {
                 <tr key={channel.number}>
                   <th scope="row">{count(channel.number)}</th>
                   <td>{[channel.confirm && texts.confirms, channel.transactional && texts.transactions].filter(Boolean).join(", ") || "–"}</td>
-                  <td class="n">{perSecond(rate(channel.message_stats, "publish"))}</td>
-                  <td class="n">{perSecond(rate(channel.message_stats, "deliver_get"))}</td>
+                  <td class="n">{formatRate(rate(channel.message_stats, "publish"))}</td>
+                  <td class="n">{formatRate(rate(channel.message_stats, "deliver_get"))}</td>
                   <td class="n">{count(channel.messages_unacknowledged)}</td>
                   <td class="n">{count(channel.messages_unconfirmed)}</td>
                 </tr>

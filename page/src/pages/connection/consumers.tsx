@@ -1,8 +1,8 @@
-/** The consumers of a connection, and since when each of them keeps messages that it has not acknowledged. */
+/** The consumers of a connection, with the age of their oldest unacked message. */
 import type { Consumer } from "../../api/queues";
-import { to } from "../../state/router";
+import { linkTo } from "../../state/router";
 import { t } from "../../i18n";
-import { count, when } from "../../i18n/format";
+import { count, timestamp } from "../../i18n/format";
 
 export function Consumers({ consumers }: { consumers: readonly Consumer[] }) {
   const texts = t.value.connection;
@@ -24,11 +24,11 @@ export function Consumers({ consumers }: { consumers: readonly Consumer[] }) {
               {consumers.map(({ consumer_tag: tag, queue, ...consumer }) => (
                 <tr key={`${consumer.channel_details.number} ${tag}`}>
                   <th scope="row">{tag}</th>
-                  <td><a href={to(["queues", queue.vhost, queue.name])}>{queue.name}</a></td>
+                  <td><a href={linkTo(["queues", queue.vhost, queue.name])}>{queue.name}</a></td>
                   <td class="n">{count(consumer.channel_details.number)}</td>
                   <td class="n">{consumer.prefetch_count === 0 ? texts.unlimited : count(consumer.prefetch_count)}</td>
                   <td class="n">{count(consumer.messages_unacknowledged ?? 0)}</td>
-                  <td class="n">{consumer.held_since_ms ? when(consumer.held_since_ms) : "–"}</td>
+                  <td class="n">{consumer.held_since_ms ? timestamp(consumer.held_since_ms) : "–"}</td>
                 </tr>
               ))}
             </tbody>

@@ -1,35 +1,35 @@
-/** One connection: who it is, what it does on its channels, and which messages it keeps. */
+/** One connection, with its channels and consumers. */
 import { closeConnection, loadConnection } from "../../api/connections";
-import { Careful } from "../../components/confirm-button";
+import { ConfirmButton } from "../../components/confirm-button";
 import { Copy } from "../../components/copy";
-import { Freshness } from "../../components/load-status";
-import { to } from "../../state/router";
+import { LoadStatus } from "../../components/load-status";
+import { linkTo } from "../../state/router";
 import { useLive } from "../../state/live";
 import { t } from "../../i18n";
-import { About } from "./summary";
+import { Summary } from "./summary";
 import { Channels } from "./channels";
 import { Consumers } from "./consumers";
 
 export function ConnectionPage({ name }: { name: string }) {
   const texts = t.value.connections;
   const live = useLive((signal) => loadConnection(name, signal), name);
-  const found = live.value;
+  const details = live.value;
   return (
     <>
-      <h1>{found?.connection.user_provided_name ?? name} <Copy text={name} /></h1>
-      <Freshness of={live} />
-      {found !== null && (
+      <h1>{details?.connection.user_provided_name ?? name} <Copy text={name} /></h1>
+      <LoadStatus of={live} />
+      {details !== null && (
         <>
-          <About connection={found.connection} />
-          <Channels channels={found.channels} />
-          <Consumers consumers={found.consumers} />
+          <Summary connection={details.connection} />
+          <Channels channels={details.channels} />
+          <Consumers consumers={details.consumers} />
           <div class="row">
-            <Careful
-              deed={t.value.connection.close}
-              question={texts.question(name, found.connection.user)}
-              onYes={async () => {
+            <ConfirmButton
+              action={t.value.connection.close}
+              question={texts.question(name, details.connection.user)}
+              onConfirm={async () => {
                 await closeConnection(name);
-                location.hash = to(["connections"]);
+                location.hash = linkTo(["connections"]);
               }}
             />
           </div>

@@ -1,25 +1,25 @@
-/** Who a client is, and how it came here. */
+/** A connection's client, user, state and traffic. */
 import type { ConnectionDetails } from "../../api/connections";
 import { t } from "../../i18n";
-import { size, when } from "../../i18n/format";
+import { size, timestamp } from "../../i18n/format";
 
-export function About({ connection }: { connection: ConnectionDetails }) {
+export function Summary({ connection }: { connection: ConnectionDetails }) {
   const texts = t.value.connection;
   const { product, version, platform } = connection.client_properties;
-  const facts = [
+  const fields = [
     [texts.address, connection.name],
     [texts.client, [product, version, platform].filter((each) => typeof each === "string").join(", ")],
     [t.value.connections.columns.user, connection.user],
     [texts.vhost, connection.vhost],
     [t.value.connections.columns.node, connection.node],
     [texts.state, texts.states[connection.state] ?? connection.state],
-    [texts.opened, when(connection.connected_at)],
+    [texts.opened, timestamp(connection.connected_at)],
     [t.value.connections.columns.received, size(connection.recv_oct_details.rate)],
     [t.value.connections.columns.sent, size(connection.send_oct_details.rate)],
   ];
   return (
-    <dl class="card facts">
-      {facts.map(([name, value]) => <div key={name}><dt>{name}</dt><dd>{value || "–"}</dd></div>)}
+    <dl class="card summary">
+      {fields.map(([name, value]) => <div key={name}><dt>{name}</dt><dd>{value || "–"}</dd></div>)}
     </dl>
   );
 }

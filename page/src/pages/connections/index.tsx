@@ -1,9 +1,9 @@
-/** The clients of all nodes. Several can be closed at once. */
+/** The list of connections on all nodes. */
 import { closeConnection, CONNECTIONS } from "../../api/connections";
-import { Careful } from "../../components/confirm-button";
+import { ConfirmButton } from "../../components/confirm-button";
 import { ListPage, useList } from "../../components/list-page";
-import { Selected } from "../../components/bulk-actions";
-import { each, useSelection } from "../../state/selection";
+import { BulkActions } from "../../components/bulk-actions";
+import { applyToAll, useSelection } from "../../state/selection";
 import { t } from "../../i18n";
 import { count } from "../../i18n/format";
 import { ConnectionsTable } from "./table";
@@ -14,17 +14,17 @@ export function ConnectionsPage() {
   const selection = useSelection(live.value?.items ?? [], ({ name }) => name);
   const { rows } = selection;
   const [first] = rows;
-  const deeds = (
-    <Selected number={rows.length}>
-      <Careful
-        deed={texts.close}
+  const actions = (
+    <BulkActions number={rows.length}>
+      <ConfirmButton
+        action={texts.close}
         question={rows.length === 1 && first !== undefined ? texts.question(first.name, first.user) : t.value.select.connections(count(rows.length))}
-        onYes={() => each(rows, ({ name }) => closeConnection(name)).finally(live.again)}
+        onConfirm={() => applyToAll(rows, ({ name }) => closeConnection(name)).finally(live.reload)}
       />
-    </Selected>
+    </BulkActions>
   );
   return (
-    <ListPage title={t.value.pages.connections} list={CONNECTIONS} live={live} search={texts.search} above={deeds}>
+    <ListPage title={t.value.pages.connections} list={CONNECTIONS} live={live} search={texts.search} above={actions}>
       {(connections) => <ConnectionsTable connections={connections} selection={selection} />}
     </ListPage>
   );

@@ -1,8 +1,8 @@
 /** Connections as rows. They can be selected. */
 import type { Connection } from "../../api/connections";
-import { Select } from "../../components/row-checkbox";
+import { RowCheckbox } from "../../components/row-checkbox";
 import { Table } from "../../components/table";
-import { to } from "../../state/router";
+import { linkTo } from "../../state/router";
 import type { Selection } from "../../state/selection";
 import { t } from "../../i18n";
 import { count, size } from "../../i18n/format";
@@ -27,13 +27,13 @@ export function ConnectionsTable({ connections, selection }: Props) {
         { name: columns.received, column: "recv_oct_details.rate" },
         { name: columns.sent, column: "send_oct_details.rate" },
       ]}
-      first={<Select selection={selection} rows={connections} />}
+      first={<RowCheckbox selection={selection} rows={connections} />}
       rows={connections}
     >
       {(each) => (
         <tr key={each.name}>
-          <Select selection={selection} rows={[each]} name={each.name} />
-          <th scope="row"><a href={to(["connections", each.name])}>{each.user_provided_name ?? each.name}</a></th>
+          <RowCheckbox selection={selection} rows={[each]} name={each.name} />
+          <th scope="row"><a href={linkTo(["connections", each.name])}>{each.user_provided_name ?? each.name}</a></th>
           <td>{each.user}</td>
           <td>{each.node}</td>
           <td class="n">{count(each.channels)}</td>

@@ -1,37 +1,37 @@
-/** One exchange: what goes through it, what is bound to it, and a way to try it out. */
-import { DEFAULT, deleteExchange, isFixed, loadExchange, type Exchange } from "../../api/exchanges";
+/** One exchange: bindings, rates, the publish form and deletion. */
+import { DEFAULT, deleteExchange, isPredeclared, loadExchange, type Exchange } from "../../api/exchanges";
 import { Bindings } from "../../components/bindings";
-import { Careful } from "../../components/confirm-button";
+import { ConfirmButton } from "../../components/confirm-button";
 import { Chart } from "../../components/chart";
 import { Copy } from "../../components/copy";
-import { Freshness } from "../../components/load-status";
+import { LoadStatus } from "../../components/load-status";
 import { Publish } from "../../components/publish";
-import { RangeChoice } from "../../components/range-picker";
-import { to } from "../../state/router";
-import { historyOf } from "../../state/history";
+import { RangePicker } from "../../components/range-picker";
+import { linkTo } from "../../state/router";
+import { historyFor } from "../../state/history";
 import { useLive } from "../../state/live";
 import { t } from "../../i18n";
-import { About } from "./summary";
+import { Summary } from "./summary";
 
-export function ExchangePage({ vhost, name: called }: { vhost: string; name: string }) {
+export function ExchangePage({ vhost, name: pathName }: { vhost: string; name: string }) {
   const texts = t.value.exchanges;
-  const name = called === DEFAULT ? "" : called;
-  const history = historyOf(`exchange ${JSON.stringify([vhost, name])}`);
+  const name = pathName === DEFAULT ? "" : pathName;
+  const history = historyFor(`exchange ${JSON.stringify([vhost, name])}`);
   const live = useLive(async (signal) => {
-    const found = await loadExchange(vhost, name, signal);
-    history.add(ratesOf(found));
-    return found;
+    const details = await loadExchange(vhost, name, signal);
+    history.add(ratesOf(details));
+    return details;
   }, "");
   const exchange = live.value;
   return (
     <>
       <h1>{name || texts.default} {name !== "" && <Copy text={name} />}</h1>
-      <Freshness of={live} />
+      <LoadStatus of={live} />
       {exchange !== null && (
         <>
-          <About exchange={exchange} />
+          <Summary exchange={exchange} />
           {name !== "" && <Bindings vhost={vhost} of={{ kind: "exchange", name }} type={exchange.type} />}
-          <RangeChoice />
+          <RangePicker />
           <div class="beside loose">
             <Chart
               title={t.value.overview.rates}
@@ -45,20 +45,20 @@ export function ExchangePage({ vhost, name: called }: { vhost: string; name: str
             {!exchange.internal && (
               <section class="card" aria-labelledby="publish">
                 <h2 id="publish">{texts.publish}</h2>
-                <Publish vhost={vhost} exchange={name} routingKey="" onDone={live.again} />
+                <Publish vhost={vhost} exchange={name} routingKey="" onDone={live.reload} />
               </section>
             )}
           </div>
-          {!isFixed(name) && (
-            <section class="card apart" aria-labelledby="danger">
+          {!isPredeclared(name) && (
+            <section class="card danger-zone" aria-labelledby="danger">
               <h2 id="danger">{t.value.danger.title}</h2>
               <div class="row">
-                <Careful
-                  deed={texts.delete.name}
+                <ConfirmButton
+                  action={texts.delete.name}
                   question={texts.delete.question(name)}
-                  onYes={async () => {
+                  onConfirm={async () => {
                     await deleteExchange(vhost, name);
-                    location.hash = to(["exchanges"]);
+                    location.hash = linkTo(["exchanges"]);
                   }}
                 />
                 <span class="hint">{texts.delete.about}</span>

@@ -1,7 +1,7 @@
-/** All exchanges. The node searches, sorts and cuts the list into pages. */
+/** The list of exchanges. */
 import { EXCHANGES } from "../../api/exchanges";
 import { ListPage, useList } from "../../components/list-page";
-import { to } from "../../state/router";
+import { linkTo } from "../../state/router";
 import { t } from "../../i18n";
 import { NewExchange } from "./new";
 import { ExchangesTable } from "./table";
@@ -13,7 +13,7 @@ export function ExchangesPage() {
       list={EXCHANGES}
       live={useList(EXCHANGES)}
       search={t.value.exchanges.search}
-      beside={<a href={to(["exchanges", "/"])}>{t.value.topology.link}</a>}
+      toolbar={<a href={linkTo(["exchanges", "/"])}>{t.value.topology.link}</a>}
       above={<NewExchange />}
     >
       {(exchanges) => <ExchangesTable exchanges={exchanges} />}

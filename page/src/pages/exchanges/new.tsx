@@ -1,20 +1,20 @@
-/** Makes an exchange, and opens its page. The form has the arguments that fit the chosen type. */
+/** Declares an exchange, and opens its page. The form offers the arguments of the selected type. */
 import { useState } from "preact/hooks";
 import { declareExchange } from "../../api/exchanges";
-import { to } from "../../state/router";
-import { textsOf, useDeed } from "../../state/action";
+import { linkTo } from "../../state/router";
+import { formValues, useAction } from "../../state/action";
 import { t } from "../../i18n";
 import { ArgumentField } from "./argument-field";
 import { argumentsOf, TYPES, type ExchangeType } from "./types";
 
 export function NewExchange() {
-  const { new: texts, types, marks } = t.value.exchanges;
+  const { new: texts, types, flags } = t.value.exchanges;
   const [type, setType] = useState<ExchangeType>("direct");
-  const { error, run } = useDeed();
+  const { error, run } = useAction();
 
-  async function make(event: SubmitEvent) {
-    const { name = "", vhost = "", durable, auto_delete, internal, ...given } = textsOf(event);
-    const isMade = await run(() => declareExchange(vhost, name, {
+  async function create(event: SubmitEvent) {
+    const { name = "", vhost = "", durable, auto_delete, internal, ...given } = formValues(event);
+    const isCreated = await run(() => declareExchange(vhost, name, {
       type,
       durable: durable !== undefined,
       auto_delete: auto_delete !== undefined,
@@ -23,13 +23,13 @@ export function NewExchange() {
         argumentsOf(type).map((argument) => [argument.name, given[argument.name]]).filter(([, value]) => value),
       ),
     }));
-    if (isMade) location.hash = to(["exchanges", vhost, name]);
+    if (isCreated) location.hash = linkTo(["exchanges", vhost, name]);
   }
 
   return (
     <details class="new">
       <summary>{texts.title}</summary>
-      <form class="card" aria-label={texts.title} onSubmit={make}>
+      <form class="card" aria-label={texts.title} onSubmit={create}>
         <div class="fields">
           <label>{texts.name}<input name="name" required maxLength={255} autocomplete="off" /></label>
           <label>{texts.vhost}<input name="vhost" required value="/" /></label>
@@ -44,8 +44,8 @@ export function NewExchange() {
         </div>
         <div class="row">
           <label><input name="durable" type="checkbox" defaultChecked /> {texts.durable}</label>
-          <label><input name="auto_delete" type="checkbox" /> {marks.autoDelete}</label>
-          <label><input name="internal" type="checkbox" /> {marks.internal}</label>
+          <label><input name="auto_delete" type="checkbox" /> {flags.autoDelete}</label>
+          <label><input name="internal" type="checkbox" /> {flags.internal}</label>
         </div>
         <button type="submit" class="main">{texts.make}</button>
         <p role="alert" class="error">{error}</p>

@@ -1,9 +1,9 @@
 /** Exchanges as rows. */
 import { DEFAULT, type Exchange } from "../../api/exchanges";
 import { Table } from "../../components/table";
-import { to } from "../../state/router";
+import { linkTo } from "../../state/router";
 import { t } from "../../i18n";
-import { perSecond } from "../../i18n/format";
+import { formatRate } from "../../i18n/format";
 
 export function ExchangesTable({ exchanges }: { exchanges: readonly Exchange[] }) {
   const texts = t.value.exchanges;
@@ -23,20 +23,20 @@ export function ExchangesTable({ exchanges }: { exchanges: readonly Exchange[] }
       {({ name, vhost, message_stats: stats, ...exchange }) => (
         <tr key={`${vhost} ${name}`}>
           <th scope="row">
-            <a href={to(["exchanges", vhost, name || DEFAULT])}>{name || texts.default}</a>
+            <a href={linkTo(["exchanges", vhost, name || DEFAULT])}>{name || texts.default}</a>
             {vhost !== "/" && <small> {vhost}</small>}
           </th>
-          <td>{exchange.type} <small class="hint">{marksOf(exchange).join(", ")}</small></td>
-          <td class="n">{perSecond(stats?.publish_in_details?.rate ?? 0)}</td>
-          <td class="n">{perSecond(stats?.publish_out_details?.rate ?? 0)}</td>
+          <td>{exchange.type} <small class="hint">{flagsOf(exchange).join(", ")}</small></td>
+          <td class="n">{formatRate(stats?.publish_in_details?.rate ?? 0)}</td>
+          <td class="n">{formatRate(stats?.publish_out_details?.rate ?? 0)}</td>
         </tr>
       )}
     </Table>
   );
 }
 
-/** What is not usual in an exchange, in words. */
-export function marksOf({ durable, auto_delete, internal }: Pick<Exchange, "durable" | "auto_delete" | "internal">): string[] {
-  const { marks } = t.value.exchanges;
-  return [!durable && marks.transient, auto_delete && marks.autoDelete, internal && marks.internal].filter((mark) => mark !== false);
+/** The labels of the flags that differ from the default. */
+export function flagsOf({ durable, auto_delete, internal }: Pick<Exchange, "durable" | "auto_delete" | "internal">): string[] {
+  const { flags } = t.value.exchanges;
+  return [!durable && flags.transient, auto_delete && flags.autoDelete, internal && flags.internal].filter((mark) => mark !== false);
 }

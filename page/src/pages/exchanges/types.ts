@@ -10,7 +10,7 @@ const HASHED = ["message_id", "correlation_id", "timestamp"];
 
 export interface Argument {
   name: "alternate-exchange" | "x-delayed-type" | "hash-header" | "hash-property";
-  isNeeded?: boolean;
+  isRequired?: boolean;
   /** What it may be; absent: any text. */
   values?: readonly string[];
 }
@@ -18,7 +18,7 @@ export interface Argument {
 const ALTERNATE: Argument = { name: "alternate-exchange" };
 const OWN: { [type in ExchangeType]?: Argument[] } = {
   "x-consistent-hash": [{ name: "hash-header" }, { name: "hash-property", values: HASHED }],
-  "x-delayed-message": [{ name: "x-delayed-type", isNeeded: true, values: TYPES.filter((type) => type !== "x-delayed-message") }],
+  "x-delayed-message": [{ name: "x-delayed-type", isRequired: true, values: TYPES.filter((type) => type !== "x-delayed-message") }],
 };
 
 export function argumentsOf(type: ExchangeType): Argument[] {

@@ -1,34 +1,34 @@
-/** The cluster at a glance: what needs attention, what flows, and which node does what. */
-import { OVERVIEW, type Seen } from "../../api/overview";
+/** The cluster at a glance: alarms, totals, rates, nodes and shard leaders. */
+import { OVERVIEW, type ClusterOverview } from "../../api/overview";
 import { Chart } from "../../components/chart";
-import { Number } from "../../components/stat";
-import { RangeChoice } from "../../components/range-picker";
-import { to } from "../../state/router";
-import { historyOf } from "../../state/history";
+import { Stat } from "../../components/stat";
+import { RangePicker } from "../../components/range-picker";
+import { linkTo } from "../../state/router";
+import { historyFor } from "../../state/history";
 import { isMonitor } from "../../state/session";
 import { t } from "../../i18n";
 import { Alarms } from "./alarms";
 import { Nodes } from "./nodes";
 import { Shards } from "./shards";
 
-export function OverviewPage({ overview }: { overview: Seen | null }) {
+export function OverviewPage({ overview }: { overview: ClusterOverview | null }) {
   if (overview === null) return null;
   const texts = t.value.overview;
-  const { object_totals: things, queue_totals: messages, nodes, status } = overview;
-  const history = historyOf(OVERVIEW);
+  const { object_totals: totals, queue_totals: messages, nodes, status } = overview;
+  const history = historyFor(OVERVIEW);
   return (
     <>
       <h1>{t.value.pages.overview}</h1>
       {nodes !== null && <Alarms nodes={nodes} />}
       <dl class="numbers card">
-        <Number name={texts.ready} value={messages.messages_ready} />
-        <Number name={texts.unacked} value={messages.messages_unacknowledged} />
-        <Number name={texts.queues} value={things.queues} href={to(["queues"])} />
-        <Number name={texts.consumers} value={things.consumers} />
-        <Number name={texts.connections} value={things.connections} href={to(["connections"])} />
-        <Number name={texts.channels} value={things.channels} />
+        <Stat name={texts.ready} value={messages.messages_ready} />
+        <Stat name={texts.unacked} value={messages.messages_unacknowledged} />
+        <Stat name={texts.queues} value={totals.queues} href={linkTo(["queues"])} />
+        <Stat name={texts.consumers} value={totals.consumers} />
+        <Stat name={texts.connections} value={totals.connections} href={linkTo(["connections"])} />
+        <Stat name={texts.channels} value={totals.channels} />
       </dl>
-      <RangeChoice />
+      <RangePicker />
       <div class="beside">
         <Chart
           title={texts.rates}

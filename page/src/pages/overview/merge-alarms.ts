@@ -1,27 +1,27 @@
-/** Collects the alarms of all nodes. One that is the same on several nodes stands there once. */
+/** Merges the alarms of all nodes: one that several nodes report is listed once. */
 import type { Alarm, NodeRow } from "../../api/overview";
 import type { Texts } from "../../i18n/en";
 
-export interface Found extends Omit<Alarm, "since_ms"> {
-  /** Which nodes tell it. */
+export interface MergedAlarm extends Omit<Alarm, "since_ms"> {
+  /** The nodes that report it. */
   nodes: string[];
   since_ms: number | null;
 }
 
-export function alarmsOf(nodes: readonly NodeRow[], texts: Texts["alarms"]): Found[] {
-  const found = new Map<string, Found>();
+export function mergeAlarms(nodes: readonly NodeRow[], texts: Texts["alarms"]): MergedAlarm[] {
+  const byText = new Map<string, MergedAlarm>();
   for (const node of nodes) {
     if (!node.running) {
       const text = texts.nodeDown(node.name);
-      found.set(text, { name: "node_down", text, nodes: [], since_ms: null });
+      byText.set(text, { name: "node_down", text, nodes: [], since_ms: null });
     }
     for (const { name, text, since_ms } of node.alarms ?? []) {
-      const known = found.get(text);
-      found.set(text, {
-        name, text, nodes: [...(known?.nodes ?? []), node.name], since_ms: Math.min(known?.since_ms ?? since_ms, since_ms),
+      const previous = byText.get(text);
+      byText.set(text, {
+        name, text, nodes: [...(previous?.nodes ?? []), node.name], since_ms: Math.min(previous?.since_ms ?? since_ms, since_ms),
       });
     }
   }
-  // What a node lacks is often the reason of all else.
-  return [...found.values()].sort((a, b) => Number(b.name === "node_down") - Number(a.name === "node_down"));
+  // A node that is down comes first: it often causes the other alarms.
+  return [...byText.values()].sort((a, b) => Number(b.name === "node_down") - Number(a.name === "node_down"));
 }

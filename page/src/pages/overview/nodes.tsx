@@ -1,6 +1,6 @@
 /** The nodes and their machines. */
 import type { NodeRow, Shard } from "../../api/overview";
-import { to } from "../../state/router";
+import { linkTo } from "../../state/router";
 import { t } from "../../i18n";
 import { count, duration, size } from "../../i18n/format";
 
@@ -10,7 +10,7 @@ export function Nodes({ nodes, shards }: { nodes: readonly NodeRow[]; shards: re
     <section class="card" aria-labelledby="nodes">
       <div class="title">
         <h2 id="nodes">{texts.title}</h2>
-        <a href={to(["log"])}>{t.value.log.link}</a>
+        <a href={linkTo(["log"])}>{t.value.log.link}</a>
       </div>
       <div class="wide" tabIndex={0} role="group" aria-labelledby="nodes">
         <table>
@@ -24,7 +24,7 @@ export function Nodes({ nodes, shards }: { nodes: readonly NodeRow[]; shards: re
           <tbody>
             {nodes.map((node) => (
               <tr key={node.name}>
-                <th scope="row"><a href={to(["log"], { node: node.name })}>{node.name}</a></th>
+                <th scope="row"><a href={linkTo(["log"], { node: node.name })}>{node.name}</a></th>
                 <td><span class={node.running ? "up" : "down"}>{node.running ? texts.running : texts.down}</span></td>
                 <td class="n">{texts.shards(count(shards.filter((shard) => shard.leader === node.name).length))}</td>
                 <td class="n">{shown(node.sockets_used, count)}</td>
@@ -40,7 +40,7 @@ export function Nodes({ nodes, shards }: { nodes: readonly NodeRow[]; shards: re
   );
 }
 
-/** A node that is down tells nothing. */
+/** A node that is down has no figures. */
 function shown(value: number | undefined, show: (value: number) => string): string {
   return value === undefined ? "–" : show(value);
 }

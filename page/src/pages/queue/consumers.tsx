@@ -1,12 +1,12 @@
-/** Who takes messages from a queue. */
+/** The consumers of a queue. */
 import type { ComponentChildren } from "preact";
 import { loadConsumers } from "../../api/queues";
-import { to } from "../../state/router";
+import { linkTo } from "../../state/router";
 import { useLive } from "../../state/live";
 import { t } from "../../i18n";
-import { count, when } from "../../i18n/format";
+import { count, timestamp } from "../../i18n/format";
 
-/** Args: children: what can be done with all of them. */
+/** `children` are actions on all consumers. */
 export function Consumers({ vhost, name, children }: { vhost: string; name: string; children?: ComponentChildren }) {
   const texts = t.value.consumers;
   const consumers = useLive((signal) => loadConsumers(vhost, name, signal), "").value ?? [];
@@ -20,10 +20,10 @@ export function Consumers({ vhost, name, children }: { vhost: string; name: stri
             <strong>{consumer.consumer_tag}</strong>
             <p class="hint">
               {texts.about(consumer.channel_details.user, count(consumer.prefetch_count))}{" "}
-              <a href={to(["connections", consumer.channel_details.connection_name])}>{consumer.channel_details.connection_name}</a>
+              <a href={linkTo(["connections", consumer.channel_details.connection_name])}>{consumer.channel_details.connection_name}</a>
             </p>
             {consumer.held_since_ms !== undefined && (
-              <p>{texts.holds(count(consumer.messages_unacknowledged ?? 0), when(consumer.held_since_ms))}</p>
+              <p>{texts.holds(count(consumer.messages_unacknowledged ?? 0), timestamp(consumer.held_since_ms))}</p>
             )}
           </li>
         ))}

@@ -5,52 +5,52 @@ import { rate } from "../../api/stats";
 import { Bindings } from "../../components/bindings";
 import { Chart } from "../../components/chart";
 import { Copy } from "../../components/copy";
-import { Freshness } from "../../components/load-status";
-import { Number } from "../../components/stat";
-import { RangeChoice } from "../../components/range-picker";
-import { historyOf } from "../../state/history";
+import { LoadStatus } from "../../components/load-status";
+import { Stat } from "../../components/stat";
+import { RangePicker } from "../../components/range-picker";
+import { historyFor } from "../../state/history";
 import { useLive } from "../../state/live";
 import { t } from "../../i18n";
 import { duration } from "../../i18n/format";
 import { Consumers } from "./consumers";
-import { Danger } from "./danger-zone";
+import { DangerZone } from "./danger-zone";
 import { Messages } from "./messages";
 import { Pause } from "./pause";
 import { Settings } from "./settings-table";
 
 export function QueuePage({ vhost, name }: { vhost: string; name: string }) {
   const texts = t.value.overview;
-  const history = historyOf(`queue ${JSON.stringify([vhost, name])}`);
+  const history = historyFor(`queue ${JSON.stringify([vhost, name])}`);
   const live = useLive(async (signal) => {
-    const found = await loadQueue(vhost, name, signal);
-    history.add(valuesOf(found));
-    return found;
+    const details = await loadQueue(vhost, name, signal);
+    history.add(valuesOf(details));
+    return details;
   }, "");
   const queue = live.value;
   const [purges, setPurges] = useState(0);
   function lost() {
-    live.again();
+    live.reload();
     setPurges(purges + 1);
   }
   return (
     <>
       <h1>{name} <Copy text={name} /></h1>
-      <Freshness of={live} />
+      <LoadStatus of={live} />
       {queue !== null && (
         <>
           {queue.pause && (
             <div class="alarms row">
               <span role="status">{t.value.pause.since(queue.pause.by, duration(Date.now() - queue.pause.since_ms))}</span>
-              <Pause queue={queue} onChange={live.again} />
+              <Pause queue={queue} onChange={live.reload} />
             </div>
           )}
           <dl class="numbers card">
-            <Number name={texts.ready} value={queue.messages_ready} />
-            <Number name={texts.unacked} value={queue.messages_unacknowledged} />
-            <Number name={texts.consumers} value={queue.consumers} />
+            <Stat name={texts.ready} value={queue.messages_ready} />
+            <Stat name={texts.unacked} value={queue.messages_unacknowledged} />
+            <Stat name={texts.consumers} value={queue.consumers} />
           </dl>
-          {!queue.exclusive && <Messages key={purges} vhost={vhost} name={name} onChange={live.again} />}
-          <RangeChoice />
+          {!queue.exclusive && <Messages key={purges} vhost={vhost} name={name} onChange={live.reload} />}
+          <RangePicker />
           <div class="beside">
             <Chart
               title={texts.rates}
@@ -71,11 +71,11 @@ export function QueuePage({ vhost, name }: { vhost: string; name: string }) {
             />
             <Settings queue={queue} />
             <Consumers vhost={vhost} name={name}>
-              {!queue.pause && !queue.exclusive && <Pause queue={queue} onChange={live.again} />}
+              {!queue.pause && !queue.exclusive && <Pause queue={queue} onChange={live.reload} />}
             </Consumers>
           </div>
           <Bindings vhost={vhost} of={{ kind: "queue", name }} />
-          <Danger queue={queue} onChange={lost} />
+          <DangerZone queue={queue} onChange={lost} />
         </>
       )}
     </>

@@ -1,50 +1,50 @@
-/** What can be done with the chosen messages. */
+/** Actions on the selected messages: redrive, move, reschedule and delete. */
 import { useState } from "preact/hooks";
-import { change, type Choice, type Deed, type QueueName } from "../../api/messages";
-import { Question } from "../../components/confirm-dialog";
+import { change, type MessageSelection, type MessageAction, type QueueName } from "../../api/messages";
+import { ConfirmDialog } from "../../components/confirm-dialog";
 import { t } from "../../i18n";
-import { reasonOf } from "../../i18n/error-message";
-import { count, written, zone } from "../../i18n/format";
+import { errorMessage } from "../../i18n/error-message";
+import { count, parseDateTime, zone } from "../../i18n/format";
 
 interface Props {
   queue: QueueName;
-  choice: Choice;
-  /** How many are chosen, in words. */
+  selection: MessageSelection;
+  /** The formatted number of selected messages; empty if there are none. */
   number: string;
   isReady: boolean;
-  /** Whether the time when they come can be changed. */
+  /** Whether the selection can be rescheduled. */
   isTimed: boolean;
   onDone: () => void;
 }
 
-export function Deeds({ queue, choice, number, isReady, isTimed, onDone }: Props) {
-  const texts = t.value.deeds;
-  const [told, setTold] = useState("");
-  const [isAsked, setAsked] = useState(false);
+export function MessageActions({ queue, selection, number, isReady, isTimed, onDone }: Props) {
+  const texts = t.value.messageActions;
+  const [status, setStatus] = useState("");
+  const [isConfirming, setConfirming] = useState(false);
   const [isBusy, setBusy] = useState(false);
 
-  async function carryOut(deed: Deed) {
-    const tell = (done: number) => setTold(texts.done[deed.do](count(done)));
-    setAsked(false);
+  async function perform(action: MessageAction) {
+    const showProgress = (done: number) => setStatus(texts.done[action.do](count(done)));
+    setConfirming(false);
     setBusy(true);
     try {
-      tell(await change(queue, deed, choice, tell));
+      showProgress(await change(queue, action, selection, showProgress));
       onDone();
-    } catch (refused) {
-      setTold(reasonOf(refused as Error));
+    } catch (failure) {
+      setStatus(errorMessage(failure as Error));
     }
     setBusy(false);
   }
 
   function move(event: SubmitEvent) {
     event.preventDefault();
-    void carryOut({ do: "move", to: String(new FormData(event.currentTarget as HTMLFormElement).get("to")) });
+    void perform({ do: "move", to: String(new FormData(event.currentTarget as HTMLFormElement).get("to")) });
   }
 
   function reschedule(event: SubmitEvent) {
     event.preventDefault();
     const at = String(new FormData(event.currentTarget as HTMLFormElement).get("at"));
-    void carryOut({ do: "reschedule", deliver_at_ms: written(at) });
+    void perform({ do: "reschedule", deliver_at_ms: parseDateTime(at) });
   }
 
   return (
@@ -52,7 +52,7 @@ export function Deeds({ queue, choice, number, isReady, isTimed, onDone }: Props
       {number !== "" && (
         <fieldset class="selected" disabled={isBusy}>
           <legend>{texts.selected(number)}</legend>
-          {isReady && <button type="button" onClick={() => carryOut({ do: "redrive" })}>{texts.redrive}</button>}
+          {isReady && <button type="button" onClick={() => perform({ do: "redrive" })}>{texts.redrive}</button>}
           {isReady && (
             <form onSubmit={move}>
               <label>{texts.to} <input name="to" required /></label> <button type="submit">{texts.move}</button>
@@ -65,18 +65,18 @@ export function Deeds({ queue, choice, number, isReady, isTimed, onDone }: Props
             </form>
           )}
           {isTimed && (
-            <button type="button" onClick={() => carryOut({ do: "reschedule", delay_ms: 0 })}>{texts.now}</button>
+            <button type="button" onClick={() => perform({ do: "reschedule", delay_ms: 0 })}>{texts.now}</button>
           )}
-          <button type="button" class="danger" onClick={() => setAsked(true)}>{texts.delete}</button>
+          <button type="button" class="danger" onClick={() => setConfirming(true)}>{texts.delete}</button>
         </fieldset>
       )}
-      <p role="status">{told}</p>
-      {isAsked && (
-        <Question
+      <p role="status">{status}</p>
+      {isConfirming && (
+        <ConfirmDialog
           text={texts.question(queue[1], number)}
-          deed={texts.delete}
-          onYes={() => carryOut({ do: "delete" })}
-          onNo={() => setAsked(false)}
+          action={texts.delete}
+          onConfirm={() => perform({ do: "delete" })}
+          onCancel={() => setConfirming(false)}
         />
       )}
     </>

@@ -1,45 +1,45 @@
-/** What a search has found. Some of it can be selected, or all, to put it right. */
+/** One page of the messages that match the filters, with their selection. */
 import { useState } from "preact/hooks";
-import { browse, canChange, countFound, type Filters, type QueueName } from "../../api/messages";
-import { Freshness } from "../../components/load-status";
+import { browse, canChange, countMatches, type Filters, type QueueName } from "../../api/messages";
+import { LoadStatus } from "../../components/load-status";
 import { useLive } from "../../state/live";
 import { t } from "../../i18n";
 import { count } from "../../i18n/format";
-import { Deeds } from "./message-actions";
+import { MessageActions } from "./message-actions";
 import { MessageRow } from "./message-row";
 
 interface Props {
   queue: QueueName;
   filters: Filters;
-  /** Look again when it changes. */
-  turn: number;
+  /** The list reloads when this changes. */
+  generation: number;
   onChange: () => void;
 }
 
-/** All that the search finds, also on later pages; `number` says how many, as far as is known. */
+/** Every match is selected, also on later pages; `number` is their formatted count. */
 interface All { number: string }
 
-export function FoundMessages({ queue, filters, turn, onChange }: Props) {
+export function MessageList({ queue, filters, generation, onChange }: Props) {
   const texts = t.value.messages;
   const [from, setFrom] = useState("");
   const [selected, setSelected] = useState<ReadonlySet<string> | All>(new Set());
-  const live = useLive((signal) => browse(queue, filters, from, signal), JSON.stringify([from, turn]), null);
-  const found = live.value?.messages ?? [];
+  const live = useLive((signal) => browse(queue, filters, from, signal), JSON.stringify([from, generation]), null);
+  const messages = live.value?.messages ?? [];
   const isAll = "number" in selected;
-  const chosen = isAll ? [] : found.filter((message) => selected.has(message.id));
+  const selectedMessages = isAll ? [] : messages.filter((message) => selected.has(message.id));
   const { state = "" } = filters;
 
-  async function selectAll(isWanted: boolean) {
-    setSelected(isWanted ? { number: "…" } : new Set());
-    if (!isWanted) return;
-    const counted = await countFound(queue, filters).catch(() => ({ count: 0, isAll: false }));
+  async function selectAll(isChecked: boolean) {
+    setSelected(isChecked ? { number: "…" } : new Set());
+    if (!isChecked) return;
+    const counted = await countMatches(queue, filters).catch(() => ({ count: 0, isAll: false }));
     const number = counted.isAll ? count(counted.count) : texts.moreThan(count(counted.count));
     setSelected((now) => ("number" in now ? { number } : now));
   }
 
-  function select(id: string, isWanted: boolean) {
+  function select(id: string, isChecked: boolean) {
     const others = isAll ? [] : [...selected].filter((each) => each !== id);
-    setSelected(new Set(isWanted ? [...others, id] : others));
+    setSelected(new Set(isChecked ? [...others, id] : others));
   }
 
   function done() {
@@ -50,24 +50,24 @@ export function FoundMessages({ queue, filters, turn, onChange }: Props) {
 
   return (
     <>
-      <Freshness of={live} />
-      {found.some(canChange) && (
+      <LoadStatus of={live} />
+      {messages.some(canChange) && (
         <label class="check">
           <input type="checkbox" checked={isAll} onChange={(event) => selectAll(event.currentTarget.checked)} />
           {texts.selectAll}
         </label>
       )}
-      <Deeds
+      <MessageActions
         queue={queue}
-        choice={isAll ? { filters } : { ids: chosen.map((message) => message.id) }}
-        number={isAll ? selected.number : chosen.length > 0 ? count(chosen.length) : ""}
-        isReady={isAll ? state !== "delayed" : chosen.some((message) => message.state === "ready")}
+        selection={isAll ? { filters } : { ids: selectedMessages.map((message) => message.id) }}
+        number={isAll ? selected.number : selectedMessages.length > 0 ? count(selectedMessages.length) : ""}
+        isReady={isAll ? state !== "delayed" : selectedMessages.some((message) => message.state === "ready")}
         isTimed={!isAll || state !== ""}
         onDone={done}
       />
-      {live.value !== null && found.length === 0 && <p class="hint">{texts.none}</p>}
+      {live.value !== null && messages.length === 0 && <p class="hint">{texts.none}</p>}
       <ul class="plain messages">
-        {found.map((message) => (
+        {messages.map((message) => (
           <MessageRow
             key={message.id}
             queue={queue}

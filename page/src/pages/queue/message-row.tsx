@@ -1,10 +1,10 @@
-/** A message in a line. Opened, it shows all that is known of it. */
+/** One message as a line, which expands to its body, properties and headers. */
 import { canChange, payloadOf, type Message, type QueueName } from "../../api/messages";
 import { Copy } from "../../components/copy";
 import { Download } from "../../components/download";
 import { t } from "../../i18n";
-import { size, when } from "../../i18n/format";
-import { show } from "./payload";
+import { size, timestamp } from "../../i18n/format";
+import { formatPayload } from "./payload";
 
 interface Props {
   queue: QueueName;
@@ -14,35 +14,35 @@ interface Props {
   onSelect: ((id: string, isSelected: boolean) => void) | null;
 }
 
-const BEGINNING = 120;
-const ENDINGS = { JSON: "json", text: "txt", hex: "bin" };
+const PREVIEW_CHARS = 120;
+const EXTENSIONS = { JSON: "json", text: "txt", hex: "bin" };
 
 export function MessageRow({ queue, message, isSelected, onSelect }: Props) {
   const texts = t.value.messages;
-  const { kind, text } = show(message);
+  const { kind, text } = formatPayload(message);
   const { headers = {}, ...properties } = message.properties;
-  const beginning = kind === "hex" ? texts.binary : message.payload.slice(0, BEGINNING);
-  const isCut = message.payload_encoding === "string" && new Blob([message.payload]).size < message.payload_bytes;
+  const preview = kind === "hex" ? texts.binary : message.payload.slice(0, PREVIEW_CHARS);
+  const isTruncated = message.payload_encoding === "string" && new Blob([message.payload]).size < message.payload_bytes;
   return (
     <li>
       <input
         type="checkbox"
-        aria-label={texts.select(beginning)}
+        aria-label={texts.select(preview)}
         checked={isSelected}
         disabled={onSelect === null || !canChange(message)}
         onChange={(event) => onSelect?.(message.id, event.currentTarget.checked)}
       />
       <details>
         <summary>
-          <code>{beginning}</code>
+          <code>{preview}</code>
           <span class="hint">
-            {aboutOf(message)}
+            {describe(message)}
           </span>
         </summary>
         <div class="row">
           <strong>{kind}</strong> <Copy text={text} />
-          <Download name={`${queue[1]}-${message.id}.${ENDINGS[kind]}`} load={() => payloadOf(queue, message.id)} />
-          {isCut && texts.cut}
+          <Download name={`${queue[1]}-${message.id}.${EXTENSIONS[kind]}`} load={() => payloadOf(queue, message.id)} />
+          {isTruncated && texts.cut}
         </div>
         <pre tabIndex={0}>{text}</pre>
         <dl class="values">
@@ -56,16 +56,16 @@ export function MessageRow({ queue, message, isSelected, onSelect }: Props) {
   );
 }
 
-/** Where a message is, and since when. */
-function aboutOf(message: Message): string {
+/** State, age and size in one line. */
+function describe(message: Message): string {
   const texts = t.value.messages;
   const { deliver_at_ms: due, held_since_ms: since, holder } = message;
   const state = texts.states[message.state];
   const parts = [
     holder?.consumer_tag === undefined ? state : `${state}: ${holder.consumer_tag}`,
-    due !== undefined && texts.due(when(due)),
-    since != null && texts.delivered(when(since)),
-    texts.came(when(Date.now() - message.age_ms)),
+    due !== undefined && texts.due(timestamp(due)),
+    since != null && texts.delivered(timestamp(since)),
+    texts.came(timestamp(Date.now() - message.age_ms)),
     size(message.payload_bytes),
     message.redelivered && texts.redelivered,
   ];

@@ -1,20 +1,20 @@
-/** Recognises what a message holds, and lays it out for people. */
+/** Detects the format of a message body, and renders it as JSON, text or a hex dump. */
 import type { Message } from "../../api/messages";
 
-export interface Shown {
+export interface FormattedPayload {
   kind: "JSON" | "text" | "hex";
   text: string;
 }
 
 const TOKEN = /"(?:[^"\\]|\\.)*"|[{}[\],:]|[^\s{}[\],:"]+/g;
-const BYTES_A_LINE = 16;
+const BYTES_PER_LINE = 16;
 
-export function show(message: Pick<Message, "payload" | "payload_encoding">): Shown {
+export function formatPayload(message: Pick<Message, "payload" | "payload_encoding">): FormattedPayload {
   if (message.payload_encoding === "base64") {
-    return { kind: "hex", text: dump(atob(message.payload)) };
+    return { kind: "hex", text: hexDump(atob(message.payload)) };
   }
   return isObject(message.payload)
-    ? { kind: "JSON", text: layOut(message.payload) }
+    ? { kind: "JSON", text: indentJson(message.payload) }
     : { kind: "text", text: message.payload };
 }
 
@@ -28,8 +28,8 @@ function isObject(text: string): boolean {
   }
 }
 
-/** Put each member on a line of its own. Not by JSON.stringify, which would change large numbers and drop doubles. */
-function layOut(json: string): string {
+/** Not JSON.stringify, which would round large numbers and drop duplicate keys. */
+function indentJson(json: string): string {
   let depth = 0;
   let text = "";
   const tokens = json.match(TOKEN) ?? [];
@@ -49,13 +49,13 @@ function layOut(json: string): string {
   return text;
 }
 
-/** Bytes as people read them: their place, their hexadecimal values, and the letters among them. */
-function dump(bytes: string): string {
+/** Offset, hex values and ASCII, like `hexdump -C`. */
+function hexDump(bytes: string): string {
   const lines: string[] = [];
-  for (let at = 0; at < bytes.length; at += BYTES_A_LINE) {
-    const some = bytes.slice(at, at + BYTES_A_LINE);
+  for (let at = 0; at < bytes.length; at += BYTES_PER_LINE) {
+    const some = bytes.slice(at, at + BYTES_PER_LINE);
     const values = [...some].map((byte) => byte.charCodeAt(0).toString(16).padStart(2, "0")).join(" ");
-    lines.push(`${at.toString(16).padStart(6, "0")}  ${values.padEnd(3 * BYTES_A_LINE)} ${some.replace(/[^ -~]/g, ".")}`);
+    lines.push(`${at.toString(16).padStart(6, "0")}  ${values.padEnd(3 * BYTES_PER_LINE)} ${some.replace(/[^ -~]/g, ".")}`);
   }
   return lines.join("\n");
 }

@@ -1,8 +1,8 @@
-/** The settings that count for a queue, each with where it comes from. */
+/** The effective settings of a queue, each with its source. */
 import type { Queue, QueueSetting } from "../../api/queues";
-import { to } from "../../state/router";
+import { linkTo } from "../../state/router";
 import { t } from "../../i18n";
-import { inUnit } from "../admin/policies/settings";
+import { humanized } from "../admin/policies/settings";
 
 export function Settings({ queue }: { queue: Queue }) {
   const texts = t.value.queue;
@@ -18,7 +18,7 @@ export function Settings({ queue }: { queue: Queue }) {
             {Object.entries(queue.settings).sort(([a], [b]) => (a < b ? -1 : 1)).map(([name, setting]) => (
               <tr key={name}>
                 <th scope="row">{name}</th>
-                <td><code>{JSON.stringify(setting.value)}</code> <small class="hint">{inUnit(name, setting.value)}</small></td>
+                <td><code>{JSON.stringify(setting.value)}</code> <small class="hint">{humanized(name, setting.value)}</small></td>
                 <td class="hint"><Source vhost={queue.vhost} of={setting} /></td>
               </tr>
             ))}
@@ -33,5 +33,5 @@ function Source({ vhost, of: { source, policy } }: { vhost: string; of: QueueSet
   const text = t.value.queue.sources[source];
   if (policy === null) return <>{text}</>;
   const kind = source === "policy" ? "policies" : "operator-policies";
-  return <>{text} <a href={to(["admin", kind, vhost, policy])}>{policy}</a></>;
+  return <>{text} <a href={linkTo(["admin", kind, vhost, policy])}>{policy}</a></>;
 }

@@ -1,31 +1,31 @@
-/** What can be done with several queues at once. It asks first, with the number of the messages that would be lost. */
+/** Purges or deletes the selected queues. The confirmation gives the number of messages that would be lost. */
 import { deleteQueue, purgeQueue, type Queue } from "../../api/queues";
-import { Careful } from "../../components/confirm-button";
-import { Selected } from "../../components/bulk-actions";
-import { each } from "../../state/selection";
+import { ConfirmButton } from "../../components/confirm-button";
+import { BulkActions } from "../../components/bulk-actions";
+import { applyToAll } from "../../state/selection";
 import { t } from "../../i18n";
 import { count } from "../../i18n/format";
 
-const DEEDS = { purge: purgeQueue, delete: deleteQueue };
+const ACTIONS = { purge: purgeQueue, delete: deleteQueue };
 
-export function SelectedQueues({ queues, onDone }: { queues: readonly Queue[]; onDone: () => void }) {
+export function QueueBulkActions({ queues, onDone }: { queues: readonly Queue[]; onDone: () => void }) {
   const texts = t.value.danger;
   const ready = sum(queues.map((queue) => queue.messages_ready));
   const lost = { purge: ready, delete: ready + sum(queues.map((queue) => queue.messages_unacknowledged)) };
   const [first] = queues;
   return (
-    <Selected number={queues.length}>
-      {(["purge", "delete"] as const).map((deed) => (
-        <Careful
-          key={deed}
-          deed={texts[deed].name}
+    <BulkActions number={queues.length}>
+      {(["purge", "delete"] as const).map((action) => (
+        <ConfirmButton
+          key={action}
+          action={texts[action].name}
           question={queues.length === 1 && first !== undefined
-            ? texts[deed].question(first.name, count(lost[deed]))
-            : t.value.select[deed](count(queues.length), count(lost[deed]))}
-          onYes={() => each(queues, ({ vhost, name }) => DEEDS[deed](vhost, name)).finally(onDone)}
+            ? texts[action].question(first.name, count(lost[action]))
+            : t.value.select[action](count(queues.length), count(lost[action]))}
+          onConfirm={() => applyToAll(queues, ({ vhost, name }) => ACTIONS[action](vhost, name)).finally(onDone)}
         />
       ))}
-    </Selected>
+    </BulkActions>
   );
 }
 

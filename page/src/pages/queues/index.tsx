@@ -1,10 +1,10 @@
-/** All queues. The node searches, sorts and cuts the list into pages, so it is quick with any number of queues. */
+/** The list of queues. The node filters, sorts and paginates, so any number of queues is fast. */
 import { QUEUES } from "../../api/queues";
 import { ListPage, useList } from "../../components/list-page";
 import { useSelection } from "../../state/selection";
 import { t } from "../../i18n";
 import { NewQueue } from "./new";
-import { SelectedQueues } from "./bulk-actions";
+import { QueueBulkActions } from "./bulk-actions";
 import { QueuesTable } from "./table";
 
 export function QueuesPage() {
@@ -16,7 +16,7 @@ export function QueuesPage() {
       list={QUEUES}
       live={live}
       search={t.value.queues.search}
-      above={<><NewQueue /><SelectedQueues queues={selection.rows} onDone={live.again} /></>}
+      above={<><NewQueue /><QueueBulkActions queues={selection.rows} onDone={live.reload} /></>}
     >
       {(queues) => <QueuesTable queues={queues} selection={selection} />}
     </ListPage>

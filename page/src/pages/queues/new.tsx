@@ -1,30 +1,30 @@
-/** Makes a durable queue, and opens its page. */
+/** Declares a durable queue, and opens its page. */
 import { useState } from "preact/hooks";
 import { declareQueue } from "../../api/queues";
-import { to } from "../../state/router";
+import { linkTo } from "../../state/router";
 import { t } from "../../i18n";
-import { reasonOf } from "../../i18n/error-message";
+import { errorMessage } from "../../i18n/error-message";
 
 export function NewQueue() {
   const texts = t.value.queues.new;
   const [error, setError] = useState("");
 
-  async function make(event: SubmitEvent) {
+  async function create(event: SubmitEvent) {
     event.preventDefault();
     const given = new FormData(event.currentTarget as HTMLFormElement);
     const [vhost, name] = [String(given.get("vhost")), String(given.get("name"))];
     try {
       await declareQueue(vhost, name);
-      location.hash = to(["queues", vhost, name]);
-    } catch (refused) {
-      setError(reasonOf(refused as Error));
+      location.hash = linkTo(["queues", vhost, name]);
+    } catch (failure) {
+      setError(errorMessage(failure as Error));
     }
   }
 
   return (
     <details class="new">
       <summary>{texts.title}</summary>
-      <form class="row" onSubmit={make}>
+      <form class="row" onSubmit={create}>
         <label>{texts.name} <input name="name" required maxLength={255} /></label>
         <label>{texts.vhost} <input name="vhost" required value="/" /></label>
         <button type="submit">{texts.make}</button>

@@ -1,12 +1,12 @@
 /** Queues as rows. */
 import type { Queue } from "../../api/queues";
 import { rate } from "../../api/stats";
-import { Heads } from "../../components/sortable-header";
-import { Select } from "../../components/row-checkbox";
-import { to } from "../../state/router";
+import { SortableHeader } from "../../components/sortable-header";
+import { RowCheckbox } from "../../components/row-checkbox";
+import { linkTo } from "../../state/router";
 import type { Selection } from "../../state/selection";
 import { t } from "../../i18n";
-import { count, perSecond, when } from "../../i18n/format";
+import { count, formatRate, timestamp } from "../../i18n/format";
 
 export function QueuesTable({ queues, selection }: { queues: readonly Queue[]; selection: Selection<Queue> }) {
   const texts = t.value.queues;
@@ -14,7 +14,7 @@ export function QueuesTable({ queues, selection }: { queues: readonly Queue[]; s
   return (
     <div class="wide card" tabIndex={0} role="group" aria-label={t.value.pages.queues}>
       <table>
-        <Heads
+        <SortableHeader
           columns={[
             { name: columns.name, column: "name", isText: true },
             { name: columns.ready, column: "messages_ready" },
@@ -26,22 +26,22 @@ export function QueuesTable({ queues, selection }: { queues: readonly Queue[]; s
             { name: columns.leader, column: "leader", isText: true },
           ]}
         >
-          <Select selection={selection} rows={queues} />
-        </Heads>
+          <RowCheckbox selection={selection} rows={queues} />
+        </SortableHeader>
         <tbody>
           {queues.map((queue) => (
             <tr key={`${queue.vhost} ${queue.name}`}>
-              <Select selection={selection} rows={[queue]} name={queue.name} />
+              <RowCheckbox selection={selection} rows={[queue]} name={queue.name} />
               <th scope="row">
-                <a href={to(["queues", queue.vhost, queue.name])}>{queue.name}</a>
+                <a href={linkTo(["queues", queue.vhost, queue.name])}>{queue.name}</a>
                 {queue.vhost !== "/" && <small> {queue.vhost}</small>}
                 {queue.state === "paused" && <small class="error"> {t.value.pause.state}</small>}
               </th>
               <td class="n">{count(queue.messages_ready)}</td>
-              <td class="n">{queue.head_message_timestamp ? when(queue.head_message_timestamp * 1000) : "–"}</td>
+              <td class="n">{queue.head_message_timestamp ? timestamp(queue.head_message_timestamp * 1000) : "–"}</td>
               <td class="n">{count(queue.messages_unacknowledged)}</td>
-              <td class="n">{perSecond(rate(queue.message_stats, "publish"))}</td>
-              <td class="n">{perSecond(rate(queue.message_stats, "deliver_get"))}</td>
+              <td class="n">{formatRate(rate(queue.message_stats, "publish"))}</td>
+              <td class="n">{formatRate(rate(queue.message_stats, "deliver_get"))}</td>
               <td class="n">{count(queue.consumers)}</td>
               <td>{queue.leader ?? "–"}</td>
             </tr>

@@ -1,20 +1,20 @@
-/** Exchanges and queues with lines between them. Each leads to what is around it. */
+/** The binding graph as SVG. A click on a node centres the graph on it. */
 import { useMemo } from "preact/hooks";
 import { DEFAULT } from "../../api/exchanges";
-import { to } from "../../state/router";
+import { linkTo } from "../../state/router";
 import { t } from "../../i18n";
 import type { Graph } from "./graph";
-import { NODE_HEIGHT, place } from "./layout";
+import { NODE_HEIGHT, layOutGraph } from "./layout";
 
-export function Drawing({ vhost, graph }: { vhost: string; graph: Graph }) {
+export function Diagram({ vhost, graph }: { vhost: string; graph: Graph }) {
   const texts = t.value.topology;
   const names = t.value.exchanges;
   const { width, height, nodes, edges } = useMemo(
-    () => place(graph, ({ name, kind }) => (kind === "exchange" && name === "" ? names.default : name)),
+    () => layOutGraph(graph, ({ name, kind }) => (kind === "exchange" && name === "" ? names.default : name)),
     [graph, names],
   );
   return (
-    <div class="wide drawing" tabIndex={0} role="group" aria-label={texts.title}>
+    <div class="wide diagram" tabIndex={0} role="group" aria-label={texts.title}>
       <svg width={width} height={height} viewBox={`0 0 ${width} ${height}`} role="group" aria-label={texts.title}>
         <defs>
           {["off", "on"].map((name) => (
@@ -24,16 +24,16 @@ export function Drawing({ vhost, graph }: { vhost: string; graph: Graph }) {
           ))}
         </defs>
         {edges.map((edge) => (
-          <g key={`${edge.from} ${edge.to} ${edge.isAlternate}`} class={`edge ${edge.isOnWay ? "on" : "off"} ${edge.isAlternate ? "alternate" : ""}`}>
-            <path d={edge.path} marker-end={`url(#arrow-${edge.isOnWay ? "on" : "off"})`} />
+          <g key={`${edge.from} ${edge.to} ${edge.isAlternate}`} class={`edge ${edge.isOnRoute ? "on" : "off"} ${edge.isAlternate ? "alternate" : ""}`}>
+            <path d={edge.path} marker-end={`url(#arrow-${edge.isOnRoute ? "on" : "off"})`} />
             <text x={edge.x} y={edge.y + 4}>{edge.label}<title>{edge.keys.join("\n")}</title></text>
           </g>
         ))}
         {nodes.map((node) => (
           <a
             key={node.id}
-            class={`node ${node.kind} ${node.isOnWay ? "on" : ""}`}
-            href={to(["exchanges", vhost], { [node.kind]: node.name || DEFAULT })}
+            class={`node ${node.kind} ${node.isOnRoute ? "on" : ""}`}
+            href={linkTo(["exchanges", vhost], { [node.kind]: node.name || DEFAULT })}
             aria-label={`${t.value.bindings.kinds[node.kind]} ${node.name || names.default}`}
           >
             <title>{[node.name, node.type].filter(Boolean).join("\n")}</title>

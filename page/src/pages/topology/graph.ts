@@ -1,11 +1,11 @@
-/** Makes a graph of bindings: what is drawn, before it has a place. */
-import type { Binding, Place, Topology, Way } from "../../api/bindings";
+/** Builds the graph of bindings. layout.ts positions it. */
+import type { Binding, Endpoint, Topology, RouteTrace } from "../../api/bindings";
 
-export interface Node extends Place {
+export interface Node extends Endpoint {
   id: string;
   /** Of an exchange. */
   type: string;
-  isOnWay: boolean;
+  isOnRoute: boolean;
 }
 
 /** All bindings between the same two, in the same direction. */
@@ -16,7 +16,7 @@ export interface Edge {
   keys: string[];
   /** It leads to an alternate exchange. */
   isAlternate: boolean;
-  isOnWay: boolean;
+  isOnRoute: boolean;
 }
 
 export interface Graph {
@@ -24,32 +24,32 @@ export interface Graph {
   edges: Map<string, Edge>;
 }
 
-/** Bindings of a way that are drawn at most. */
-const WAY_MAX = 100;
+/** At most so many bindings of a trace are drawn. */
+const TRACE_BINDINGS_MAX = 100;
 
-/** The way of a message is always in the graph, also if the rest was cut before it. */
-export function graphOf(topology: Topology, way: Way | null, centre: Place | null): Graph {
+/** The traced route is always included, even if the topology was truncated. */
+export function graphOf(topology: Topology, trace: RouteTrace | null, centre: Endpoint | null): Graph {
   const graph: Graph = { nodes: new Map(), edges: new Map() };
   const types = new Map(topology.exchanges.map(({ name, type }) => [name, type]));
 
-  function node(kind: Place["kind"], name: string, isOnWay: boolean): string {
+  function node(kind: Endpoint["kind"], name: string, isOnRoute: boolean): string {
     const id = `${kind} ${name}`;
-    const known = graph.nodes.get(id);
+    const previous = graph.nodes.get(id);
     const type = kind === "exchange" ? types.get(name) ?? "" : "";
-    graph.nodes.set(id, { id, kind, name, type, isOnWay: isOnWay || (known?.isOnWay ?? false) });
+    graph.nodes.set(id, { id, kind, name, type, isOnRoute: isOnRoute || (previous?.isOnRoute ?? false) });
     return id;
   }
 
-  function edge(from: string, to: string, key: string, isOnWay: boolean, isAlternate = false) {
+  function edge(from: string, to: string, key: string, isOnRoute: boolean, isAlternate = false) {
     const id = `${from} → ${to} ${isAlternate}`;
-    const known = graph.edges.get(id);
-    const keys = [...new Set([...(known?.keys ?? []), ...(key === "" ? [] : [key])])];
-    graph.edges.set(id, { from, to, keys, isAlternate, isOnWay: isOnWay || (known?.isOnWay ?? false) });
+    const previous = graph.edges.get(id);
+    const keys = [...new Set([...(previous?.keys ?? []), ...(key === "" ? [] : [key])])];
+    graph.edges.set(id, { from, to, keys, isAlternate, isOnRoute: isOnRoute || (previous?.isOnRoute ?? false) });
   }
 
-  function add(bindings: readonly Binding[], isOnWay: boolean) {
+  function add(bindings: readonly Binding[], isOnRoute: boolean) {
     for (const { source, destination, destination_type: kind, routing_key: key } of bindings) {
-      edge(node("exchange", source, isOnWay), node(kind, destination, isOnWay), key, isOnWay);
+      edge(node("exchange", source, isOnRoute), node(kind, destination, isOnRoute), key, isOnRoute);
     }
   }
 
@@ -58,10 +58,10 @@ export function graphOf(topology: Topology, way: Way | null, centre: Place | nul
   for (const { name, alternate } of topology.exchanges) {
     if (alternate !== null) edge(node("exchange", name, false), node("exchange", alternate, false), "", false, true);
   }
-  if (way !== null) {
-    node("exchange", way.exchange, true);
-    add(way.bindings.slice(0, WAY_MAX), true);
-    for (const { source, destination } of way.alternates) {
+  if (trace !== null) {
+    node("exchange", trace.exchange, true);
+    add(trace.bindings.slice(0, TRACE_BINDINGS_MAX), true);
+    for (const { source, destination } of trace.alternates) {
       edge(node("exchange", source, true), node("exchange", destination, true), "", true, true);
     }
   }

@@ -1,16 +1,16 @@
-/** Asks which way a message would take. The answer is in the address, so it can be sent to somebody. */
+/** The form for tracing a route. Its input goes into the URL, so that a trace can be shared. */
 import { DEFAULT } from "../../api/exchanges";
-import { address, filter } from "../../state/router";
-import { textsOf } from "../../state/action";
+import { route, setQuery } from "../../state/router";
+import { formValues } from "../../state/action";
 import { t } from "../../i18n";
 
-export function WayForm() {
+export function TraceForm() {
   const texts = t.value.topology;
-  const { via, exchange, key = "", headers = "" } = address.value.query;
+  const { via, exchange, key = "", headers = "" } = route.value.query;
   return (
     <details class="new" open={via !== undefined}>
-      <summary>{texts.way}</summary>
-      <form class="card" aria-label={texts.way} onSubmit={(event) => filter(textsOf(event))}>
+      <summary>{texts.trace}</summary>
+      <form class="card" aria-label={texts.trace} onSubmit={(event) => setQuery(formValues(event))}>
         <div class="fields">
           <label>{t.value.bindings.exchange}<input name="via" required value={via ?? exchange ?? DEFAULT} /></label>
           <label>{t.value.bindings.key}<input name="key" value={key} /></label>
@@ -18,7 +18,7 @@ export function WayForm() {
         </div>
         <div class="row">
           <button type="submit" class="main">{texts.show}</button>
-          {via !== undefined && <button type="button" onClick={() => filter({ via: "", key: "", headers: "" })}>{texts.hide}</button>}
+          {via !== undefined && <button type="button" onClick={() => setQuery({ via: "", key: "", headers: "" })}>{texts.hide}</button>}
         </div>
       </form>
     </details>

@@ -1,5 +1,5 @@
-/** What an import changes, in a few words. */
-import type { Change, Plan, Thing } from "../../../api/definitions";
+/** The differences that an import would make. */
+import type { Change, Plan, Entity } from "../../../api/definitions";
 
 export interface Difference {
   key: string;
@@ -9,7 +9,7 @@ export interface Difference {
 
 const SECRETS = ["password_hash", "hashing_algorithm"];
 
-/** The values that change. Those of passwords tell nobody anything, and are left out. */
+/** The fields that change, without password hashes. */
 export function differencesOf({ before, after }: Change): Difference[] {
   return Object.keys(after)
     .filter((key) => !SECRETS.includes(key) && JSON.stringify(before?.[key]) !== JSON.stringify(after[key]))
@@ -23,8 +23,8 @@ export function afterImport(plan: Plan): Plan {
   return { ...plan, changes: [], same };
 }
 
-/** What tells a thing from others of its kind: a binding has no name. */
-export function nameOf(thing: Thing): string {
-  const { kind: _kind, action: _action, before: _before, after: _after, reason: _reason, ...names } = thing;
+/** All identifying fields, since a binding has no name. */
+export function nameOf(entity: Entity): string {
+  const { kind: _kind, action: _action, before: _before, after: _after, reason: _reason, ...names } = entity;
   return Object.values(names).map((value) => (typeof value === "string" ? value : JSON.stringify(value))).join("  ");
 }

@@ -1,11 +1,11 @@
-/** Imports a file. As soon as it is chosen, the node says what it would change, and only a button changes it. */
+/** Imports definitions. Choosing a file starts a dry run; only the button applies it. */
 import { useState } from "preact/hooks";
 import { importDefinitions, planImport, type Plan } from "../../../api/definitions";
-import { useDeed } from "../../../state/action";
+import { useAction } from "../../../state/action";
 import { t } from "../../../i18n";
 import { afterImport } from "./diff";
 import { PlanView } from "./plan";
-import { Part } from "./scope-select";
+import { ScopeSelect } from "./scope-select";
 
 export function Import() {
   const texts = t.value.admin.definitions;
@@ -13,9 +13,9 @@ export function Import() {
   const [file, setFile] = useState<File | null>(null);
   const [plan, setPlan] = useState<Plan | null>(null);
   const [isDone, setDone] = useState(false);
-  const { error, fields, state, run } = useDeed();
+  const { error, fields, state, run } = useAction();
 
-  function look(nextFile: File | null, nextVhost: string) {
+  function preview(nextFile: File | null, nextVhost: string) {
     setFile(nextFile);
     setVhost(nextVhost);
     setPlan(null);
@@ -23,9 +23,9 @@ export function Import() {
     if (nextFile !== null) void run(async () => setPlan(await planImport(nextFile, nextVhost)));
   }
 
-  async function go(chosen: File, planned: Plan) {
+  async function runImport(chosen: File, planned: Plan) {
     setDone(await run(async () => {
-      // No second request follows, because the import may have changed the password of whoever asks.
+      // No second dry run: the import may have changed the caller's password.
       setPlan({ ...afterImport(planned), ...(await importDefinitions(chosen, vhost)) });
     }));
   }
@@ -37,15 +37,15 @@ export function Import() {
       <div class="row">
         <label>
           {texts.file}{" "}
-          <input type="file" accept=".json,application/json" onChange={(event) => look(event.currentTarget.files?.[0] ?? null, vhost)} />
+          <input type="file" accept=".json,application/json" onChange={(event) => preview(event.currentTarget.files?.[0] ?? null, vhost)} />
         </label>
-        <Part label={texts.into} value={vhost} onChange={(next) => look(file, next)} />
+        <ScopeSelect label={texts.into} value={vhost} onChange={(next) => preview(file, next)} />
       </div>
       <p role="alert" class="error">{fields.file ?? error}</p>
       <p role="status" class={isDone ? "good" : "hint"}>{isDone ? texts.done : state === "busy" && texts.reading}</p>
       {plan !== null && <PlanView plan={plan} />}
       {file !== null && plan !== null && plan.changes.length > 0 && (
-        <button type="button" class="main" disabled={state === "busy"} onClick={() => go(file, plan)}>{texts.go}</button>
+        <button type="button" class="main" disabled={state === "busy"} onClick={() => runImport(file, plan)}>{texts.go}</button>
       )}
     </section>
   );

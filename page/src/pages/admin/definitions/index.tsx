@@ -1,10 +1,10 @@
-/** Definitions: export them, and import a file after a look at what it would change. */
+/** Export and import of definitions. */
 import { useState } from "preact/hooks";
 import { exportDefinitions } from "../../../api/definitions";
 import { Download } from "../../../components/download";
 import { t } from "../../../i18n";
 import { Import } from "./import";
-import { Part } from "./scope-select";
+import { ScopeSelect } from "./scope-select";
 
 export function DefinitionsPage() {
   const { definitions: texts, sections } = t.value.admin;
@@ -16,7 +16,7 @@ export function DefinitionsPage() {
         <h2 id="export">{texts.export}</h2>
         <p class="hint">{texts.exportAbout}</p>
         <div class="row">
-          <Part label={texts.of} value={vhost} onChange={setVhost} />
+          <ScopeSelect label={texts.of} value={vhost} onChange={setVhost} />
           <Download name="definitions.json" load={() => exportDefinitions(vhost)} />
         </div>
       </section>

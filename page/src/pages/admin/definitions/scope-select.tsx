@@ -10,7 +10,7 @@ interface Props {
   onChange: (vhost: string) => void;
 }
 
-export function Part({ label, value, onChange }: Props) {
+export function ScopeSelect({ label, value, onChange }: Props) {
   const vhosts = useLive(loadVhostNames, "", null).value ?? [];
   return (
     <label>

@@ -1,16 +1,16 @@
-/** The form of a policy. It has the settings that make sense for what the policy is for. */
+/** The policy form. It offers the keys that fit the policy's `apply-to`. */
 import { useId, useState } from "preact/hooks";
-import { numberOr } from "../../../api/limits";
+import { numberOrText } from "../../../api/limits";
 import { APPLY_TO, putPolicy, type Policy, type PolicyKind } from "../../../api/policies";
 import { Field } from "../../../components/field";
 import { PatternField } from "../../../components/pattern-field";
-import { to } from "../../../state/router";
-import { textsOf } from "../../../state/action";
+import { linkTo } from "../../../state/router";
+import { formValues } from "../../../state/action";
 import { t } from "../../../i18n";
-import { SavedForm } from "../form-card";
+import { FormCard } from "../form-card";
 import { VhostField } from "../vhost-field";
 import { SettingField } from "./setting-field";
-import { definitionOf, settingsFor, written } from "./settings";
+import { definitionOf, settingsFor, toFieldText } from "./settings";
 
 export function PolicyForm({ kind, policy }: { kind: PolicyKind; policy: Policy }) {
   const { policies: texts, save } = t.value.admin;
@@ -22,22 +22,22 @@ export function PolicyForm({ kind, policy }: { kind: PolicyKind; policy: Policy 
   const settings = settingsFor(kind, applyTo);
 
   async function put(event: SubmitEvent) {
-    const form = textsOf(event);
+    const form = formValues(event);
     const name = isNew ? form["name"] ?? "" : policy.name;
     await putPolicy(kind, {
       vhost,
       name,
       pattern: form["pattern"],
       "apply-to": applyTo,
-      priority: numberOr(form["priority"] || "0"),
+      priority: numberOrText(form["priority"] || "0"),
       definition: definitionOf(settings, form, policy.definition),
     });
-    if (isNew) location.hash = to(["admin", kind, vhost, name]);
+    if (isNew) location.hash = linkTo(["admin", kind, vhost, name]);
   }
 
   return (
-    <SavedForm title={texts.what} deed={save} onSave={put}>
-      {(wrong) => (
+    <FormCard title={texts.what} action={save} onSave={put}>
+      {(errors) => (
         <>
           <div class="columns tight">
             {isNew && <Field name="name" label={texts.name} required maxLength={255} />}
@@ -47,13 +47,13 @@ export function PolicyForm({ kind, policy }: { kind: PolicyKind; policy: Policy 
               label={texts.pattern}
               hint={texts.patternHint}
               value={policy.pattern}
-              place={{ vhost, applyTo }}
-              error={wrong["pattern"]}
+              context={{ vhost, applyTo }}
+              error={errors["pattern"]}
             />
             <div class="field">
               <label for={id}>{texts.applyTo}</label>
               <select id={id} value={applyTo} onChange={(event) => setApplyTo(event.currentTarget.value)}>
-                {choices.map((each) => <option key={each} value={each}>{texts.things[each]}</option>)}
+                {choices.map((each) => <option key={each} value={each}>{texts.targets[each]}</option>)}
               </select>
             </div>
             <Field
@@ -62,18 +62,18 @@ export function PolicyForm({ kind, policy }: { kind: PolicyKind; policy: Policy 
               hint={texts.priorityHint}
               inputMode="numeric"
               defaultValue={String(policy.priority)}
-              error={wrong["priority"]}
+              error={errors["priority"]}
             />
           </div>
           <h2>{texts.sets}</h2>
           <p class="hint">{texts.setsHint[kind]}</p>
           <div class="columns">
             {settings.map((each) => (
-              <SettingField key={each.key} setting={each} value={written(each, policy.definition[each.key])} error={wrong[each.key]} />
+              <SettingField key={each.key} setting={each} value={toFieldText(each, policy.definition[each.key])} error={errors[each.key]} />
             ))}
           </div>
         </>
       )}
-    </SavedForm>
+    </FormCard>
   );
 }

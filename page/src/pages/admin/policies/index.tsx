@@ -2,7 +2,7 @@
 import { POLICIES, type Policy, type PolicyKind } from "../../../api/policies";
 import { ListPage, useList } from "../../../components/list-page";
 import { Table } from "../../../components/table";
-import { to } from "../../../state/router";
+import { linkTo } from "../../../state/router";
 import { t } from "../../../i18n";
 import { count } from "../../../i18n/format";
 
@@ -17,7 +17,7 @@ export function PoliciesPage({ kind }: { kind: PolicyKind }) {
       list={list}
       live={useList(list)}
       search={search}
-      beside={<a class="button" href={to(["admin", kind, "new"])}>{texts.new[kind]}</a>}
+      toolbar={<a class="button" href={linkTo(["admin", kind, "new"])}>{texts.new[kind]}</a>}
     >
       {(policies) => (
         <Table
@@ -44,11 +44,11 @@ function Row({ kind, policy }: { kind: PolicyKind; policy: Policy }) {
   return (
     <tr>
       <th scope="row">
-        <a href={to(["admin", kind, policy.vhost, policy.name])}>{policy.name}</a>
+        <a href={linkTo(["admin", kind, policy.vhost, policy.name])}>{policy.name}</a>
         {policy.vhost !== "/" && <small> {policy.vhost}</small>}
       </th>
       <td>{policy.pattern === "" ? texts.any : <code>{policy.pattern}</code>}</td>
-      <td>{(texts.things as Record<string, string>)[policy["apply-to"]] ?? policy["apply-to"]}</td>
+      <td>{(texts.targets as Record<string, string>)[policy["apply-to"]] ?? policy["apply-to"]}</td>
       <td class="names">
         {Object.entries(policy.definition).map(([key, value]) => <code key={key}>{key}: {JSON.stringify(value)}</code>)}
       </td>

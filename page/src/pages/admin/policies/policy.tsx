@@ -1,9 +1,9 @@
 /** One policy, or a new one: for which queues and exchanges it is, and what it sets. */
 import { deletePolicy, loadPolicy, type Policy, type PolicyKind } from "../../../api/policies";
-import { Careful } from "../../../components/confirm-button";
+import { ConfirmButton } from "../../../components/confirm-button";
 import { Copy } from "../../../components/copy";
-import { Freshness } from "../../../components/load-status";
-import { to } from "../../../state/router";
+import { LoadStatus } from "../../../components/load-status";
+import { linkTo } from "../../../state/router";
 import { useLive } from "../../../state/live";
 import { t } from "../../../i18n";
 import { PolicyForm } from "./form";
@@ -22,15 +22,15 @@ export function PolicyPage({ kind, vhost, name }: Props) {
     <>
       <h1>{name} <Copy text={name} /></h1>
       <p class="hint">{texts.where(texts.one[kind], vhost)}</p>
-      <Freshness of={live} />
+      <LoadStatus of={live} />
       {policy !== null && (
         <>
           <PolicyForm kind={kind} policy={policy} />
-          <section class="card apart row">
-            <Careful
-              deed={texts.delete}
+          <section class="card danger-zone row">
+            <ConfirmButton
+              action={texts.delete}
               question={texts.question(name)}
-              onYes={async () => { await deletePolicy(kind, policy); location.hash = to(["admin", kind]); }}
+              onConfirm={async () => { await deletePolicy(kind, policy); location.hash = linkTo(["admin", kind]); }}
             />
             <span class="hint">{texts.deleteAbout}</span>
           </section>

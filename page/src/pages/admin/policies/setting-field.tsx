@@ -1,8 +1,8 @@
-/** A field for one setting of a policy. Beside a large number, it says the same in a unit that people know. */
+/** The field for one key of a policy. Large numbers are repeated in a readable unit. */
 import { useId, useState } from "preact/hooks";
 import { Field } from "../../../components/field";
 import { t } from "../../../i18n";
-import { inUnit, type PolicySetting } from "./settings";
+import { humanized, type PolicySetting } from "./settings";
 
 interface Props {
   setting: PolicySetting;
@@ -28,7 +28,7 @@ export function SettingField({ setting, value: first, error = "" }: Props) {
       </div>
     );
   }
-  const same = inUnit(key, value);
+  const same = humanized(key, value);
   return (
     <Field
       name={key}

@@ -1,9 +1,9 @@
 /** What a policy can set: which kind of value, and for what. tests/management/http/test_page_settings.py compares it with a node. */
-import { numberOr } from "../../../api/limits";
+import { numberOrText } from "../../../api/limits";
 import type { PolicyKind } from "../../../api/policies";
 import type { Texts } from "../../../i18n/en";
 import { duration, size } from "../../../i18n/format";
-import known from "./settings.json";
+import settingsJson from "./settings.json";
 
 export interface PolicySetting {
   key: keyof Texts["admin"]["policies"]["settings"];
@@ -13,12 +13,12 @@ export interface PolicySetting {
   choices?: string[];
 }
 
-const SETTINGS = known as PolicySetting[];
+const SETTINGS = settingsJson as PolicySetting[];
 /** The default exchange has no name. In a form, an empty field is one that is not set. */
 const DEFAULT_EXCHANGE = "amq.default";
 
-/** The same value in a unit that people know, such as "60 min". Empty: there is none. */
-export function inUnit(key: string, value: unknown): string {
+/** The value in a readable unit, such as "60 min"; empty if none applies. */
+export function humanized(key: string, value: unknown): string {
   const number = typeof value === "string" && /^\d+$/.test(value) ? Number(value) : value;
   const kind = SETTINGS.find((each) => each.key === key)?.kind;
   if (typeof number !== "number" || number < 1000) return "";
@@ -33,12 +33,12 @@ export function settingsFor(kind: PolicyKind, applyTo: string): PolicySetting[] 
 }
 
 /** A value of a definition as it stands in the form. */
-export function written({ kind }: PolicySetting, value: unknown): string {
+export function toFieldText({ kind }: PolicySetting, value: unknown): string {
   if (value === undefined) return "";
   return kind === "exchange" && value === "" ? DEFAULT_EXCHANGE : String(value);
 }
 
-/** The definition that a form says. What it does not know stays as it was. */
+/** The definition from the form's values. Keys that the form does not know are kept. */
 export function definitionOf(
   settings: readonly PolicySetting[], form: Readonly<Record<string, string>>, before: Readonly<Record<string, unknown>>,
 ): Record<string, unknown> {
@@ -49,5 +49,5 @@ export function definitionOf(
 
 function valueOf({ kind }: PolicySetting, text: string): unknown {
   if (kind === "exchange") return text === DEFAULT_EXCHANGE ? "" : text;
-  return kind === "text" || kind === "choice" ? text : numberOr(text);
+  return kind === "text" || kind === "choice" ? text : numberOrText(text);
 }

@@ -2,7 +2,7 @@
 import { USERS } from "../../../api/users";
 import { ListPage, useList } from "../../../components/list-page";
 import { Table } from "../../../components/table";
-import { to } from "../../../state/router";
+import { linkTo } from "../../../state/router";
 import { t } from "../../../i18n";
 import { NewUser } from "./new";
 
@@ -24,7 +24,7 @@ export function UsersPage() {
         >
           {(user) => (
             <tr key={user.name}>
-              <th scope="row"><a href={to(["admin", "users", user.name])}>{user.name}</a></th>
+              <th scope="row"><a href={linkTo(["admin", "users", user.name])}>{user.name}</a></th>
               <td>{user.tags.join(", ") || texts.nothing}</td>
               <td class="names">{user.vhosts.length > 0 ? user.vhosts.join(", ") : <span class="hint">{nowhere}</span>}</td>
             </tr>

@@ -1,18 +1,18 @@
 /** Adds a user, and opens the user's page, where permissions are given. */
 import { addUser } from "../../../api/users";
 import { Field } from "../../../components/field";
-import { to } from "../../../state/router";
-import { textsOf, useDeed } from "../../../state/action";
+import { linkTo } from "../../../state/router";
+import { formValues, useAction } from "../../../state/action";
 import { t } from "../../../i18n";
 import { Tags, tagsIn } from "./tags";
 
 export function NewUser() {
   const texts = t.value.admin.users;
-  const { error, state, run } = useDeed();
+  const { error, state, run } = useAction();
 
   async function add(event: SubmitEvent) {
-    const { name = "", password = "", ...tags } = textsOf(event);
-    if (await run(() => addUser(name, password, tagsIn(tags)))) location.hash = to(["admin", "users", name]);
+    const { name = "", password = "", ...tags } = formValues(event);
+    if (await run(() => addUser(name, password, tagsIn(tags)))) location.hash = linkTo(["admin", "users", name]);
   }
 
   return (

@@ -1,10 +1,10 @@
-/** The tags of a user as boxes to tick. */
+/** A user's tags as checkboxes. */
 import { TAGS } from "../../../api/users";
 import { t } from "../../../i18n";
 
 const PREFIX = "tag ";
 
-/** Args: isTitled: there is no title above it yet. */
+/** `isTitled`: render a legend, since no heading precedes it. */
 export function Tags({ of, isTitled = false }: { of: readonly string[]; isTitled?: boolean }) {
   const texts = t.value.admin.users;
   const others = of.filter((tag) => !TAGS.some((known) => known === tag));

@@ -1,52 +1,52 @@
-/** The routing keys that a user may use at topic exchanges. Few people need it, so it is folded up until somebody does. */
+/** A user's topic permissions. Collapsed while there are none. */
 import { clearTopicPermission, loadTopicPermissions, setTopicPermission } from "../../../api/users";
 import { useState } from "preact/hooks";
-import { Careful } from "../../../components/confirm-button";
+import { ConfirmButton } from "../../../components/confirm-button";
 import { Field } from "../../../components/field";
 import { PatternField } from "../../../components/pattern-field";
-import { textsOf } from "../../../state/action";
+import { formValues } from "../../../state/action";
 import { useLive } from "../../../state/live";
 import { t } from "../../../i18n";
-import { SavedForm } from "../form-card";
+import { FormCard } from "../form-card";
 import { VhostField } from "../vhost-field";
 
-export function Topics({ user }: { user: string }) {
+export function TopicPermissions({ user }: { user: string }) {
   const { topics: texts, remove, permissions } = t.value.admin;
   const live = useLive((signal) => loadTopicPermissions(user, signal), "", null);
   const [vhost, setVhost] = useState("/");
   const [exchange, setExchange] = useState("amq.topic");
-  const found = live.value ?? [];
+  const rows = live.value ?? [];
 
   async function save(event: SubmitEvent) {
-    const { exchange = "", write = "", read = "" } = textsOf(event);
+    const { exchange = "", write = "", read = "" } = formValues(event);
     await setTopicPermission({ user, vhost, exchange, write, read });
-    live.again();
+    live.reload();
   }
 
   return (
-    <details class="card" open={found.length > 0}>
+    <details class="card" open={rows.length > 0}>
       <summary><h2>{texts.title}</h2></summary>
       <p class="hint">{texts.about}</p>
-      {found.length > 0 && (
+      {rows.length > 0 && (
         <div class="wide" tabIndex={0} role="group" aria-label={texts.title}>
           <table>
             <thead>
               <tr><th>{texts.exchange}</th><th>{permissions.vhost}</th><th>{texts.write}</th><th>{texts.read}</th><td /></tr>
             </thead>
             <tbody>
-              {found.map((each) => (
+              {rows.map((each) => (
                 <tr key={JSON.stringify([each.vhost, each.exchange])}>
                   <th scope="row">{each.exchange}</th>
                   <td>{each.vhost}</td>
                   <td><code>{each.write}</code></td>
                   <td><code>{each.read}</code></td>
                   <td class="buttons">
-                    <Careful
+                    <ConfirmButton
                       isPlain
-                      deed={remove}
+                      action={remove}
                       label={`${remove}: ${each.exchange}`}
                       question={texts.question(user, each.exchange)}
-                      onYes={async () => { await clearTopicPermission(each); live.again(); }}
+                      onConfirm={async () => { await clearTopicPermission(each); live.reload(); }}
                     />
                   </td>
                 </tr>
@@ -55,7 +55,7 @@ export function Topics({ user }: { user: string }) {
           </table>
         </div>
       )}
-      <SavedForm title={texts.set} deed={t.value.admin.save} onSave={save} isInner>
+      <FormCard title={texts.set} action={t.value.admin.save} onSave={save} isInner>
         {() => (
           <div class="columns">
             <VhostField value={vhost} onChange={setVhost} />
@@ -67,11 +67,11 @@ export function Topics({ user }: { user: string }) {
               onInput={(event) => setExchange(event.currentTarget.value)}
             />
             {(["write", "read"] as const).map((action) => (
-              <PatternField key={action} name={action} label={texts[action]} value=".*" place={{ vhost, topic: { exchange, user } }} />
+              <PatternField key={action} name={action} label={texts[action]} value=".*" context={{ vhost, topic: { exchange, user } }} />
             ))}
           </div>
         )}
-      </SavedForm>
+      </FormCard>
     </details>
   );
 }

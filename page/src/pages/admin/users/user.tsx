@@ -1,18 +1,18 @@
-/** One user: what it may do, its password, tags and limits. */
+/** One user: permissions, tags, password and limits. */
 import { changePassword, changeTags, deleteUser, loadUser } from "../../../api/users";
-import { Careful } from "../../../components/confirm-button";
+import { ConfirmButton } from "../../../components/confirm-button";
 import { Copy } from "../../../components/copy";
 import { Field } from "../../../components/field";
-import { Freshness } from "../../../components/load-status";
-import { to } from "../../../state/router";
-import { textsOf } from "../../../state/action";
+import { LoadStatus } from "../../../components/load-status";
+import { linkTo } from "../../../state/router";
+import { formValues } from "../../../state/action";
 import { useLive } from "../../../state/live";
 import { t } from "../../../i18n";
 import { LimitsCard } from "../limits";
 import { Permissions } from "./permissions";
-import { SavedForm } from "../form-card";
+import { FormCard } from "../form-card";
 import { Tags, tagsIn } from "./tags";
-import { Topics } from "./topic-permissions";
+import { TopicPermissions } from "./topic-permissions";
 
 export function UserPage({ name }: { name: string }) {
   const texts = t.value.admin.users;
@@ -21,24 +21,24 @@ export function UserPage({ name }: { name: string }) {
 
   async function setPassword(event: SubmitEvent) {
     const form = event.currentTarget as HTMLFormElement;
-    await changePassword(name, textsOf(event)["password"] ?? "");
+    await changePassword(name, formValues(event)["password"] ?? "");
     form.reset();
   }
 
   return (
     <>
       <h1>{name} <Copy text={name} /></h1>
-      <Freshness of={live} />
+      <LoadStatus of={live} />
       {user !== null && (
         <>
           <Permissions user={name} />
-          <Topics user={name} />
+          <TopicPermissions user={name} />
           <div class="beside loose">
-            <SavedForm title={texts.tags} deed={t.value.admin.save} onSave={(event) => changeTags(name, tagsIn(textsOf(event)))}>
+            <FormCard title={texts.tags} action={t.value.admin.save} onSave={(event) => changeTags(name, tagsIn(formValues(event)))}>
               {() => <Tags of={user.tags} />}
-            </SavedForm>
+            </FormCard>
             <div>
-              <SavedForm title={texts.passwordTitle} deed={texts.changePassword} onSave={setPassword}>
+              <FormCard title={texts.passwordTitle} action={texts.changePassword} onSave={setPassword}>
                 {() => (
                   <>
                     {/* So that a password manager knows whose password this is. */}
@@ -46,15 +46,15 @@ export function UserPage({ name }: { name: string }) {
                     <Field name="password" label={texts.newPassword} isSecret autocomplete="new-password" required hint={texts.passwordAbout} />
                   </>
                 )}
-              </SavedForm>
+              </FormCard>
               <LimitsCard of="user" name={name} />
             </div>
           </div>
-          <section class="card apart row">
-            <Careful
-              deed={texts.delete}
+          <section class="card danger-zone row">
+            <ConfirmButton
+              action={texts.delete}
               question={texts.question(name)}
-              onYes={async () => { await deleteUser(name); location.hash = to(["admin", "users"]); }}
+              onConfirm={async () => { await deleteUser(name); location.hash = linkTo(["admin", "users"]); }}
             />
             <span class="hint">{texts.deleteAbout}</span>
           </section>

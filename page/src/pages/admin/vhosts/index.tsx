@@ -2,7 +2,7 @@
 import { VHOSTS } from "../../../api/vhosts";
 import { ListPage, useList } from "../../../components/list-page";
 import { Table } from "../../../components/table";
-import { to } from "../../../state/router";
+import { linkTo } from "../../../state/router";
 import { t } from "../../../i18n";
 import { count } from "../../../i18n/format";
 import { NewVhost } from "./new";
@@ -26,7 +26,7 @@ export function VhostsPage() {
         >
           {(vhost) => (
             <tr key={vhost.name}>
-              <th scope="row"><a href={to(["admin", "vhosts", vhost.name])}>{vhost.name}</a></th>
+              <th scope="row"><a href={linkTo(["admin", "vhosts", vhost.name])}>{vhost.name}</a></th>
               <td class="names">{vhost.description}</td>
               <td class="n">{count(vhost.queues)}</td>
               <td class="n">{count(vhost.messages)}</td>
