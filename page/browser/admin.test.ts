@@ -16,9 +16,9 @@ test("an administrator adds a user, and is asked to let the user in", async () =
   await page.getByLabel("Password", { exact: true }).fill("cups");
   await page.getByRole("checkbox", { name: /^monitoring/ }).check();
   await checkPage("new-user");
-  await page.getByRole("button", { name: "Add the user" }).click();
+  await page.getByRole("button", { name: "Add user" }).click();
   await page.getByRole("heading", { name: NAME }).waitFor();
-  await page.getByText("This user may not enter any virtual host yet.").waitFor();
+  await page.getByText("This user has no access to any virtual host yet.").waitFor();
 });
 
 test("a pattern shows what it finds while somebody types it", async () => {
@@ -31,29 +31,29 @@ test("a pattern shows what it finds while somebody types it", async () => {
   await below.getByText("invalid pattern '(': missing )").waitFor();
   await write.fill("^jobs$|^amq.default$");
   await below.getByText("Exchanges: 1 (amq.default)").waitFor();
-  await page.getByRole("button", { name: "Set the permission" }).click();
+  await page.getByRole("button", { name: "Set permissions" }).click();
   await page.getByRole("cell", { name: "^jobs$|^amq.default$" }).waitFor();
   await checkPage("user");
 });
 
 test("a pattern for routing keys shows those of the bindings", async () => {
-  await page.getByText("Routing keys of topic exchanges").click();
-  const write = page.getByLabel("May publish with", { exact: true });
+  await page.getByText("Topic permissions", { exact: true }).click();
+  const write = page.getByLabel("Write (publish)", { exact: true });
   await write.fill("^order");
-  await page.locator(".field", { has: write }).getByText("Keys of bindings: 1 (order.new)").waitFor();
+  await page.locator(".field", { has: write }).getByText("Binding keys: 1 (order.new)").waitFor();
   await checkPage("topics");
-  await page.getByRole("form", { name: "Set the routing keys" }).getByRole("button").click();
+  await page.getByRole("form", { name: "Set a topic permission" }).getByRole("button").click();
   await page.getByRole("cell", { name: "^order", exact: true }).waitFor();
 });
 
 test("what is wrong with a limit stands beside it, and the others are set", async () => {
   const form = page.getByRole("form", { name: "Limits" });
   await form.getByLabel("Connections").fill("5");
-  await form.getByLabel("Channels on each node").fill("many");
+  await form.getByLabel("Channels per node").fill("many");
   await form.getByRole("button", { name: "Save" }).click();
   await form.getByText("value must be a whole number").waitFor();
   assert.equal(await form.getByLabel("Connections").inputValue(), "5");
-  await form.getByLabel("Channels on each node").fill("");
+  await form.getByLabel("Channels per node").fill("");
   await form.getByRole("button", { name: "Save" }).click();
   await form.getByText("Saved.").waitFor();
 });
@@ -72,7 +72,7 @@ test("whoever deletes a virtual host sees how much would be lost", async () => {
   await page.getByRole("link", { name: "Virtual hosts" }).click();
   await page.getByText("New virtual host").first().click();
   await page.getByLabel("Name", { exact: true }).fill(NAME);
-  await page.getByRole("button", { name: "Add the virtual host" }).click();
+  await page.getByRole("button", { name: "Add virtual host" }).click();
   await page.getByRole("heading", { name: NAME }).waitFor();
   await page.getByRole("link", { name: "Virtual hosts" }).click();
   await page.getByRole("link", { name: NAME }).waitFor();
@@ -84,7 +84,7 @@ test("whoever deletes a virtual host sees how much would be lost", async () => {
   const question = page.getByRole("dialog");
   assert.equal(
     await question.locator("p").textContent(),
-    "Delete virtual host “shop”? Lost with it: queues: 2, messages: 1.",
+    "Delete virtual host “shop”? Queues to be lost: 2. Messages: 1.",
   );
   await question.getByRole("button", { name: "Delete virtual host" }).click();
   await page.getByRole("heading", { name: "Virtual hosts" }).waitFor();
@@ -119,13 +119,13 @@ test("a queue leads to the policy that its settings come from", async () => {
   await page.getByRole("link", { name: "Queues", exact: true }).click();
   await page.getByRole("link", { name: "jobs" }).click();
   const row = page.getByRole("row", { name: "message-ttl" });
-  assert.equal(await row.textContent(), `message-ttl3600000 60 minset by policy ${NAME}`);
+  assert.equal(await row.textContent(), `message-ttl3600000 60 minpolicy ${NAME}`);
   await row.getByRole("link").click();
   await page.getByRole("heading", { name: NAME }).waitFor();
   assert.equal(await page.getByLabel("message-ttl").inputValue(), "3600000");
   await page.getByRole("button", { name: "Delete policy" }).click();
   await page.getByRole("dialog").getByRole("button", { name: "Delete policy" }).click();
-  await page.getByText("There is none.").waitFor();
+  await page.getByText("No policies found.").waitFor();
 });
 
 test("an import shows what would change, and then changes it", async () => {
@@ -147,8 +147,8 @@ test("an import shows what would change, and then changes it", async () => {
   await page.getByText("Warren has no shovels").waitFor();
   await page.getByText('unsupported queue type').waitFor();
   await checkPage("import");
-  await page.getByRole("button", { name: "Import the file" }).click();
-  await page.getByText("The file is imported.").waitFor();
+  await page.getByRole("button", { name: "Import definitions" }).click();
+  await page.getByText("Definitions imported.").waitFor();
   await page.getByText("Nothing would change.").waitFor();
 });
 

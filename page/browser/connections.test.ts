@@ -19,7 +19,7 @@ test("a connection shows which consumer has unacked messages, and since when", a
   assert.match((await consumer.textContent()) ?? "", /122\d+ s ago$/);  // channel 1, prefetch 2, 2 unacknowledged
   await checkPage("connection");
   await consumer.getByRole("link", { name: SCRIPT }).click();
-  await page.getByText("Messages that are not acknowledged: 2.").waitFor();
+  await page.getByText("Unacked: 2.").waitFor();
 });
 
 test("no name, key, header or text is run, on whichever page it stands", async () => {
@@ -40,7 +40,7 @@ test("what is selected is closed or deleted at once, after a confirmation", asyn
   await page.getByRole("checkbox", { name: /^RowCheckbox .+:/ }).check();
   await page.getByRole("button", { name: "Close" }).click();
   await page.getByRole("dialog").getByRole("button", { name: "Close" }).click();
-  await page.getByText("There is no such connection.").waitFor();
+  await page.getByText("No connections found.").waitFor();
   await page.getByRole("link", { name: "Queues", exact: true }).click();
   await page.getByRole("heading", { name: "Queues", exact: true }).waitFor(); // both pages have a search
   await page.getByRole("searchbox").fill("alert(2)");
@@ -49,9 +49,9 @@ test("what is selected is closed or deleted at once, after a confirmation", asyn
   await checkPage("queues-selected");
   await page.getByRole("button", { name: "Delete queue" }).click();
   const question = page.getByRole("dialog");
-  assert.match((await question.textContent()) ?? "", /Messages that are lost with it: 3\./);
+  assert.match((await question.textContent()) ?? "", /Messages to be lost: 3\./);
   await question.getByRole("button", { name: "Delete queue" }).click();
-  await page.getByText("No queue has such a name.").waitFor();
+  await page.getByText("No queues found.").waitFor();
 });
 
 test("the console has no errors, and no other host was contacted", () => assert.deepEqual(problems, []));

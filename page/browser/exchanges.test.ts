@@ -13,13 +13,13 @@ test("a form for an exchange has the arguments of its type", async () => {
   await page.getByText("New exchange").click();
   const form = page.getByRole("form", { name: "New exchange" });
   await form.getByLabel("Type").selectOption("x-delayed-message");
-  await form.getByLabel("Finds the way like").waitFor();
+  await form.getByLabel("Routing type").waitFor();
   await checkPage("new-exchange");
   await form.getByLabel("Type").selectOption("headers");
   await form.getByLabel("Name", { exact: true }).fill(SCRIPT);
-  await form.getByRole("button", { name: "Make the exchange" }).click();
+  await form.getByRole("button", { name: "Add exchange" }).click();
   await page.getByRole("heading", { name: SCRIPT }).waitFor();
-  await page.getByText("There is no binding.").waitFor();
+  await page.getByText("No bindings.").waitFor();
 });
 
 test("a binding has conditions, and a message shows which queue took it", async () => {
@@ -30,28 +30,28 @@ test("a binding has conditions, and a message shows which queue took it", async 
   await form.getByText("no queue 'absent' in vhost '/'").waitFor();
   assert.match(problems.pop() ?? "", /404/);  // the browser logs each error response
   await form.getByRole("textbox", { name: "Queue" }).fill(SCRIPT);
-  await form.getByLabel("Conditions for headers").fill(`kind=${SCRIPT}`);
+  await form.getByLabel("Headers to match").fill(`kind=${SCRIPT}`);
   await form.getByRole("button", { name: "Bind" }).click();
   await page.getByRole("cell", { name: `kind=${SCRIPT}` }).waitFor();
   await page.getByLabel("Message", { exact: true }).fill("two cups");
   await page.getByRole("button", { name: "Publish", exact: true }).click();
-  await page.getByText("The message has reached no queue.").waitFor();
+  await page.getByText("Published, but not routed to any queue.").waitFor();
   await page.getByText("Exchange, headers and properties").click();
-  await page.getByLabel("Headers, one a line", { exact: true }).fill(`kind=${SCRIPT}`);
+  await page.getByLabel("Headers, one per line", { exact: true }).fill(`kind=${SCRIPT}`);
   await page.getByRole("button", { name: "Publish", exact: true }).click();
-  await page.getByText("These queues took it:").getByRole("link", { name: SCRIPT }).waitFor();
+  await page.getByText("Routed to:").getByRole("link", { name: SCRIPT }).waitFor();
   await checkPage("exchange");
 });
 
 test("the queue has the same binding, and removes it after a confirmation", async () => {
-  await page.getByText("These queues took it:").getByRole("link", { name: SCRIPT }).click();
+  await page.getByText("Routed to:").getByRole("link", { name: SCRIPT }).click();
   await page.getByRole("cell", { name: `kind=${SCRIPT}` }).waitFor();
   await checkPage("queue-bindings");
   await page.getByRole("button", { name: /^Remove: / }).click();
   const question = page.getByRole("dialog");
   assert.match((await question.textContent()) ?? "", new RegExp(`from “${SCRIPT.replace(/[()]/g, "\\$&")}” to`));
   await question.getByRole("button", { name: "Remove" }).click();
-  await page.getByText("There is no binding.").waitFor();
+  await page.getByText("No bindings.").waitFor();
 });
 
 test("an exchange is deleted after a confirmation, and is no longer in the list", async () => {

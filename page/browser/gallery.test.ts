@@ -26,7 +26,7 @@ const PAGES = {
   vhost: ["admin/vhosts/staging", "anna"],
   policies: ["admin/policies", "max-length"],
   policy: ["admin/policies/%2F/dead-letters", "delivery-limit"],
-  "operator-policies": ["admin/operator-policies", "There is none."],
+  "operator-policies": ["admin/operator-policies", "No policies found."],
   definitions: ["admin/definitions", "Import"],
   // At last, because its charts become longer meanwhile.
   overview: ["overview?last=1m", "n3"],

@@ -15,7 +15,7 @@ async function addVhost(name: string): Promise<void> {
 
 test("the log of all nodes is read in one place, and new lines appear by themselves", async () => {
   await openAndLogIn("#/overview");
-  await page.getByRole("link", { name: "Read the log" }).click();
+  await page.getByRole("link", { name: "View log" }).click();
   for (const node of ["n1", "n2", "n3"]) await lines().filter({ hasText: `node ${node} of cluster` }).waitFor();
   await addVhost(SCRIPT);
   await lines().filter({ hasText: `vhost '${SCRIPT}': added` }).waitFor();
@@ -33,7 +33,7 @@ test("lines are found by their text, level, area and node", async () => {
   await lines().nth(1).waitFor({ state: "detached" });
   assert.equal(await lines().count(), 1);
   await page.getByLabel("Level").selectOption("Errors");
-  await page.getByText("No line was found.").waitFor();
+  await page.getByText("No lines found.").waitFor();
 });
 
 test("a name in the log is only a text", async () => {

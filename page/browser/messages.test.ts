@@ -22,7 +22,7 @@ test("a queue may be named like a dot segment", async () => {
   await openAndLogIn("#/queues");
   await page.getByText("New queue").click();
   await page.getByLabel("Name", { exact: true }).fill(QUEUE);
-  await button("Make the queue").click();
+  await button("Add queue").click();
   await page.getByRole("heading", { name: QUEUE }).waitFor();
   await publish("one pot");
   await page.reload();
@@ -32,7 +32,7 @@ test("a queue may be named like a dot segment", async () => {
 test("a file is published with headers, and comes back as it was", async () => {
   await page.getByLabel("Or send a file:").setInputFiles({ name: "b", mimeType: "", buffer: BYTES });
   await page.getByText("Exchange, headers and properties").click();
-  await page.locator("form.publish").getByLabel("Headers, one a line").fill("customer=anna");
+  await page.locator("form.publish").getByLabel("Headers, one per line").fill("customer=anna");
   await page.getByLabel("content_type").fill("application/x-cup");
   await checkPage("publish");
   await button("Publish").click();
@@ -44,32 +44,32 @@ test("a file is published with headers, and comes back as it was", async () => {
 });
 
 test("a delayed message is rescheduled, and then delivered at once", async () => {
-  await page.locator("form.publish").getByLabel("Headers, one a line").fill("x-delay=3600000");
+  await page.locator("form.publish").getByLabel("Headers, one per line").fill("x-delay=3600000");
   await publish("call Ben");
   await page.getByLabel("State").selectOption("delayed");
-  await line("comes in 59 min").waitFor();
+  await line("due in 59 min").waitFor();
   await page.getByLabel("Select all that match").check();
   await page.getByText("Selected: 1").waitFor();
-  await page.getByLabel("Time", { exact: true }).fill("2100-01-01T12:00");
+  await page.getByLabel("Deliver at", { exact: true }).fill("2100-01-01T12:00");
   await checkPage("delayed");
-  await button("Deliver at this time").click();
-  await line(/comes in [\d,]{5,} days/).waitFor();
+  await button("Reschedule").click();
+  await line(/due in [\d,]{5,} days/).waitFor();
   await page.getByLabel("Select message call Ben").check();
   await button("Deliver now").click();
-  await page.getByText("No message was found.").waitFor();
+  await page.getByText("No messages found.").waitFor();
   await page.getByLabel("State").selectOption("ready");
   await line("call Ben").waitFor();
 });
 
 test("all messages that match a search are moved, and no others", async () => {
-  await page.locator("form.publish").getByLabel("Headers, one a line").fill("customer=anna");
+  await page.locator("form.publish").getByLabel("Headers, one per line").fill("customer=anna");
   for (const text of ["first", "second"]) await publish(text);
   await page.getByLabel("Header: customer=anna").fill("customer=anna");
   await line("one pot").waitFor({ state: "detached" });
   await page.getByLabel("Select all that match").check();
   await page.getByText("Selected: 3").waitFor();
-  await page.getByLabel("Queue", { exact: true }).fill("other");
-  await button("Move there").click();
+  await page.getByLabel("Target queue", { exact: true }).fill("other");
+  await button("Move").click();
   await waitForStatus("Messages moved: 3.");
   await page.getByLabel("Header: customer=anna").fill("");
   await line("one pot").waitFor();
@@ -81,20 +81,20 @@ test("all messages are deleted after a confirmation with their number", async ()
   await page.getByText("Selected: 2").waitFor();
   await button("Delete messages").click();
   const question = page.getByRole("dialog");
-  assert.match(await question.locator("p").innerText(), /Messages that are lost: 2\.$/);
+  assert.match(await question.locator("p").innerText(), /Messages to be lost: 2\.$/);
   await question.getByRole("button", { name: "Delete messages" }).click();
-  await page.getByText("No message was found.").waitFor();
+  await page.getByText("No messages found.").waitFor();
 });
 
 test("a dead letter is redriven with one click", async () => {
   await page.goto(`${process.env["PAGE"]}#/queues/%2F/dead-letters`);
   await line("lost cup").waitFor();
   await page.getByRole("checkbox", { name: "Select message lost cup" }).check();
-  await button("Send back to where they came from").click();
-  await waitForStatus("Messages sent back: 1.");
+  await button("Redrive to source queue").click();
+  await waitForStatus("Messages redriven: 1.");
   await page.goto(`${process.env["PAGE"]}#/queues/%2F/work`);
   await page.locator(".numbers dd", { hasText: "1" }).first().waitFor();
-  await button("Look again").click();
+  await button("Refresh").click();
   await line("lost cup").waitFor();
 });
 

@@ -3,14 +3,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { problems, openAndLogIn, checkPage, page, control } from "./harness";
 
-const rates = () => page.locator("figure").filter({ hasText: "Messages a second" });
-const published = () => rates().getByRole("button", { name: /^published/ });
+const rates = () => page.locator("figure").filter({ hasText: "Message rates (per second)" });
+const published = () => rates().getByRole("button", { name: /^Publish/ });
 const drawn = () => page.evaluate<string>("new Promise(requestAnimationFrame).then(() => document.querySelector('canvas').toDataURL())");
 
 test("charts begin with the nodes' history, and keep moving", async () => {
   await openAndLogIn("#/overview");
-  await rates().getByText("This begins at").waitFor();
-  await rates().getByRole("button", { name: /^published [1-9]/ }).waitFor();
+  await rates().getByText("Data since").waitFor();
+  await rates().getByRole("button", { name: /^Publish [1-9]/ }).waitFor();
   const before = await drawn();
   while ((await drawn()) === before);
 });
@@ -27,17 +27,17 @@ test("a click on a name hides its line, and the pointer shows the values of its 
 });
 
 test("the time format survives a reload", async () => {
-  await page.getByLabel("Times").selectOption("UTC");
+  await page.getByLabel("Time format").selectOption("UTC");
   await page.reload();
-  await rates().getByText(/begins at .*\d\d:\d\d:\d\d UTC\./).waitFor();
-  await page.getByLabel("Times").selectOption("5 min ago");
-  await rates().getByText(/begins at .*\d\d:\d\d:\d\d\./).waitFor();
+  await rates().getByText(/Data since .*\d\d:\d\d:\d\d UTC\./).waitFor();
+  await page.getByLabel("Time format").selectOption("Relative");
+  await rates().getByText(/Data since .*\d\d:\d\d:\d\d\./).waitFor();
 });
 
 test("each rate says what it counts", async () => {
   // Somebody publishes to a queue, and nobody takes messages from it.
-  await rates().getByRole("button", { name: /^published [1-9]/ }).waitFor();
-  await rates().getByRole("button", { name: "delivered 0" }).waitFor();
+  await rates().getByRole("button", { name: /^Publish [1-9]/ }).waitFor();
+  await rates().getByRole("button", { name: "Deliver 0" }).waitFor();
   await page.getByRole("link", { name: "Queues", exact: true }).click();
   await page.getByRole("link", { name: "flow" }).waitFor();
   const cells = await page.getByRole("row").filter({ hasText: "flow" }).locator("th, td").allInnerTexts();
@@ -50,30 +50,30 @@ test("each rate says what it counts", async () => {
 
 test("the time of charts goes along to other pages, and survives a reload", async () => {
   await page.getByLabel("Unit").selectOption("days");
-  await page.getByLabel("How many").fill("3");
+  await page.getByLabel("Length").fill("3");
   await page.keyboard.press("Tab");
   await page.waitForURL(/last=3d/);
   await page.getByRole("link", { name: "Queues", exact: true }).click();
   await page.getByRole("link", { name: "flow" }).click();
   await page.reload();
   await page.getByRole("heading", { name: "flow" }).waitFor();
-  assert.equal(await page.getByLabel("How many").inputValue(), "3");
+  assert.equal(await page.getByLabel("Length").inputValue(), "3");
   await page.getByRole("link", { name: "Overview" }).click();
   await page.getByRole("heading", { name: "Overview" }).waitFor();
   await page.getByLabel("Unit").selectOption("minutes");
 });
 
 test("a node dies, others lead its shards, and the page says what to do until it is back", async () => {
-  await page.getByText("Nothing needs attention.").waitFor();
+  await page.getByText("No alarms.").waitFor();
   await control("kill n3");
   const alarms = page.locator(".alarms");
-  await alarms.getByText("Node n3 does not answer.").waitFor();
-  await alarms.getByText("start it again").waitFor();
+  await alarms.getByText("Node n3 is unreachable.").waitFor();
+  await alarms.getByText("restart it").waitFor();
   await page.getByText(/^n3 until /).first().waitFor();
   await page.locator(".tiles strong", { hasText: "n3" }).waitFor({ state: "detached" });
   await checkPage("failover");
   await control("start n3");
-  await page.getByText("Nothing needs attention.").waitFor();
+  await page.getByText("No alarms.").waitFor();
   await page.getByRole("row").filter({ hasText: "n3" }).getByText("running").waitFor();
   await page.locator(".tiles strong", { hasText: "n3" }).first().waitFor();
 });

@@ -13,9 +13,9 @@ test("the queue with the oldest message comes first", async () => {
   await openAndLogIn("#/queues?name=tea");
   await page.getByRole("link", { name: WAITING }).waitFor();
   assert.deepEqual(await queues(), [EMPTY, WAITING]);
-  await page.getByRole("button", { name: "Oldest" }).click();
+  await page.getByRole("button", { name: "Oldest message" }).click();
   await page.locator("tbody tr:first-child", { hasText: WAITING }).waitFor();
-  await page.locator("th[aria-sort=descending]", { hasText: "Oldest" }).waitFor();
+  await page.locator("th[aria-sort=descending]", { hasText: "Oldest message" }).waitFor();
   await page.getByRole("cell", { name: /^\d+ (s|min) ago$/ }).waitFor();
   await checkPage("oldest");
 });
@@ -23,18 +23,18 @@ test("the queue with the oldest message comes first", async () => {
 test("the consumers of a queue are paused, and resumed", async () => {
   const [question, command] = [page.getByRole("dialog"), (name: string) => page.getByRole("button", { name, exact: true })];
   await page.getByRole("link", { name: WAITING }).click();
-  await command("Pause the consumers").click();
+  await command("Pause consumers").click();
   await question.getByText(`Pause the consumers of queue “${WAITING}”?`).waitFor();
-  await question.getByRole("button", { name: "Pause the consumers" }).click();
+  await question.getByRole("button", { name: "Pause consumers" }).click();
   await page.getByRole("status").filter({ hasText: "User guest paused the consumers" }).waitFor();
   await checkPage("paused");
   await page.goBack();
   await page.getByRole("rowheader", { name: `${WAITING} paused` }).waitFor();
   await checkPage("paused-in-list");
   await page.goForward();
-  await command("Continue").click();
-  await question.getByRole("button", { name: "Continue" }).click();
-  await command("Pause the consumers").waitFor();
+  await command("Resume consumers").click();
+  await question.getByRole("button", { name: "Resume consumers" }).click();
+  await command("Pause consumers").waitFor();
 });
 
 test("the console has no errors, and no other host was contacted", () => assert.deepEqual(problems, []));

@@ -33,8 +33,8 @@ test("what somebody has typed and sent outlives the login", async () => {
   await name.fill("cups");
   // The password changes while the request is on its way. Otherwise the page may notice it before the click.
   await page.route("**/api/vhosts/cups", async (route) => { await setPassword("new"); await route.continue(); }, { times: 1 });
-  await page.getByRole("button", { name: "Add the virtual host" }).click();
-  await page.getByText("The login is no longer valid.").waitFor();
+  await page.getByRole("button", { name: "Add virtual host" }).click();
+  await page.getByText("Your session has expired.").waitFor();
   assert.equal(await name.isVisible(), false);
   await checkPage("login-again");
   assert.equal(await page.getByLabel("User").inputValue(), "anna");

@@ -14,7 +14,7 @@ test("who logs in comes to the page that the address names", async () => {
 test("a queue is made, and a message published to it can be read", async () => {
   await page.getByText("New queue").click();
   await page.getByLabel("Name", { exact: true }).fill(QUEUE);
-  await page.getByRole("button", { name: "Make the queue" }).click();
+  await page.getByRole("button", { name: "Add queue" }).click();
   await page.getByRole("heading", { name: QUEUE }).waitFor();
   await page.getByLabel("Publish a message to this queue").fill('{"cups":2}');
   await page.getByRole("button", { name: "Publish", exact: true }).click();
@@ -27,14 +27,14 @@ test("a purge asks with the name and the number, and only then takes the message
   const [purge, question] = [page.getByRole("button", { name: "Purge messages" }), page.getByRole("dialog")];
   await page.locator(".numbers dd", { hasText: "1" }).waitFor();
   await purge.click();
-  assert.equal(await question.locator("p").textContent(), `Purge queue “${QUEUE}”? Messages that are lost: 1.`);
+  assert.equal(await question.locator("p").textContent(), `Purge queue “${QUEUE}”? Messages to be lost: 1.`);
   await page.keyboard.press("Escape");
   await question.waitFor({ state: "detached" });
-  await page.getByRole("button", { name: "Look again" }).click();
+  await page.getByRole("button", { name: "Refresh" }).click();
   await page.locator("summary", { hasText: '{"cups":2}' }).waitFor();
   await purge.click();
   await question.getByRole("button", { name: "Purge messages" }).click();
-  await page.getByText("No message was found.").waitFor();
+  await page.getByText("No messages found.").waitFor();
 });
 
 test("the keyboard searches queues, and the search survives a reload", async () => {
@@ -63,7 +63,7 @@ test("a connection on another node is closed after a confirmation", async () => 
   await checkPage("connections");
   await page.getByRole("button", { name: "Close" }).click();
   await page.getByRole("dialog").getByRole("button", { name: "Close" }).click();
-  await page.getByText("There is no such connection.").waitFor();
+  await page.getByText("No connections found.").waitFor();
 });
 
 test("the console has no errors, and no other host was contacted", () => assert.deepEqual(problems, []));

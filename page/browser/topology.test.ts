@@ -8,7 +8,7 @@ const node = (name: string) => page.locator(".node", { hasText: name });
 
 test("the graph is linked from the exchanges, and truncates many bindings", async () => {
   await openAndLogIn("#/exchanges");
-  await page.getByRole("link", { name: "Draw the bindings" }).click();
+  await page.getByRole("link", { name: "Binding graph" }).click();
   await page.getByText("The first 150 bindings are drawn.").waitFor();
   await node("many").waitFor();
 });
@@ -22,12 +22,12 @@ test("a search finds bindings that were not drawn", async () => {
 });
 
 test("the route of a message is traced, and nothing is published", async () => {
-  await page.getByText("Which way would a message go?").click();
-  const form = page.getByRole("form", { name: "Which way would a message go?" });
+  await page.getByText("Trace a message").click();
+  const form = page.getByRole("form", { name: "Trace a message" });
   await form.getByLabel("Exchange").fill("shop");
   await form.getByLabel("Routing key").fill("order.new");
   await form.getByLabel("Headers").fill("kind=1");
-  await form.getByRole("button", { name: "Show the way" }).click();
+  await form.getByRole("button", { name: "Show route" }).click();
   await page.getByText("The message would reach:").getByRole("link", { name: SCRIPT }).waitFor();
   const onRoute = await page.locator(".node.on text").allTextContents();
   assert.deepEqual(onRoute.sort(), [SCRIPT, "shop", "shop by kind"]);
@@ -37,7 +37,7 @@ test("the route of a message is traced, and nothing is published", async () => {
 });
 
 test("a click on an exchange shows what is around it", async () => {
-  await page.getByRole("button", { name: "Hide it" }).click();
+  await page.getByRole("button", { name: "Clear" }).click();
   await page.getByRole("link", { name: "exchange shop by kind" }).click();
   await page.getByText("Around “shop by kind”").waitFor();
   await node("shop letters").waitFor({ state: "detached" });

@@ -9,7 +9,7 @@ const { errorMessage } = await import("../src/i18n/error-message");
 
 test("a missing permission is translated", () => {
   const failure = new ApiError(401, "Access refused.");
-  assert.equal(errorMessage(failure), "You do not have the permission for this.");
+  assert.equal(errorMessage(failure), "You do not have permission to do this.");
   setLanguage("ko");
   assert.equal(errorMessage(failure), "필요한 권한이 없습니다.");
   setLanguage("en");

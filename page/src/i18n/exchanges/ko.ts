@@ -8,17 +8,17 @@ export const exchanges: Texts["exchanges"] = {
   ofDefault: "모든 큐가 자기 이름으로 바인딩되어 있습니다. 라우팅 키가 큐 이름과 같은 메시지는 그 큐로 전달됩니다.",
   columns: { name: "이름", type: "유형", in: "초당 수신", out: "초당 큐로 전달" },
   flags: {
-    transient: "다시 시작하면 사라짐",
-    autoDelete: "마지막 바인딩이 없어지면 사라짐",
-    internal: "다른 익스체인지 전용",
+    transient: "임시(transient)",
+    autoDelete: "자동 삭제",
+    internal: "내부용",
   },
   new: {
     title: "새 익스체인지",
     name: "이름",
     vhost: "가상 호스트",
     type: "유형",
-    durable: "다시 시작해도 유지",
-    make: "익스체인지 만들기",
+    durable: "영구(durable)",
+    make: "익스체인지 추가",
   },
   types: {
     direct: "라우팅 키가 정확히 일치하는 바인딩으로 메시지가 전달됩니다.",
@@ -32,12 +32,12 @@ export const exchanges: Texts["exchanges"] = {
     "x-rtopic": "메시지의 라우팅 키가 패턴입니다. 키가 일치하는 모든 바인딩으로 전달됩니다.",
   },
   arguments: {
-    "alternate-exchange": "일치하는 바인딩이 없으면 보낼 곳",
+    "alternate-exchange": "대체 익스체인지",
     "x-delayed-type": "라우팅 방식",
     "hash-header": "라우팅 키 대신 사용할 헤더",
     "hash-property": "라우팅 키 대신 사용할 속성",
   },
-  publish: "시험해 보기",
+  publish: "메시지 발행",
   delete: {
     name: "익스체인지 삭제",
     about: "익스체인지와 바인딩이 사라집니다. 큐에 있는 메시지는 남습니다.",
@@ -69,14 +69,14 @@ export const bindings: Texts["bindings"] = {
 };
 
 export const topology: Texts["topology"] = {
-  title: "바인딩 그림",
+  title: "바인딩 그래프",
   none: "바인딩이 없습니다.",
-  link: "바인딩을 그림으로 보기",
+  link: "바인딩 그래프",
   around: (name) => `“${name}” 주변`,
   open: "페이지 열기",
   all: "모두 보기",
   cut: (n) => `처음 ${n}개의 바인딩만 그렸습니다. 나머지는 검색하거나 익스체인지 또는 큐를 선택하십시오.`,
-  trace: "메시지가 어느 경로로 전달됩니까?",
+  trace: "메시지 경로 추적",
   headers: "헤더(한 줄에 하나씩)",
   show: "경로 보기",
   hide: "경로 숨기기",
