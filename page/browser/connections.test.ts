@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { problems, openAndLogIn, checkPage, page } from "./harness";
+import { problems, openAndLogIn, checkPage, page, setPreference } from "./harness";
 
 /** Runs as a script wherever a name is not escaped. */
 const SCRIPT = "<img src=x onerror=alert(2)>";
@@ -29,9 +29,9 @@ test("no name, key, header or text is run, on whichever page it stands", async (
     await page.evaluate((to) => { location.hash = `#/${to}`; }, address);
     await page.getByRole("link", { name: SCRIPT }).first().waitFor();
   }
-  await page.getByLabel("Language").selectOption("ko");
+  await setPreference("Language", "ko");
   await page.getByRole("link", { name: SCRIPT }).first().waitFor();
-  await page.getByLabel("언어").selectOption("en");
+  await setPreference("언어", "en");
   assert.equal(await page.locator("img").count(), 0);
 });
 

@@ -14,8 +14,8 @@ import { chromium, type Browser, type Page } from "playwright-core";
 const { PAGE = "", CHROMIUM = "", PICTURES } = process.env;
 const AXE = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
 const VARIANTS = [
-  { name: "light", colorScheme: "light", width: 1280 },
-  { name: "dark", colorScheme: "dark", width: 1280 },
+  { name: "light", colorScheme: "light", width: 1200 },
+  { name: "dark", colorScheme: "dark", width: 1200 },
   { name: "phone", colorScheme: "light", width: 390 },
   { name: "phone-dark", colorScheme: "dark", width: 390 },
 ] as const;
@@ -58,9 +58,21 @@ export async function control(command: string): Promise<void> {
 export async function openAndLogIn(address: string, before?: () => Promise<void>, user = "guest"): Promise<void> {
   await page.goto(`${PAGE}${address}`);
   await before?.();
-  await page.getByLabel("User").fill(user);
+  await page.getByLabel("User name").fill(user);
   await page.getByLabel("Password").fill("guest");
   await page.keyboard.press("Enter");
+}
+
+/** Select a preference in the user's menu. */
+export async function setPreference(label: string, value: string): Promise<void> {
+  await page.locator("button.user").click();
+  await page.locator("#user-menu").getByLabel(label).selectOption(value);
+  await page.keyboard.press("Escape");
+}
+
+export async function logOut(): Promise<void> {
+  await page.locator("button.user").click();
+  await page.getByRole("button", { name: "Log out" }).click();
 }
 
 /** Check the page in light and dark, wide and narrow: axe finds no violation, and nothing overflows. */
@@ -75,7 +87,9 @@ export async function checkPage(name: string): Promise<void> {
     assert.deepEqual(violations, [], `${name}, ${variant}`);
     const isWider = await page.evaluate<boolean>("document.documentElement.scrollWidth > innerWidth");
     assert.equal(isWider, false, `${name} is wider than the window, ${variant}`);
+    const rows = await page.locator(".top nav a").evaluateAll((links) => new Set(links.map((link) => link.getBoundingClientRect().top)).size);
+    assert.ok(rows <= 1, `the navigation wraps, ${variant}`);
     if (PICTURES) await page.screenshot({ path: join(PICTURES, `${name}-${variant}.png`), fullPage: true });
   }
-  await page.setViewportSize({ width: 1280, height: 900 });
+  await page.setViewportSize({ width: 1200, height: 900 });
 }

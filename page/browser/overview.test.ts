@@ -1,7 +1,7 @@
 /** What people see of the cluster: charts of any time, and a node that dies and comes back. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { problems, openAndLogIn, checkPage, page, control } from "./harness";
+import { problems, openAndLogIn, checkPage, page, control, setPreference } from "./harness";
 
 const rates = () => page.locator("figure").filter({ hasText: "Message rates (per second)" });
 const published = () => rates().getByRole("button", { name: /^Publish/ });
@@ -27,10 +27,10 @@ test("a click on a name hides its line, and the pointer shows the values of its 
 });
 
 test("the time format survives a reload", async () => {
-  await page.getByLabel("Time format").selectOption("UTC");
+  await setPreference("Time format", "UTC");
   await page.reload();
   await rates().getByText(/Data since .*\d\d:\d\d:\d\d UTC\./).waitFor();
-  await page.getByLabel("Time format").selectOption("Relative");
+  await setPreference("Time format", "Relative");
   await rates().getByText(/Data since .*\d\d:\d\d:\d\d\./).waitFor();
 });
 

@@ -1,7 +1,7 @@
 /** People who may do little. integration/test_page_queues.py starts it, with a queue "tea" that anna may not see yet. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { problems, openAndLogIn, page, control } from "./harness";
+import { problems, openAndLogIn, page, control, logOut } from "./harness";
 
 const FORBIDDEN = "You do not have permission to do this.";
 
@@ -40,7 +40,7 @@ test("the log and the administration say which tag they need", async () => {
 });
 
 test("a policymaker sees the policies, and nothing else of the administration", async () => {
-  await page.getByRole("button", { name: "Log out" }).click();
+  await logOut();
   await openAndLogIn("#/admin/users", undefined, "paul");
   await page.getByRole("heading", { name: "Policies" }).waitFor();
   assert.deepEqual(await page.getByRole("navigation", { name: "Administration" }).getByRole("link").allTextContents(), ["Policies"]);

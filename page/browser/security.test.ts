@@ -26,7 +26,7 @@ async function logIn(password: string): Promise<void> {
 test("what somebody has typed and sent outlives the login", async () => {
   await setPassword("old");
   await page.goto(`${PAGE}#/admin/vhosts`);
-  await page.getByLabel("User").fill("anna");
+  await page.getByLabel("User name").fill("anna");
   await logIn("old");
   await page.getByText("New virtual host").first().click();
   const name = page.getByLabel("Name", { exact: true });
@@ -37,7 +37,7 @@ test("what somebody has typed and sent outlives the login", async () => {
   await page.getByText("Your session has expired.").waitFor();
   assert.equal(await name.isVisible(), false);
   await checkPage("login-again");
-  assert.equal(await page.getByLabel("User").inputValue(), "anna");
+  assert.equal(await page.getByLabel("User name").inputValue(), "anna");
   await logIn("new");
   // The virtual host is added without another click.
   await page.getByRole("heading", { name: "cups" }).waitFor();

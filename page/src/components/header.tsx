@@ -1,23 +1,27 @@
-/** The line at the top: where one can go, and how the page looks. */
-import { route, linkTo } from "../state/router";
-import { login, logOut } from "../state/session";
+/** The top bar: navigation, and a menu with the user's preferences. */
 import { t } from "../i18n";
+import { linkTo, route } from "../state/router";
+import { isPolicymaker, login, logOut } from "../state/session";
 import { Preferences } from "./preferences";
 
 const PAGES = ["overview", "queues", "exchanges", "connections", "admin"] as const;
 
 export function Header({ cluster }: { cluster: string }) {
-  const shown = route.value.path[0] ?? "overview";
+  const current = route.value.path[0] ?? "overview";
+  const user = login.value?.user ?? "";
   return (
     <header class="top">
       <a class="brand" href={linkTo([])}>Warren <span>{cluster}</span></a>
       <nav aria-label={t.value.pages.name}>
-        {PAGES.map((page) => (
-          <a key={page} href={linkTo([page])} aria-current={page === shown ? "page" : undefined}>{t.value.pages[page]}</a>
+        {PAGES.filter((page) => page !== "admin" || isPolicymaker()).map((page) => (
+          <a key={page} href={linkTo([page])} aria-current={page === current ? "page" : undefined}>{t.value.pages[page]}</a>
         ))}
       </nav>
-      <Preferences />
-      <button type="button" class="quiet" onClick={() => logOut()}>{t.value.login.logOut} ({login.value?.user})</button>
+      <button type="button" class="quiet user" popovertarget="user-menu" aria-label={t.value.userMenu(user)}><span>{user}</span></button>
+      <div id="user-menu" class="card" popover="auto">
+        <Preferences />
+        <button type="button" onClick={() => logOut()}>{t.value.login.logOut}</button>
+      </div>
     </header>
   );
 }

@@ -7,6 +7,7 @@ import { log } from "./log/en";
 export const en = {
   name: "English",
   skip: "Skip to content",
+  userMenu: (user: string) => `Menu of ${user}`,
   language: "Language",
   theme: "Theme",
   timeFormat: "Time format",

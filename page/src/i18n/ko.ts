@@ -8,6 +8,7 @@ import { log } from "./log/ko";
 export const ko: Texts = {
   name: "한국어",
   skip: "본문으로 건너뛰기",
+  userMenu: (user) => `${user} 메뉴`,
   language: "언어",
   theme: "테마",
   timeFormat: "시간 형식",

@@ -20,9 +20,12 @@ export const isExpired = signal(false);
 /** Requests that wait for the next login. They learn whether it is the same user's. */
 let waiting: ((isSame: boolean) => void)[] = [];
 
-/** Whether the user may see the nodes. */
-export function isMonitor(): boolean {
-  return login.value?.tags.some((tag) => ["administrator", "monitoring"].includes(tag)) ?? false;
+export const isAdministrator = () => hasTag("administrator");
+export const isMonitor = () => hasTag("monitoring") || isAdministrator();
+export const isPolicymaker = () => hasTag("policymaker") || isAdministrator();
+
+function hasTag(tag: string): boolean {
+  return login.value?.tags.includes(tag) ?? false;
 }
 
 /** A Basic Authorization header, in UTF-8. */

@@ -1,7 +1,7 @@
 /** The admin section: users, vhosts, policies and definitions. */
 import "../../styles/admin.css";
 import { route, linkTo } from "../../state/router";
-import { login } from "../../state/session";
+import { isAdministrator, isPolicymaker } from "../../state/session";
 import { t } from "../../i18n";
 import { DefinitionsPage } from "./definitions";
 import { PoliciesPage } from "./policies";
@@ -16,8 +16,7 @@ const FOR_POLICYMAKERS = ["policies"] as const;
 
 export function AdminPage() {
   const texts = t.value.admin;
-  const tags = login.value?.tags ?? [];
-  const sections = tags.includes("administrator") ? FOR_ADMINISTRATORS : tags.includes("policymaker") ? FOR_POLICYMAKERS : [];
+  const sections = isAdministrator() ? FOR_ADMINISTRATORS : isPolicymaker() ? FOR_POLICYMAKERS : [];
   const [, requested, ...names] = route.value.path;
   const section = sections.find((each) => each === requested) ?? sections[0];
   if (section === undefined) return <p class="stale">{texts.closed}</p>;
