@@ -20,11 +20,26 @@ test("JSON has a line for each member, and keeps large numbers and texts as they
 });
 
 test("what only looks like JSON is a text", () => {
-  assert.deepEqual(formatPayload({ payload: "{two cups", payload_encoding: "string" }), { kind: "text", text: "{two cups" });
+  assert.deepEqual(formatPayload({ payload: "{two cups", payload_encoding: "string" }), { kind: "text", text: "{two cups", preview: "{two cups" });
 });
 
 test("binary data is a hex dump", () => {
   const { kind, text } = formatPayload({ payload: btoa("\xff\x00AB"), payload_encoding: "base64" });
   assert.equal(kind, "hex");
   assert.match(text, /^000000 {2}ff 00 41 42 +\.\.AB$/);
+});
+
+test("control characters in text are escaped, but not tabs and line breaks", () => {
+  const { kind, text, preview } = formatPayload({ payload: "\x1b[31mtwo\tred\r\ncups \u202eend", payload_encoding: "string" });
+  assert.equal(kind, "text");
+  assert.equal(text, "\\x1b[31mtwo\tred\r\ncups \\u202eend");
+  assert.equal(preview, text);
+});
+
+test("valid UTF-8 with a NUL or many control characters is a hex dump of its bytes", () => {
+  const format = (payload: string) => formatPayload({ payload, payload_encoding: "string" });
+  assert.match(format("a café for two\0").text, /^000000 {2}61 20 63 61 66 c3 a9 .* a caf\.\. for two\.$/);
+  assert.deepEqual([format("\x08\x01\x12\x03cup").kind, format("\x08\x01\x12\x03cup").preview], ["hex", "08 01 12 03 63 75 70"]);
+  assert.equal(format("\0".repeat(17)).preview, `${"00 ".repeat(16)}…`);
+  assert.equal(format("").kind, "text");
 });

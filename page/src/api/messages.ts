@@ -35,7 +35,7 @@ export type MessageSelection = { ids: readonly string[] } | { filters: Filters }
 
 const COUNT = 50;
 /** So much is shown of each message. */
-const SHOWN_BYTES_MAX = 65_536;
+export const SHOWN_BYTES_MAX = 65_536;
 const COUNTED_MAX = 500;
 const FILTERS = ["state", "text", "header", "routing_key"] as const;
 

@@ -1,10 +1,10 @@
 /** One message as a line, which expands to its body, properties and headers. */
-import { canChange, payloadOf, type Message, type QueueName } from "../../api/messages";
+import { canChange, payloadOf, SHOWN_BYTES_MAX, type Message, type QueueName } from "../../api/messages";
 import { Copy } from "../../components/copy";
 import { Download } from "../../components/download";
 import { t } from "../../i18n";
 import { size, timestamp } from "../../i18n/format";
-import { formatPayload } from "./payload";
+import { escapeUnprintable, formatPayload } from "./payload";
 
 interface Props {
   queue: QueueName;
@@ -14,15 +14,14 @@ interface Props {
   onSelect: ((id: string, isSelected: boolean) => void) | null;
 }
 
-const PREVIEW_CHARS = 120;
 const EXTENSIONS = { JSON: "json", text: "txt", hex: "bin" };
 
 export function MessageRow({ queue, message, isSelected, onSelect }: Props) {
   const texts = t.value.messages;
-  const { kind, text } = formatPayload(message);
+  const { kind, text, ...formatted } = formatPayload(message);
   const { headers = {}, ...properties } = message.properties;
-  const preview = kind === "hex" ? texts.binary : message.payload.slice(0, PREVIEW_CHARS);
-  const isTruncated = message.payload_encoding === "string" && new Blob([message.payload]).size < message.payload_bytes;
+  const preview = kind === "hex" ? `${texts.binary}: ${formatted.preview}` : formatted.preview;
+  const isTruncated = message.payload_bytes > SHOWN_BYTES_MAX;
   return (
     <li>
       <input
@@ -40,7 +39,7 @@ export function MessageRow({ queue, message, isSelected, onSelect }: Props) {
           </span>
         </summary>
         <div class="row">
-          <strong>{kind}</strong> <Copy text={text} />
+          <strong>{kind}</strong> <Copy text={kind === "text" ? message.payload : text} />
           <Download name={`${queue[1]}-${message.id}.${EXTENSIONS[kind]}`} load={() => payloadOf(queue, message.id)} />
           {isTruncated && texts.cut}
         </div>
@@ -48,7 +47,10 @@ export function MessageRow({ queue, message, isSelected, onSelect }: Props) {
         <dl class="values">
           {Object.entries({ exchange: message.exchange, routing_key: message.routing_key, ...properties, ...headers })
             .map(([name, value]) => (
-              <div key={name}><dt>{name}</dt><dd>{typeof value === "string" ? value : JSON.stringify(value)}</dd></div>
+              <div key={name}>
+                <dt>{escapeUnprintable(name)}</dt>
+                <dd>{escapeUnprintable(typeof value === "string" ? value : JSON.stringify(value))}</dd>
+              </div>
             ))}
         </dl>
       </details>

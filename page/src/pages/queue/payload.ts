@@ -4,18 +4,37 @@ import type { Message } from "../../api/messages";
 export interface FormattedPayload {
   kind: "JSON" | "text" | "hex";
   text: string;
+  /** The beginning, for one line. */
+  preview: string;
 }
 
 const TOKEN = /"(?:[^"\\]|\\.)*"|[{}[\],:]|[^\s{}[\],:"]+/g;
+/** Control characters other than tab and line breaks, and those that reverse the direction of text. */
+const UNPRINTABLE = /[\0-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]/g;
+/** Valid UTF-8 with a larger share of them is binary data, such as Protobuf. */
+const UNPRINTABLE_SHARE_MAX = 0.2;
 const BYTES_PER_LINE = 16;
+const PREVIEW_CHARS = 120;
 
-export function formatPayload(message: Pick<Message, "payload" | "payload_encoding">): FormattedPayload {
-  if (message.payload_encoding === "base64") {
-    return { kind: "hex", text: hexDump(atob(message.payload)) };
-  }
-  return isObject(message.payload)
-    ? { kind: "JSON", text: indentJson(message.payload) }
-    : { kind: "text", text: message.payload };
+export function formatPayload({ payload, payload_encoding }: Pick<Message, "payload" | "payload_encoding">): FormattedPayload {
+  if (payload_encoding === "base64") return asHex(Uint8Array.from(atob(payload), (char) => char.charCodeAt(0)));
+  if (isBinary(payload)) return asHex(new TextEncoder().encode(payload));
+  const preview = escapeUnprintable(payload.slice(0, PREVIEW_CHARS));
+  return isObject(payload)
+    ? { kind: "JSON", text: escapeUnprintable(indentJson(payload)), preview }
+    : { kind: "text", text: escapeUnprintable(payload), preview };
+}
+
+/** Writes `\x1b` or `\u202e` where a browser would draw an empty box, or nothing. */
+export function escapeUnprintable(text: string): string {
+  return text.replace(UNPRINTABLE, (char) => {
+    const code = char.charCodeAt(0);
+    return code < 0x100 ? `\\x${hex(code, 2)}` : `\\u${hex(code, 4)}`;
+  });
+}
+
+function isBinary(text: string): boolean {
+  return text.includes("\0") || (text.match(UNPRINTABLE)?.length ?? 0) > UNPRINTABLE_SHARE_MAX * text.length;
 }
 
 function isObject(text: string): boolean {
@@ -50,12 +69,16 @@ function indentJson(json: string): string {
 }
 
 /** Offset, hex values and ASCII, like `hexdump -C`. */
-function hexDump(bytes: string): string {
+function asHex(bytes: Uint8Array): FormattedPayload {
+  const valuesAt = (at: number) => [...bytes.subarray(at, at + BYTES_PER_LINE)].map((byte) => hex(byte, 2)).join(" ");
   const lines: string[] = [];
   for (let at = 0; at < bytes.length; at += BYTES_PER_LINE) {
-    const some = bytes.slice(at, at + BYTES_PER_LINE);
-    const values = [...some].map((byte) => byte.charCodeAt(0).toString(16).padStart(2, "0")).join(" ");
-    lines.push(`${at.toString(16).padStart(6, "0")}  ${values.padEnd(3 * BYTES_PER_LINE)} ${some.replace(/[^ -~]/g, ".")}`);
+    const ascii = String.fromCharCode(...bytes.subarray(at, at + BYTES_PER_LINE)).replace(/[^ -~]/g, ".");
+    lines.push(`${hex(at, 6)}  ${valuesAt(at).padEnd(3 * BYTES_PER_LINE)} ${ascii}`);
   }
-  return lines.join("\n");
+  return { kind: "hex", text: lines.join("\n"), preview: valuesAt(0) + (lines.length > 1 ? " …" : "") };
+}
+
+function hex(value: number, digits: number): string {
+  return value.toString(16).padStart(digits, "0");
 }
