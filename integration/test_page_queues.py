@@ -20,16 +20,29 @@ def test_queues_sort_by_oldest_message(cluster: Cluster) -> None:
     run_scenario("queues", node)
 
 
+@pytest.mark.timeout(300)
 @needs_browser
-def test_people_with_few_rights_are_told_what_they_lack(cluster: Cluster) -> None:
-    """One may enter no virtual host at first, and then see a queue, but not its messages. One makes policies."""
+def test_only_permitted_actions_are_offered(cluster: Cluster) -> None:
+    """Users with each tag, and one whose permissions grow from none to a few names."""
     node = cluster.nodes[0]
-    node.api("PUT", "queues/%2F/tea", {"durable": True})
     node.api("PUT", "vhosts/closed")
-    for name, tag in (("anna", "management"), ("paul", "policymaker")):
+    node.api("PUT", "policies/%2F/short", {"pattern": "^tea$", "definition": {"max-length": 10}})
+    tags = {"anna": "management", "paul": "policymaker", "mona": "monitoring", "adam": "administrator"}
+    for name, tag in tags.items():
         node.api("PUT", f"users/{name}", {"password": "guest", "tags": tag})
     nothing = {"configure": "", "write": "", "read": ""}
-    run_scenario(
-        "permissions", node, {"let anna in": lambda: node.api("PUT", "permissions/%2F/anna", nothing)}
-    )
+    tea = {"configure": "^teapot$", "write": "^(kitchen|teapot)$", "read": "^(kitchen|tea)$"}
+    node.api("PUT", "permissions/%2F/paul", nothing)
+    commands = {
+        "let anna in": lambda: node.api("PUT", "permissions/%2F/anna", nothing),
+        "let anna read tea": lambda: node.api("PUT", "permissions/%2F/anna", tea),
+    }
+    with connected(node) as channel:
+        channel.exchange_declare("kitchen", durable=True)
+        for queue, key in (("tea", "green"), ("teapot", "black"), ("steam", "hot")):
+            channel.queue_declare(queue, durable=True)
+            channel.queue_bind(queue, "kitchen", key)
+        channel.queue_declare("private", exclusive=True)
+        channel.basic_publish("", "tea", b"sencha")
+        run_scenario("permissions", node, commands)
     assert node.api("GET", "queues/%2F/tea")["durable"]

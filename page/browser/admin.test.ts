@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { problems, openAndLogIn, checkPage, page } from "./harness";
+import { checkPage, openAndLogIn, page, problems } from "./harness";
 
 /** Runs as a script wherever a name is not escaped. */
 const NAME = "<img src=x onerror=alert(1)>";

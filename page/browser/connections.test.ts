@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { problems, openAndLogIn, checkPage, page, setPreference } from "./harness";
+import { checkPage, openAndLogIn, openTab, page, problems, setPreference } from "./harness";
 
 /** Runs as a script wherever a name is not escaped. */
 const SCRIPT = "<img src=x onerror=alert(2)>";
@@ -23,6 +23,7 @@ test("a connection shows which consumer has unacked messages, and since when", a
 });
 
 test("no name, key, header or text is run, on whichever page it stands", async () => {
+  await openTab("Messages");
   await page.locator("summary", { hasText: SCRIPT }).first().click();
   await page.locator(".messages dt", { hasText: SCRIPT }).first().waitFor();
   for (const address of [`exchanges/${PATH}`, `exchanges/${PATH}?via=${PATH}&key=${PATH}&headers=${PATH}`, `exchanges/${PATH}/${PATH}`, "exchanges"]) {

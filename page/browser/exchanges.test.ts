@@ -3,7 +3,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { problems, openAndLogIn, checkPage, page } from "./harness";
+import { checkPage, openAndLogIn, openTab, page, problems } from "./harness";
 
 /** Runs as a script wherever a name is not escaped. */
 const SCRIPT = "<img src=x onerror=alert(1)>";
@@ -33,7 +33,7 @@ test("a binding has conditions, and a message shows which queue took it", async 
   await form.getByLabel("Headers to match").fill(`kind=${SCRIPT}`);
   await form.getByRole("button", { name: "Bind" }).click();
   await page.getByRole("cell", { name: `kind=${SCRIPT}` }).waitFor();
-  await page.getByLabel("Message", { exact: true }).fill("two cups");
+  await page.getByLabel("Payload", { exact: true }).fill("two cups");
   await page.getByRole("button", { name: "Publish", exact: true }).click();
   await page.getByText("Published, but not routed to any queue.").waitFor();
   await page.getByText("Exchange, headers and properties").click();
@@ -45,6 +45,7 @@ test("a binding has conditions, and a message shows which queue took it", async 
 
 test("the queue has the same binding, and removes it after a confirmation", async () => {
   await page.getByText("Routed to:").getByRole("link", { name: SCRIPT }).click();
+  await openTab("Bindings");
   await page.getByRole("cell", { name: `kind=${SCRIPT}` }).waitFor();
   await checkPage("queue-bindings");
   await page.getByRole("button", { name: /^Remove: / }).click();

@@ -7,19 +7,19 @@ import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
-import { problems, openAndLogIn, checkPage, page } from "./harness";
+import { checkPage, openAndLogIn, page, problems } from "./harness";
 
 const { GALLERY, PAGE = "" } = process.env;
 
 /** Where each page is, and what is there once its data has come. */
 const PAGES = {
   queues: ["queues?sort=messages_ready&reverse=true", "thumbnails"],
-  queue: ["queues/%2F/orders", "4711"],
+  messages: ["queues/%2F/orders/messages", "4711"],
   exchanges: ["exchanges?name=s", "shop"],
   exchange: ["exchanges/%2F/shop", "order.paid"],
   bindings: ["exchanges/%2F?exchange=shop&via=shop&key=order.paid", "The message would reach"],
   connections: ["connections", "warehouse"],
-  log: ["log?area=changes", "asks for a change"],
+  log: ["log?area=changes", "guest"],
   users: ["admin/users", "billing"],
   user: ["admin/users/billing", "invoices"],
   vhosts: ["admin/vhosts", "staging"],
@@ -28,7 +28,8 @@ const PAGES = {
   policy: ["admin/policies/%2F/dead-letters", "delivery-limit"],
   "operator-policies": ["admin/operator-policies", "No policies found."],
   definitions: ["admin/definitions", "Import"],
-  // At last, because its charts become longer meanwhile.
+  // Last, so that their charts have had time to fill.
+  queue: ["queues/%2F/orders?last=1m", "warehouse"],
   overview: ["overview?last=1m", "n3"],
 } as const;
 
@@ -52,12 +53,12 @@ for (const [name, [address, marker]] of Object.entries(PAGES)) {
     await page.goto(`${PAGE}#/${address}`);
     await page.getByText(marker).first().waitFor();
     await checkPage(name);
-    await screenshot(name, "light", 1280, 800);
+    await screenshot(name, "light", 1200, 800);
   });
 }
 
 test("the overview is there in the dark and on a phone, too", async () => {
-  await screenshot("overview-dark", "dark", 1280, 800);
+  await screenshot("overview-dark", "dark", 1200, 800);
   await screenshot("overview-phone", "light", 390, 800);
 });
 

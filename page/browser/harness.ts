@@ -70,6 +70,10 @@ export async function setPreference(label: string, value: string): Promise<void>
   await page.keyboard.press("Escape");
 }
 
+export function openTab(name: "Overview" | "Messages" | "Bindings"): Promise<void> {
+  return page.getByRole("navigation", { name: "Sections of the queue" }).getByRole("link", { name }).click();
+}
+
 export async function logOut(): Promise<void> {
   await page.locator("button.user").click();
   await page.getByRole("button", { name: "Log out" }).click();

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { problems, openAndLogIn, page } from "./harness";
+import { openAndLogIn, page, problems } from "./harness";
 
 /** Click on something that saves a file, and read the file. */
 async function saved(button: string): Promise<string> {

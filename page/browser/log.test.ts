@@ -1,7 +1,7 @@
 /** The logs of the nodes can be read in the page. integration/test_page_lists.py starts it. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { problems, openAndLogIn, checkPage, page } from "./harness";
+import { checkPage, openAndLogIn, page, problems } from "./harness";
 
 /** A name that somebody has given a virtual host. */
 const SCRIPT = "<img src=x onerror=alert(3)>";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { test } from "node:test";
-import { problems, openAndLogIn, checkPage, page } from "./harness";
+import { checkPage, openAndLogIn, openTab, page, problems } from "./harness";
 
 /** A browser leaves out such a part of an address, unless somebody thinks of it. */
 const QUEUE = "..";
@@ -13,7 +13,7 @@ const waitForStatus = (text: string) => page.getByRole("status").filter({ hasTex
 const line = (text: string | RegExp) => page.locator("summary", { hasText: text });
 
 async function publish(text: string): Promise<void> {
-  await page.getByLabel("Publish a message to this queue").fill(text);
+  await page.getByLabel("Payload", { exact: true }).fill(text);
   await button("Publish").click();
   await line(text).waitFor();
 }
@@ -24,12 +24,15 @@ test("a queue may be named like a dot segment", async () => {
   await page.getByLabel("Name", { exact: true }).fill(QUEUE);
   await button("Add queue").click();
   await page.getByRole("heading", { name: QUEUE }).waitFor();
+  await openTab("Messages");
+  await page.getByText("Publish a message").click();
   await publish("one pot");
   await page.reload();
   await line("one pot").waitFor();
 });
 
 test("a file is published with headers, and comes back as it was", async () => {
+  await page.getByText("Publish a message").click();
   await page.getByLabel("Or send a file:").setInputFiles({ name: "b", mimeType: "", buffer: BYTES });
   await page.getByText("Exchange, headers and properties").click();
   await page.locator("form.publish").getByLabel("Headers, one per line").fill("customer=anna");
@@ -87,14 +90,21 @@ test("all messages are deleted after a confirmation with their number", async ()
 });
 
 test("a dead letter is redriven with one click", async () => {
-  await page.goto(`${process.env["PAGE"]}#/queues/%2F/dead-letters`);
+  await page.goto(`${process.env["PAGE"]}#/queues/%2F/dead-letters/messages`);
   await line("lost cup").waitFor();
   await page.getByRole("checkbox", { name: "Select message lost cup" }).check();
   await button("Redrive to source queue").click();
   await waitForStatus("Messages redriven: 1.");
-  await page.goto(`${process.env["PAGE"]}#/queues/%2F/work`);
+  await page.goto(`${process.env["PAGE"]}#/queues/%2F/work/messages`);
   await page.locator(".numbers dd", { hasText: "1" }).first().waitFor();
   await button("Refresh").click();
+  await line("lost cup").waitFor();
+});
+
+test("a URL without a tab opens the messages if it has their filters, and stays there", async () => {
+  await page.goto(`${process.env["PAGE"]}#/queues/%2F/work?text=pot`);
+  await page.getByText("No messages found.").waitFor();
+  await page.getByLabel("Search payloads").fill("");
   await line("lost cup").waitFor();
 });
 

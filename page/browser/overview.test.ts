@@ -1,7 +1,7 @@
 /** What people see of the cluster: charts of any time, and a node that dies and comes back. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { problems, openAndLogIn, checkPage, page, control, setPreference } from "./harness";
+import { checkPage, control, openAndLogIn, page, problems, setPreference } from "./harness";
 
 const rates = () => page.locator("figure").filter({ hasText: "Message rates (per second)" });
 const published = () => rates().getByRole("button", { name: /^Publish/ });
@@ -45,7 +45,7 @@ test("each rate says what it counts", async () => {
   const rateOf = (name: string) => Number(cells[heads.indexOf(name)]);
   assert.ok(rateOf("Published /s") > 0);
   assert.equal(rateOf("Delivered /s"), 0);
-  await page.getByRole("link", { name: "Overview" }).click();
+  await page.getByRole("link", { name: "Overview" }).first().click();
 });
 
 test("the time of charts goes along to other pages, and survives a reload", async () => {
@@ -58,7 +58,7 @@ test("the time of charts goes along to other pages, and survives a reload", asyn
   await page.reload();
   await page.getByRole("heading", { name: "flow" }).waitFor();
   assert.equal(await page.getByLabel("Length").inputValue(), "3");
-  await page.getByRole("link", { name: "Overview" }).click();
+  await page.getByRole("link", { name: "Overview" }).first().click();
   await page.getByRole("heading", { name: "Overview" }).waitFor();
   await page.getByLabel("Unit").selectOption("minutes");
 });

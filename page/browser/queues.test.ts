@@ -1,7 +1,7 @@
 /** What people see in the list of queues, and do with a queue. integration/test_page_queues.py starts it. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { problems, openAndLogIn, checkPage, page } from "./harness";
+import { checkPage, openAndLogIn, page, problems } from "./harness";
 
 /** By its name it would come last. */
 const WAITING = "tea waits";

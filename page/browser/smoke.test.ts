@@ -1,7 +1,7 @@
 /** What people do with the page, in a real browser against a real cluster. integration/test_page.py starts both. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { problems, openAndLogIn, checkPage, page } from "./harness";
+import { checkPage, openAndLogIn, openTab, page, problems } from "./harness";
 
 /** Runs as a script wherever a name is not escaped. */
 const QUEUE = "<img src=x onerror=alert(1)>";
@@ -16,7 +16,9 @@ test("a queue is made, and a message published to it can be read", async () => {
   await page.getByLabel("Name", { exact: true }).fill(QUEUE);
   await page.getByRole("button", { name: "Add queue" }).click();
   await page.getByRole("heading", { name: QUEUE }).waitFor();
-  await page.getByLabel("Publish a message to this queue").fill('{"cups":2}');
+  await openTab("Messages");
+  await page.getByText("Publish a message").click();
+  await page.getByLabel("Payload", { exact: true }).fill('{"cups":2}');
   await page.getByRole("button", { name: "Publish", exact: true }).click();
   await page.locator("summary", { hasText: '{"cups":2}' }).click();
   assert.equal(await page.locator("pre").textContent(), '{\n  "cups": 2\n}');
@@ -26,14 +28,19 @@ test("a queue is made, and a message published to it can be read", async () => {
 test("a purge asks with the name and the number, and only then takes the messages", async () => {
   const [purge, question] = [page.getByRole("button", { name: "Purge messages" }), page.getByRole("dialog")];
   await page.locator(".numbers dd", { hasText: "1" }).waitFor();
+  await openTab("Overview");
+  await checkPage("queue-overview");
   await purge.click();
   assert.equal(await question.locator("p").textContent(), `Purge queue “${QUEUE}”? Messages to be lost: 1.`);
   await page.keyboard.press("Escape");
   await question.waitFor({ state: "detached" });
-  await page.getByRole("button", { name: "Refresh" }).click();
+  await openTab("Messages");
   await page.locator("summary", { hasText: '{"cups":2}' }).waitFor();
+  await openTab("Overview");
   await purge.click();
   await question.getByRole("button", { name: "Purge messages" }).click();
+  await page.locator(".numbers dd", { hasText: "1" }).waitFor({ state: "detached" });
+  await openTab("Messages");
   await page.getByText("No messages found.").waitFor();
 });
 
@@ -50,7 +57,7 @@ test("the keyboard searches queues, and the search survives a reload", async () 
 });
 
 test("the overview shows each node and each leader", async () => {
-  await page.getByRole("link", { name: "Overview" }).click();
+  await page.getByRole("link", { name: "Overview" }).first().click();
   await page.getByRole("rowheader", { name: "n3" }).waitFor();
   await page.getByText("Metadata").waitFor();
   await checkPage("overview");

@@ -1,7 +1,7 @@
 /** The drawing of bindings. integration/test_page_exchanges.py starts it, with more bindings than are drawn, and a way through two exchanges. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { problems, openAndLogIn, checkPage, page } from "./harness";
+import { checkPage, openAndLogIn, page, problems } from "./harness";
 
 const SCRIPT = "<img src=x onerror=alert(1)>";
 const node = (name: string) => page.locator(".node", { hasText: name });

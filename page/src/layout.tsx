@@ -16,6 +16,8 @@ import { route } from "./state/router";
 import { useLive } from "./state/live";
 import { isMonitor } from "./state/session";
 import { t } from "./i18n";
+import { loadOwnPermissions } from "./api/own-permissions";
+import { OwnPermissions } from "./state/access";
 
 /** Pages that are of use to a user without access to any vhost. */
 const OUTSIDE_VHOSTS: readonly string[] = ["admin", "connections", "log"];
@@ -23,11 +25,12 @@ const OUTSIDE_VHOSTS: readonly string[] = ["admin", "connections", "log"];
 export function Layout() {
   // Loaded on every page, so that the overview's charts have no gaps.
   const overview = useLive(loadOverview, "");
+  const permissions = useLive(loadOwnPermissions, "");
   const { path } = route.value;
   // Every vhost has exchanges, so none means no accessible vhost.
   const hasNoVhost = overview.value?.object_totals.exchanges === 0 && !OUTSIDE_VHOSTS.includes(path[0] ?? "");
   return (
-    <>
+    <OwnPermissions.Provider value={permissions}>
       <a class="skip" href="#main" onClick={focusMain}>{t.value.skip}</a>
       <Header cluster={overview.value?.cluster_name ?? ""} />
       <main id="main" tabIndex={-1}>
@@ -35,7 +38,7 @@ export function Layout() {
         {hasNoVhost && <p class="stale">{t.value.noVhost}</p>}
         {pageFor(path, <OverviewPage overview={overview.value} />)}
       </main>
-    </>
+    </OwnPermissions.Provider>
   );
 }
 
@@ -53,7 +56,7 @@ function pageFor(path: readonly string[], overview: preact.JSX.Element) {
   if (page !== "queues") return overview;
   return vhost === undefined || name === undefined
     ? <QueuesPage />
-    : <QueuePage key={JSON.stringify(path)} vhost={vhost} name={name} />;
+    : <QueuePage key={JSON.stringify([vhost, name])} vhost={vhost} name={name} />;
 }
 
 /** A plain `#main` link would be taken for a route. */

@@ -12,7 +12,7 @@ test("a node that is down comes first, and an alarm of several nodes is listed o
     { name: "n3", running: true, alarms: [{ ...leader, since_ms: 7 }] },
   ];
   assert.deepEqual(mergeAlarms(nodes, en.alarms), [
-    { name: "node_down", text: "Node n2 does not answer.", nodes: [], since_ms: null },
+    { name: "node_down", text: "Node n2 is unreachable.", nodes: [], since_ms: null },
     { ...leader, nodes: ["n1", "n3"], since_ms: 7 },
     { name: "disk", text: "2 MiB are free", nodes: ["n1"], since_ms: 5 },
   ]);

@@ -33,6 +33,6 @@ test("times follow the preferred format, on a 24-hour clock", () => {
   assert.match(timestamp(evening), new RegExp(`^Mar \\d+, ${hours}:${minutes}:07$`));
   assert.equal(dateTime(parseDateTime(`2020-03-09T18:05:07`)), "Mar 9, 2020, 18:05:07");
   timeFormat.value = "relative";
-  assert.deepEqual([timestamp(Date.now() - 300_500), timestamp(Date.now() + 7_300_000)], ["Relative", "in 2 h"]);
+  assert.deepEqual([timestamp(Date.now() - 300_500), timestamp(Date.now() + 7_300_000)], ["5 min ago", "in 2 h"]);
   assert.match(dateTime(evening), /07$/);
 });

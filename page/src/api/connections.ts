@@ -3,6 +3,7 @@ import { request } from "./client";
 import { listOf } from "./lists";
 import type { Consumer } from "./queues";
 import type { MessageStats } from "./stats";
+import { isAdministrator, login } from "../state/session";
 
 export interface Connection {
   name: string;
@@ -49,6 +50,11 @@ export async function loadConnection(name: string, signal: AbortSignal): Promise
     request<Consumer[]>(["connections", name, "consumers"], { signal }),
   ]);
   return { connection, channels: channels.sort((a, b) => a.number - b.number), consumers };
+}
+
+/** The monitoring tag shows all connections, but allows closing only one's own. */
+export function mayClose({ user }: Connection): boolean {
+  return isAdministrator() || user === login.value?.user;
 }
 
 export function closeConnection(name: string): Promise<void> {

@@ -37,7 +37,7 @@ const COUNT = 50;
 /** So much is shown of each message. */
 export const SHOWN_BYTES_MAX = 65_536;
 const COUNTED_MAX = 500;
-const FILTERS = ["state", "text", "header", "routing_key"] as const;
+export const FILTERS = ["state", "text", "header", "routing_key"] as const;
 
 export function browse(queue: QueueName, filters: Filters, from: string, signal: AbortSignal): Promise<MessagePage> {
   const query = { ...toQuery(filters), from, count: COUNT, truncate: SHOWN_BYTES_MAX };

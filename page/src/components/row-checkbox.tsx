@@ -11,14 +11,18 @@ interface Props<Row> {
 
 export function RowCheckbox<Row>({ selection, rows, name }: Props<Row>) {
   const { all, one } = t.value.select;
+  const selectable = rows.filter(selection.canSelect);
+  if (selection.isDisabled) return null;
   return (
     <td class="select">
-      <input
-        type="checkbox"
-        aria-label={name === undefined ? all : one(name)}
-        checked={rows.length > 0 && rows.every(selection.has)}
-        onChange={(event) => selection.select(rows, event.currentTarget.checked)}
-      />
+      {selectable.length > 0 && (
+        <input
+          type="checkbox"
+          aria-label={name === undefined ? all : one(name)}
+          checked={selectable.every(selection.has)}
+          onChange={(event) => selection.select(selectable, event.currentTarget.checked)}
+        />
+      )}
     </td>
   );
 }

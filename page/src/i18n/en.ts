@@ -127,8 +127,10 @@ export const en = {
   },
   queue: {
     settings: "Settings",
-    kept: "Durable: survives a restart.",
-    notKept: "Transient: deleted on a restart.",
+    tabs: { name: "Sections of the queue", overview: "Overview", messages: "Messages", bindings: "Bindings" },
+    durable: "Durable.",
+    nonDurable: "Declared non-durable, but replicated like a durable queue.",
+    exclusive: "Exclusive: deleted when its connection closes.",
     where: (leader: string, nodes: string) => `Leader: ${leader}. Replicas online: ${nodes}.`,
     sources: {
       argument: "queue argument",
@@ -147,13 +149,16 @@ export const en = {
   consumers: {
     title: "Consumers",
     none: "No consumers.",
+    onlyOwn: "Consumers of other users are listed only with the monitoring tag.",
     about: (user: string, prefetch: string) => `User ${user}, prefetch ${prefetch}, connection`,
     holds: (n: string, when: string) => `Unacked: ${n}. The oldest was delivered ${when}.`,
   },
   messages: {
     title: "Messages",
     readOnlyHint: "Browsing is read-only: messages stay in the queue and are not marked as redelivered.",
-    text: "Search bodies",
+    needsRead: "Browsing requires the read permission on this queue.",
+    exclusive: "The messages of an exclusive queue are accessible only to its own connection.",
+    text: "Search payloads",
     header: "Header: customer=anna",
     key: "Routing key",
     state: "State",
@@ -190,8 +195,8 @@ export const en = {
     },
   },
   publish: {
-    payload: "Publish a message to this queue",
-    message: "Message",
+    title: "Publish a message",
+    payload: "Payload",
     file: "Or send a file:",
     more: "Exchange, headers and properties",
     exchange: "Exchange",

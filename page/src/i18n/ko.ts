@@ -125,8 +125,10 @@ export const ko: Texts = {
   },
   queue: {
     settings: "설정",
-    kept: "영구(durable): 재시작 후에도 유지됩니다.",
-    notKept: "임시(transient): 재시작하면 삭제됩니다.",
+    tabs: { name: "큐 메뉴", overview: "개요", messages: "메시지", bindings: "바인딩" },
+    durable: "영구(durable) 큐입니다.",
+    nonDurable: "non-durable로 선언되었지만 영구 큐와 똑같이 복제됩니다.",
+    exclusive: "전용(exclusive) 큐: 연결이 닫히면 삭제됩니다.",
     where: (leader, nodes) => `리더: ${leader}. 온라인 복제본: ${nodes}.`,
     sources: {
       argument: "큐 인수",
@@ -145,13 +147,16 @@ export const ko: Texts = {
   consumers: {
     title: "소비자",
     none: "소비자가 없습니다.",
+    onlyOwn: "다른 사용자의 소비자는 monitoring 태그가 있어야 표시됩니다.",
     about: (user, prefetch) => `사용자 ${user}, 프리페치 ${prefetch}, 연결`,
     holds: (n, when) => `미확인(Unacked) 메시지: ${n}개. 가장 오래된 메시지는 ${when}에 전달되었습니다.`,
   },
   messages: {
     title: "메시지",
     readOnlyHint: "여기서 메시지를 볼 수 있습니다. 메시지는 큐에 그대로 남고, 소비자에게 영향을 주지 않습니다.",
-    text: "내용 검색",
+    needsRead: "메시지를 보려면 이 큐에 대한 읽기 권한이 필요합니다.",
+    exclusive: "전용 큐의 메시지는 해당 연결에서만 접근할 수 있습니다.",
+    text: "페이로드 검색",
     header: "헤더: customer=anna",
     key: "라우팅 키",
     state: "상태",
@@ -188,8 +193,8 @@ export const ko: Texts = {
     },
   },
   publish: {
-    payload: "이 큐에 메시지 발행",
-    message: "메시지",
+    title: "메시지 발행",
+    payload: "페이로드",
     file: "또는 파일 보내기:",
     more: "익스체인지, 헤더, 속성",
     exchange: "익스체인지",

@@ -4,14 +4,19 @@ import { errorMessage } from "../i18n/error-message";
 
 export interface Selection<Row> {
   rows: readonly Row[];
+  /** No visible row can be selected. */
+  isDisabled: boolean;
+  canSelect: (row: Row) => boolean;
   has: (row: Row) => boolean;
   select: (rows: readonly Row[], isSelected: boolean) => void;
 }
 
-export function useSelection<Row>(shown: readonly Row[], keyOf: (row: Row) => string): Selection<Row> {
+export function useSelection<Row>(shown: readonly Row[], keyOf: (row: Row) => string, canSelect: (row: Row) => boolean): Selection<Row> {
   const [keys, setKeys] = useState<ReadonlySet<string>>(new Set());
   return {
-    rows: shown.filter((row) => keys.has(keyOf(row))),
+    rows: shown.filter((row) => keys.has(keyOf(row)) && canSelect(row)),
+    isDisabled: !shown.some(canSelect),
+    canSelect,
     has: (row) => keys.has(keyOf(row)),
     select(rows, isSelected) {
       const next = new Set(keys);

@@ -7,8 +7,9 @@ import { count } from "../../i18n/format";
 import { Export } from "../export";
 import { LoadStatus } from "../load-status";
 import { Search } from "../search";
-import { NewBinding } from "./new";
+import { NewBinding, type Direction } from "./new";
 import { BindingsTable } from "./table";
+import { useAccess } from "../../state/access";
 
 const SHOWN_MAX = 100;
 
@@ -17,15 +18,23 @@ interface Props {
   of: Endpoint;
   /** The type of the exchange. */
   type?: string;
+  isReadOnly?: boolean;
 }
 
-export function Bindings({ vhost, of, type }: Props) {
+export function Bindings({ vhost, of, type, isReadOnly = false }: Props) {
   const texts = t.value.bindings;
   const text = route.value.query["binding"] ?? "";
   // Loaded once, not watched: the node may have to scan 100,000 bindings.
   const search = { vhost, around: of, text };
   const live = useLive((signal) => loadTopology(search, SHOWN_MAX, signal), text, null);
   const topology = live.value;
+  const names = [of.name, ...(topology?.bindings ?? []).flatMap(({ source, destination }) => [source, destination])];
+  const access = useAccess(names.map((name) => ({ vhost, name })));
+  const may = (action: "read" | "write", name: string) => !isReadOnly && access.may(action, { vhost, name });
+  // Binding and unbinding need read on the source, and write on the destination.
+  const directions: Direction[] = [];
+  if (of.kind === "exchange" && may("read", of.name) && access.maySome("write", vhost)) directions.push("toQueue", "toExchange");
+  if (may("write", of.name) && access.maySome("read", vhost)) directions.push("fromExchange");
   return (
     <section class="card" aria-labelledby="bindings">
       <div class="title">
@@ -38,13 +47,14 @@ export function Bindings({ vhost, of, type }: Props) {
         <>
           {(topology.is_cut || text !== "") && (
             <div class="row">
-              <Search name="binding" label={texts.search} isFirst={of.kind === "exchange"} />
+              <Search name="binding" label={texts.search} isFirst />
               {topology.is_cut && <span>{texts.cut(count(SHOWN_MAX))}</span>}
             </div>
           )}
           <BindingsTable
             bindings={topology.bindings}
             of={of}
+            mayRemove={({ source, destination }) => may("read", source) && may("write", destination)}
             onRemove={async (binding) => {
               await unbind(binding);
               live.reload();
@@ -52,7 +62,9 @@ export function Bindings({ vhost, of, type }: Props) {
           />
         </>
       )}
-      <NewBinding vhost={vhost} of={of} type={type} onDone={live.reload} />
+      {directions.length > 0 && (
+        <NewBinding key={directions.join()} vhost={vhost} of={of} type={type} directions={directions} onDone={live.reload} />
+      )}
     </section>
   );
 }

@@ -9,15 +9,16 @@ interface Props {
   vhost: string;
   of: Endpoint;
   type: string | undefined;
+  /** Those that the user may use; at least one. */
+  directions: readonly Direction[];
   onDone: () => void;
 }
 
-const DIRECTIONS = ["toQueue", "toExchange", "fromExchange"] as const;
-type Direction = (typeof DIRECTIONS)[number];
+export type Direction = "toQueue" | "toExchange" | "fromExchange";
 
-export function NewBinding({ vhost, of, type, onDone }: Props) {
+export function NewBinding({ vhost, of, type, directions, onDone }: Props) {
   const texts = t.value.bindings;
-  const [direction, setDirection] = useState<Direction>(of.kind === "queue" ? "fromExchange" : "toQueue");
+  const [direction, setDirection] = useState(directions[0]);
   const { error, run } = useAction();
   // The type of another exchange is not known here.
   const source = direction === "fromExchange" ? undefined : type;
@@ -46,7 +47,7 @@ export function NewBinding({ vhost, of, type, onDone }: Props) {
             <label>
               {texts.direction}
               <select value={direction} onChange={(event) => setDirection(event.currentTarget.value as Direction)}>
-                {DIRECTIONS.map((each) => <option key={each} value={each}>{texts.directions[each]}</option>)}
+                {directions.map((each) => <option key={each} value={each}>{texts.directions[each]}</option>)}
               </select>
             </label>
           )}

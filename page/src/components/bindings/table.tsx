@@ -8,10 +8,11 @@ interface Props {
   bindings: readonly Binding[];
   /** The endpoint whose page this is. It gets no link. */
   of: Endpoint;
+  mayRemove: (binding: Binding) => boolean;
   onRemove: (binding: Binding) => Promise<void>;
 }
 
-export function BindingsTable({ bindings, of, onRemove }: Props) {
+export function BindingsTable({ bindings, of, mayRemove, onRemove }: Props) {
   const texts = t.value.bindings;
   if (bindings.length === 0) return <p class="hint">{texts.none}</p>;
   return (
@@ -30,13 +31,15 @@ export function BindingsTable({ bindings, of, onRemove }: Props) {
               <td><code>{binding.routing_key}</code></td>
               <td><code>{argumentsIn(binding)}</code></td>
               <td class="n">
-                <ConfirmButton
-                  isPlain
-                  action={texts.remove}
-                  label={`${texts.remove}: ${binding.source} → ${binding.destination} ${binding.routing_key}`}
-                  question={texts.question(binding.source, binding.destination)}
-                  onConfirm={() => onRemove(binding)}
-                />
+                {mayRemove(binding) && (
+                  <ConfirmButton
+                    isPlain
+                    action={texts.remove}
+                    label={`${texts.remove}: ${binding.source} → ${binding.destination} ${binding.routing_key}`}
+                    question={texts.question(binding.source, binding.destination)}
+                    onConfirm={() => onRemove(binding)}
+                  />
+                )}
               </td>
             </tr>
           ))}

@@ -47,7 +47,7 @@ export function Publish({ vhost, exchange, routingKey, onDone }: Props) {
   return (
     <form class="publish" onSubmit={send}>
       {routingKey === "" && <label>{texts.routingKey}<input name="routing_key" autocomplete="off" /></label>}
-      <label>{routingKey === "" ? texts.message : texts.payload}<textarea name="payload" rows={3} /></label>
+      <label>{texts.payload}<textarea name="payload" rows={3} /></label>
       <AdvancedFields exchange={exchange} routingKey={routingKey} />
       <div class="row">
         <button type="submit" class="main">{texts.publish}</button>

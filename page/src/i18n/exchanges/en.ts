@@ -35,7 +35,6 @@ export const exchanges = {
     "hash-header": "Hash this header instead",
     "hash-property": "Hash this property instead",
   },
-  publish: "Publish a message",
   delete: {
     name: "Delete exchange",
     about: "Deletes the exchange and its bindings. Queued messages stay.",

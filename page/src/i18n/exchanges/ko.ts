@@ -37,7 +37,6 @@ export const exchanges: Texts["exchanges"] = {
     "hash-header": "라우팅 키 대신 사용할 헤더",
     "hash-property": "라우팅 키 대신 사용할 속성",
   },
-  publish: "메시지 발행",
   delete: {
     name: "익스체인지 삭제",
     about: "익스체인지와 바인딩이 사라집니다. 큐에 있는 메시지는 남습니다.",

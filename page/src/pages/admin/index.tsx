@@ -10,6 +10,7 @@ import { UserPage } from "./users/user";
 import { UsersPage } from "./users";
 import { VhostPage } from "./vhosts/vhost";
 import { VhostsPage } from "./vhosts";
+import { Tabs } from "../../components/tabs";
 
 const FOR_ADMINISTRATORS = ["users", "vhosts", "policies", "operator-policies", "definitions"] as const;
 const FOR_POLICYMAKERS = ["policies"] as const;
@@ -22,11 +23,11 @@ export function AdminPage() {
   if (section === undefined) return <p class="stale">{texts.closed}</p>;
   return (
     <>
-      <nav class="sections" aria-label={texts.sections.name}>
-        {sections.map((each) => (
-          <a key={each} href={linkTo(["admin", each])} aria-current={each === section ? "page" : undefined}>{texts.sections[each]}</a>
-        ))}
-      </nav>
+      <Tabs
+        label={texts.sections.name}
+        current={section}
+        tabs={sections.map((id) => ({ id, name: texts.sections[id], href: linkTo(["admin", id]) }))}
+      />
       {pageFor(section, section === requested ? names : [])}
     </>
   );

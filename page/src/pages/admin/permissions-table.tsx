@@ -4,8 +4,7 @@ import { clearPermission } from "../../api/users";
 import { ConfirmButton } from "../../components/confirm-button";
 import { linkTo } from "../../state/router";
 import { t } from "../../i18n";
-
-export const ACTIONS = ["configure", "write", "read"] as const;
+import { ACTIONS } from "../../api/own-permissions";
 
 interface Props {
   permissions: readonly Permission[];

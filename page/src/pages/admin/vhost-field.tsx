@@ -3,10 +3,14 @@ import { useEffect, useId } from "preact/hooks";
 import { loadVhostNames } from "../../api/vhosts";
 import { useLive } from "../../state/live";
 import { t } from "../../i18n";
+import { useAccess } from "../../state/access";
+import { isAdministrator } from "../../state/session";
 
 export function VhostField({ value, onChange }: { value: string; onChange: (vhost: string) => void }) {
   const id = useId();
-  const names = useLive(loadVhostNames, "", null).value ?? [value];
+  const own = useAccess().vhosts();
+  // The monitoring tag lists all vhosts, but gives no access to them.
+  const names = useLive(loadVhostNames, "", null).value?.filter((name) => isAdministrator() || own.includes(name)) ?? [value];
   const [first] = names;
   useEffect(() => {
     if (first !== undefined && !names.includes(value)) onChange(first);

@@ -1,5 +1,5 @@
 /** One connection, with its channels and consumers. */
-import { closeConnection, loadConnection } from "../../api/connections";
+import { closeConnection, loadConnection, mayClose } from "../../api/connections";
 import { ConfirmButton } from "../../components/confirm-button";
 import { Copy } from "../../components/copy";
 import { LoadStatus } from "../../components/load-status";
@@ -23,16 +23,18 @@ export function ConnectionPage({ name }: { name: string }) {
           <Summary connection={details.connection} />
           <Channels channels={details.channels} />
           <Consumers consumers={details.consumers} />
-          <div class="row">
-            <ConfirmButton
-              action={t.value.connection.close}
-              question={texts.question(name, details.connection.user)}
-              onConfirm={async () => {
-                await closeConnection(name);
-                location.hash = linkTo(["connections"]);
-              }}
-            />
-          </div>
+          {mayClose(details.connection) && (
+            <div class="row">
+              <ConfirmButton
+                action={t.value.connection.close}
+                question={texts.question(name, details.connection.user)}
+                onConfirm={async () => {
+                  await closeConnection(name);
+                  location.hash = linkTo(["connections"]);
+                }}
+              />
+            </div>
+          )}
         </>
       )}
     </>

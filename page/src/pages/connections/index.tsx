@@ -1,5 +1,5 @@
 /** The list of connections on all nodes. */
-import { closeConnection, CONNECTIONS } from "../../api/connections";
+import { closeConnection, CONNECTIONS, mayClose } from "../../api/connections";
 import { ConfirmButton } from "../../components/confirm-button";
 import { ListPage, useList } from "../../components/list-page";
 import { BulkActions } from "../../components/bulk-actions";
@@ -11,10 +11,10 @@ import { ConnectionsTable } from "./table";
 export function ConnectionsPage() {
   const texts = t.value.connections;
   const live = useList(CONNECTIONS);
-  const selection = useSelection(live.value?.items ?? [], ({ name }) => name);
+  const selection = useSelection(live.value?.items ?? [], ({ name }) => name, mayClose);
   const { rows } = selection;
   const [first] = rows;
-  const actions = (
+  const actions = !selection.isDisabled && (
     <BulkActions number={rows.length}>
       <ConfirmButton
         action={texts.close}

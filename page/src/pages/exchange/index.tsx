@@ -12,6 +12,7 @@ import { historyFor } from "../../state/history";
 import { useLive } from "../../state/live";
 import { t } from "../../i18n";
 import { Summary } from "./summary";
+import { useAccess } from "../../state/access";
 
 export function ExchangePage({ vhost, name: pathName }: { vhost: string; name: string }) {
   const texts = t.value.exchanges;
@@ -23,6 +24,8 @@ export function ExchangePage({ vhost, name: pathName }: { vhost: string; name: s
     return details;
   }, "");
   const exchange = live.value;
+  const resource = { vhost, name: pathName };
+  const access = useAccess([resource]);
   return (
     <>
       <h1>{name || texts.default} {name !== "" && <Copy text={name} />}</h1>
@@ -42,14 +45,14 @@ export function ExchangePage({ vhost, name: pathName }: { vhost: string; name: s
                 { name: texts.columns.out, column: 2, colour: "b" },
               ]}
             />
-            {!exchange.internal && (
+            {!exchange.internal && access.may("write", resource) && (
               <section class="card" aria-labelledby="publish">
-                <h2 id="publish">{texts.publish}</h2>
+                <h2 id="publish">{t.value.publish.title}</h2>
                 <Publish vhost={vhost} exchange={name} routingKey="" onDone={live.reload} />
               </section>
             )}
           </div>
-          {!isPredeclared(name) && (
+          {!isPredeclared(name) && access.may("configure", resource) && (
             <section class="card danger-zone" aria-labelledby="danger">
               <h2 id="danger">{t.value.danger.title}</h2>
               <div class="row">

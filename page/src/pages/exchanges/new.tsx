@@ -6,11 +6,14 @@ import { formValues, useAction } from "../../state/action";
 import { t } from "../../i18n";
 import { ArgumentField } from "./argument-field";
 import { argumentsOf, TYPES, type ExchangeType } from "./types";
+import { useAccess } from "../../state/access";
+import { VhostSelect } from "../../components/vhost-select";
 
 export function NewExchange() {
   const { new: texts, types, flags } = t.value.exchanges;
   const [type, setType] = useState<ExchangeType>("direct");
   const { error, run } = useAction();
+  const vhosts = useAccess().vhosts("configure");
 
   async function create(event: SubmitEvent) {
     const { name = "", vhost = "", durable, auto_delete, internal, ...given } = formValues(event);
@@ -26,13 +29,14 @@ export function NewExchange() {
     if (isCreated) location.hash = linkTo(["exchanges", vhost, name]);
   }
 
+  if (vhosts.length === 0) return null;
   return (
     <details class="new">
       <summary>{texts.title}</summary>
       <form class="card" aria-label={texts.title} onSubmit={create}>
         <div class="fields">
           <label>{texts.name}<input name="name" required maxLength={255} autocomplete="off" /></label>
-          <label>{texts.vhost}<input name="vhost" required value="/" /></label>
+          <VhostSelect label={texts.vhost} vhosts={vhosts} />
           <label>
             {texts.type}
             <select value={type} onChange={(event) => setType(event.currentTarget.value as ExchangeType)}>

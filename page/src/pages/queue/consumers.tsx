@@ -1,19 +1,21 @@
 /** The consumers of a queue. */
 import type { ComponentChildren } from "preact";
-import { loadConsumers } from "../../api/queues";
+import { loadConsumers, type Queue } from "../../api/queues";
 import { linkTo } from "../../state/router";
 import { useLive } from "../../state/live";
 import { t } from "../../i18n";
 import { count, timestamp } from "../../i18n/format";
+import { isMonitor } from "../../state/session";
 
 /** `children` are actions on all consumers. */
-export function Consumers({ vhost, name, children }: { vhost: string; name: string; children?: ComponentChildren }) {
+export function Consumers({ queue, children }: { queue: Queue; children?: ComponentChildren }) {
   const texts = t.value.consumers;
-  const consumers = useLive((signal) => loadConsumers(vhost, name, signal), "").value ?? [];
+  const consumers = useLive((signal) => loadConsumers(queue.vhost, queue.name, signal), "").value ?? [];
   return (
     <section class="card" aria-labelledby="consumers">
       <h2 id="consumers">{texts.title}</h2>
-      {consumers.length === 0 && <p class="hint">{texts.none}</p>}
+      {queue.consumers === 0 && <p class="hint">{texts.none}</p>}
+      {!isMonitor() && queue.consumers > consumers.length && <p class="hint">{texts.onlyOwn}</p>}
       <ul class="plain">
         {consumers.map((consumer) => (
           <li key={`${consumer.channel_details.connection_name} ${consumer.consumer_tag}`}>
@@ -28,7 +30,7 @@ export function Consumers({ vhost, name, children }: { vhost: string; name: stri
           </li>
         ))}
       </ul>
-      {children}
+      <div class="row">{children}</div>
     </section>
   );
 }

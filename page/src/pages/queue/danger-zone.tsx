@@ -1,48 +1,39 @@
-/** What cannot be undone. It stands apart, and asks with the name of the queue and the number of its messages. */
-import { useState } from "preact/hooks";
+/** Purges or deletes a queue. The confirmation names it, and the number of messages that would be lost. */
 import { deleteQueue, purgeQueue, type Queue } from "../../api/queues";
-import { ConfirmDialog } from "../../components/confirm-dialog";
-import { linkTo } from "../../state/router";
+import { ConfirmButton } from "../../components/confirm-button";
 import { t } from "../../i18n";
-import { errorMessage } from "../../i18n/error-message";
 import { count } from "../../i18n/format";
+import { useAccess, type Access } from "../../state/access";
+import { linkTo } from "../../state/router";
+
+export const DESTRUCTIVE = ["purge", "delete"] as const;
+export const PERFORM = { purge: purgeQueue, delete: deleteQueue };
+
+/** An exclusive queue is locked for everybody but its own connection. */
+export function mayPerform(access: Access, action: (typeof DESTRUCTIVE)[number], queue: Queue): boolean {
+  return !queue.exclusive && access.may(action === "purge" ? "read" : "configure", queue);
+}
 
 export function DangerZone({ queue, onChange }: { queue: Queue; onChange: () => void }) {
   const texts = t.value.danger;
-  const [confirming, setConfirming] = useState<"purge" | "delete" | null>(null);
-  const [error, setError] = useState("");
-
-  async function perform(action: "purge" | "delete") {
-    setConfirming(null);
-    try {
-      await { purge: purgeQueue, delete: deleteQueue }[action](queue.vhost, queue.name);
-      setError("");
-      if (action === "delete") location.hash = linkTo(["queues"]);
-      else onChange();
-    } catch (failure) {
-      setError(errorMessage(failure as Error));
-    }
-  }
-
-  const number = { purge: queue.messages_ready, delete: queue.messages };
+  const access = useAccess([queue]);
+  const actions = DESTRUCTIVE.filter((action) => mayPerform(access, action, queue));
+  const lost = { purge: queue.messages_ready, delete: queue.messages };
+  const after = { purge: onChange, delete: () => { location.hash = linkTo(["queues"]); } };
+  if (actions.length === 0) return null;
   return (
     <section class="card danger-zone" aria-labelledby="danger">
       <h2 id="danger">{texts.title}</h2>
-      {(["purge", "delete"] as const).map((action) => (
+      {actions.map((action) => (
         <div class="row" key={action}>
-          <button type="button" class="danger" onClick={() => setConfirming(action)}>{texts[action].name}</button>
+          <ConfirmButton
+            action={texts[action].name}
+            question={texts[action].question(queue.name, count(lost[action]))}
+            onConfirm={() => PERFORM[action](queue.vhost, queue.name).then(after[action])}
+          />
           <span class="hint">{texts[action].about}</span>
         </div>
       ))}
-      <p role="alert" class="error">{error}</p>
-      {confirming !== null && (
-        <ConfirmDialog
-          text={texts[confirming].question(queue.name, count(number[confirming]))}
-          action={texts[confirming].name}
-          onConfirm={() => perform(confirming)}
-          onCancel={() => setConfirming(null)}
-        />
-      )}
     </section>
   );
 }

@@ -1,22 +1,21 @@
-/** One queue: how it is, what is in it, and at the end what could be lost. */
-import { useState } from "preact/hooks";
+/** One queue: its counts, and tabs for the overview, the messages and the bindings. */
+import { useLayoutEffect } from "preact/hooks";
 import { loadQueue, type Queue } from "../../api/queues";
 import { rate } from "../../api/stats";
 import { Bindings } from "../../components/bindings";
-import { Chart } from "../../components/chart";
 import { Copy } from "../../components/copy";
 import { LoadStatus } from "../../components/load-status";
 import { Stat } from "../../components/stat";
-import { RangePicker } from "../../components/range-picker";
-import { historyFor } from "../../state/history";
-import { useLive } from "../../state/live";
+import { Tabs } from "../../components/tabs";
 import { t } from "../../i18n";
 import { duration } from "../../i18n/format";
-import { Consumers } from "./consumers";
-import { DangerZone } from "./danger-zone";
+import { historyFor } from "../../state/history";
+import { useLive } from "../../state/live";
+import { linkTo, route } from "../../state/router";
 import { Messages } from "./messages";
+import { QueueOverview } from "./overview";
 import { Pause } from "./pause";
-import { Settings } from "./settings-table";
+import { tabOf, TABS, type Tab } from "./tab";
 
 export function QueuePage({ vhost, name }: { vhost: string; name: string }) {
   const texts = t.value.overview;
@@ -27,14 +26,16 @@ export function QueuePage({ vhost, name }: { vhost: string; name: string }) {
     return details;
   }, "");
   const queue = live.value;
-  const [purges, setPurges] = useState(0);
-  function lost() {
-    live.reload();
-    setPurges(purges + 1);
-  }
+  const { path, query } = route.value;
+  const tab = tabOf(route.value);
+  const pathOf = (id: Tab) => ["queues", vhost, name, ...(id === "overview" ? [] : [id])];
+  // Put an implied tab into the URL. Otherwise clearing the filter would switch to the overview.
+  useLayoutEffect(() => {
+    if (tab !== "overview" && tab !== path[3]) location.replace(linkTo(pathOf(tab), query));
+  }, [tab, path[3]]);
   return (
     <>
-      <h1>{name} <Copy text={name} /></h1>
+      <h1>{name}{vhost !== "/" && <small class="hint"> {vhost}</small>} <Copy text={name} /></h1>
       <LoadStatus of={live} />
       {queue !== null && (
         <>
@@ -49,33 +50,14 @@ export function QueuePage({ vhost, name }: { vhost: string; name: string }) {
             <Stat name={texts.unacked} value={queue.messages_unacknowledged} />
             <Stat name={texts.consumers} value={queue.consumers} />
           </dl>
-          {!queue.exclusive && <Messages key={purges} vhost={vhost} name={name} onChange={live.reload} />}
-          <RangePicker />
-          <div class="beside">
-            <Chart
-              title={texts.rates}
-              history={history}
-              lines={[
-                { name: texts.publish, column: 1, colour: "a" },
-                { name: texts.deliver, column: 2, colour: "b" },
-                { name: texts.ack, column: 3, colour: "c" },
-              ]}
-            />
-            <Chart
-              title={texts.backlog}
-              history={history}
-              lines={[
-                { name: texts.ready, column: 4, colour: "a" },
-                { name: texts.unacked, column: 5, colour: "b" },
-              ]}
-            />
-            <Settings queue={queue} />
-            <Consumers vhost={vhost} name={name}>
-              {!queue.pause && !queue.exclusive && <Pause queue={queue} onChange={live.reload} />}
-            </Consumers>
-          </div>
-          <Bindings vhost={vhost} of={{ kind: "queue", name }} />
-          <DangerZone queue={queue} onChange={lost} />
+          <Tabs
+            label={t.value.queue.tabs.name}
+            current={tab}
+            tabs={TABS.map((id) => ({ id, name: t.value.queue.tabs[id], href: linkTo(pathOf(id)) }))}
+          />
+          {tab === "overview" && <QueueOverview queue={queue} history={history} onChange={live.reload} />}
+          {tab === "messages" && <Messages queue={queue} onChange={live.reload} />}
+          {tab === "bindings" && <Bindings vhost={vhost} of={{ kind: "queue", name }} isReadOnly={queue.exclusive} />}
         </>
       )}
     </>

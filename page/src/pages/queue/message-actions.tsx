@@ -11,13 +11,12 @@ interface Props {
   selection: MessageSelection;
   /** The formatted number of selected messages; empty if there are none. */
   number: string;
-  isReady: boolean;
-  /** Whether the selection can be rescheduled. */
-  isTimed: boolean;
+  canMove: boolean;
+  canReschedule: boolean;
   onDone: () => void;
 }
 
-export function MessageActions({ queue, selection, number, isReady, isTimed, onDone }: Props) {
+export function MessageActions({ queue, selection, number, canMove, canReschedule, onDone }: Props) {
   const texts = t.value.messageActions;
   const [status, setStatus] = useState("");
   const [isConfirming, setConfirming] = useState(false);
@@ -52,19 +51,19 @@ export function MessageActions({ queue, selection, number, isReady, isTimed, onD
       {number !== "" && (
         <fieldset class="selected" disabled={isBusy}>
           <legend>{texts.selected(number)}</legend>
-          {isReady && <button type="button" onClick={() => perform({ do: "redrive" })}>{texts.redrive}</button>}
-          {isReady && (
+          {canMove && <button type="button" onClick={() => perform({ do: "redrive" })}>{texts.redrive}</button>}
+          {canMove && (
             <form onSubmit={move}>
               <label>{texts.to} <input name="to" required /></label> <button type="submit">{texts.move}</button>
             </form>
           )}
-          {isTimed && (
+          {canReschedule && (
             <form onSubmit={reschedule}>
               <label>{texts.at + zone()} <input name="at" type="datetime-local" required /></label>{" "}
               <button type="submit">{texts.reschedule}</button>
             </form>
           )}
-          {isTimed && (
+          {canReschedule && (
             <button type="button" onClick={() => perform({ do: "reschedule", delay_ms: 0 })}>{texts.now}</button>
           )}
           <button type="button" class="danger" onClick={() => setConfirming(true)}>{texts.delete}</button>

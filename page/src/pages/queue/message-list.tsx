@@ -13,13 +13,15 @@ interface Props {
   filters: Filters;
   /** The list reloads when this changes. */
   generation: number;
+  mayMove: boolean;
+  mayReschedule: boolean;
   onChange: () => void;
 }
 
 /** Every match is selected, also on later pages; `number` is their formatted count. */
 interface All { number: string }
 
-export function MessageList({ queue, filters, generation, onChange }: Props) {
+export function MessageList({ queue, filters, generation, mayMove, mayReschedule, onChange }: Props) {
   const texts = t.value.messages;
   const [from, setFrom] = useState("");
   const [selected, setSelected] = useState<ReadonlySet<string> | All>(new Set());
@@ -61,8 +63,8 @@ export function MessageList({ queue, filters, generation, onChange }: Props) {
         queue={queue}
         selection={isAll ? { filters } : { ids: selectedMessages.map((message) => message.id) }}
         number={isAll ? selected.number : selectedMessages.length > 0 ? count(selectedMessages.length) : ""}
-        isReady={isAll ? state !== "delayed" : selectedMessages.some((message) => message.state === "ready")}
-        isTimed={!isAll || state !== ""}
+        canMove={mayMove && (isAll ? state !== "delayed" : selectedMessages.some((message) => message.state === "ready"))}
+        canReschedule={mayReschedule && (!isAll || state !== "")}
         onDone={done}
       />
       {live.value !== null && messages.length === 0 && <p class="hint">{texts.none}</p>}

@@ -1,41 +1,68 @@
-/** The message browser of a queue: filters, results and the publish form. */
+/** The messages tab of a queue: the publish form, and the browser with its filters. */
 import { useState } from "preact/hooks";
+import { DEFAULT } from "../../api/exchanges";
+import type { Queue } from "../../api/queues";
 import { FilterSelect } from "../../components/filter-select";
 import { Publish } from "../../components/publish";
 import { Search } from "../../components/search";
-import { route } from "../../state/router";
 import { t } from "../../i18n";
+import { useAccess } from "../../state/access";
+import { route } from "../../state/router";
 import { MessageList } from "./message-list";
 
 const STATES = ["ready", "held", "delayed"] as const;
 
-export function Messages({ vhost, name, onChange }: { vhost: string; name: string; onChange: () => void }) {
+export function Messages({ queue, onChange }: { queue: Queue; onChange: () => void }) {
   const texts = t.value.messages;
+  const { vhost, name } = queue;
   const { query } = route.value;
   const [generation, setGeneration] = useState(0);
+  const defaultExchange = { vhost, name: DEFAULT };
+  const access = useAccess([queue, defaultExchange]);
+  const mayBrowse = access.may("read", queue) && !queue.exclusive;
 
   function changed() {
     setGeneration((old) => old + 1);
     onChange();
   }
 
+  if (!access.isLoaded) return null;
   return (
-    <section class="card" aria-labelledby="messages">
-      <h2 id="messages">{texts.title}</h2>
-      <p class="hint">{texts.readOnlyHint}</p>
-      <div class="row">
-        <Search name="text" label={texts.text} isFirst />
-        <Search name="header" label={texts.header} />
-        <Search name="routing_key" label={texts.key} />
-        <FilterSelect
-          name="state"
-          label={texts.state}
-          values={[["", texts.states.all], ...STATES.map((state) => [state, texts.states[state]] as const)]}
-        />
-        <button type="button" onClick={changed}>{texts.reload}</button>
-      </div>
-      <MessageList key={JSON.stringify(query)} queue={[vhost, name]} filters={query} generation={generation} onChange={changed} />
-      <Publish vhost={vhost} exchange="" routingKey={name} onDone={changed} />
-    </section>
+    <>
+      {access.may("write", defaultExchange) && (
+        <details class="card">
+          <summary><h2>{t.value.publish.title}</h2></summary>
+          <Publish vhost={vhost} exchange="" routingKey={name} onDone={changed} />
+        </details>
+      )}
+      <section class="card" aria-labelledby="messages">
+        <h2 id="messages">{texts.title}</h2>
+        <p class="hint">{mayBrowse ? texts.readOnlyHint : queue.exclusive ? texts.exclusive : texts.needsRead}</p>
+        {mayBrowse && (
+          <>
+            <div class="row">
+              <Search name="text" label={texts.text} isFirst />
+              <Search name="header" label={texts.header} />
+              <Search name="routing_key" label={texts.key} />
+              <FilterSelect
+                name="state"
+                label={texts.state}
+                values={[["", texts.states.all], ...STATES.map((state) => [state, texts.states[state]] as const)]}
+              />
+              <button type="button" onClick={changed}>{texts.reload}</button>
+            </div>
+            <MessageList
+              key={JSON.stringify(query)}
+              queue={[vhost, name]}
+              filters={query}
+              generation={generation}
+              mayMove={access.maySome("write", vhost)}
+              mayReschedule={access.may("write", queue)}
+              onChange={changed}
+            />
+          </>
+        )}
+      </section>
+    </>
   );
 }

@@ -2,10 +2,12 @@
 import { pauseQueue, type Queue } from "../../api/queues";
 import { ConfirmButton } from "../../components/confirm-button";
 import { t } from "../../i18n";
+import { isAdministrator } from "../../state/session";
 
-export function Pause({ queue: { vhost, name, state }, onChange }: { queue: Queue; onChange: () => void }) {
+export function Pause({ queue: { vhost, name, state, exclusive }, onChange }: { queue: Queue; onChange: () => void }) {
   const isPaused = state === "paused";
   const texts = t.value.pause[isPaused ? "end" : "begin"];
+  if (exclusive || !isAdministrator()) return null;
   return (
     <ConfirmButton isPlain action={texts.name} question={texts.question(name)} onConfirm={() => pauseQueue(vhost, name, !isPaused).then(onChange)} />
   );

@@ -3,6 +3,7 @@ import type { Queue, QueueSetting } from "../../api/queues";
 import { linkTo } from "../../state/router";
 import { t } from "../../i18n";
 import { humanized } from "../admin/policies/settings";
+import { isAdministrator, isPolicymaker } from "../../state/session";
 
 export function Settings({ queue }: { queue: Queue }) {
   const texts = t.value.queue;
@@ -10,7 +11,7 @@ export function Settings({ queue }: { queue: Queue }) {
     <section class="card" aria-labelledby="settings">
       <h2 id="settings">{texts.settings}</h2>
       <p class="hint">
-        {queue.durable ? texts.kept : texts.notKept} {texts.where(queue.leader ?? "–", queue.online.join(", "))}
+        {queue.exclusive ? texts.exclusive : queue.durable ? texts.durable : texts.nonDurable} {texts.where(queue.leader ?? "–", queue.online.join(", "))}
       </p>
       <div class="wide" tabIndex={0} role="group" aria-labelledby="settings">
         <table>
@@ -32,6 +33,7 @@ export function Settings({ queue }: { queue: Queue }) {
 function Source({ vhost, of: { source, policy } }: { vhost: string; of: QueueSetting }) {
   const text = t.value.queue.sources[source];
   if (policy === null) return <>{text}</>;
+  if (!(source === "policy" ? isPolicymaker() : isAdministrator())) return <>{text} {policy}</>;
   const kind = source === "policy" ? "policies" : "operator-policies";
   return <>{text} <a href={linkTo(["admin", kind, vhost, policy])}>{policy}</a></>;
 }

@@ -1,34 +1,30 @@
-/** Purges or deletes the selected queues. The confirmation gives the number of messages that would be lost. */
-import { deleteQueue, purgeQueue, type Queue } from "../../api/queues";
-import { ConfirmButton } from "../../components/confirm-button";
+/** Purges or deletes those of the selected queues for which the user has the permission. */
+import type { Queue } from "../../api/queues";
 import { BulkActions } from "../../components/bulk-actions";
-import { applyToAll } from "../../state/selection";
+import { ConfirmButton } from "../../components/confirm-button";
 import { t } from "../../i18n";
 import { count } from "../../i18n/format";
+import type { Access } from "../../state/access";
+import { applyToAll } from "../../state/selection";
+import { DESTRUCTIVE, mayPerform, PERFORM } from "../queue/danger-zone";
 
-const ACTIONS = { purge: purgeQueue, delete: deleteQueue };
-
-export function QueueBulkActions({ queues, onDone }: { queues: readonly Queue[]; onDone: () => void }) {
+export function QueueBulkActions({ queues, access, onDone }: { queues: readonly Queue[]; access: Access; onDone: () => void }) {
   const texts = t.value.danger;
-  const ready = sum(queues.map((queue) => queue.messages_ready));
-  const lost = { purge: ready, delete: ready + sum(queues.map((queue) => queue.messages_unacknowledged)) };
-  const [first] = queues;
   return (
     <BulkActions number={queues.length}>
-      {(["purge", "delete"] as const).map((action) => (
-        <ConfirmButton
-          key={action}
-          action={texts[action].name}
-          question={queues.length === 1 && first !== undefined
-            ? texts[action].question(first.name, count(lost[action]))
-            : t.value.select[action](count(queues.length), count(lost[action]))}
-          onConfirm={() => applyToAll(queues, ({ vhost, name }) => ACTIONS[action](vhost, name)).finally(onDone)}
-        />
-      ))}
+      {DESTRUCTIVE.map((action) => {
+        const allowed = queues.filter((queue) => mayPerform(access, action, queue));
+        const lost = count(allowed.reduce((sum, queue) => sum + queue.messages_ready + (action === "delete" ? queue.messages_unacknowledged : 0), 0));
+        const [first] = allowed;
+        return first !== undefined && (
+          <ConfirmButton
+            key={action}
+            action={texts[action].name + (allowed.length < queues.length ? ` (${t.value.found(count(allowed.length), count(queues.length))})` : "")}
+            question={allowed.length === 1 ? texts[action].question(first.name, lost) : t.value.select[action](count(allowed.length), lost)}
+            onConfirm={() => applyToAll(allowed, ({ vhost, name }) => PERFORM[action](vhost, name)).finally(onDone)}
+          />
+        );
+      })}
     </BulkActions>
   );
-}
-
-function sum(numbers: readonly number[]): number {
-  return numbers.reduce((all, number) => all + number, 0);
 }

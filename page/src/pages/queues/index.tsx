@@ -6,17 +6,26 @@ import { t } from "../../i18n";
 import { NewQueue } from "./new";
 import { QueueBulkActions } from "./bulk-actions";
 import { QueuesTable } from "./table";
+import { useAccess } from "../../state/access";
+import { DESTRUCTIVE, mayPerform } from "../queue/danger-zone";
 
 export function QueuesPage() {
   const live = useList(QUEUES);
-  const selection = useSelection(live.value?.items ?? [], ({ vhost, name }) => JSON.stringify([vhost, name]));
+  const rows = live.value?.items ?? [];
+  const access = useAccess(rows);
+  const selection = useSelection(
+    rows,
+    ({ vhost, name }) => JSON.stringify([vhost, name]),
+    (queue) => DESTRUCTIVE.some((action) => mayPerform(access, action, queue)),
+  );
+  const actions = !selection.isDisabled && <QueueBulkActions queues={selection.rows} access={access} onDone={live.reload} />;
   return (
     <ListPage
       title={t.value.pages.queues}
       list={QUEUES}
       live={live}
       search={t.value.queues.search}
-      above={<><NewQueue /><QueueBulkActions queues={selection.rows} onDone={live.reload} /></>}
+      above={<><NewQueue />{actions}</>}
     >
       {(queues) => <QueuesTable queues={queues} selection={selection} />}
     </ListPage>

@@ -4,10 +4,13 @@ import { declareQueue } from "../../api/queues";
 import { linkTo } from "../../state/router";
 import { t } from "../../i18n";
 import { errorMessage } from "../../i18n/error-message";
+import { useAccess } from "../../state/access";
+import { VhostSelect } from "../../components/vhost-select";
 
 export function NewQueue() {
   const texts = t.value.queues.new;
   const [error, setError] = useState("");
+  const vhosts = useAccess().vhosts("configure");
 
   async function create(event: SubmitEvent) {
     event.preventDefault();
@@ -21,12 +24,13 @@ export function NewQueue() {
     }
   }
 
+  if (vhosts.length === 0) return null;
   return (
     <details class="new">
       <summary>{texts.title}</summary>
       <form class="row" onSubmit={create}>
         <label>{texts.name} <input name="name" required maxLength={255} /></label>
-        <label>{texts.vhost} <input name="vhost" required value="/" /></label>
+        <VhostSelect label={texts.vhost} vhosts={vhosts} />
         <button type="submit">{texts.make}</button>
         <p role="alert" class="error">{error}</p>
       </form>

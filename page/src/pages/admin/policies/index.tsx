@@ -5,11 +5,14 @@ import { Table } from "../../../components/table";
 import { linkTo } from "../../../state/router";
 import { t } from "../../../i18n";
 import { count } from "../../../i18n/format";
+import { useAccess } from "../../../state/access";
+import { isAdministrator } from "../../../state/session";
 
 export function PoliciesPage({ kind }: { kind: PolicyKind }) {
   const { policies: texts, search, sections } = t.value.admin;
   const { columns } = texts;
   const list = POLICIES[kind];
+  const mayAdd = useAccess().vhosts().length > 0 || isAdministrator();
   return (
     <ListPage
       title={sections[kind]}
@@ -17,7 +20,7 @@ export function PoliciesPage({ kind }: { kind: PolicyKind }) {
       list={list}
       live={useList(list)}
       search={search}
-      toolbar={<a class="button" href={linkTo(["admin", kind, "new"])}>{texts.new[kind]}</a>}
+      toolbar={mayAdd && <a class="button" href={linkTo(["admin", kind, "new"])}>{texts.new[kind]}</a>}
     >
       {(policies) => (
         <Table

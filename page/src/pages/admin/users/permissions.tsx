@@ -6,9 +6,10 @@ import { PatternField } from "../../../components/pattern-field";
 import { formValues } from "../../../state/action";
 import { useLive } from "../../../state/live";
 import { t } from "../../../i18n";
-import { ACTIONS, PermissionsTable } from "../permissions-table";
+import { PermissionsTable } from "../permissions-table";
 import { FormCard } from "../form-card";
 import { VhostField } from "../vhost-field";
+import { ACTIONS } from "../../../api/own-permissions";
 
 /** The default of a new permission. */
 const ALL = ".*";

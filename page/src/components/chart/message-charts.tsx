@@ -1,0 +1,43 @@
+/** Message rates and queued messages, of the cluster or of one queue. */
+import { t } from "../../i18n";
+import type { History } from "../../state/history";
+import { RangePicker } from "../range-picker";
+import { Chart } from ".";
+
+interface Props {
+  /** Its columns: time, publish, deliver, ack, ready, unacked. */
+  history: History;
+  /** The history begins with that of the nodes, not when the page was opened. */
+  isSeeded?: boolean;
+}
+
+export function MessageCharts({ history, isSeeded = false }: Props) {
+  const texts = t.value.overview;
+  const begins = isSeeded ? texts.begins : texts.beginsHere;
+  return (
+    <>
+      <RangePicker />
+      <div class="beside">
+        <Chart
+          title={texts.rates}
+          history={history}
+          begins={begins}
+          lines={[
+            { name: texts.publish, column: 1, colour: "a" },
+            { name: texts.deliver, column: 2, colour: "b" },
+            { name: texts.ack, column: 3, colour: "c" },
+          ]}
+        />
+        <Chart
+          title={texts.backlog}
+          history={history}
+          begins={begins}
+          lines={[
+            { name: texts.ready, column: 4, colour: "a" },
+            { name: texts.unacked, column: 5, colour: "b" },
+          ]}
+        />
+      </div>
+    </>
+  );
+}

@@ -1,0 +1,21 @@
+/** The first tab of a queue: charts, consumers, settings, and last the destructive actions. */
+import type { Queue } from "../../api/queues";
+import { MessageCharts } from "../../components/chart/message-charts";
+import type { History } from "../../state/history";
+import { Consumers } from "./consumers";
+import { DangerZone } from "./danger-zone";
+import { Pause } from "./pause";
+import { Settings } from "./settings-table";
+
+export function QueueOverview({ queue, history, onChange }: { queue: Queue; history: History; onChange: () => void }) {
+  return (
+    <>
+      <MessageCharts history={history} />
+      <div class="beside">
+        <Consumers queue={queue}>{!queue.pause && <Pause queue={queue} onChange={onChange} />}</Consumers>
+        <Settings queue={queue} />
+      </div>
+      <DangerZone queue={queue} onChange={onChange} />
+    </>
+  );
+}
