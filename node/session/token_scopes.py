@@ -100,6 +100,12 @@ class Grant:
                 return AccessRefused(topic_access_error(key, exchange, vhost, user).text + expiry)
         return None
 
+    def pattern(self, action: str, vhost: str) -> str:
+        """The names for which the action is allowed, written like the pattern of a stored permission."""
+        scopes = [each for each in self._allowed_in(vhost) if each.action == action]
+        names = [".*".join(map(re.escape, each.name)) for each in scopes if matches(each.vhost, vhost)]
+        return ".*" if ".*" in names else "|".join([f"^{name}$" for name in names])
+
     def _find(self, action: str, vhost: str, name: str) -> list[TokenScope]:
         return [
             each
