@@ -38,7 +38,7 @@ test("no name, key, header or text is run, on whichever page it stands", async (
 
 test("what is selected is closed or deleted at once, after a confirmation", async () => {
   await page.getByRole("link", { name: "Connections" }).click();
-  await page.getByRole("checkbox", { name: /^RowCheckbox .+:/ }).check();
+  await page.getByRole("checkbox", { name: /^Select .+:/ }).check();
   await page.getByRole("button", { name: "Close" }).click();
   await page.getByRole("dialog").getByRole("button", { name: "Close" }).click();
   await page.getByText("No connections found.").waitFor();

@@ -12,10 +12,10 @@ test("a form for an exchange has the arguments of its type", async () => {
   await openAndLogIn("#/exchanges");
   await page.getByText("New exchange").click();
   const form = page.getByRole("form", { name: "New exchange" });
-  await form.getByLabel("Type").selectOption("x-delayed-message");
+  await form.getByLabel(/^Type/).selectOption("x-delayed-message");
   await form.getByLabel("Routing type").waitFor();
   await checkPage("new-exchange");
-  await form.getByLabel("Type").selectOption("headers");
+  await form.getByLabel(/^Type/).selectOption("headers");
   await form.getByLabel("Name", { exact: true }).fill(SCRIPT);
   await form.getByRole("button", { name: "Add exchange" }).click();
   await page.getByRole("heading", { name: SCRIPT }).waitFor();

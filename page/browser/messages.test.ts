@@ -101,8 +101,18 @@ test("a dead letter is redriven with one click", async () => {
   await line("lost cup").waitFor();
 });
 
+test("control characters are shown as escapes, and a body of them as hex", async () => {
+  await page.getByText("Publish a message").click();
+  for (const [body, shown] of [["\x1b[1mbold cups and pots", "\\x1b[1mbold cups"], ["\0".repeat(40), "binary data: 00 00"]] as const) {
+    await page.getByLabel("Or send a file:").setInputFiles({ name: "b", mimeType: "", buffer: Buffer.from(body) });
+    await button("Publish").click();
+    await line(shown).click();
+  }
+  await checkPage("control-characters");
+});
+
 test("a URL without a tab opens the messages if it has their filters, and stays there", async () => {
-  await page.goto(`${process.env["PAGE"]}#/queues/%2F/work?text=pot`);
+  await page.goto(`${process.env["PAGE"]}#/queues/%2F/work?text=saucer`);
   await page.getByText("No messages found.").waitFor();
   await page.getByLabel("Search payloads").fill("");
   await line("lost cup").waitFor();

@@ -1,7 +1,7 @@
 /** What people do with the page, in a real browser against a real cluster. integration/test_page.py starts both. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { checkPage, openAndLogIn, openTab, page, problems } from "./harness";
+import { checkPage, openAndLogIn, openTab, page, problems, setPreference } from "./harness";
 
 /** Runs as a script wherever a name is not escaped. */
 const QUEUE = "<img src=x onerror=alert(1)>";
@@ -61,6 +61,14 @@ test("the overview shows each node and each leader", async () => {
   await page.getByRole("rowheader", { name: "n3" }).waitFor();
   await page.getByText("Metadata").waitFor();
   await checkPage("overview");
+});
+
+test("the user's menu has the preferences, and Korean fits too", async () => {
+  await setPreference("Language", "ko");
+  await page.locator("button.user").click();
+  await checkPage("menu-korean");
+  await page.keyboard.press("Escape");
+  await setPreference("언어", "en");
 });
 
 test("a connection on another node is closed after a confirmation", async () => {

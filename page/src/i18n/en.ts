@@ -73,10 +73,10 @@ export const en = {
     channels: "Channels",
     consumers: "Consumers",
     begins: (at: string) => `Data since ${at}. The cluster keeps a week, in memory.`,
-    beginsHere: (at: string) => `Data since ${at}, when you opened this page. For more, use Prometheus.`,
+    beginsHere: (at: string) => `Data since ${at}, when you opened this page.`,
   },
   range: {
-    title: "Charts show the last",
+    title: "Show the last",
     count: "Length",
     unit: "Unit",
     units: { m: "minutes", h: "hours", d: "days" },

@@ -71,7 +71,7 @@ export const ko: Texts = {
     channels: "채널",
     consumers: "소비자",
     begins: (at) => `${at}부터의 값입니다. 노드가 하나라도 계속 실행 중이면 최근 일주일의 값이 보관됩니다.`,
-    beginsHere: (at) => `이 페이지를 연 ${at}부터의 값입니다. 더 긴 기간은 Prometheus에서 확인하십시오.`,
+    beginsHere: (at) => `이 페이지를 연 ${at}부터의 값입니다.`,
   },
   range: {
     title: "차트 기간: 최근",

@@ -14,7 +14,7 @@ export function Settings({ queue }: { queue: Queue }) {
         {queue.exclusive ? texts.exclusive : queue.durable ? texts.durable : texts.nonDurable} {texts.where(queue.leader ?? "–", queue.online.join(", "))}
       </p>
       <div class="wide" tabIndex={0} role="group" aria-labelledby="settings">
-        <table>
+        <table class="settings">
           <tbody>
             {Object.entries(queue.settings).sort(([a], [b]) => (a < b ? -1 : 1)).map(([name, setting]) => (
               <tr key={name}>

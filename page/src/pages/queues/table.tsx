@@ -18,8 +18,8 @@ export function QueuesTable({ queues, selection }: { queues: readonly Queue[]; s
           columns={[
             { name: columns.name, column: "name", isText: true },
             { name: columns.ready, column: "messages_ready" },
-            { name: columns.oldest, column: "head_message_timestamp", isAge: true },
             { name: columns.unacked, column: "messages_unacknowledged" },
+            { name: columns.oldest, column: "head_message_timestamp", isAge: true },
             { name: columns.published, column: "message_stats.publish_details.rate" },
             { name: columns.delivered, column: "message_stats.deliver_get_details.rate" },
             { name: columns.consumers, column: "consumers" },
@@ -38,8 +38,8 @@ export function QueuesTable({ queues, selection }: { queues: readonly Queue[]; s
                 {queue.state === "paused" && <small class="error"> {t.value.pause.state}</small>}
               </th>
               <td class="n">{count(queue.messages_ready)}</td>
-              <td class="n">{queue.head_message_timestamp ? timestamp(queue.head_message_timestamp * 1000) : "–"}</td>
               <td class="n">{count(queue.messages_unacknowledged)}</td>
+              <td class="n">{queue.head_message_timestamp ? timestamp(queue.head_message_timestamp * 1000) : "–"}</td>
               <td class="n">{formatRate(rate(queue.message_stats, "publish"))}</td>
               <td class="n">{formatRate(rate(queue.message_stats, "deliver_get"))}</td>
               <td class="n">{count(queue.consumers)}</td>
