@@ -10,8 +10,8 @@ const GUEST = { username: "guest", password: "guest" };
 
 async function requestAsGuest(method: string, path: string, body?: unknown): Promise<Response> {
   const authorization = `Basic ${btoa(`${GUEST.username}:${GUEST.password}`)}`;
-  const given = typeof body === "string" ? body : JSON.stringify(body) ?? null;
-  return fetch(`${PAGE}api/${path}`, { method, headers: { authorization }, body: given });
+  const json = typeof body === "string" ? body : JSON.stringify(body) ?? null;
+  return fetch(`${PAGE}api/${path}`, { method, headers: { authorization }, body: json });
 }
 
 function setPassword(password: string): Promise<Response> {

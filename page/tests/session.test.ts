@@ -7,19 +7,19 @@ const { request } = await import("../src/api/client");
 const { isExpired, login, logIn, logOut } = await import("../src/state/session");
 
 const REFUSED = JSON.stringify({ error: "not_authorized", reason: "Login failed" });
-let right = "old";
+let validHeader = "old";
 let done: string[] = [];
 
 /** A node that knows one password. */
 globalThis.fetch = async (url, options) => {
-  const { Authorization: given } = options!.headers as Record<string, string>;
-  if (given !== right) return new Response(REFUSED, { status: 401 });
-  done.push(`${given} ${options!.method} ${url}`);
+  const { Authorization: header } = options!.headers as Record<string, string>;
+  if (header !== validHeader) return new Response(REFUSED, { status: 401 });
+  done.push(`${header} ${options!.method} ${url}`);
   return new Response(null, { status: 204 });
 };
 
 beforeEach(() => {
-  right = "old";
+  validHeader = "old";
   done = [];
   logIn({ user: "anna", authorization: "old", tags: [] });
 });
@@ -29,7 +29,7 @@ function expired(): Promise<void> {
 }
 
 test("a change waits for the login, and is made once", async () => {
-  right = "new";
+  validHeader = "new";
   const changes = [request(["a"], { method: "PUT" }), request(["b"], { method: "PUT" })];
   await expired();
   assert.equal(login.value?.user, "anna");
@@ -40,7 +40,7 @@ test("a change waits for the login, and is made once", async () => {
 });
 
 test("nothing is done in the name of another user", async () => {
-  right = "other";
+  validHeader = "other";
   const change = assert.rejects(request(["a"], { method: "DELETE" }), /another user/);
   await expired();
   logIn({ user: "bo", authorization: "other", tags: [] });
@@ -49,7 +49,7 @@ test("nothing is done in the name of another user", async () => {
 });
 
 test("who logs out ends what waits", async () => {
-  right = "new";
+  validHeader = "new";
   const change = assert.rejects(request(["a"], { method: "DELETE" }));
   await expired();
   logOut();

@@ -51,7 +51,7 @@ function toQuery({ around, text }: Omit<Search, "vhost">): Record<string, string
 
 /** The route that a message would take. */
 export interface RouteTrace {
-  /** Where it begins. */
+  /** The exchange that it is published to. */
   exchange: string;
   /** Truncated; `queue_count` has the total. */
   queues: string[];
@@ -73,15 +73,15 @@ export async function traceRoute(
 
 export type BindingSpec = Pick<Binding, "source" | "destination" | "destination_type" | "routing_key" | "arguments">;
 
-export function bind(vhost: string, { routing_key, arguments: given, ...ends }: BindingSpec): Promise<void> {
-  return request(pathOf(vhost, ends), { method: "POST", body: { routing_key, arguments: given } });
+export function bind(vhost: string, { routing_key, arguments: args, ...endpoints }: BindingSpec): Promise<void> {
+  return request(pathOf(vhost, endpoints), { method: "POST", body: { routing_key, arguments: args } });
 }
 
-export function unbind({ vhost, properties_key, ...ends }: Binding): Promise<void> {
-  return request([...pathOf(vhost, ends), properties_key], { method: "DELETE" });
+export function unbind({ vhost, properties_key, ...endpoints }: Binding): Promise<void> {
+  return request([...pathOf(vhost, endpoints), properties_key], { method: "DELETE" });
 }
 
-function pathOf(vhost: string, ends: Pick<Binding, "source" | "destination" | "destination_type">): string[] {
-  const kind = ends.destination_type === "queue" ? "q" : "e";
-  return ["bindings", vhost, "e", ends.source || DEFAULT, kind, ends.destination];
+function pathOf(vhost: string, endpoints: Pick<Binding, "source" | "destination" | "destination_type">): string[] {
+  const kind = endpoints.destination_type === "queue" ? "q" : "e";
+  return ["bindings", vhost, "e", endpoints.source || DEFAULT, kind, endpoints.destination];
 }

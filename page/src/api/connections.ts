@@ -7,7 +7,7 @@ import { isAdministrator, login } from "../state/session";
 
 export interface Connection {
   name: string;
-  /** What the client calls itself. */
+  /** The client's `connection_name` property. */
   user_provided_name?: string;
   user: string;
   node: string;

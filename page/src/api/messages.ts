@@ -34,7 +34,7 @@ export type Filters = Readonly<Record<string, string>>;
 export type MessageSelection = { ids: readonly string[] } | { filters: Filters };
 
 const COUNT = 50;
-/** So much is shown of each message. */
+/** Bodies are truncated to this size. */
 export const SHOWN_BYTES_MAX = 65_536;
 const COUNTED_MAX = 500;
 export const FILTERS = ["state", "text", "header", "routing_key"] as const;
@@ -93,6 +93,6 @@ export async function change(
 }
 
 function toQuery(filters: Filters): Record<string, string> {
-  const given = FILTERS.map((name) => [name, filters[name]] as const);
-  return Object.fromEntries(given.filter((each): each is [typeof each[0], string] => Boolean(each[1])));
+  const entries = FILTERS.map((name) => [name, filters[name]] as const);
+  return Object.fromEntries(entries.filter((each): each is [typeof each[0], string] => Boolean(each[1])));
 }

@@ -3,7 +3,7 @@ import { request } from "./client";
 
 export interface MatchList {
   count: number;
-  /** The first ones. */
+  /** Truncated; `count` has the total. */
   names: string[];
 }
 
@@ -12,9 +12,9 @@ export type Matches = Partial<Record<"queues" | "exchanges" | "routing_keys", Ma
 /** What a pattern belongs to: a permission, a policy or a topic permission. */
 export interface PatternContext {
   vhost: string;
-  /** Of a policy. Without it, the pattern is one of a permission. */
+  /** A policy's `apply-to`. Absent for a permission. */
   applyTo?: string;
-  /** The pattern is one for the routing keys of this user at this exchange. */
+  /** Set for a topic permission, whose pattern matches routing keys. */
   topic?: { exchange: string; user: string };
 }
 

@@ -31,7 +31,7 @@ export interface Queue {
 
 export interface QueueSetting {
   value: unknown;
-  /** "change": of an argument, while the queue ran. */
+  /** "change": an argument that was changed at runtime. */
   source: "argument" | "change" | "policy" | "operator_policy";
   /** The name of the policy. */
   policy: string | null;

@@ -4,7 +4,7 @@ import { route, setQuery } from "../state/router";
 
 export interface Column {
   name: string;
-  /** What the API calls it. */
+  /** The API's sort key. */
   column: string;
   isText?: boolean;
   /** The column shows an age while the API sorts by timestamp, so the directions are swapped. */

@@ -3,7 +3,7 @@ import type { ComponentChildren } from "preact";
 import { SortableHeader, type Column } from "./sortable-header";
 
 interface Props<Row> {
-  /** What the rows are. */
+  /** The accessible name. */
   name: string;
   /** Shown if there are no rows. */
   none: string;

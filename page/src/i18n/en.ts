@@ -48,7 +48,7 @@ export const en = {
     password: "Password",
     submit: "Log in",
     logOut: "Log out",
-    /** By what the node says. */
+    /** Keyed by the node's `reason`. */
     errors: {
       "Login failed": "Wrong user name or password.",
       "Not management user": "This user needs a tag, such as management, to open this page.",

@@ -7,9 +7,9 @@ export const STRING_PROPERTIES = [
 
 /** One header per line, like `customer=anna`. A JSON value, such as 5 or true, keeps its type. */
 export function parseHeaders(lines: string): Record<string, unknown> {
-  const given = lines.split("\n").map((line) => line.trim()).filter((line) => line !== "");
+  const nonEmpty = lines.split("\n").map((line) => line.trim()).filter((line) => line !== "");
   return Object.fromEntries(
-    given.map((line) => {
+    nonEmpty.map((line) => {
       const [name = "", value = ""] = line.split(/=(.*)/s);
       return [name.trim(), valueOf(value.trim())];
     }),

@@ -7,11 +7,11 @@ import { TYPES } from "../exchanges/types";
 export function Summary({ exchange }: { exchange: Exchange }) {
   const texts = t.value.exchanges;
   const type = TYPES.find((each) => each === exchange.type);
-  const given = Object.entries(exchange.arguments).map(([name, value]) => `${name}: ${typeof value === "string" ? value : JSON.stringify(value)}`);
+  const args = Object.entries(exchange.arguments).map(([name, value]) => `${name}: ${typeof value === "string" ? value : JSON.stringify(value)}`);
   const about = exchange.name === "" ? texts.ofDefault : type !== undefined && texts.types[type];
   return (
     <p class="about">
-      <strong>{[exchange.type, ...flagsOf(exchange), ...given].join(", ")}</strong> <span class="hint">{about}</span>
+      <strong>{[exchange.type, ...flagsOf(exchange), ...args].join(", ")}</strong> <span class="hint">{about}</span>
     </p>
   );
 }

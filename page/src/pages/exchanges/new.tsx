@@ -16,14 +16,14 @@ export function NewExchange() {
   const vhosts = useAccess().vhosts("configure");
 
   async function create(event: SubmitEvent) {
-    const { name = "", vhost = "", durable, auto_delete, internal, ...given } = formValues(event);
+    const { name = "", vhost = "", durable, auto_delete, internal, ...fields } = formValues(event);
     const isCreated = await run(() => declareExchange(vhost, name, {
       type,
       durable: durable !== undefined,
       auto_delete: auto_delete !== undefined,
       internal: internal !== undefined,
       arguments: Object.fromEntries(
-        argumentsOf(type).map((argument) => [argument.name, given[argument.name]]).filter(([, value]) => value),
+        argumentsOf(type).map((argument) => [argument.name, fields[argument.name]]).filter(([, value]) => value),
       ),
     }));
     if (isCreated) location.hash = linkTo(["exchanges", vhost, name]);

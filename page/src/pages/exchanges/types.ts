@@ -11,7 +11,7 @@ const HASHED = ["message_id", "correlation_id", "timestamp"];
 export interface Argument {
   name: "alternate-exchange" | "x-delayed-type" | "hash-header" | "hash-property";
   isRequired?: boolean;
-  /** What it may be; absent: any text. */
+  /** The allowed values; absent: any string. */
   values?: readonly string[];
 }
 

@@ -1,4 +1,4 @@
-/** The nodes and their machines. */
+/** The table of nodes: state, resources and uptime. */
 import type { NodeRow, Shard } from "../../api/overview";
 import { linkTo } from "../../state/router";
 import { t } from "../../i18n";

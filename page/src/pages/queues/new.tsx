@@ -14,8 +14,8 @@ export function NewQueue() {
 
   async function create(event: SubmitEvent) {
     event.preventDefault();
-    const given = new FormData(event.currentTarget as HTMLFormElement);
-    const [vhost, name] = [String(given.get("vhost")), String(given.get("name"))];
+    const fields = new FormData(event.currentTarget as HTMLFormElement);
+    const [vhost, name] = [String(fields.get("vhost")), String(fields.get("name"))];
     try {
       await declareQueue(vhost, name);
       location.hash = linkTo(["queues", vhost, name]);

@@ -32,7 +32,7 @@ export function settingsFor(kind: PolicyKind, applyTo: string): PolicySetting[] 
     && (kind === "policies" || each.isForOperators));
 }
 
-/** A value of a definition as it stands in the form. */
+/** A definition's value as input text. */
 export function toFieldText({ kind }: PolicySetting, value: unknown): string {
   if (value === undefined) return "";
   return kind === "exchange" && value === "" ? DEFAULT_EXCHANGE : String(value);
@@ -43,8 +43,8 @@ export function definitionOf(
   settings: readonly PolicySetting[], form: Readonly<Record<string, string>>, before: Readonly<Record<string, unknown>>,
 ): Record<string, unknown> {
   const others = Object.entries(before).filter(([key]) => !SETTINGS.some((each) => each.key === key));
-  const given = settings.filter(({ key }) => (form[key] ?? "") !== "").map((each) => [each.key, valueOf(each, form[each.key]!)]);
-  return Object.fromEntries([...others, ...given]);
+  const entries = settings.filter(({ key }) => (form[key] ?? "") !== "").map((each) => [each.key, valueOf(each, form[each.key]!)]);
+  return Object.fromEntries([...others, ...entries]);
 }
 
 function valueOf({ kind }: PolicySetting, text: string): unknown {
