@@ -137,8 +137,8 @@ kubernetes: install image ## the chart on a real Kubernetes of three machines, a
 	$(PYTEST) -s integration/kubernetes $(ARGS)
 
 pictures: install ## renew the pictures of the management page in docs/ (a minute; needs Chromium)
-	@mkdir -p $(CURDIR)/docs/operating/pictures
-	GALLERY=$(CURDIR)/docs/operating/pictures $(PYTEST) integration/test_page_gallery.py
+	@mkdir -p $(CURDIR)/docs/operations/pictures
+	GALLERY=$(CURDIR)/docs/operations/pictures $(PYTEST) integration/test_page_gallery.py
 
 examples: install ## run the examples against a cluster
 	$(PYTEST) integration/examples

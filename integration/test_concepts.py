@@ -10,7 +10,7 @@ import pytest
 from integration.harness import HOST, Cluster
 
 DOCS = Path(__file__).parents[1] / "docs"
-PAGES = [*sorted((DOCS / "concepts").glob("*.md")), DOCS / "coming-from-rabbitmq.md"]
+PAGES = [*sorted((DOCS / "concepts").glob("*.md")), DOCS / "migrating-from-rabbitmq.md"]
 CONNECT = re.compile(r'(ConnectionParameters\(|connect\(host=)"localhost"')
 RUN_S_MAX = 30
 

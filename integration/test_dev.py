@@ -127,7 +127,7 @@ def test_the_example_of_the_readme_works_without_a_warning(dev: Dev) -> None:
 
 
 def test_the_example_of_the_page_on_tls_works(tmp_path: Path) -> None:
-    page = (Path(__file__).parents[1] / "docs/operating/tls.md").read_text()
+    page = (Path(__file__).parents[1] / "docs/operations/tls.md").read_text()
     (program,) = re.findall(r"^```python\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)
     lock, base = claim_ports(3)
     dev = Dev(tmp_path / "warren-data", base)

@@ -60,7 +60,7 @@ def _count(node: Node) -> int:
 
 
 def _report(node: Node, what: str, began_s: float) -> None:
-    """Print the figures for docs/operating/memory.md."""
+    """Print the figures for docs/operations/sizing.md."""
     lines = Path(f"/proc/{node.pid}/status").read_text(encoding="ascii").splitlines()
     sizes = [
         f"{line.split()[0]} {int(line.split()[1]) >> 10} MiB"

@@ -12,7 +12,7 @@ import pytest
 from integration.harness import HOST, Cluster
 from integration.test_definitions import EXPORTED
 
-DOCS = Path(__file__).parents[1] / "docs/operating"
+DOCS = Path(__file__).parents[1] / "docs/operations"
 PAGES = ("policies", "definitions", "messages", "logs")
 RUN_S_MAX = 60
 

@@ -29,7 +29,7 @@ def hide_a_file(node: Node) -> None:
 
 
 def put_back(node: Node) -> None:
-    """What docs/operating/lost-disk.md says."""
+    """What docs/operations/recovery.md says."""
     store = store_of(node)
     store.rename(store.with_name("store.empty"))
     store.with_name("store.damaged").rename(store)

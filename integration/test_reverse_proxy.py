@@ -1,4 +1,4 @@
-"""A node behind a real nginx: with the configuration of docs/operating/reverse-proxy.md, and with a bare one."""
+"""A node behind a real nginx: with the configuration of docs/operations/reverse-proxy.md, and with a bare one."""
 
 import contextlib
 import http.client
@@ -18,7 +18,7 @@ import pytest
 from integration.harness import HOST, Cluster, Node, wait_for
 from node.net.tls.ca import CertificateAuthority
 
-PAGE = Path(__file__).parents[1] / "docs/operating/reverse-proxy.md"
+PAGE = Path(__file__).parents[1] / "docs/operations/reverse-proxy.md"
 NAME = "broker.example.com"
 NGINX = shutil.which("nginx") or shutil.which("nginx", path="/usr/sbin")
 BARE = "server { listen 80; location / { proxy_pass http://127.0.0.1:15672; } }"

@@ -31,7 +31,7 @@ from node.protocols.amqp091.wire.methods import ConnectionStartOk, method_frame
 from tests.auth.oauth.server import Answers
 from tests.auth.oauth.signer import AUDIENCE, Signer
 
-PAGE = "tokens"
+PAGE = "oauth"
 EXPIRED_S_MAX = 30
 FLOOD = 600
 TUNE = b"\x00\x0a\x00\x1e"

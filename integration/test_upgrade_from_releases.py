@@ -1,4 +1,4 @@
-"""Clusters of the real earlier releases are upgraded as docs/operating/upgrade.md says, and lose nothing."""
+"""Clusters of the real earlier releases are upgraded as docs/operations/upgrade.md says, and lose nothing."""
 
 import asyncio
 from pathlib import Path

@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. docs/operating/monitoring.md says what each of them asks you to do.
+# Alert rules for Prometheus. docs/operations/monitoring.md says what each of them asks you to do.
 # They expect that the job that reads the nodes is called "warren".
 groups:
   - name: warren

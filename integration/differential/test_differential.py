@@ -1,4 +1,4 @@
-"""RabbitMQ and Warren say the same to the same operations, but for what docs/deviations.md tells."""
+"""RabbitMQ and Warren say the same to the same operations, but for what docs/reference/compatibility.md tells."""
 
 import contextlib
 from pathlib import Path
@@ -15,7 +15,7 @@ from integration.differential.steps import Step
 from node.protocols.amqp091.wire.methods import QueueDeclare, QueueDelete, TxCommit
 
 SEEDS = 4 * len(THEMES)
-DEVIATIONS = Path(__file__).parents[2] / "docs" / "deviations.md"
+DEVIATIONS = Path(__file__).parents[2] / "docs/reference/compatibility.md"
 
 
 def unexplained(sequences: dict[str, list[Step]], brokers: tuple[Address, list[Address]]) -> str:

@@ -123,7 +123,7 @@ def history_of(directory: DataDirectory) -> DirectoryHistory:
     way_back = f"put {kept[0]} back as {store}" if kept else f"restore {store} from a backup"
     advice = (
         f"start such a node; or stop this one and {way_back}; "
-        "or give the data up and empty the data directories of all nodes (docs/operating/lost-disk.md)"
+        "or give the data up and empty the data directories of all nodes (docs/operations/recovery.md)"
     )
     return DirectoryHistory(member_of, advice, is_trusted=(store / TRUST).exists())
 

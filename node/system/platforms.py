@@ -12,5 +12,5 @@ def platform_error() -> str | None:
         return None
     return (
         f"a node needs Linux; on {_NAMES.get(system, system)}, use the container: "
-        "docker run -p 5672:5672 -p 15672:15672 warren (see docs/operating/containers.md)"
+        "docker run -p 5672:5672 -p 15672:15672 warren (see docs/operations/containers.md)"
     )

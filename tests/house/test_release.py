@@ -12,7 +12,7 @@ import node
 
 ROOT = Path(__file__).parents[2]
 VERSIONS = {
-    "docs/operating/kubernetes.md": r"image\.tag=(\S+)",
+    "docs/operations/kubernetes.md": r"image\.tag=(\S+)",
     "deploy/docker/Dockerfile": r"image\.version=(\S+)",
     "deploy/helm/warren/Chart.yaml": r"(?m)^(?:appVersion|version): \"?([^\"\n]+)",
 }

@@ -83,7 +83,7 @@ oauth:
 settings: {}
 
 # Each node has a volume of its own. Kubernetes fixes these values at the installation, except whenDeleted.
-# docs/operating/kubernetes.md says how to grow the volumes.
+# docs/operations/kubernetes.md says how to grow the volumes.
 persistence:
   # false is for tests: the data are in an emptyDir, and go with the pod.
   enabled: true
@@ -150,7 +150,7 @@ resources:
 monitoring:
   # Let Prometheus read the metrics of every node.
   serviceMonitor: false
-  # The alert rules of docs/operating/monitoring.md. They expect the service monitor.
+  # The alert rules of docs/operations/monitoring.md. They expect the service monitor.
   alerts: false
   # Labels by which your Prometheus finds the two, such as {release: prometheus}.
   labels: {}

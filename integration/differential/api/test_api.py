@@ -1,4 +1,4 @@
-"""RabbitMQ and Warren answer the same HTTP requests in the same way, but for what docs/deviations.md tells."""
+"""RabbitMQ and Warren answer the same HTTP requests in the same way, but for what compatibility.md tells."""
 
 from pathlib import Path
 
@@ -12,7 +12,7 @@ from integration.differential.api.shown import play_all
 from integration.differential.api.sides import both_apis
 
 SEEDS = 10
-DEVIATIONS = Path(__file__).parents[3] / "docs/deviations.md"
+DEVIATIONS = Path(__file__).parents[3] / "docs/reference/compatibility.md"
 
 
 @pytest.mark.long

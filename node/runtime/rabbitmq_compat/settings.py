@@ -111,7 +111,7 @@ def _notes_on_unused(unused: list[ConfEntry], found: Sources) -> Iterator[str]:
         entry.key.startswith(("cluster_formation.", "cluster_nodes", "rabbit.cluster_nodes"))
         for entry in unused
     ):
-        yield f"RabbitMQ's peer discovery forms no cluster here: {ENV_PREFIX}PEERS does (docs/operating/containers.md)"
+        yield f"RabbitMQ's peer discovery forms no cluster here: {ENV_PREFIX}PEERS does (docs/operations/containers.md)"
     missing = [plugin for plugin in found.plugins if plugin not in PLUGINS_BUILT_IN]
     if missing:
         yield f"{found.plugins[missing[0]]}: Warren does not have these plugins: {', '.join(missing)}"

@@ -48,7 +48,7 @@ def notes_on_rabbitmq_data(root: Path, environment: Mapping[str, str]) -> list[s
         if any(name == "msg_stores" or "@" in name for name in _names_in(folder)):
             note = (
                 f"{folder} holds data of RabbitMQ: its files are left alone, and its messages, queues and users "
-                "are not read (docs/coming-from-rabbitmq.md says how to move them)"
+                "are not read (docs/migrating-from-rabbitmq.md says how to move them)"
             )
             return [note]
     return []

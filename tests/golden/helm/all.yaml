@@ -527,7 +527,7 @@ spec:
         request: 0s
 ---
 # Source: warren/templates/monitoring.yaml
-# docs/operating/monitoring.md says what each alert asks you to do.
+# docs/operations/monitoring.md says what each alert asks you to do.
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:

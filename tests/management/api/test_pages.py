@@ -15,7 +15,7 @@ from node.cli.main import main
 from node.management.http.server import build
 from tests.management.api.client import Asking
 
-PAGES = Path(__file__).parents[3] / "docs/operating"
+PAGES = Path(__file__).parents[3] / "docs/operations"
 COMMAND = re.compile(r'(?:echo "(?P<said>[^"]*)" \| )?warren (?P<arguments>.*)')
 
 

@@ -1,4 +1,4 @@
-"""docs/operating/monitoring.md, the dashboard and the alert rules name what a node really tells."""
+"""docs/operations/monitoring.md, the dashboard and the alert rules name what a node really tells."""
 
 import asyncio
 import re
@@ -11,7 +11,7 @@ from node.management.ports import MemberStatus
 from tests.management.api.client import Asking
 
 ROOT = Path(__file__).parents[3]
-PAGE = ROOT / "docs/operating/monitoring.md"
+PAGE = ROOT / "docs/operations/monitoring.md"
 
 
 def _rows(heading: str) -> list[str]:
@@ -21,7 +21,7 @@ def _rows(heading: str) -> list[str]:
 
 
 def test_page_says_what_each_alarm_asks_for() -> None:
-    told = {name for file in (ROOT / "node").glob("*.py") for name in _alarms(file)}
+    told = {name for file in (ROOT / "node").rglob("*.py") for name in _alarms(file)}
     assert sorted(_rows("The alarms")) == sorted(told)
 
 

@@ -16,7 +16,7 @@ spec:
 {{- end }}
 {{- if (.Values.monitoring).alerts }}
 ---
-# docs/operating/monitoring.md says what each alert asks you to do.
+# docs/operations/monitoring.md says what each alert asks you to do.
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
