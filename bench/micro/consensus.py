@@ -24,7 +24,7 @@ ELECTED_TICKS_MAX = 400
 
 
 class Counter:
-    """Counts entries; wants none of them kept."""
+    """A state machine that only counts entries."""
 
     version = 1
     is_save_due = False
@@ -40,41 +40,34 @@ class Counter:
         return True
 
     def apply(self, meta: Meta, data: bytes, offset: int) -> list[Any]:
-        """Count."""
         self.applied += 1
         self._dead.append(meta.index)
         return []
 
     def origin_gone(self, meta: Meta) -> list[Any]:
-        """Nothing to do."""
         return []
 
     def live(self) -> Mapping[int, int]:
-        """Nothing."""
         return {}
 
     def serves(self) -> bool:
         return False
 
     def take_dead(self) -> list[int]:
-        """All since the last call."""
         dead, self._dead = self._dead, []
         return dead
 
     def checkpoint(self, *, full: bool) -> list[Row]:
-        """One row."""
         return [(b"n", self.applied.to_bytes(8, "big"))]
 
     def checksums(self, start: int, size: int) -> tuple[dict[int, int], int]:
-        """Nothing to compare."""
         return {}, 0
 
-    def restore(self, rows: Iterable[tuple[bytes, bytes]]) -> None:
-        """Start at nothing."""
+    def restore(self, rows: Iterable[tuple[bytes, bytes]]) -> None: ...
 
 
 class Cluster:
-    """Three hosts, moved by hand."""
+    """Three hosts, stepped without IO."""
 
     def __init__(self, groups: int) -> None:
         self.groups = range(groups)
@@ -109,7 +102,6 @@ class Cluster:
         return next((node for node, host in self.hosts.items() if host.groups[group].leads), 0)
 
     def leader_host(self, group: int) -> Host:
-        """The host that leads a group."""
         return self.hosts[self._leader(group)]
 
     def tick(self) -> None:
@@ -153,7 +145,7 @@ def cost_us(groups: int, commands: int, size_bytes: int) -> float:
 
     cost = best_us(once)
     for _ in range(HEARTBEATS_TICKS):
-        cluster.tick()  # whom nobody waits for learns of the last commit by a heartbeat
+        cluster.tick()  # a lazy follower learns of the last commit by a heartbeat
     counts = {tuple(m.applied for m in machines.values()) for machines in cluster.machines.values()}
     assert len(counts) == 1, "a replica has fallen behind"
     return cost

@@ -54,11 +54,11 @@ def _command(number: int) -> bytes:
 
 
 def requests_us(existing: int) -> tuple[float, float, float]:
-    """Microseconds for queue.declare, queue.bind and queue.delete of a node that all is applied on at once."""
+    """Microseconds for queue.declare, queue.bind and queue.delete of a node that commits at once."""
     broker = Deaf()
     client = broker.connect().login().open()
     broker.is_deaf = True
-    _ask(
+    _send(
         client,
         [
             methods.QueueDeclare(queue=f"old{number}", durable=True, arguments=ARGUMENTS)
@@ -73,11 +73,11 @@ def requests_us(existing: int) -> tuple[float, float, float]:
             [methods.QueueBind(queue=name, exchange="amq.topic", routing_key=name) for name in names],
             [methods.QueueDelete(queue=name) for name in names],
         )
-        best = [min(known, _ask(client, requests)) for known, requests in zip(best, asked, strict=True)]
+        best = [min(known, _send(client, requests)) for known, requests in zip(best, asked, strict=True)]
     return best[0], best[1], best[2]
 
 
-def _ask(client: Client, requests: list[Method]) -> float:
+def _send(client: Client, requests: list[Method]) -> float:
     frames = [method_frame(1, method) for method in requests]
     began = time.perf_counter()
     for frame in frames:

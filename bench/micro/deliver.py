@@ -21,7 +21,7 @@ KEYS = 2000
 QUEUE = methods.QueueDeclare(queue="q", durable=True)
 
 
-class Deaf(Loopback):
+class DiscardingLoopback(Loopback):
     """What the broker writes goes nowhere: a client in Python would cost more than the broker."""
 
     def _output(self) -> bool:
@@ -40,7 +40,7 @@ class Deaf(Loopback):
 
 def measure(count: int, size_bytes: int, *, consume: bool, ack: bool) -> float:
     """Microseconds a run of `count` messages."""
-    broker = Deaf()
+    broker = DiscardingLoopback()
     publisher, consumer = _client(broker), _client(broker)
     publisher.call(methods.ConfirmSelect(), methods.ConfirmSelectOk)
     publisher.call(QUEUE, methods.QueueDeclareOk)
@@ -62,7 +62,7 @@ def measure(count: int, size_bytes: int, *, consume: bool, ack: bool) -> float:
 
 def measure_keys(burst: int, size_bytes: int) -> float:
     """Microseconds a message of bursts that go to QUEUES queues, each message with another key."""
-    broker = Deaf()
+    broker = DiscardingLoopback()
     publisher = _client(broker)
     publisher.call(methods.ConfirmSelect(), methods.ConfirmSelectOk)
     publisher.call(methods.ExchangeDeclare(exchange="t", type="topic"), methods.ExchangeDeclareOk)
@@ -76,7 +76,7 @@ def measure_keys(burst: int, size_bytes: int) -> float:
     messages = [content(1, f"{n}.{n % QUEUES}", bytes(size_bytes), exchange="t") for n in range(KEYS)]
     bursts = [b"".join(messages[start : start + burst]) for start in range(0, KEYS, burst)]
     spent = 0.0
-    for _ in range(2):  # the first round makes the plans
+    for _ in range(2):  # the first round fills the route cache
         began = time.perf_counter()
         for data in bursts:
             publisher.write(data)
@@ -85,7 +85,7 @@ def measure_keys(burst: int, size_bytes: int) -> float:
     return spent / KEYS * 1e6
 
 
-def _client(broker: Deaf) -> Client:
+def _client(broker: DiscardingLoopback) -> Client:
     return broker.connect().login(capabilities=("publisher_confirms", "basic.nack")).open()
 
 

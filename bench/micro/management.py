@@ -1,4 +1,4 @@
-"""What questions to the HTTP API of a large cluster cost its node: `python -m bench.micro.management`.
+"""What HTTP requests cost the node of a large cluster: `python -m bench.micro.management`.
 
 One node has 10,000 queues, 100,000 bindings and 5,000 connections with a consumer each. It is asked over real HTTP. The
 table has the processor time of a question, and the longest time for which it held the event loop: so long clients wait.
@@ -30,9 +30,9 @@ CONNECTIONS = 5_000
 TOGETHER = 500
 """Commands that the node applies in one turn, while it is filled."""
 TIMES = 3
-"""Each question is measured so often, after a first answer for which Python loads what it needs."""
+"""Measurements of each request, after one to warm up."""
 HEADERS = {"Authorization": f"Basic {b64encode(b'guest:right').decode()}", "Accept-Encoding": "gzip"}
-QUESTIONS = {
+REQUESTS = {
     "a page of 100 queues": "api/queues?page=1&page_size=100",
     "a search among the queues": "api/queues?page=1&name=99",
     "a page of queues, by messages": "api/queues?page=1&sort=messages_ready&sort_reverse=true",
@@ -59,7 +59,7 @@ QUESTIONS = {
 
 
 def main() -> None:
-    """Fill a node, ask it, and print what it took. Arguments: words; only questions that have one of them are asked."""
+    """Fill a node and time the requests. The arguments select requests by words of their titles."""
     gc.disable()  # as a node does while it restores its state
     asking = Asking()
     _fill(asking)
@@ -67,11 +67,11 @@ def main() -> None:
     for number in range(CONNECTIONS):  # clients come to a node that runs
         asking.connect().send(1, BasicConsume(queue=f"queue-{number}"))
     asking.tell_the_truth()
-    wanted = {title: path for title, path in QUESTIONS.items() if _is_wanted(title, sys.argv[1:])}
+    wanted = {title: path for title, path in REQUESTS.items() if _is_selected(title, sys.argv[1:])}
     uvloop.run(_ask_all(asking, wanted))
 
 
-def _is_wanted(title: str, words: list[str]) -> bool:
+def _is_selected(title: str, words: list[str]) -> bool:
     return not words or any(word in title for word in words)
 
 
@@ -99,20 +99,20 @@ async def _ask_all(asking: Asking, questions: dict[str, str]) -> None:
     for title, path in questions.items():
         url = f"http://{server.host}:{server.port}/{path}"
         took_ms, held_ms = [], []
-        sent = await asyncio.to_thread(_ask, url)
+        sent = await asyncio.to_thread(_get, url)
         for _ in range(TIMES):
             began_s = time.thread_time()
-            await asyncio.to_thread(_ask, url)
+            await asyncio.to_thread(_get, url)
             took_ms.append(1000 * (time.thread_time() - began_s))
             async with _longest_round() as longest_ms:
-                await asyncio.to_thread(_ask, url)
+                await asyncio.to_thread(_get, url)
             held_ms.append(longest_ms())
         figures = f"{median(took_ms):>14.0f}{median(held_ms):>17.1f}{len(sent) / 1024:>10.0f}"
         print(f"{title:<36}{figures}", flush=True)
     await server.close()
 
 
-def _ask(url: str) -> bytes:
+def _get(url: str) -> bytes:
     with urllib.request.urlopen(urllib.request.Request(url, headers=HEADERS)) as answer:
         sent: bytes = answer.read()
         return sent

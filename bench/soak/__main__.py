@@ -23,10 +23,10 @@ ERRORS_SHOWN = 5
 
 
 def main() -> int:
-    """Run for as long as asked; 0 if no scene failed."""
+    """Run for as long as asked; 0 if no scenario failed."""
     parser = argparse.ArgumentParser(prog="python -m bench.soak", description=__doc__)
     parser.add_argument("--minutes", type=float, default=120, help="how long (120)")
-    parser.add_argument("--pace", type=float, default=3.0, help="scenes a second (3)")
+    parser.add_argument("--pace", type=float, default=3.0, help="scenarios a second (3)")
     parser.add_argument("--to", type=Path, default=Path("bench/results/soak"), help="folder for the results")
     parser.add_argument("--draw", action="store_true", help="only draw what is there already")
     options = parser.parse_args()
@@ -51,7 +51,7 @@ def main() -> int:
 
 
 def run(seconds: float, pace: float, to: Path) -> Counter[str]:
-    """Play scenes on all nodes in turn, and write samples; returns what went wrong, and how often."""
+    """Run scenarios on all nodes in turn, and write samples; returns what went wrong, and how often."""
     errors: Counter[str] = Counter()
     with Warren() as cluster, to.open("w") as file:
         churn.prepare(cluster.hosts[0])
@@ -64,12 +64,12 @@ def run(seconds: float, pace: float, to: Path) -> Counter[str]:
                 sampled_s = int(now) // SAMPLE_S * SAMPLE_S
                 for sample in sampler.sample(sampled_s):
                     print(sample.line(), file=file, flush=True)
-            scene = churn.SCENES[number % len(churn.SCENES)]
-            round_ = number // len(churn.SCENES)
+            scenario = churn.SCENARIOS[number % len(churn.SCENARIOS)]
+            round_ = number // len(churn.SCENARIOS)
             try:
-                scene(cluster.hosts[round_ % len(cluster.hosts)], round_)
+                scenario(cluster.hosts[round_ % len(cluster.hosts)], round_)
             except (OSError, Refused) as error:
-                errors[f"{scene.__name__}: {error}"] += 1
+                errors[f"{scenario.__name__}: {error}"] += 1
             number += 1
             time.sleep(max(0.0, started + number / pace - time.monotonic()))
         sampler.close()

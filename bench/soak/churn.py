@@ -1,4 +1,4 @@
-"""What clients do all day, each scene in turn: queues, connections and consumers come and go, messages die.
+"""The scenarios of the soak test: queues, connections and consumers come and go, messages die.
 
 Each round leaves as much behind as the round before it, so whatever grows from hour to hour is kept by mistake.
 """
@@ -21,7 +21,7 @@ DEAD = "soak.dead"
 WORK = "soak.work"
 EVENTS = "amq.fanout"
 
-Scene = Callable[[str, int], None]
+Scenario = Callable[[str, int], None]
 """Takes the address of a node, and the number of the round."""
 
 
@@ -47,7 +47,7 @@ def listener(host: str, number: int) -> None:
         client.leave()
 
 
-def passing_worker(host: str, number: int) -> None:
+def auto_delete_worker(host: str, number: int) -> None:
     """An auto-delete queue that ends with its consumer, who holds messages."""
     client = Client(host)
     queue = f"soak.passing.{number}"
@@ -58,7 +58,7 @@ def passing_worker(host: str, number: int) -> None:
     client.leave()
 
 
-def project(host: str, number: int) -> None:
+def expiring_queue(host: str, number: int) -> None:
     """A durable queue whose messages expire and become dead letters; the one of some rounds ago is deleted."""
     client = Client(host)
     queue = f"soak.project.{number}"
@@ -78,7 +78,7 @@ def project(host: str, number: int) -> None:
 
 
 def worker(host: str, number: int) -> None:
-    """Work with ids, of which some is done, some refused, and some left."""
+    """Work with ids, of which some is done, some rejected, and some left unacked."""
     client = Client(host)
     client.call(methods.ConfirmSelect(), methods.ConfirmSelectOk)
     for message in range(IDS):
@@ -92,15 +92,15 @@ def worker(host: str, number: int) -> None:
     client.leave()
 
 
-def undertaker(host: str, number: int) -> None:
-    """Take what is there of the dead letters."""
+def dead_letter_consumer(host: str, number: int) -> None:
+    """Drain the dead letters."""
     client = Client(host)
     if tags := _consume_all(client, DEAD):
         client.send(methods.BasicAck(delivery_tag=tags[-1], multiple=True))
     client.close()
 
 
-def clerk(host: str, number: int) -> None:
+def transactions(host: str, number: int) -> None:
     """A transaction that is committed, and one that is not."""
     client = Client(host)
     client.call(methods.TxSelect(), methods.TxSelectOk)
@@ -110,7 +110,7 @@ def clerk(host: str, number: int) -> None:
     client.leave()
 
 
-def nuisance(host: str, number: int) -> None:
+def faulty_clients(host: str, number: int) -> None:
     """Clients that do everything wrong: a message never ended, a queue that is not there, a wrong password."""
     client = Client(host)
     client.publish_half(WORK, 2 << 20)
@@ -123,7 +123,15 @@ def nuisance(host: str, number: int) -> None:
         Client(host, "nobody")
 
 
-SCENES: tuple[Scene, ...] = (listener, passing_worker, project, worker, undertaker, clerk, nuisance)
+SCENARIOS: tuple[Scenario, ...] = (
+    listener,
+    auto_delete_worker,
+    expiring_queue,
+    worker,
+    dead_letter_consumer,
+    transactions,
+    faulty_clients,
+)
 
 
 def _consume_all(client: Client, queue: str) -> list[int]:

@@ -79,7 +79,7 @@ class Sampler:
         return [self._sample(time_s, node) for node in range(len(self._folders))]
 
     def close(self) -> None:
-        """Let go of the stores."""
+        """Close the stores."""
         for store in self._stores:
             store.close()
 

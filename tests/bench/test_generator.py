@@ -1,4 +1,4 @@
-"""Building the load generator, and reading what it says."""
+"""Building the load generator, and parsing its report."""
 
 import shutil
 from pathlib import Path
@@ -37,7 +37,7 @@ def test_a_run_without_consumers_is_rated_by_its_confirms() -> None:
     assert figures(report) == {"consumed": 0.0, "consume_rate": 0.0, "confirm_rate": 12.0, "rate": 12.0}
 
 
-def test_without_a_compiler_the_reason_is_said(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_a_missing_compiler_is_reported(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setattr(generator, "BUILT", tmp_path)
     monkeypatch.setattr(shutil, "which", lambda _: None)
     with pytest.raises(LoadError, match="needs a C compiler"):
@@ -73,7 +73,7 @@ def test_settings_become_arguments() -> None:
         ({}, "cannot connect to 127.0.0.1:1"),
     ],
 )
-def test_what_is_wrong_is_said_in_one_line(settings: generator.Settings, complaint: str) -> None:
+def test_bad_settings_give_a_one_line_error(settings: generator.Settings, complaint: str) -> None:
     with pytest.raises(LoadError, match=complaint) as caught:
         run("traffic", ["127.0.0.1:1"], settings)
     assert len(str(caught.value).splitlines()) == 1

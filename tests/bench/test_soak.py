@@ -1,4 +1,4 @@
-"""What a long run leaves on paper."""
+"""The samples and charts of the soak test."""
 
 from xml.etree import ElementTree as ET
 
