@@ -20,7 +20,7 @@ INTEGRATION := integration --ignore integration/kubernetes
 
 .DEFAULT_GOAL := help
 .PHONY: help install lock run test test-long kubernetes bounds check format lint types layers house sim mutants fuzz bench proto proto-check \
-	golden golden-log page page-check page-check-offline pictures integration examples wheel image compose helm clean
+	golden golden-log reference page page-check page-check-offline pictures integration examples wheel image compose helm clean
 
 help: ## show this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 14
@@ -126,6 +126,9 @@ proto-check: install
 
 golden: install ## rewrite the golden files; read the diff line by line
 	$(PYTEST) --rewrite tests
+
+reference: install ## regenerate the references for settings, commands, HTTP API and metrics in docs/reference
+	$(PYTEST) --rewrite tests/docs/test_reference.py
 
 golden-log: install ## make the logs of a new version of behaviour, see docs/internals/versioning.md
 	$(BIN)/python -m tests.broker.golden_log
