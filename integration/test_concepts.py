@@ -10,7 +10,12 @@ import pytest
 from integration.harness import HOST, Cluster
 
 DOCS = Path(__file__).parents[1] / "docs"
-PAGES = [*sorted((DOCS / "concepts").glob("*.md")), DOCS / "migrating-from-rabbitmq.md"]
+PAGES = [
+    *sorted((DOCS / "concepts").glob("*.md")),
+    DOCS / "getting-started.md",
+    DOCS / "migrating-from-rabbitmq.md",
+]
+WITHOUT_EXAMPLE = ("README", "replication")
 CONNECT = re.compile(r'(ConnectionParameters\(|connect\(host=)"localhost"')
 RUN_S_MAX = 30
 
@@ -21,13 +26,12 @@ def examples(page: Path) -> list[str]:
 
 
 def test_every_page_has_one_example() -> None:
-    """The index has none."""
     counts = {page.stem: len(examples(page)) for page in PAGES}
-    assert counts == {page.stem: int(page.stem != "README") for page in PAGES}
+    assert counts == {page.stem: int(page.stem not in WITHOUT_EXAMPLE) for page in PAGES}
 
 
 @pytest.mark.parametrize(
-    "page", [page for page in PAGES if page.stem != "README"], ids=lambda page: page.stem
+    "page", [page for page in PAGES if page.stem not in WITHOUT_EXAMPLE], ids=lambda page: page.stem
 )
 def test_example_runs(cluster: Cluster, page: Path) -> None:
     """With the address of a node for `localhost`: the next page's example talks to the next node."""

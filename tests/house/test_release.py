@@ -13,6 +13,7 @@ import node
 ROOT = Path(__file__).parents[2]
 VERSIONS = {
     "docs/operations/kubernetes.md": r"image\.tag=(\S+)",
+    "docs/operations/upgrade.md": r"image\.tag=(\S+)",
     "deploy/docker/Dockerfile": r"image\.version=(\S+)",
     "deploy/helm/warren/Chart.yaml": r"(?m)^(?:appVersion|version): \"?([^\"\n]+)",
 }

@@ -12,17 +12,18 @@ from tests.management.api.client import Asking
 
 ROOT = Path(__file__).parents[3]
 PAGE = ROOT / "docs/operations/monitoring.md"
+ALARMS_PAGE = ROOT / "docs/operations/troubleshooting.md"
 
 
-def _rows(heading: str) -> list[str]:
+def _rows(page: Path, heading: str) -> list[str]:
     """The names in the first cells of the table below a heading of the page."""
-    section = PAGE.read_text().split(f"## {heading}\n")[1].split("\n## ")[0]
+    section = page.read_text().split(f"## {heading}\n")[1].split("\n## ")[0]
     return re.findall(r"`(\w+)`", " ".join(re.findall(r"^\|[^|]*", section, re.MULTILINE)))
 
 
 def test_page_says_what_each_alarm_asks_for() -> None:
     told = {name for file in (ROOT / "node").rglob("*.py") for name in _alarms(file)}
-    assert sorted(_rows("The alarms")) == sorted(told)
+    assert sorted(_rows(ALARMS_PAGE, "Alarms")) == sorted(told)
 
 
 def _alarms(file: Path) -> list[str]:
@@ -30,11 +31,11 @@ def _alarms(file: Path) -> list[str]:
 
 
 def test_page_names_a_few_metrics_to_watch() -> None:
-    assert len(_rows("Metrics to watch")) == 6
+    assert len(_rows(PAGE, "Metrics to watch")) == 6
 
 
 @pytest.mark.parametrize(
-    "file", [PAGE, *sorted((ROOT / "deploy/grafana").iterdir())], ids=lambda file: file.name
+    "file", [PAGE, ALARMS_PAGE, *sorted((ROOT / "deploy/grafana").iterdir())], ids=lambda file: file.name
 )
 def test_metrics_exist(file: Path) -> None:
     asking = Asking()
