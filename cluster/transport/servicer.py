@@ -11,6 +11,7 @@ from urllib.parse import unquote
 
 import grpc
 
+from cluster.rate_limited_log import RateLimitedLog
 from cluster.replication.envelope import Envelope
 from cluster.transport.address_hints import HINTS_KEY, encode_hints
 from cluster.transport.authentication import (
@@ -25,10 +26,12 @@ from cluster.transport.codec import from_bytes
 from cluster.transport.frames import split
 from cluster.transport.hello import ASK, PeerIdentity, answer_to
 from cluster.transport.query import Answers
-from cluster.transport.rate_limited_log import RateLimitedLog
 from cluster.wire import peer_pb2 as pb
 
 _logger = logging.getLogger(__name__)
+
+WARNING_PERIOD_S = 600.0
+"""A warning about a peer is not repeated within this time."""
 
 ANSWER_S_MAX = 5.0
 """A caller that has not answered the challenge by then is logged as a stranger. A peer needs one round trip."""
@@ -63,7 +66,8 @@ class PeerServicer:
         self._on_news = on_news
         self._answers = answers
         self._gate = PeerAuthenticator(identity.secret, identity.node, identity.former_secret)
-        self._complaints, self._strangers = RateLimitedLog(_logger), RateLimitedLog(_logger)
+        self._complaints = RateLimitedLog(_logger, "peers", WARNING_PERIOD_S)
+        self._strangers = RateLimitedLog(_logger, "unauthenticated peers", WARNING_PERIOD_S)
         self._streams: dict[int, int] = {}  # node -> number of open streams
         self._known: dict[str, int] = {}  # connections with a stream of a peer -> the peer
         self._callers: dict[int, str] = {}  # peer -> IP address from which it has called last
@@ -171,10 +175,10 @@ class PeerServicer:
 
     def _turn_away(self, connection: str, reason: str) -> None:
         host = connection.rpartition(":")[0]  # without the port, which differs from call to call
-        self._strangers.warn(host, f"turned away a stranger at {connection}: {reason}")
+        self._strangers.warn(f"turned away a stranger at {connection}: {reason}", key=host)
 
     def _complain(self, event: str, reason: str) -> None:
-        self._complaints.warn(reason, f"{event}: {reason}")
+        self._complaints.warn(f"{event}: {reason}", key=reason)
 
 
 def _ip_address(connection: str) -> str:

@@ -5,11 +5,11 @@ import logging
 import time
 from collections.abc import Callable
 
+from cluster.rate_limited_log import RateLimitedLog
+
 logger = logging.getLogger(__name__)
 
 PERIOD_S = 60.0
-LINES_MAX = 20
-"""Refused clients that are logged in a period: whoever guesses passwords must not fill the disk."""
 NAME_CHARS_MAX = 100
 PROXY_SIGNATURES = (b"PROXY ", b"\r\n\r\n\x00\r\nQUIT\n")
 """How a header of the PROXY protocol begins, in version 1 and in version 2."""
@@ -46,32 +46,13 @@ def _bare(host: str) -> str:
 
 
 class RejectionLog:
-    """Tells the log who was refused, and from where.
-
-    Args:
-        what: was refused, in the plural.
-    """
+    """Rate-limited log of who was refused, and why. Args: what: is refused, in the plural."""
 
     def __init__(self, what: str, now_s: Callable[[], float] = time.monotonic) -> None:
-        self._what = what
-        self._now_s = now_s
-        self._ends_s = 0.0
-        self._count = 0  # in this period
+        self._log = RateLimitedLog(logger, f"refused {what}", PERIOD_S, now_s)
 
     def log(self, who: str, reason: str) -> None:
-        """Somebody was refused."""
-        now_s = self._now_s()
-        if now_s >= self._ends_s:
-            if self._count > LINES_MAX:
-                logger.warning("%d more %s were refused", self._count - LINES_MAX, self._what)
-            self._ends_s, self._count = now_s + PERIOD_S, 0
-        self._count += 1
-        if self._count <= LINES_MAX:
-            logger.warning("refused %s: %s", who, reason)
-        if self._count == LINES_MAX:
-            logger.warning(
-                "further refused %s are only counted for up to %.0f s", self._what, self._ends_s - now_s
-            )
+        self._log.warn(f"refused {who}: {reason}")
 
 
 class FailedLoginLog(RejectionLog):

@@ -4,7 +4,8 @@ import logging
 
 import pytest
 
-from node.auth.failed_logins import LINES_MAX, PERIOD_S, FailedLoginLog, is_loopback, network_of
+from cluster.rate_limited_log import WARNINGS_MAX
+from node.auth.failed_logins import PERIOD_S, FailedLoginLog, is_loopback, network_of
 
 
 @pytest.mark.parametrize(
@@ -48,9 +49,12 @@ def test_refused_logins_fill_no_disk(caplog: pytest.LogCaptureFixture) -> None:
     now_s = 0.0
     refused = FailedLoginLog(lambda: now_s)
     with caplog.at_level(logging.WARNING):
-        for _ in range(LINES_MAX + 30):
+        for _ in range(WARNINGS_MAX + 30):
             refused.note("ann", "10.0.0.1:5", "why")
-        assert len(caplog.messages) == LINES_MAX + 1
+        assert len(caplog.messages) == WARNINGS_MAX + 1
         now_s = PERIOD_S
         refused.note("ann", "10.0.0.1:5", "why")
-    assert caplog.messages[-2:] == ["30 more logins were refused", "refused user 'ann' from 10.0.0.1:5: why"]
+    assert caplog.messages[-2:] == [
+        "suppressed 30 warnings about refused logins",
+        "refused user 'ann' from 10.0.0.1:5: why",
+    ]
