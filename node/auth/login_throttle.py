@@ -1,37 +1,42 @@
-"""How long a login waits: whoever sends wrong passwords for a user is slowed down, and nobody else."""
+"""Rate limit for failed logins. It slows down whoever guesses a user's password, and nobody else."""
 
-FREE_COUNT = 10
-"""So many wrong passwords in a row cost no time: people mistype, and programs start with an old setting."""
-PENALTY_S = 1.0
-"""After that, one password a second is checked."""
-WAIT_S_MAX = 8.0
-"""A login that would wait for longer is refused. Clients give up after ten seconds."""
-KNOWN_MAX = 10_000
+from node.rate_limit import TokenBucket
+
+BURST_COUNT = 10
+"""So many wrong passwords in a row are checked at once: people mistype, and programs start with an old setting."""
+CHECKS_PER_S = 1
+WAIT_S_MAX = 8
+"""A login that would wait longer is refused. Clients give up after ten seconds."""
+BUCKETS_MAX = 10_000
 
 
 class LoginThrottle:
-    """Remembers who has sent wrong passwords, by the address and the user's name. The time is given, in seconds."""
+    """A token bucket of password checks for each (address, user)."""
 
     def __init__(self) -> None:
-        self._until: dict[tuple[str, str], float] = {}  # when the last one is paid for
+        self._buckets: dict[tuple[str, str], TokenBucket] = {}
 
     def wait_s(self, address: str, user: str, now_s: float) -> float | None:
         """How long to wait before the next password is checked; None: too long.
 
-        The check is paid for at once, so that many at the same time are no way around it.
+        The token is taken at once, so that concurrent logins cannot get around the limit.
         """
-        key = (address, user)
-        until = max(now_s, self._until.get(key, 0.0)) + PENALTY_S
-        wait_s = until - now_s - FREE_COUNT * PENALTY_S
-        if wait_s > WAIT_S_MAX:
+        key, now_ms = (address, user), int(now_s * 1000)
+        bucket = self._buckets.get(key)
+        if bucket is None:
+            if len(self._buckets) >= BUCKETS_MAX:
+                self._evict(now_ms)
+            bucket = self._buckets[key] = TokenBucket(CHECKS_PER_S, BURST_COUNT * 1000 // CHECKS_PER_S)
+        if not bucket.has_refilled(1, now_ms + WAIT_S_MAX * 1000):
             return None
-        if key not in self._until and len(self._until) >= KNOWN_MAX:
-            self._until = {key: until for key, until in self._until.items() if until > now_s}
-            if len(self._until) >= KNOWN_MAX:
-                del self._until[next(iter(self._until))]
-        self._until[key] = until
-        return max(0.0, wait_s)
+        return bucket.take(1, now_ms) / 1000
 
     def reset(self, address: str, user: str) -> None:
-        """The password was right."""
-        self._until.pop((address, user), None)
+        """Call this after a correct password."""
+        self._buckets.pop((address, user), None)
+
+    def _evict(self, now_ms: int) -> None:
+        """Drop the buckets that are full again or, if there are none, the oldest."""
+        self._buckets = {k: b for k, b in self._buckets.items() if not b.has_refilled(BURST_COUNT, now_ms)}
+        if len(self._buckets) >= BUCKETS_MAX:
+            del self._buckets[next(iter(self._buckets))]

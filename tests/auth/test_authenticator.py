@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from node.auth.authenticator import THREADS_MAX, Authenticator
-from node.auth.login_throttle import FREE_COUNT, PENALTY_S, WAIT_S_MAX
+from node.auth.login_throttle import BURST_COUNT, CHECKS_PER_S, WAIT_S_MAX
 from node.auth.oauth.tokens import TokenVerifier, make_tokens
 from node.broker.metadata import changes
 from node.broker.metadata.accounts.passwords import hash_password
@@ -92,7 +92,7 @@ def test_who_guesses_must_wait_and_nobody_else() -> None:
     """Guesses at the same time are no way around it: once too many wait, further ones are refused unread."""
 
     async def talk(logins: Authenticator) -> None:
-        wrong = [f"guess {number}" for number in range(FREE_COUNT + int(WAIT_S_MAX / PENALTY_S) + 5)]
+        wrong = [f"guess {number}" for number in range(BURST_COUNT + WAIT_S_MAX * CHECKS_PER_S + 5)]
         guesses = [asyncio.create_task(logins.check("guest", each, HERE)) for each in wrong]
         await asyncio.sleep(0)  # now all have been asked
         assert not await logins.check("guest", "guest", HERE)
@@ -124,7 +124,7 @@ def test_who_sends_wrong_tokens_waits_and_right_ones_do_not(tmp_path: Path) -> N
     tokens = make_tokens(load(None, {"oauth_resource_server_id": AUDIENCE, "oauth_keys_file": keys}))
 
     async def talk(logins: Authenticator) -> None:
-        wrong = [signer.token(aud="other")] * (FREE_COUNT + int(WAIT_S_MAX / PENALTY_S))
+        wrong = [signer.token(aud="other")] * (BURST_COUNT + WAIT_S_MAX * CHECKS_PER_S)
         tries = [asyncio.create_task(logins.identify("", each, HERE)) for each in wrong]
         assert isinstance(await tries[0], str)
         assert isinstance(await logins.identify("", signer.token(), HERE), Identity)

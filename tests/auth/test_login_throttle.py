@@ -1,40 +1,42 @@
 """Who sends wrong passwords waits longer each time."""
 
-from node.auth.login_throttle import FREE_COUNT, KNOWN_MAX, PENALTY_S, WAIT_S_MAX, LoginThrottle
+from node.auth.login_throttle import BUCKETS_MAX, BURST_COUNT, CHECKS_PER_S, WAIT_S_MAX, LoginThrottle
+
+PENALTY_S = 1 / CHECKS_PER_S
 
 
 def test_first_mistakes_cost_no_time_and_later_ones_do() -> None:
     """Each further check waits for one penalty more, until it would be too long."""
-    patience = LoginThrottle()
-    waits = [patience.wait_s("a", "u", 5.0) for _ in range(FREE_COUNT + 10)]
+    throttle = LoginThrottle()
+    waits = [throttle.wait_s("a", "u", 5.0) for _ in range(BURST_COUNT + 10)]
     steps = int(WAIT_S_MAX / PENALTY_S)
-    assert waits == [0.0] * FREE_COUNT + [PENALTY_S * (1 + step) for step in range(steps)] + [None] * (
+    assert waits == [0.0] * BURST_COUNT + [PENALTY_S * (1 + step) for step in range(steps)] + [None] * (
         10 - steps
     )
 
 
 def test_time_and_the_right_password_forgive() -> None:
-    patience = LoginThrottle()
-    for _ in range(FREE_COUNT + 3):
-        patience.wait_s("a", "u", 0.0)
-    assert patience.wait_s("a", "u", 3 * PENALTY_S) == PENALTY_S
-    patience.reset("a", "u")
-    assert patience.wait_s("a", "u", 3 * PENALTY_S) == 0.0
+    throttle = LoginThrottle()
+    for _ in range(BURST_COUNT + 3):
+        throttle.wait_s("a", "u", 0.0)
+    assert throttle.wait_s("a", "u", 3 * PENALTY_S) == PENALTY_S
+    throttle.reset("a", "u")
+    assert throttle.wait_s("a", "u", 3 * PENALTY_S) == 0.0
 
 
 def test_others_do_not_wait() -> None:
     """Neither other users at the same address, nor the same user elsewhere."""
-    patience = LoginThrottle()
-    for _ in range(FREE_COUNT + 3):
-        patience.wait_s("a", "u", 0.0)
-    assert [patience.wait_s(*who, 0.0) for who in (("a", "v"), ("b", "u"))] == [0.0, 0.0]
+    throttle = LoginThrottle()
+    for _ in range(BURST_COUNT + 3):
+        throttle.wait_s("a", "u", 0.0)
+    assert [throttle.wait_s(*who, 0.0) for who in (("a", "v"), ("b", "u"))] == [0.0, 0.0]
 
 
 def test_whoever_comes_under_many_names_fills_no_memory() -> None:
     """Those who have paid are forgotten first."""
-    patience = LoginThrottle()
-    for number in range(KNOWN_MAX):
-        patience.wait_s("a", f"u{number}", 0.0)
-    for _ in range(FREE_COUNT + 3):
-        patience.wait_s("b", "u", 2 * PENALTY_S)
-    assert patience.wait_s("b", "u", 2 * PENALTY_S) == 4 * PENALTY_S
+    throttle = LoginThrottle()
+    for number in range(BUCKETS_MAX):
+        throttle.wait_s("a", f"u{number}", 0.0)
+    for _ in range(BURST_COUNT + 3):
+        throttle.wait_s("b", "u", 2 * PENALTY_S)
+    assert throttle.wait_s("b", "u", 2 * PENALTY_S) == 4 * PENALTY_S

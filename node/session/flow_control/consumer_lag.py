@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from node.broker.effects import QueueFlow
 from node.limits import NEVER_MS
+from node.rate_limit import TokenBucket
 
 if TYPE_CHECKING:
     from node.session.client import ClientSession
@@ -178,10 +179,10 @@ class Lag:
         if not 0 < self.target_depth < self._waiting:
             return 0
         now_ms = publisher.session.node.now_ms()
-        paid_us = max(publisher.paid_us, (now_ms - BURST_MS) * 1000) + count * 1_000_000 // free_per_s
-        publisher.paid_us = min(paid_us, (now_ms + HOLD_MS_MAX) * 1000)
-        due_ms = publisher.paid_us // 1000
-        return due_ms if due_ms > now_ms else 0
+        bucket = publisher.free_rate = publisher.free_rate or TokenBucket(free_per_s, BURST_MS)
+        bucket.per_s = free_per_s  # it changes when the publisher turns confirms on
+        wait_ms = bucket.take(count, now_ms, HOLD_MS_MAX)
+        return now_ms + wait_ms if wait_ms else 0
 
     def hold(self, due_ms: int, count: int, go_on: Callable[[], None]) -> None:
         """Let a publisher of `count` messages wait; see `Hold`."""

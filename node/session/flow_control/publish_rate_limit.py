@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 from node.broker.metadata.accounts.limits import PUBLISH_RATE
 from node.broker.metadata.records import Scope
 from node.limits import NEVER_MS
+from node.rate_limit import TokenBucket
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -19,34 +20,13 @@ if TYPE_CHECKING:
     from node.session.ports import NodePort
     from node.session.timers import Timers
 
-SPARE_MS: Final = 1_000
+BURST_MS: Final = 1_000
 """What was not published in this time may be published at once."""
 PIECE_BYTES: Final = 8 << 10
 """So much is handled at a time: some 200 of the smallest messages."""
 KEPT_BYTES_MAX: Final = 32 << 20
 """If more than this is kept for all clients together, a client's bytes are handled at once. Then it waits longer."""
 POLL_MS: Final = 50
-
-
-class Rate:
-    """What one user or one vhost may publish. Args: per_s: messages a second."""
-
-    __slots__ = ("_paid_us", "_per_s")
-
-    def __init__(self, per_s: int) -> None:
-        self._per_s = per_s
-        self._paid_us = 0  # until then, all that may be published is published
-
-    def spend(self, count: int, now_ms: int) -> None:
-        """Count messages that were published."""
-        self._paid_us = max(self._paid_us, (now_ms - SPARE_MS) * 1000) + self._cost_us(count)
-
-    def has_capacity(self, now_ms: int, promised: int = 0) -> bool:
-        """Whether more may be published now. Args: promised: messages that others are about to publish."""
-        return self._paid_us + self._cost_us(promised) <= now_ms * 1000
-
-    def _cost_us(self, count: int) -> int:
-        return count * 1_000_000 // self._per_s
 
 
 class Throttle:
@@ -62,7 +42,7 @@ class Throttle:
     __slots__ = ("count", "rates", "rest", "waits")
 
     def __init__(self) -> None:
-        self.rates: tuple[Rate, ...] = ()
+        self.rates: tuple[TokenBucket, ...] = ()
         self.rest = b""
         self.count = 0
         self.waits = False
@@ -71,11 +51,11 @@ class Throttle:
         """Count messages that the client has published."""
         self.count += count
         for rate in self.rates:
-            rate.spend(count, now_ms)
+            rate.take(count, now_ms)
 
     def is_over(self, now_ms: int) -> bool:
         """Whether the client has published, and must not go on yet."""
-        return self.count > 0 and not all(rate.has_capacity(now_ms) for rate in self.rates)
+        return self.count > 0 and not all(rate.has_refilled(0, now_ms) for rate in self.rates)
 
 
 class Throttles:
@@ -110,7 +90,7 @@ class Throttles:
         self._sessions = sessions
         self._pressure = pressure
         self._timers = timers
-        self._rates: dict[tuple[Scope, str], Rate] = {}
+        self._rates: dict[tuple[Scope, str], TokenBucket] = {}
         self._waiting: dict[int, ClientSession] = {}  # in the order of their turns
         self._kept_bytes = 0
         self.timer_due_ms = NEVER_MS
@@ -154,11 +134,11 @@ class Throttles:
 
     def on_timer(self, now_ms: int) -> None:
         """Read clients again that may go on, in the order of their turns."""
-        promised: dict[Rate, int] = {}
+        promised: dict[TokenBucket, int] = {}
         for conn, session in list(self._waiting.items()):
             throttle = session.throttle
             assert throttle is not None, "a client keeps its throttle while it waits"
-            if all(rate.has_capacity(now_ms, promised.get(rate, 0)) for rate in throttle.rates):
+            if all(rate.has_refilled(promised.get(rate, 0), now_ms) for rate in throttle.rates):
                 for rate in throttle.rates:
                     promised[rate] = promised.get(rate, 0) + throttle.count
                 del self._waiting[conn]
@@ -177,10 +157,10 @@ class Throttles:
     def _may_keep(self, session: "ClientSession", size_bytes: int) -> bool:
         return not session.ended and self._kept_bytes + size_bytes <= KEPT_BYTES_MAX
 
-    def _rate(self, scope: Scope, name: str) -> Rate | None:
+    def _rate(self, scope: Scope, name: str) -> TokenBucket | None:
         per_s = self._node.metadata.limits(scope, name).get(PUBLISH_RATE, -1)
         if per_s <= 0:
             return None
         if (scope, name) not in self._rates:
-            self._rates[scope, name] = Rate(per_s)
+            self._rates[scope, name] = TokenBucket(per_s, BURST_MS)
         return self._rates[scope, name]

@@ -3,6 +3,7 @@
 from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
+    from node.rate_limit import TokenBucket
     from node.session.client import ClientSession
     from node.session.counters import Traffic
     from node.session.publishing.bundler import Bundle
@@ -20,12 +21,12 @@ class Publisher(Protocol):
 
     Attributes:
         in_flight: how often a group still has to answer for its messages.
-        paid_us: until when it has used up its free rate for queues that lag; see `lags`.
+        free_rate: what it may publish to lagging queues without delay; `LagControl` creates it on demand.
         traffic: counts its messages.
     """
 
     in_flight: int
-    paid_us: int
+    free_rate: "TokenBucket | None"
     traffic: "Traffic"
 
     @property

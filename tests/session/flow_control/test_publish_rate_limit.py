@@ -16,7 +16,7 @@ BATCH = [b"x"] * 500
 def _throttled(scope: Scope = Scope.USER, name: str = "u") -> Loopback:
     broker = limited(scope, name, max_publish_rate=RATE)
     declare(broker, "q", {})
-    broker.tick(publish_rate_limit.SPARE_MS)
+    broker.tick(publish_rate_limit.BURST_MS)
     return broker
 
 
@@ -86,7 +86,7 @@ def test_limit_of_an_open_connection_changes_at_once() -> None:
     looking.send(1, m.BasicConsume(queue="q", no_ack=True))
     assert [item.body for item in looking.take() if item.body is not None] == [*numbers, b"last"]
     limit(broker, Scope.USER, "u", max_publish_rate=RATE)
-    broker.tick(publish_rate_limit.SPARE_MS)
+    broker.tick(publish_rate_limit.BURST_MS)
     _flood(broker, client)
     assert client.paused
 

@@ -37,6 +37,7 @@ if TYPE_CHECKING:
     from node.protocols.amqp091.session.transaction import Transaction
     from node.protocols.amqp091.wire.codec import PublishedRun
     from node.protocols.amqp091.wire.methods import Method
+    from node.rate_limit import TokenBucket
     from node.session.delivery.consumer import ClientConsumer
     from node.session.delivery.getter import Getter
     from node.session.delivery.shared_prefetch import SharedPrefetch
@@ -65,6 +66,7 @@ class ChannelSession(Sequencer[ChannelEvent]):
         "amqp",
         "attaching",
         "consumers",
+        "free_rate",
         "getters",
         "gone",
         "groups",
@@ -74,7 +76,6 @@ class ChannelSession(Sequencer[ChannelEvent]):
         "last_queue",
         "limit",
         "method",
-        "paid_us",
         "prefetch",
         "reply_consumer",
         "sent_at",
@@ -103,7 +104,7 @@ class ChannelSession(Sequencer[ChannelEvent]):
         self.getters: dict[int, Getter] = {}  # by the uid of the queue
         self.groups: dict[int, None] = {}  # the groups that know this session
         self.in_flight = 0  # number of answers of groups that are missing for publishes, or for the end
-        self.paid_us = 0
+        self.free_rate: TokenBucket | None = None
         self._held_bytes = 0  # bytes of the burst that waits for the topology
         self._is_leaving = False  # True: the channel ends when nothing is under way any more
         self._successor: ChannelSession | None = None  # a new channel that waits for the number of this one

@@ -1,0 +1,28 @@
+"""The token bucket behind the publish rate limit, the login throttle and the back-pressure of lagging queues."""
+
+from node.limits import NEVER_MS
+
+
+class TokenBucket:
+    """Refills at `per_s` tokens a second, and holds the tokens of `burst_ms` at most. It starts full.
+
+    It may be overdrawn, because a caller often learns the cost only after the work. The whole state is the time at
+    which the balance is zero (as in GCRA), so nothing has to refill it. The caller passes the time.
+    """
+
+    __slots__ = ("_burst_ms", "_zero_us", "per_s")
+
+    def __init__(self, per_s: int, burst_ms: int) -> None:
+        self.per_s = per_s
+        self._burst_ms = burst_ms
+        self._zero_us = -NEVER_MS
+
+    def take(self, count: int, now_ms: int, debt_ms_max: int = NEVER_MS) -> int:
+        """Take tokens, and return in how many ms the debt is repaid; 0: there is none. Debt over the cap is waived."""
+        zero_us = max(self._zero_us, (now_ms - self._burst_ms) * 1000) + count * 1_000_000 // self.per_s
+        self._zero_us = min(zero_us, (now_ms + debt_ms_max) * 1000)
+        return max(self._zero_us // 1000 - now_ms, 0)
+
+    def has_refilled(self, count: int, at_ms: int) -> bool:
+        """Whether by `at_ms` the debt is repaid and `count` more tokens have accrued, the burst limit aside."""
+        return self._zero_us + count * 1_000_000 // self.per_s <= at_ms * 1000
