@@ -12,8 +12,9 @@ OLD_PROGRAM = (
     "-c",
     """
 import sys
+from cluster.replication.version import FIRST
 from node.broker import version
-version.NEWEST = version.Behaviour.COMMITTED
+version.NEWEST = FIRST
 from node.cli.main import main
 sys.exit(main())
 """,

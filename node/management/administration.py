@@ -121,7 +121,7 @@ class Administration:
         self, caller: Caller, vhost: str, queue: str, arguments: Mapping[str, Any]
     ) -> None:
         """Change arguments of a queue while it runs; they are in force when this returns."""
-        await self.require(Behaviour.ONLINE_ARGUMENTS)
+        await self.require(Behaviour.RELEASE_0_3)
         check_unframed(arguments)
         change = f"queue {queue!r} in vhost {vhost!r}: {dict(arguments)}"
         record = await self.change(

@@ -111,7 +111,7 @@ async def load(
     on_postponed: Callable[[], None] = lambda: None,
 ) -> None:
     """Import the file as soon as all nodes run this release and a majority answers, unless it was imported before."""
-    reported, version = "", Behaviour.WEIGHED
+    reported, version = "", Behaviour.RELEASE_0_3
     while True:
         try:
             await administration.require(version)

@@ -28,7 +28,7 @@ class DelayedMessage(ExchangeType, name="x-delayed-message"):
         found = cls.by_name.get(name) if isinstance(name, str) else None
         if found is None or found is cls or version < found.since:
             raise PreconditionFailed("Invalid argument, 'x-delayed-type' must be an existing exchange type")
-        if version >= Behaviour.REVERSE_TOPICS:
+        if version >= Behaviour.RELEASE_0_3:
             found.check_arguments(arguments, version)
 
     @classmethod

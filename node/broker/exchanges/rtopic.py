@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from node.broker.metadata.graph import Binding
 
 
-class ReverseTopic(Topic, name="x-rtopic", since=Behaviour.REVERSE_TOPICS):
+class ReverseTopic(Topic, name="x-rtopic", since=Behaviour.RELEASE_0_3):
     """Keeps the bindings in a trie, by the words of their keys."""
 
     __slots__ = ()

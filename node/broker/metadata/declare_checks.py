@@ -16,7 +16,7 @@ NAME_PREFIX_BYTES_MAX = 64
 NO_TYPE = "undefined"
 """What RabbitMQ exports as the x-queue-type of some queues that were declared without one, and reads as none."""
 _NOT_COMPARED_FROM = {
-    "x-queue-type": Behaviour.ONE_KIND,
+    "x-queue-type": Behaviour.RELEASE_0_3,
     "x-consumer-timeout": Behaviour.RABBITMQ_4,
     "x-consumer-disconnected-timeout": Behaviour.RABBITMQ_4,
     "x-quorum-target-group-size": Behaviour.RABBITMQ_4,

@@ -420,7 +420,7 @@ class QueueBase:
         if queue.ready_count and (queue.service or queue.reserve):
             self._changes.touch(uid)
             if self._slices_left > 0:
-                may_fill = may_fill and read_ahead.is_worth_filling(queue, self.version)
+                may_fill = may_fill and read_ahead.is_worth_filling(queue)
                 self._slices_left -= assign(queue, self._slices_left, now, self._assigned, may_fill=may_fill)
         if queue.ready_count and queue.service:
             self._unfinished[uid] = None
@@ -449,7 +449,7 @@ class QueueBase:
             if queue.pause is not None:
                 value = None
             elif queue.ready_count:
-                value = basic_get.take(queue, holder, 0, self._now, self.version)
+                value = basic_get.take(queue, holder, 0, self._now)
             elif any(other != key for other in queue.loaded):
                 break
             else:

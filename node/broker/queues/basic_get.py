@@ -3,17 +3,17 @@
 from node.broker.effects import GetResult, Slice
 from node.broker.queues.consumer import Consumer
 from node.broker.queues.queue import Queue
-from node.broker.queues.read_ahead import allows_read_ahead, may_read_ahead
+from node.broker.queues.read_ahead import may_read_ahead
 from node.broker.queues.runs import COUNT, FAILURES, FIRST, LOG_INDEX, OFFSET, RETURNS
 
 
-def take(queue: Queue, holder: Consumer, more: int, now: int, version: int) -> GetResult:
+def take(queue: Queue, holder: Consumer, more: int, now: int) -> GetResult:
     """Take the next message, and let up to `more` lie ahead of the holder. The queue must have a ready message."""
     if more or holder.ahead:
         holder.window = holder.unacked
     first = _take_slice(queue, holder, 1)
     ahead: list[Slice] = []
-    while more and allows_read_ahead(queue, version) and may_read_ahead(queue, now):
+    while more and queue.settings.is_plain_line and may_read_ahead(queue, now):
         ahead.append(_take_slice(queue, holder, more))
         more -= ahead[-1].count
     holder.ahead = sum([piece.count for piece in ahead])

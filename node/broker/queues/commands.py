@@ -328,7 +328,7 @@ def purge(request_id: int, uid: int) -> Parts:
 def message_op(
     request_id: int, uid: int, deed: MessageAction, value: int, picks: Iterable[MessageRange]
 ) -> Parts:
-    """Do something with single messages of a queue (`Behaviour.PICKED`). The reply is their number or a `Rejection`.
+    """Apply an action to single messages (`Behaviour.RELEASE_0_3`). The reply is their number or a `Rejection`.
 
     Messages that a consumer has, or that have left the queue, are passed over.
 
@@ -432,7 +432,7 @@ def get_one(request_id: int, session: int, consumer: int, uid: int) -> Parts:
 
 
 def get_some(request_id: int, session: int, consumer: int, uid: int, more: int) -> Parts:
-    """Like `get_one`, but up to `more` messages then lie ahead, for the next basic.gets (`Behaviour.AHEAD`)."""
+    """Like `get_one`, but up to `more` messages then lie ahead, for the next basic.gets (`Behaviour.RELEASE_0_3`)."""
     return _command(CommandKind.GET_SOME, GET_SOME.pack(request_id, session, consumer, uid, more))
 
 
@@ -457,7 +457,7 @@ def resize(consumer: int, window: int) -> Parts:
 
 
 def set_read_ahead(consumer: int, count: int) -> Parts:
-    """Change how many messages may lie ahead of a consumer, beyond its window (`Behaviour.AHEAD`)."""
+    """Change how many messages may lie ahead of a consumer, beyond its window (`Behaviour.RELEASE_0_3`)."""
     return _command(CommandKind.SET_READ_AHEAD, REQUEST_ID_UID.pack(consumer, count))
 
 

@@ -70,7 +70,7 @@ class ConsumerCommands(QueueBase):
         consumer, queue = self._consumers.get((meta.origin, number), (None, None))
         if consumer is not None and queue is not None and consumer.attached:
             queue.detach(consumer)
-            if self.version < Behaviour.IN_TURN and consumer.key not in queue.loaded:
+            if self.version < Behaviour.RELEASE_0_3 and consumer.key not in queue.loaded:
                 queue.end_turn(consumer)
             self._changes.touch(queue.uid)
             if not self._ends_unused(queue):

@@ -32,7 +32,7 @@ from node.broker.queues.consumer import Consumer
 from node.broker.queues.consuming import ConsumerCommands
 from node.broker.queues.dead_letter_sources import DeadLetterSource, Range
 from node.broker.queues.queue import DeathReason, Queue
-from node.broker.queues.read_ahead import allows_read_ahead, needs_more
+from node.broker.queues.read_ahead import needs_more
 from node.broker.queues.runs import COUNT, PLAIN, Run
 from node.broker.version import NEWEST, Behaviour
 
@@ -206,7 +206,7 @@ class QueueMachine(ConsumerCommands):
         if found is None:
             return
         consumer, queue = found
-        if queue.ready_count and needs_more(consumer) and allows_read_ahead(queue, self.version):
+        if queue.ready_count and needs_more(consumer) and queue.settings.is_plain_line:
             self._late = consumer
         held = consumer.unacked
         self._unrefer(queue, self._release(consumer, queue, ranges))
@@ -237,7 +237,7 @@ class QueueMachine(ConsumerCommands):
                 self._unrefer(queue, self._release(consumer, queue, tuple(chain.from_iterable(purged))))
             queue.drop_read_ahead(consumer)
             self._changes.touch(queue.uid)
-            is_marked = self.version < Behaviour.AHEAD
+            is_marked = self.version < Behaviour.RELEASE_0_3
             queue.undo(self._release(consumer, queue, ranges), meta.ts, is_marked=is_marked)
             queue.serve_next()
             if meta.origin == self._local_node and ranges[-1:] == (ALL_IDS,):
@@ -294,7 +294,7 @@ class QueueMachine(ConsumerCommands):
             queue.consumers[key] = holder
             self._remember(holder, queue)
         if queue.ready_count:
-            found = basic_get.take(queue, holder, more, meta.ts, self.version)
+            found = basic_get.take(queue, holder, more, meta.ts)
             # Expired messages behind this one are next now. They go, and are not counted.
             self._follow_up(queue)
             remaining = queue.waiting_count - holder.ahead

@@ -30,7 +30,7 @@ class Pause(NamedTuple):
 
 
 def pause_queue(request_id: int, uid: int, *, is_paused: bool, by: str) -> Parts:
-    """Pause the consumers of a queue, or let them go on. Reply: None, or NO_QUEUE. Only for `Behaviour.PAUSED`.
+    """Pause the consumers of a queue, or let them go on. Reply: None, or NO_QUEUE. Only for `Behaviour.RELEASE_0_3`.
 
     If the queue is paused already, nothing changes, and the first user is remembered.
 

@@ -6,6 +6,9 @@ in such a round.
 
 A message ahead was never sent, so it counts as ready. It comes back when another consumer could have it at once
 (`Recall`), or when it has lain ahead for too long. Then it is in the queue as if it had never left.
+
+Only a plain FIFO queue reads ahead. With priorities, a more urgent message may still arrive. A length limit counts
+ready messages and drops the oldest, so the group must know exactly which they are.
 """
 
 from collections.abc import Iterable
@@ -13,7 +16,6 @@ from typing import TYPE_CHECKING
 
 from node.broker.queues.consumer import Consumer
 from node.broker.queues.runs import EXPIRES_AT, TRAITS
-from node.broker.version import Behaviour
 
 if TYPE_CHECKING:
     from node.broker.queues.queue import Queue
@@ -44,22 +46,15 @@ def is_near_timeout(consumer: Consumer, now: int) -> bool:
     return consumer.timeout_ms > 0 and consumer.deadline() <= now + NEAR_TIMEOUT_MS
 
 
-def allows_read_ahead(queue: "Queue", version: int) -> bool:
-    """Whether the rules of a queue let messages lie ahead."""
-    # With priorities, a more important message may still come. A limit of length counts what is ready, and drops the
-    # oldest of it: the group must know exactly what that is.
-    return queue.settings.is_plain_line and (not queue.is_limited or version >= Behaviour.FITTED_AHEAD)
-
-
-def is_worth_filling(queue: "Queue", version: int) -> bool:
+def is_worth_filling(queue: "Queue") -> bool:
     """Whether a consumer in `reserve` should get messages ahead now.
 
     In a short queue, a job is better off if it waits for whichever worker is free first. That costs the worker a round,
     which matters only to a fast one.
     """
-    if not (queue.reserve and allows_read_ahead(queue, version)):
+    if not (queue.reserve and queue.settings.is_plain_line):
         return False
-    if version < Behaviour.FITTED_AHEAD or queue.settings.single_active:
+    if queue.settings.single_active:
         return True
     is_fast = queue.reserve[max(queue.reserve)][0].ahead >= FAST_READ_AHEAD
     return is_fast or queue.ready_count > SHORT_COUNT * (queue.attached_count - 1)

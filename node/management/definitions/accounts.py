@@ -199,7 +199,7 @@ class TopicPermissionSection(Section):
 
 
 def _version_of(*patterns: str) -> Behaviour:
-    return Behaviour.RABBITMQ_4 if needs_new_syntax(*patterns) else Behaviour.WEIGHED
+    return Behaviour.RABBITMQ_4 if needs_new_syntax(*patterns) else Behaviour.RELEASE_0_3
 
 
 def _flaw_of_hash(written: Entity) -> str:

@@ -86,7 +86,7 @@ class ImportPlan:
     async def version(self) -> Behaviour:
         """The version that all nodes must have reached before the plan is carried out."""
         versions = await map_cooperatively(lambda step: step.section.version(step.entity), self.steps)
-        return max(versions, default=Behaviour.WEIGHED)
+        return max(versions, default=Behaviour.RELEASE_0_3)
 
     def show(self) -> Entity:
         """The plan in JSON. A long list is an iterator."""

@@ -84,7 +84,7 @@ class Section:
 
     def version(self, thing: Entity) -> Behaviour:  # noqa: ARG002  # the same for most
         """The version that all nodes must have reached before they get the commands of a thing."""
-        return Behaviour.WEIGHED
+        return Behaviour.RELEASE_0_3
 
     def needs(self, thing: Entity) -> list[EntityKey]:
         """What must be there before."""

@@ -124,7 +124,7 @@ class QueueSection(Section):
         """Older nodes refuse two values that RabbitMQ exports."""
         arguments = thing["arguments"]
         is_new = arguments.get(TYPE) == NO_TYPE or arguments.get("x-queue-version") == 1
-        return Behaviour.RABBITMQ_4 if is_new else Behaviour.WEIGHED
+        return Behaviour.RABBITMQ_4 if is_new else Behaviour.RELEASE_0_3
 
 
 class ExchangeSection(Section):
@@ -265,7 +265,7 @@ class BindingSection(Section):
         """Older nodes have only the standard exchanges."""
         source = thing["source"]
         is_new = source.startswith(RESERVED_PREFIX) and source not in _IN_EVERY_VHOST
-        return Behaviour.RABBITMQ_4 if is_new else Behaviour.WEIGHED
+        return Behaviour.RABBITMQ_4 if is_new else Behaviour.RELEASE_0_3
 
     def needs(self, thing: Entity) -> list[EntityKey]:
         """Both ends."""

@@ -364,7 +364,11 @@ class ClientConsumer:
 
     def _set_ahead(self, count: int) -> None:
         node = self._consumers.node
-        if count == self._ahead or self.window == PARKED or not node.has_version(self.group, Behaviour.AHEAD):
+        if (
+            count == self._ahead
+            or self.window == PARKED
+            or not node.has_version(self.group, Behaviour.RELEASE_0_3)
+        ):
             return
         if count:
             # A client without a stock needs one soon: its next ack should find a message here.

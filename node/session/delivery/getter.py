@@ -56,7 +56,7 @@ class Getter:
         node = self._consumers.node
         more = self._pace.ahead(self._taken_count, node.now_ms(), node.round_ms(self.group))
         who = (request_id, self._session, self.id, self.uid)
-        if node.has_version(self.group, Behaviour.AHEAD):
+        if node.has_version(self.group, Behaviour.RELEASE_0_3):
             node.submit(self.group, commands.get_some(*who, more))
         else:
             node.submit(self.group, commands.get_one(*who))

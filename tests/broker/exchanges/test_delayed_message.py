@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
+from cluster.replication.version import FIRST
 from node.broker.metadata.machine import MetadataMachine
-from node.broker.version import Behaviour
 from tests.broker.metadata.driver import NODE, Topology, exchange
 
 
@@ -27,7 +27,7 @@ def test_exchange_is_refused_when_its_type_cannot_do_what_is_asked() -> None:
     )
     assert Topology().refusal(made) == "406 Unsupported property: app_id"
     before = Topology()
-    before.machine.version = Behaviour.COMMITTED
+    before.machine.version = FIRST
     assert before.one(made).created
 
 

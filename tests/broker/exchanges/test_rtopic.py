@@ -4,8 +4,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from cluster.replication.version import FIRST
 from node.broker.exchanges.topic import split_words
-from node.broker.version import Behaviour
 from tests.broker.exchanges.driver import LoneExchange
 from tests.broker.exchanges.test_topic import naive_match
 from tests.broker.metadata.driver import Topology, exchange
@@ -58,7 +58,7 @@ def test_each_key_of_a_message_is_a_pattern() -> None:
 def test_type_is_refused_until_all_members_know_it() -> None:
     """An older node refuses the declaration, so a newer one must too."""
     topology = Topology()
-    topology.machine.version = Behaviour.COMMITTED
+    topology.machine.version = FIRST
     assert topology.refusal(exchange("x", "x-rtopic")) == "406 unknown exchange type 'x-rtopic'"
     delayed = exchange("x", "x-delayed-message", arguments={"x-delayed-type": "x-rtopic"})
     assert "must be an existing exchange type" in topology.refusal(delayed)

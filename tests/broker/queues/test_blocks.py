@@ -104,7 +104,7 @@ def view(machine: QueueMachine) -> object:
 def random_history(seed: int) -> Driver:
     """Node 1 saves, restarts, and comes to the version with blocks on the way. Node 2 does none of it."""
     draw, driver = random.Random(seed), Driver()
-    version = driver.machines[1].version = driver.machines[2].version = Behaviour.IN_TURN
+    version = driver.machines[1].version = driver.machines[2].version = Behaviour.RELEASE_0_3
     driver.queue(Q, CONFIGS[0])
     for step in range(70):
         driver.ts += draw.choice((0, 0, 5, 20, 20, 300))

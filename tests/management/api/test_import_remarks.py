@@ -187,7 +187,7 @@ def test_a_refusal_by_the_cluster_names_everything(ask: Asking) -> None:
 @pytest.mark.parametrize(
     ("wanted", "version"),
     [
-        (queue(x_queue_type="classic"), Behaviour.WEIGHED),
+        (queue(x_queue_type="classic"), Behaviour.RELEASE_0_3),
         (queue(x_queue_type="undefined"), Behaviour.RABBITMQ_4),
         ({"permissions": [ALL | {"user": "guest", "vhost": "/", "read": r"\bx"}]}, Behaviour.RABBITMQ_4),
     ],

@@ -8,7 +8,6 @@ from node.broker.metadata import changes
 from node.broker.metadata.records import Scope
 from node.broker.queues import base
 from node.broker.queues.read_ahead import TIMEOUT_MS_MIN
-from node.broker.version import Behaviour
 from node.protocols.amqp091.wire import methods as m
 from tests.session.client import Client
 from tests.session.delivery.test_read_ahead_delivery import ahead_count
@@ -64,14 +63,12 @@ def test_worker_goes_on_without_its_group(is_global: bool) -> None:
     assert worker.read() == [(number, False) for number in range(7)]
 
 
-@pytest.mark.parametrize("version", [Behaviour.ONE_KIND, Behaviour.FITTED_AHEAD])
-def test_limit_of_stored_bytes_lets_messages_lie_ahead_from_its_version_on(version: Behaviour) -> None:
+def test_limit_of_stored_bytes_allows_read_ahead() -> None:
     broker = Loopback()
-    broker.machines[broker.place("/", "q")].version = version
     broker.submit(0, changes.set_limits(0, Scope.VHOST, "/", {"max-stored-bytes": 1 << 30}))
     _filled(broker, 100)
     Worker(broker).finish(3)
-    assert (ahead_count(broker) > 0) == (version == Behaviour.FITTED_AHEAD)
+    assert ahead_count(broker) > 0
 
 
 def test_next_job_is_at_hand_after_one_long_job() -> None:

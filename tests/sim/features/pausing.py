@@ -42,7 +42,7 @@ class Pauser(Actor):
     def ask(self, core: NodeCore, *, is_paused: bool) -> None:
         """Have the group carry it out."""
         record = core.metadata.queue("/", self.feature.name)
-        if record is None or not core.has_version(record.group, Behaviour.PAUSED):
+        if record is None or not core.has_version(record.group, Behaviour.RELEASE_0_3):
             return
         self.run.world.note(f"n{core.node_id}", "pauses" if is_paused else "continues", record.name)
         core.frontend.submit_request(

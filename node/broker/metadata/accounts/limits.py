@@ -15,7 +15,7 @@ CHANNELS = "max-channels"
 QUEUES = "max-queues"
 PUBLISH_RATE = "max-publish-rate"
 STORED_BYTES = "max-stored-bytes"
-"""Only for a group that has come to `Behaviour.WEIGHED`."""
+"""Only for a group that has come to `Behaviour.RELEASE_0_3`."""
 KNOWN: dict[Scope, tuple[str, ...]] = {
     Scope.USER: (CONNECTIONS, CHANNELS, PUBLISH_RATE),
     Scope.VHOST: (CONNECTIONS, QUEUES, PUBLISH_RATE, STORED_BYTES),

@@ -36,7 +36,7 @@ class ClusterName(Resource, path="cluster-name", changes=Tag.ADMINISTRATOR):
     @takes({"name": TEXT})
     async def put(self, call: ApiRequest) -> None:
         """Change what people are shown. The nodes know their cluster by the setting `cluster_name`, which stays."""
-        await call.require(Behaviour.GOVERNED)
+        await call.require(Behaviour.RELEASE_0_3)
         (name,) = required_strings(call, "name")
         await call.change(
             f"cluster name: {name!r}",

@@ -60,7 +60,7 @@ class DefinitionsOfVhost(Resource, path="definitions/{vhost}", sees=ONLY, change
 
 
 async def _import(call: ApiRequest, vhost: str | None) -> dict[str, Any] | None:
-    await call.require(Behaviour.WEIGHED)
+    await call.require(Behaviour.RELEASE_0_3)
     await call.node.changes.catch_up()
     if not isinstance(call.content, dict):
         cause = "the file is empty" if call.content is None else "the file is not a JSON object"

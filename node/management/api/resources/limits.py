@@ -4,7 +4,6 @@ from collections.abc import Mapping
 from typing import Any
 
 from node.broker.metadata import changes
-from node.broker.metadata.accounts.limits import STORED_BYTES
 from node.broker.metadata.records import Limits, Scope
 from node.broker.version import Behaviour
 from node.management.api import errors
@@ -88,7 +87,7 @@ def _value(call: ApiRequest) -> int:
 
 
 async def _set(call: ApiRequest, scope: Scope, name: str, value: int | None) -> None:
-    await call.require(Behaviour.WEIGHED if call["limit"] == STORED_BYTES else Behaviour.GOVERNED)
+    await call.require(Behaviour.RELEASE_0_3)
     limits = {call["limit"]: value}
     await call.change(
         f"{scope.value} {name!r}: limits {limits}",

@@ -121,7 +121,7 @@ async def _select(
     Raises:
         RequestRefused: 400, the body does not say which messages, or means those of consumers.
     """
-    await call.require(Behaviour.PICKED)
+    await call.require(Behaviour.RELEASE_0_3)
     search = search_in(call, record, call.body(), states)
     if not (search.filters.is_bounded or call.flag("all")):
         raise errors.bad_request("say which messages: with ids, with words of a search, or with all")

@@ -114,7 +114,7 @@ def _find(call: ApiRequest, vhost: str, component: str) -> Parameter:
 
 
 async def _set(call: ApiRequest, vhost: str, component: str) -> Created | None:
-    await call.require(Behaviour.GOVERNED)
+    await call.require(Behaviour.RELEASE_0_3)
     if component in ELSEWHERE:
         raise errors.bad_request(f"{component} is no parameter: use {ELSEWHERE[component]}")
     if len(component) > NAME_SIZE_MAX:
@@ -133,7 +133,7 @@ async def _set(call: ApiRequest, vhost: str, component: str) -> Created | None:
 
 
 async def _clear(call: ApiRequest, parameter: Parameter) -> None:
-    await call.require(Behaviour.GOVERNED)
+    await call.require(Behaviour.RELEASE_0_3)
     _, vhost, component, name, _ = parameter
     await call.change(
         f"{_name_of(vhost, component, name)}: deleted",

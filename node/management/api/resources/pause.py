@@ -28,7 +28,7 @@ async def _set(call: ApiRequest, *, is_paused: bool) -> None:
     record = find_queue(call)
     if record.exclusive:
         raise ResourceLocked(f"queue '{record.name}' is exclusive: only its own connection can use it")
-    await call.require(Behaviour.PAUSED)
+    await call.require(Behaviour.RELEASE_0_3)
     # Nobody has used the queue yet if its group does not know it.
     before = () if core.knows_queue(record.group, record.uid) else creation(core.metadata, record)
     text = f"queue {record.name!r} in vhost {vhost!r}: its consumers {'pause' if is_paused else 'go on'}"

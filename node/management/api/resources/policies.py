@@ -66,7 +66,7 @@ class OnePolicy(Resource, path="policies/{vhost}/{policy}", sees=Tag.POLICYMAKER
     )
     async def put(self, call: ApiRequest) -> Created | None:
         """Set the policy; what the body leaves out is as usual, not as before."""
-        await call.require(Behaviour.GOVERNED)
+        await call.require(Behaviour.RELEASE_0_3)
         vhost, name = call.vhost, call["policy"]
         pattern, definition = call.required("pattern", "definition")
         wanted = read_policy(call.body() | {"pattern": pattern, "definition": definition})
@@ -85,7 +85,7 @@ class OnePolicy(Resource, path="policies/{vhost}/{policy}", sees=Tag.POLICYMAKER
 
     async def delete(self, call: ApiRequest) -> None:
         """Delete the policy."""
-        await call.require(Behaviour.GOVERNED)
+        await call.require(Behaviour.RELEASE_0_3)
         vhost, name = call.vhost, self._find(call).name
         await call.change(
             f"{self._title} {name!r} in vhost {vhost!r}: deleted",

@@ -61,7 +61,7 @@ class TopicPermissionsThere(Resource, path="topic-permissions/{vhost}/{user}", s
         if len(check_unicode("exchange", exchange)) > NAME_BYTES_MAX:
             raise errors.bad_request(f"exchange has more than {NAME_BYTES_MAX} bytes")
         user, vhost = user_and_vhost(call)
-        await call.require(Behaviour.GOVERNED)
+        await call.require(Behaviour.RELEASE_0_3)
         await check_patterns(call, [expand_variables(pattern, user, vhost) for pattern in (write, read)])
         is_new = all(row[2] != exchange for row in _there(call))
         await call.change(

@@ -67,7 +67,7 @@ class OneUser(Resource, path="users/{user}", sees=ONLY, changes=ONLY):
     async def put(self, call: ApiRequest) -> Created | None:
         """Add a user, or change the password and the tags of one. Without a password, none is right."""
         name, body = call["user"], call.body()
-        await call.require(Behaviour.GOVERNED)  # older nodes cannot check a password that was hashed here
+        await call.require(Behaviour.RELEASE_0_3)  # older nodes cannot check a password that was hashed here
         if "tags" not in body:
             raise errors.bad_request("tags_not_present")
         tags = tags_of(body["tags"])

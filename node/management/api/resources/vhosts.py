@@ -61,7 +61,7 @@ class OneVhost(Resource, path="vhosts/{vhost}", sees=Tag.ADMINISTRATOR, changes=
         check_unicode("description", description)
         notes = VhostMetadata(description, tags)
         if notes != before:
-            await call.require(Behaviour.GOVERNED)
+            await call.require(Behaviour.RELEASE_0_3)
         if is_new:
             await call.change(
                 f"vhost {name!r}: added", lambda request_id: changes.add_vhost(request_id, name)
@@ -93,7 +93,7 @@ class VhostProtection(Resource, path="vhosts/{vhost}/deletion/protection", chang
 
     async def post(self, call: ApiRequest) -> None:
         """Protect it: nobody can delete it until the protection is lifted."""
-        await call.require(Behaviour.GOVERNED)
+        await call.require(Behaviour.RELEASE_0_3)
         vhost = call.vhost
         await call.change(
             f"vhost {vhost!r}: protected from deletion",
