@@ -43,7 +43,7 @@ from node.net.tls.certificates import CertificateError
 from node.net.tls.contexts import TlsContexts
 from node.protocols.amqp091.wire import codec
 from node.runtime.bootstrap import Bootstrap
-from node.runtime.core_factory import make_core
+from node.runtime.core_factory import amqp_sessions, make_core
 from node.runtime.default_user import DefaultUser
 from node.runtime.disk_alarm import disk_alarm, reclaim_disk_space
 from node.runtime.load_definitions import DefinitionsFile, begin_load, read_definitions
@@ -238,6 +238,7 @@ class Node:
             self._check_login,
             config.connections_max,
             config.proxy_protocol_from,
+            new_session=amqp_sessions(config),
         )
         self._writer = Writer(store, loop, driver.persisted, self._failed)
         here = self._make_here()

@@ -38,12 +38,13 @@ RUN update-ca-certificates \
 WORKDIR /opt/warren/src
 COPY pyproject.toml LICENSE ./
 COPY node/__init__.py node/
+COPY node/message/_codec.pyx node/message/_stored_form.pxi node/message/
 COPY node/protocols/amqp091/wire/_codec.pyx node/protocols/amqp091/wire/
 # Wheels come with the symbols of a debugger, and what builds is of no use any more.
-RUN mkdir cluster && touch README.md cluster/__init__.py node/protocols/__init__.py node/protocols/amqp091/__init__.py node/protocols/amqp091/wire/__init__.py \
+RUN mkdir cluster && touch README.md cluster/__init__.py node/message/__init__.py node/protocols/__init__.py node/protocols/amqp091/__init__.py node/protocols/amqp091/wire/__init__.py \
     && /opt/warren/bin/pip install --quiet --no-deps --no-build-isolation --editable . \
     && /opt/warren/bin/pip uninstall --quiet --yes cython pip setuptools \
-    && rm -rf README.md pyproject.toml ./*.egg-info node/protocols/amqp091/wire/_codec.c \
+    && rm -rf README.md pyproject.toml ./*.egg-info node/message/_codec.c node/protocols/amqp091/wire/_codec.c \
     && find /opt/warren -name '*.so*' -type f -exec strip --strip-unneeded {} + \
     && find /opt/warren -name __pycache__ -prune -exec rm -rf {} + \
     && /opt/warren/bin/python -m compileall -q -j 0 /opt/warren/lib

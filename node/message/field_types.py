@@ -22,9 +22,6 @@ TABLE_DEPTH_MAX: Final = 32
 """How deep tables and arrays may nest. Real headers nest 3 deep (x-death). The decoder is recursive, so it needs a
 bound."""
 
-FRAME_END: Final = 0xCE
-FRAME_OVERHEAD_BYTES: Final = 8
-
 _SHORT = struct.Struct(">H")
 _LONG = struct.Struct(">I")
 _LONGLONG = struct.Struct(">Q")

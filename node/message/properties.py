@@ -12,9 +12,9 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from node.message import field_types
+from node.message.codec import check_header, read_table, write_table
 from node.message.content_header import ASKING_HEADERS
 from node.message.field_types import Reader, Table
-from node.protocols.amqp091.wire.codec import check_header, read_table, write_table
 
 _HEADER_BYTES_MIN: Final = 14
 _HEADERS_FLAG: Final = 0x2000

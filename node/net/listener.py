@@ -11,8 +11,7 @@ from node.net.acceptor import Acceptor
 from node.net.client_socket import ClientSocket
 from node.net.proxy_protocol import Proxies
 from node.net.tls.transport import Protect
-from node.protocols.amqp091.session.session import AmqpSession
-from node.session.client import Row
+from node.session.client import ClientSession, Row
 from node.session.frontend import Frontend
 from node.session.ports import (
     Abort,
@@ -40,6 +39,8 @@ class Listener:
         check_login: Callable[[CheckLogin], None],
         connections_max: int,
         proxies: Sequence[Network] = (),
+        *,
+        new_session: Callable[..., ClientSession],
     ) -> None:
         """Make a listener that does not accept clients yet; see `start`.
 
@@ -50,6 +51,7 @@ class Listener:
             proxies: connections from these networks begin with a header of the PROXY protocol.
         """
         self._frontend = frontend
+        self._new_session = new_session
         self._notice = notice
         self._check_login = check_login
         self._connections_max = connections_max
@@ -94,7 +96,7 @@ class Listener:
             return
         self._sockets[client.conn] = client
         self._frontend.connect(
-            AmqpSession,
+            self._new_session,
             client.conn,
             peer,
             loopback=loopback,

@@ -3,7 +3,8 @@
 import random
 import secrets
 import sys
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from functools import partial
 
 from cluster.host import HostOptions
 from cluster.ports import LogStore
@@ -13,6 +14,7 @@ from node.config.settings import Config
 from node.core import TICK_MS, NodeCore
 from node.limits import MEMORY_SHARES, SUBMITTED_BYTES_MAX
 from node.protocols.amqp091.connection import AmqpOptions
+from node.protocols.amqp091.session.session import AmqpSession
 from node.session.context import SessionOptions
 from node.system.memory import usable_bytes
 
@@ -48,8 +50,9 @@ def make_core(config: Config, store: LogStore, boot: int, marks: Mapping[int, in
     return core
 
 
-def _session_options(config: Config) -> SessionOptions:
-    amqp = AmqpOptions(
+def amqp_sessions(config: Config) -> Callable[..., AmqpSession]:
+    """The session factory of the AMQP ports."""
+    options = AmqpOptions(
         information=f"Warren {__version__}",
         cluster_name=config.cluster_name,
         platform=f"Python {sys.version_info.major}.{sys.version_info.minor}",
@@ -59,12 +62,15 @@ def _session_options(config: Config) -> SessionOptions:
         message_size_bytes_max=config.message_size_bytes_max,
         anonymous_user=config.anonymous_user,
     )
+    return partial(AmqpSession, options=options)
+
+
+def _session_options(config: Config) -> SessionOptions:
     # However small the node is, two messages of the greatest size find room.
     share_bytes = max(
         (config.memory_bytes_max or usable_bytes()) // MEMORY_SHARES, 2 * config.message_size_bytes_max
     )
     return SessionOptions(
-        amqp,
         node_bytes_max=min(share_bytes, SUBMITTED_BYTES_MAX),
         budget_bytes_max=share_bytes,
         loopback_users=config.loopback_users,

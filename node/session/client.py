@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from node.errors import AmqpError
-    from node.session.context import SessionContext, SessionOptions
+    from node.session.context import SessionContext
     from node.session.delivery.consumer import ClientConsumer
     from node.session.flow_control.consumer_lag import Streak
     from node.session.flow_control.publish_rate_limit import Throttle
@@ -60,7 +60,6 @@ class ClientSession(ABC):
         conn: the shell's number for the socket.
         peer: address of the client, for the log.
         is_loopback: True: the client is on this host.
-        certified_user: whom the client's certificate names; "": it has shown none; None: it speaks without TLS.
 
     Attributes:
         id: the id of this session in the groups. It owns the exclusive queues of the client.
@@ -129,13 +128,13 @@ class ClientSession(ABC):
         *,
         peer: str,
         is_loopback: bool,
-        certified_user: str | None = None,
+        core: ProtocolCore,
     ) -> None:
         self.shared = shared
         self.node = shared.node
         self.requests = shared.requests
         self.conn = conn
-        self.core = self._make_core(shared.options, certified_user)
+        self.core = core
         self.peer = peer
         self.local = NO_SOCKET
         self.is_loopback = is_loopback
@@ -166,10 +165,6 @@ class ClientSession(ABC):
         return self.peer.endswith(":0")
 
     # What the subclass of a protocol does
-
-    @abstractmethod
-    def _make_core(self, options: "SessionOptions", certified_user: str | None) -> ProtocolCore:
-        """Make the protocol core of a new connection."""
 
     @abstractmethod
     def receive(self, data: bytes) -> None:

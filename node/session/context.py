@@ -22,7 +22,6 @@ from node.session.publishing.route_cache import ExpiringPlanCache, PlanCache
 from node.session.timers import Timers
 
 if TYPE_CHECKING:
-    from node.protocols.amqp091.connection import AmqpOptions
     from node.session.client import ClientSession
 
 
@@ -31,7 +30,6 @@ class SessionOptions:
     """Bounds and rules for the sessions of a node.
 
     Args:
-        amqp: options of the protocol core of each connection.
         connection_bytes_max: if a client has handed in more bytes than this and they are not applied yet, its socket is
             not read.
         node_bytes_max: the same bound for all connections together.
@@ -44,7 +42,6 @@ class SessionOptions:
         events_need_tag: False: the permission to read the event exchange is enough to bind to it.
     """
 
-    amqp: "AmqpOptions"
     connection_bytes_max: int = 8 << 20
     node_bytes_max: int = SUBMITTED_BYTES_MAX
     budget_bytes_max: int = 1 << 30

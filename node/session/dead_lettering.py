@@ -21,8 +21,8 @@ from node.broker.queues.commands import MessageOptions
 from node.broker.queues.death_headers import is_cycle, moved, routing_keys_of, with_death_headers
 from node.broker.queues.queue import DeathReason
 from node.limits import NAME_BYTES_MAX
+from node.message import codec
 from node.message.records import Record, joined_record, pack_record, parts_of, read_record
-from node.protocols.amqp091.wire import codec
 from node.session.publishing.route_cache import PlanCache, RoutePlan
 from node.session.rules import ensure, options_for
 

@@ -60,7 +60,7 @@ class Frontend:
 
     def connect(
         self,
-        speaks: "type[ClientSession]",
+        speaks: "Callable[..., ClientSession]",
         conn: int,
         peer: str,
         *,
@@ -71,7 +71,7 @@ class Frontend:
         """Begin a session for a new socket.
 
         Args:
-            speaks: the class of the session. It belongs to the protocol of the port.
+            speaks: makes the session for the protocol of the port.
             conn: the shell's number for the socket, never used twice.
             peer: address of the client, for the log.
             loopback: True: the client is on this host.

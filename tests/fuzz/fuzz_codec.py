@@ -14,6 +14,7 @@ from itertools import pairwise
 from pathlib import Path
 
 from node.errors import AmqpError
+from node.message.codec import skip
 from node.message.properties import BasicProperties, decode_header, encode_header
 from node.protocols.amqp091.wire import reference
 from node.protocols.amqp091.wire.methods import (
@@ -89,7 +90,7 @@ def _check_cut(stream: bytes, frame_max: int, run_max: int, piece: int, whole: l
 def _check_item(item: Item, frame_max: int) -> None:
     if item[0] == PUBLISH:
         for _, count, packed in item[2]:
-            assert CODECS[-1].skip(packed, 0, count) == len(packed)
+            assert skip(packed, 0, count) == len(packed)
             answers = [
                 codec.content_frames(packed, 0, count, item[1], b"\0\x3c\0\x3c", 1, b"\0", b"", frame_max)
                 for codec in CODECS
@@ -123,7 +124,7 @@ def main() -> None:
     """Run atheris on its own command line arguments."""
     import atheris  # type: ignore[import-untyped]  # publishes no types
 
-    with atheris.instrument_imports(include=["node.protocols.amqp091.wire"]):
+    with atheris.instrument_imports(include=["node.message", "node.protocols.amqp091.wire"]):
         for name in [
             name for name in sys.modules if name.startswith(("node.", "tests.protocols.amqp091.wire"))
         ]:

@@ -9,6 +9,7 @@ import struct
 import sys
 
 from node.errors import NotFound
+from node.message.codec import skip
 from node.protocols.amqp091.connection import AmqpOptions, Connection
 from node.protocols.amqp091.connection.content import parse_publish
 from node.protocols.amqp091.connection.events import (
@@ -24,7 +25,6 @@ from node.protocols.amqp091.connection.events import (
     Settle,
 )
 from node.protocols.amqp091.connection.states import IGNORING
-from node.protocols.amqp091.wire.codec import skip
 from node.protocols.amqp091.wire.fields import all_methods
 from node.protocols.amqp091.wire.methods import (
     BasicAck,

@@ -9,8 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from node.errors import AmqpError
-from node.message import field_types
-from node.protocols.amqp091.wire import codec, reference
+from node.message import codec, field_types, reference
 from tests.protocols.amqp091.wire.streams import TABLES
 
 pytestmark = pytest.mark.skipif(not codec.COMPILED, reason="there is only the reference")

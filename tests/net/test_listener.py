@@ -18,6 +18,7 @@ from node.net import acceptor
 from node.net.client_socket import BEHIND_BYTES, READ_BYTES_MAX
 from node.net.listener import Listener
 from node.net.sockets import listen
+from node.protocols.amqp091.session.session import AmqpSession
 from node.session.frontend import Frontend
 from node.session.ports import Abort, CheckLogin, Close, Fault, PauseReading, ResumeReading, Write
 from node.system.file_descriptors import Budget
@@ -62,7 +63,12 @@ class Server:
         self.port: int = self.socket.getsockname()[1]
         frontend = cast("Frontend", self.frontend)
         self.listener = Listener(
-            frontend, self._wake, self.logins.append, connections_max, parse_networks(proxies)
+            frontend,
+            self._wake,
+            self.logins.append,
+            connections_max,
+            parse_networks(proxies),
+            new_session=AmqpSession,
         )
 
     def _wake(self) -> None:

@@ -11,7 +11,6 @@ from node.broker.metadata.records import OUTSIDE_METADATA
 from node.broker.queues import commands
 from node.broker.version import NEWEST
 from node.core import COMPARED_MAX, NodeCore
-from node.protocols.amqp091.connection.handshake import AmqpOptions
 from node.session.context import SessionOptions
 from node.session.ports import Output
 from tests.sim.disk import Disk
@@ -33,7 +32,7 @@ class Alone:
         options = HostOptions(1, (1,), boot=START_MS, election_ticks=4, version=version)
         self.core = NodeCore(
             options,
-            SessionOptions(amqp=AmqpOptions()),
+            SessionOptions(),
             1,
             self.disk,
             draw=random.Random(1).randint,

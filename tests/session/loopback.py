@@ -15,7 +15,6 @@ from node.broker.metadata.machine import MetadataMachine
 from node.broker.queues import commands
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.transient import TransientQueueMachine
-from node.protocols.amqp091.connection.handshake import AmqpOptions
 from node.protocols.amqp091.session.session import AmqpSession
 from node.session.context import SessionOptions
 from node.session.flow_control.output_budget import AHEAD_BYTES_MAX
@@ -65,7 +64,7 @@ class Loopback:
         self._now_ms = 1000
         self._ids = 0
         self._conns = 0
-        self.frontend = Frontend(SessionOptions(amqp=AmqpOptions(), **bounds), self)
+        self.frontend = Frontend(SessionOptions(**bounds), self)
         self.clients: dict[int, Client] = {}
         self.faults: list[Fault] = []  # for the log
         self.tokens: dict[str, Identity | str] = {}  # what is said of them

@@ -2,6 +2,7 @@
 
 import random
 from collections.abc import Callable, Iterable, Mapping
+from functools import partial
 from typing import Any
 
 from cluster.host import HostOptions
@@ -216,7 +217,6 @@ class SimCluster:
         )
         rng = random.Random(world.random.random())
         sessions = SessionOptions(
-            AmqpOptions(frame_max=limits.frame_max, run_bytes_max=limits.run_bytes_max),
             connection_bytes_max=limits.connection_bytes_max,
             output_bytes_max=limits.output_bytes_max,
             request_timeout_ms=limits.request_timeout_ms,
@@ -241,7 +241,11 @@ class SimCluster:
         sim = self.world.nodes[client.node]
         assert sim.process is not None
         self.clients[(client.node, self._conns)] = client
-        self.cores[client.node].frontend.connect(AmqpSession, self._conns, "sim", loopback=True)
+        limits = self.limits
+        options = AmqpOptions(frame_max=limits.frame_max, run_bytes_max=limits.run_bytes_max)
+        self.cores[client.node].frontend.connect(
+            partial(AmqpSession, options=options), self._conns, "sim", loopback=True
+        )
         self.world.wake(sim)
         return self._conns
 

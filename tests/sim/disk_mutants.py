@@ -13,7 +13,8 @@ from cluster.raft.rpc import AppendReply
 from cluster.repair.snapshot_transfers import SnapshotTransfers
 from cluster.replication.origin import HEADER
 from cluster.types import EntryKind
-from node.session.delivery.locator import Locator
+from node.broker.effects import Slice
+from node.protocols.amqp091.session.channel import ChannelSession
 from tests.cluster.raft.mutants import Mutant
 from tests.sim.cluster import SimCluster
 from tests.sim.disk import Disk
@@ -53,15 +54,18 @@ def doubt_ends_with_a_batch_of_an_earlier_process(patch: Patch) -> None:
 
 def damaged_message_is_passed_over(patch: Patch) -> None:
     """A consumer is taken to have got what could not be read."""
-    original = Locator.frames
+    original = ChannelSession.write_slice
 
-    def frames(*arguments: Any) -> bytes:
+    def write(channel: ChannelSession, group: int, piece: Slice, *arguments: Any) -> None:
         try:
-            return original(*arguments)
+            original(channel, group, piece, *arguments)
         except RepairPending:
-            return b""
+            if holder := arguments[-1]:
+                channel.amqp.unacked.record(holder, piece.first_id, piece.count)
+            else:
+                channel.amqp.unacked.skip(piece.count)
 
-    patch.setattr(Locator, "frames", frames)
+    patch.setattr(ChannelSession, "write_slice", write)
 
 
 def damaged_entry_is_not_applied(patch: Patch) -> None:

@@ -251,7 +251,7 @@ def enqueue(request_id: int, uids: bytes, count: int, packed: Iterable[bytes]) -
         request_id: names the reply. The publisher's confirm follows from it.
         uids: the queues, encoded by `targets`.
         count: messages in the run, at least 1.
-        packed: the messages as `node.protocols.amqp091.wire` packs them, in pieces.
+        packed: the messages as records (`node.message.records`), in pieces.
     """
     body_bytes = ENQUEUE_BODY.size + len(uids)
     for piece in packed:

@@ -39,7 +39,7 @@ from node.broker.queues.commands import (
     QueueConfig,
     Range,
 )
-from node.protocols.amqp091.wire import codec
+from node.message import codec
 
 
 def frames(data: bytes, offset: int) -> list[tuple[int, int, int, int]]:

@@ -17,9 +17,9 @@ from node.broker.queues.browse import START, BrowsedRun, MessageState, Position,
 from node.core import NodeCore
 from node.management.api import errors
 from node.management.api.values import check_unicode, non_negative_int
+from node.message import codec
 from node.message.properties import BasicProperties
 from node.message.records import Record, read_record
-from node.protocols.amqp091.wire import codec
 from node.system.cooperative import yield_if_due
 
 SEARCHED_MAX = 10_000

@@ -1,4 +1,4 @@
-"""The locator finds the messages of a slice in their log entry, and lets the codec make frames of them.
+"""The locator finds the messages of a slice in their log entry.
 
 A run is delivered in slices, and mostly in order. So the locator remembers where the last slice of each run ended. The
 next slice of the run usually begins there.
@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 
 from cluster.ports import RepairPending
 from node.broker.queues import commands_read
+from node.message import codec
 from node.message.field_types import Long
 from node.message.records import with_header
-from node.protocols.amqp091.wire import codec
 
 if TYPE_CHECKING:
     from collections.abc import Container
@@ -18,7 +18,6 @@ if TYPE_CHECKING:
     from node.broker.effects import Slice
     from node.session.ports import NodePort
 
-_FLAG = (b"\x00", b"\x01")  # the bit `redelivered`, by `Slice.redelivered`
 _NO_ENTRY = (0, 0, b"")
 
 RUNS_MAX = 1024
@@ -45,19 +44,8 @@ class Locator:
         """Let go of the entry that was read last, which may be large."""
         self._entry = _NO_ENTRY
 
-    def frames(  # noqa: PLR0917 - called per slice: no object, no keywords
-        self, group: int, piece: "Slice", channel: int, head: bytes, tag: int, more: bytes, frame_max: int
-    ) -> bytes:
-        """Return the messages of a slice as frames of basic.deliver or basic.get-ok.
-
-        Args:
-            group: the group of the entry.
-            piece: the slice.
-            channel: number of the client's channel.
-            head: the bytes of the method before the delivery tag.
-            tag: delivery tag of the first message.
-            more: the arguments of the method after the routing key.
-            frame_max: the largest frame that the client takes.
+    def locate(self, group: int, piece: "Slice") -> tuple[bytes, int]:
+        """Return bytes that hold the records of a slice, and the offset of the first.
 
         Raises:
             RepairPending: the group is fenced, or the entry must come from another node. Try again after a tick.
@@ -65,8 +53,7 @@ class Locator:
         """
         if group in self.fenced:
             raise RepairPending
-        index, command_offset, record, count, _, redelivered, attempts = piece
-        flags = _FLAG[redelivered]
+        index, command_offset, record, count, _, _, attempts = piece
         read_group, read_index, data = self._entry
         if index != read_index or group != read_group:
             data = self._node.entry_data(group, index)
@@ -76,7 +63,7 @@ class Locator:
         if place is None:
             start, total = commands_read.enqueue_layout(data, command_offset)
             if count == total and not attempts:
-                return codec.content_frames(data, start, count, channel, head, tag, flags, more, frame_max)[0]
+                return data, start
             at, offset = 0, start
             if len(self._runs) >= RUNS_MAX:
                 del self._runs[next(iter(self._runs))]
@@ -86,9 +73,7 @@ class Locator:
                 at, offset = 0, start
         if record > at:
             offset = codec.skip(data, offset, record - at)
-        frames, end = codec.content_frames(data, offset, count, channel, head, tag, flags, more, frame_max)
-        self._runs[key] = (start, record + count, end)
+        self._runs[key] = (start, record + count, codec.skip(data, offset, count))
         if attempts:
-            counted = with_header(data, offset, count, "x-delivery-count", Long(attempts))
-            return codec.content_frames(counted, 0, count, channel, head, tag, flags, more, frame_max)[0]
-        return frames
+            return with_header(data, offset, count, "x-delivery-count", Long(attempts)), 0
+        return data, offset

@@ -2,10 +2,10 @@
 
 from typing import TYPE_CHECKING, Final
 
-from node.protocols.amqp091.wire.scan_items import PACKED
+from node.message.published_run import PACKED
 
 if TYPE_CHECKING:
-    from node.protocols.amqp091.wire.codec import PublishedRun
+    from node.message.published_run import PublishedRun
 
 RUN_BYTES: Final = 256
 """Each run counts for so many bytes more than its messages. So empty messages are bounded too."""

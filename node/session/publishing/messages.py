@@ -4,15 +4,14 @@ import struct
 from typing import TYPE_CHECKING, Any
 
 from node.broker.exchanges.routable import drawn
+from node.message import codec
 from node.message.properties import BasicProperties, decode_header, decode_only_headers
-from node.protocols.amqp091.connection.content import parse_publish
-from node.protocols.amqp091.wire import codec
-from node.protocols.amqp091.wire.scan_items import SPECIAL_FLAG
+from node.message.published_run import SPECIAL_FLAG, parse_destination
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from node.protocols.amqp091.wire.codec import PublishedRun
+    from node.message.published_run import PublishedRun
 
 _LENGTHS = struct.Struct(">II")
 _FLAGS_BYTES = 1
@@ -36,7 +35,7 @@ class Messages:
 
     def __init__(self, run: "PublishedRun", draw: "Callable[[int], bytes]") -> None:
         args, self.left, self._packed = run
-        self.to = parse_publish(args)
+        self.to = parse_destination(args)
         self.is_special = bool(args[-1] & SPECIAL_FLAG)
         self._exrk_bytes = len(args) - _FLAGS_BYTES
         self._draw = draw

@@ -6,13 +6,13 @@ goes the same way, and `receipt.py` confirms it when the groups have it.
 
 from typing import TYPE_CHECKING
 
-from node.protocols.amqp091.connection.content import exchange_of
+from node.message.published_run import exchange_of
 from node.session.flow_control.accounting import RUN_BYTES, charged_bytes
 from node.session.publishing.bundler import Bundler
 from node.session.publishing.routing import route
 
 if TYPE_CHECKING:
-    from node.protocols.amqp091.wire.codec import PublishedRun
+    from node.message.published_run import PublishedRun
     from node.session.publishing.publisher import Publisher
 
 

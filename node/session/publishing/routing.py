@@ -16,7 +16,7 @@ from node.session.publishing.route_cache import BACK, ReplyPlan
 from node.session.rules import check_access, check_topic, ensure, options_for, topic_error
 
 if TYPE_CHECKING:
-    from node.protocols.amqp091.wire.codec import PublishedRun
+    from node.message.published_run import PublishedRun
     from node.session.client import ClientSession
     from node.session.publishing.publisher import Publisher
     from node.session.publishing.route_cache import RoutePlan

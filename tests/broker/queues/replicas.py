@@ -8,7 +8,7 @@ from node.broker.queues import commands, commands_read
 from node.broker.queues.commands import Parts
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.runs import Run
-from node.protocols.amqp091.wire import codec
+from node.message import codec
 from tests.broker.queues.driver import HEADER_BYTES
 
 START_MS = 1_000_000

@@ -9,9 +9,9 @@ from node.broker.errors import UnknownCommand
 from node.broker.queues import base, commands, commands_read
 from node.broker.queues.commands import NO_ACK_WINDOW, QueueConfig
 from node.broker.queues.machine import QueueMachine
+from node.message import codec
 from node.message.properties import BasicProperties
 from node.message.records import pack_record
-from node.protocols.amqp091.wire import codec
 from tests.broker.queues.driver import (
     CONFIG,
     HEADER_BYTES,

@@ -57,7 +57,7 @@ class Serving(Alone):
         self.listener: Listener | None = None
         self.clients: dict[int, Client] = {}
         super().__init__(NEWEST)
-        self.listener = Listener(self.core.frontend, self.turn, self._let_in, 10)
+        self.listener = Listener(self.core.frontend, self.turn, self._let_in, 10, new_session=AmqpSession)
 
     def connect(self) -> Client:
         """A client without a socket that has said nothing yet."""

@@ -8,6 +8,7 @@ import pytest
 
 from node.management.api import request
 from node.net.listener import Listener
+from node.protocols.amqp091.session.session import AmqpSession
 from tests.management.api.client import Asking
 
 
@@ -58,7 +59,7 @@ def test_caller_is_told_when_no_majority_answers_a_login(monkeypatch: pytest.Mon
     monkeypatch.setattr(request, "OPEN_S_MAX", 0.01)
     asking = Asking()
     alone = asking.alone
-    alone.listener = Listener(asking.core.frontend, alone.turn, lambda _: None, 10)
+    alone.listener = Listener(asking.core.frontend, alone.turn, lambda _: None, 10, new_session=AmqpSession)
     asking.node = replace(asking.node, accept=alone.listener.accept)
     answer = asking("PUT", "queues/%2F/q", {})
     assert (answer.status, answer.json["reason"]) == (
@@ -215,7 +216,9 @@ def test_request_is_unanswered_if_the_node_closes_its_clients_meanwhile() -> Non
         asking.core.frontend.close_all("this node is cut off")
         asyncio.get_running_loop().call_soon(asking.alone.turn)
 
-    listener = asking.alone.listener = Listener(asking.core.frontend, asking.alone.turn, force, 10)
+    listener = asking.alone.listener = Listener(
+        asking.core.frontend, asking.alone.turn, force, 10, new_session=AmqpSession
+    )
     asking.node = replace(asking.node, accept=listener.accept)
     answer = asking("GET", "aliveness-test/%2F")
     assert (answer.status, answer.json["error"]) == (503, "unanswered")

@@ -9,8 +9,8 @@ from node.broker.queues.browse import START, MessageState, cursor_after
 from node.broker.queues.commands import MessageAction, MessageRange
 from node.broker.version import Behaviour
 from node.core import NodeCore
+from node.message import codec
 from node.message.records import read_record
-from node.protocols.amqp091.wire import codec
 from tests.amqp_client import Received
 from tests.sim.actors import Actor, Consumer
 from tests.sim.features.base import FeaturePublisher, Plain

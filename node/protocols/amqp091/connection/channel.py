@@ -18,6 +18,7 @@ from node.errors import (
     UnexpectedFrame,
 )
 from node.limits import LEAVING_TIMEOUT_MS
+from node.message.published_run import PublishedRun
 from node.protocols.amqp091.connection import states
 from node.protocols.amqp091.connection.confirms import Confirms
 from node.protocols.amqp091.connection.content import Assembly, AssemblyBudget, check_publish, parse_publish
@@ -32,7 +33,7 @@ from node.protocols.amqp091.connection.events import (
 )
 from node.protocols.amqp091.connection.states import ChannelState
 from node.protocols.amqp091.connection.unacked import Deliveries, UnackedWindow, unknown_tag
-from node.protocols.amqp091.wire.codec import ACK, BODY, HEADER, METHOD, PUBLISH, Item, PublishedRun
+from node.protocols.amqp091.wire.codec import ACK, BODY, HEADER, METHOD, PUBLISH, Item
 from node.protocols.amqp091.wire.methods import (
     BasicAck,
     BasicNack,

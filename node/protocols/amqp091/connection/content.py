@@ -5,58 +5,35 @@ arrive one by one, and wrong ones, so that each gets the right error.
 """
 
 import struct
-from typing import Final, NamedTuple
+from typing import Final
 
 from node.errors import AmqpNotImplemented, FrameError, PreconditionFailed, ResourceError, UnexpectedFrame
 from node.limits import ASSEMBLY_MESSAGES_MAX, MESSAGE_SIZE_BYTES_MAX
-from node.message.field_types import Reader
-from node.protocols.amqp091.wire.codec import check_header, is_special
-from node.protocols.amqp091.wire.scan_items import PublishedRun, publish_args
+from node.message.codec import check_header, is_special
+from node.message.published_run import Destination, PublishedRun, parse_destination
+from node.protocols.amqp091.wire.scan_items import publish_args
 
 _RECORD: Final = struct.Struct(">II")
 _BASIC: Final = 60
 _FLAGS_BYTES: Final = 1
-_MANDATORY: Final = 1
 _IMMEDIATE: Final = 2
 PIECE_BYTES_MIN: Final = 1024
 """A body frame with fewer bytes than this is joined with its neighbours. So thousands of small frames do not become
 thousands of objects."""
 
 
-class Publishing(NamedTuple):
-    """The arguments of basic.publish.
-
-    Args:
-        exchange, routing_key: their names.
-        mandatory: return the messages that no queue takes.
-    """
-
-    exchange: str
-    routing_key: str
-    mandatory: bool
-
-
-def parse_publish(args: bytes) -> Publishing:
+def parse_publish(args: bytes) -> Destination:
     """Decode the arguments of basic.publish without the ticket.
 
     Raises:
         FrameError: 501, the arguments are malformed.
         AmqpNotImplemented: 540, `immediate` is set.
     """
-    reader = Reader(args)
-    exchange = reader.shortstr()
-    routing_key = reader.shortstr()
-    flags = reader.octet()
-    reader.finish()
-    if flags & _IMMEDIATE:
+    destination = parse_destination(args)
+    if args[-1] & _IMMEDIATE:
         msg = "immediate=true"
         raise AmqpNotImplemented(msg)
-    return Publishing(exchange, routing_key, bool(flags & _MANDATORY))
-
-
-def exchange_of(args: bytes) -> str:
-    """The exchange in the arguments of a run, which are right."""
-    return args[1 : 1 + args[0]].decode()
+    return destination
 
 
 def check_publish(args: bytes) -> None:

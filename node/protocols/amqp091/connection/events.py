@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING
 from node.errors import AmqpError
 
 if TYPE_CHECKING:
+    from node.message.published_run import PublishedRun
     from node.protocols.amqp091.connection.channel import Channel
-    from node.protocols.amqp091.wire.codec import PublishedRun
     from node.protocols.amqp091.wire.methods import Method
 
 

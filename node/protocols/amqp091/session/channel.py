@@ -30,12 +30,12 @@ from node.session.sequencer import Script, Sequencer
 
 if TYPE_CHECKING:
     from node.broker.effects import GetResult, Slice
+    from node.message.published_run import PublishedRun
     from node.protocols.amqp091.connection.channel import Channel
     from node.protocols.amqp091.session.holder import Holder
     from node.protocols.amqp091.session.reply_queue import ReplyConsumer
     from node.protocols.amqp091.session.session import AmqpSession
     from node.protocols.amqp091.session.transaction import Transaction
-    from node.protocols.amqp091.wire.codec import PublishedRun
     from node.protocols.amqp091.wire.methods import Method
     from node.rate_limit import TokenBucket
     from node.session.delivery.consumer import ClientConsumer
@@ -46,7 +46,8 @@ ChannelEvent = Publish | Settle | Request | ChannelClosing | ChannelClosed
 
 _RETURN = struct.pack(">HHHB", 60, 50, 312, 8) + b"NO_ROUTE"
 _GET_OK = struct.pack(">HH", 60, 71)
-_NEW = b"\x00"  # the bit `redelivered`
+_NEW = b"\x00"
+_REDELIVERED = (_NEW, b"\x01")  # the flag on the wire, by `Slice.redelivered`
 _MESSAGE_COUNT = struct.Struct(">I")
 
 
@@ -228,7 +229,7 @@ class ChannelSession(Sequencer[ChannelEvent]):
     def write(self, consumer: "ClientConsumer", piece: "Slice") -> None:
         """Send messages by basic.deliver."""
         count = piece.count
-        self._write(consumer.group, piece, consumer.head, b"", 0 if consumer.no_ack else consumer.id)
+        self.write_slice(consumer.group, piece, consumer.head, b"", 0 if consumer.no_ack else consumer.id)
         counters = self.holders[consumer.id].traffic
         if consumer.no_ack:
             for traffic in counters:
@@ -250,7 +251,9 @@ class ChannelSession(Sequencer[ChannelEvent]):
 
     def write_got(self, group: int, holder: int, got: "GetResult", *, no_ack: bool) -> None:
         """Send a message by basic.get-ok. Raises the same errors as `DeliveryWriter.write`."""
-        self._write(group, got.slice, _GET_OK, _MESSAGE_COUNT.pack(got.remaining), 0 if no_ack else holder)
+        self.write_slice(
+            group, got.slice, _GET_OK, _MESSAGE_COUNT.pack(got.remaining), 0 if no_ack else holder
+        )
         for traffic in self.holders[holder].traffic:
             if no_ack:
                 traffic.get_no_ack += 1
@@ -275,14 +278,12 @@ class ChannelSession(Sequencer[ChannelEvent]):
             if self.reply_consumer is not None and self.reply_consumer.tag == consumer.tag:
                 self.reply_consumer = None
 
-    def _write(self, group: int, piece: "Slice", head: bytes, more: bytes, holder: int) -> None:
+    def write_slice(self, group: int, piece: "Slice", head: bytes, more: bytes, holder: int) -> None:
         """Args: holder: the id of who holds the messages until the client settles them; 0: they need no ack."""
         session, amqp = self.session, self.amqp
         unacked = amqp.unacked
         try:
-            frames = session.shared.locator.frames(
-                group, piece, amqp.number, head, unacked.next_tag, more, session.amqp.frame_max
-            )
+            data, offset = session.shared.locator.locate(group, piece)
         except LostEntry:
             raise
         except KeyError as missing:
@@ -292,11 +293,15 @@ class ChannelSession(Sequencer[ChannelEvent]):
             error.add_note(f"channel {amqp.number} was to get {piece}")
             session.fail(error)
             return
+        count, tag, flags = piece.count, unacked.next_tag, _REDELIVERED[piece.redelivered]
+        frames, _ = codec.content_frames(
+            data, offset, count, amqp.number, head, tag, flags, more, session.amqp.frame_max
+        )
         self._send_frames(frames)
         if not holder:
-            unacked.skip(piece.count)
+            unacked.skip(count)
             return
-        tag = unacked.record(holder, piece.first_id, piece.count)
+        unacked.record(holder, piece.first_id, count)
         now_ms = session.node.now_ms()
         if now_ms >= self.sent_at.next_ms:
             self.sent_at.note(tag, now_ms, unacked.oldest_tag)

@@ -29,6 +29,7 @@ from node.protocols.amqp091.connection.events import (
     Request,
     Settle,
 )
+from node.protocols.amqp091.connection.handshake import AmqpOptions
 from node.protocols.amqp091.session import events as client_events
 from node.protocols.amqp091.session import update_secret
 from node.protocols.amqp091.session.channel import ChannelSession
@@ -50,7 +51,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from node.session.client import Kind, Row
-    from node.session.context import SessionContext, SessionOptions
+    from node.session.context import SessionContext
 
 
 class PendingRelease:
@@ -92,16 +93,14 @@ class AmqpSession(ClientSession):
         peer: str,
         is_loopback: bool,
         certified_user: str | None = None,
+        options: AmqpOptions | None = None,
     ) -> None:
-        super().__init__(shared, conn, peer=peer, is_loopback=is_loopback, certified_user=certified_user)
+        self.amqp = Connection(options or AmqpOptions(), certified_user)
+        super().__init__(shared, conn, peer=peer, is_loopback=is_loopback, core=self.amqp)
         self.channels: dict[int, ChannelSession] = {}
         self._closing: ConnectionClosing | None = None
         self._beginning: deque[ChannelSession] = deque()
         self.is_renewing = False  # a new token is being checked
-
-    def _make_core(self, options: "SessionOptions", certified_user: str | None) -> Connection:
-        self.amqp = Connection(options.amqp, certified_user)
-        return self.amqp
 
     @property
     def host(self) -> str:

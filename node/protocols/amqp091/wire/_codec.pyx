@@ -1,18 +1,17 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, initializedcheck=False, cdivision=True
-"""The codec on C pointers: what `reference.py` says, at the speed that a message's path needs.
+"""The compiled frame codec. `reference.py` specifies it; bench/micro/codec.py measures it.
 
-Each function measures first and touches nothing beyond what it has measured; only then it copies. All lengths that a
-peer can choose are added in 64 bits, so that no sum of them wraps. Benchmark: bench/micro/codec.py.
+Each function measures first, and then copies no more than it has measured. Lengths that a peer chooses are added in
+64 bits, so they cannot overflow.
 """
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
-from cpython.unicode cimport PyUnicode_DecodeUTF8
-from libc.stdint cimport int16_t, int32_t, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
+from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy
 
-from node.message import field_types
-from node.message.field_types import TABLE_DEPTH_MAX
-from node.message.content_header import frame_fault, header_fault
+from node.message.content_header import frame_fault
+
+include "../../../message/_stored_form.pxi"
 
 cdef enum:
     FRAME_METHOD = 1
@@ -33,22 +32,13 @@ cdef enum:
     BASIC_ACK = 0x003C0050
     ACK_FRAME_BYTES = 21
 
-    HEADER_BYTES_MIN = 14
     FLAGS_BYTES = 1
     FLAGS_MASK = 3
     SPECIAL_FLAG = 0x80
-    ASKING_FLAGS = 0x0110
-    REPLY_TO_BYTES = 22
     EXRK_BYTES_MAX = 512
     WAIT_BODY_BYTES_MAX = 65536
     WAIT_HEADER_BYTES_MAX = 8192
     WAIT_BODY_FRAMES_MAX = 16
-
-# What a content header is: it does not add up, asks nothing of the broker, or does.
-cdef enum:
-    BROKEN = 0
-    PLAIN = 1
-    SPECIAL = 2
 
 # What may be said of bytes that are no whole frame, or of content that makes no record. Never an offset: those are >= 0.
 cdef enum:
@@ -72,33 +62,6 @@ cdef struct Content:
     uint32_t body_bytes
     int64_t after
     bint is_special
-
-cdef int _table_depth_max = TABLE_DEPTH_MAX
-cdef const char* REPLY_TO = b"\x15amq.rabbitmq.reply-to"
-
-
-cdef inline uint16_t get16(const uint8_t* at) noexcept nogil:
-    return <uint16_t> ((at[0] << 8) | at[1])
-
-
-cdef inline uint32_t get32(const uint8_t* at) noexcept nogil:
-    return (<uint32_t> at[0] << 24) | (<uint32_t> at[1] << 16) | (<uint32_t> at[2] << 8) | at[3]
-
-
-cdef inline uint64_t get64(const uint8_t* at) noexcept nogil:
-    return (<uint64_t> get32(at) << 32) | get32(at + 4)
-
-
-cdef inline void put32(uint8_t* at, uint32_t value) noexcept nogil:
-    at[0] = <uint8_t> (value >> 24)
-    at[1] = <uint8_t> (value >> 16)
-    at[2] = <uint8_t> (value >> 8)
-    at[3] = <uint8_t> value
-
-
-cdef inline void put64(uint8_t* at, uint64_t value) noexcept nogil:
-    put32(at, <uint32_t> (value >> 32))
-    put32(at + 4, <uint32_t> value)
 
 
 cdef inline int frame_at(const uint8_t* data, int64_t size, int64_t pos, int64_t frame_max, Frame* frame) noexcept nogil:
@@ -134,130 +97,6 @@ cdef bint publish_args_add_up(const uint8_t* data, int64_t pos, int64_t end) noe
         return False
     pos += 1 + data[pos]
     return pos + 1 == end
-
-
-cdef int64_t skip_nested(const uint8_t* data, int64_t pos, int64_t end, bint is_table, int depth) noexcept nogil:
-    """The offset after the table or array at `pos`; negative if it does not add up within `end`."""
-    cdef int64_t inner_end
-    if depth > _table_depth_max or end - pos < 4:
-        return -1
-    inner_end = pos + 4 + <int64_t> get32(data + pos)
-    if inner_end > end:
-        return -1
-    pos += 4
-    while pos < inner_end:
-        if is_table:
-            pos += 1 + data[pos]
-        pos = skip_value(data, pos, inner_end, depth)
-        if pos < 0:
-            return -1
-    return pos
-
-
-cdef inline int64_t skip_value(const uint8_t* data, int64_t pos, int64_t end, int depth) noexcept nogil:
-    """The offset after the tagged value at `pos`; negative if it does not add up within `end`."""
-    cdef uint8_t tag
-    if pos >= end:
-        return -1
-    tag = data[pos]
-    pos += 1
-    if tag == c"S" or tag == c"x":
-        if end - pos < 4:
-            return -1
-        pos += 4 + <int64_t> get32(data + pos)
-    elif tag == c"I" or tag == c"i" or tag == c"f":
-        pos += 4
-    elif tag == c"l" or tag == c"L" or tag == c"d" or tag == c"T":
-        pos += 8
-    elif tag == c"t" or tag == c"b" or tag == c"B":
-        pos += 1
-    elif tag == c"F" or tag == c"A":
-        return skip_nested(data, pos, end, tag == c"F", depth + 1)
-    elif tag == c"s" or tag == c"u":
-        pos += 2
-    elif tag == c"D":
-        pos += 5
-    elif tag != c"V":
-        return -1
-    return pos if pos <= end else -1
-
-
-cdef inline int64_t skip_shortstr(const uint8_t* data, int64_t pos, int64_t end) noexcept nogil:
-    return pos + 1 + data[pos] if pos < end else end + 1
-
-
-cdef inline bint is_asking_name(const uint8_t* name) noexcept nogil:
-    """Whether a header of this name (a shortstr) asks something of the broker."""
-    cdef uint8_t size = name[0]
-    if size == 2:
-        return memcmp(name + 1, b"CC", 2) == 0
-    if size == 3:
-        return memcmp(name + 1, b"BCC", 3) == 0
-    if size == 7:
-        return memcmp(name + 1, b"x-delay", 7) == 0
-    if size == 10:
-        return memcmp(name + 1, b"x-dedup-id", 10) == 0
-    if size == 12:
-        return memcmp(name + 1, b"x-deliver-at", 12) == 0
-    return False
-
-
-cdef inline int64_t skip_headers(const uint8_t* data, int64_t pos, int64_t end, bint* is_special) noexcept nogil:
-    """As skip_nested for the property `headers`; sets `is_special` where one of its names asks for something."""
-    cdef int64_t inner_end
-    if end - pos < 4:
-        return -1
-    inner_end = pos + 4 + <int64_t> get32(data + pos)
-    if inner_end > end:
-        return -1
-    pos += 4
-    while pos < inner_end:
-        # What a name's length promises beyond the table is not looked at: the value would not be in it either.
-        if inner_end - pos > data[pos] and is_asking_name(data + pos):
-            is_special[0] = True
-        pos = skip_value(data, pos + 1 + data[pos], inner_end, 1)
-        if pos < 0:
-            return -1
-    return pos
-
-
-cdef int header_kind(const uint8_t* header, int64_t size) noexcept nogil:
-    """BROKEN unless class basic, weight 0, and properties that are exactly what their flags say; then what it asks."""
-    cdef uint32_t flags, flag
-    cdef int64_t pos = HEADER_BYTES_MIN
-    cdef bint is_special
-    if size < HEADER_BYTES_MIN or get32(header) != 0x003C0000:
-        return BROKEN
-    flags = get16(header + 12)
-    if flags & 3:
-        return BROKEN
-    is_special = (flags & ASKING_FLAGS) != 0
-    flag = 0x8000
-    while flags:
-        if flags & flag:
-            flags ^= flag
-            if flag == 0x2000:
-                pos = skip_headers(header, pos, size, &is_special)
-                if pos < 0:
-                    return BROKEN
-            elif flag == 0x1000:
-                pos += 1
-            elif flag == 0x0800:
-                if pos < size and header[pos] != 0:
-                    is_special = True
-                pos += 1
-            elif flag == 0x0040:
-                pos += 8
-            else:
-                if flag == 0x0200 and size - pos >= REPLY_TO_BYTES and memcmp(header + pos, REPLY_TO, REPLY_TO_BYTES) == 0:
-                    is_special = True
-                pos = skip_shortstr(header, pos, size)
-            if pos > size:
-                return BROKEN
-        flag >>= 1
-    if pos != size:
-        return BROKEN
-    return SPECIAL if is_special else PLAIN
 
 
 cdef int unfinished(const uint8_t* data, int64_t size, int64_t pos, int channel, int frame_type, uint64_t bytes_max) noexcept nogil:
@@ -483,27 +322,6 @@ def scan(bytes data not None, int64_t frame_max, int64_t run_bytes_max):
         pos = after
 
 
-cdef int64_t record_end(const uint8_t* data, int64_t size, int64_t offset) noexcept nogil:
-    """Where the record at `offset` ends; negative beyond the data."""
-    cdef int64_t end
-    if size - offset < 8:
-        return -1
-    end = offset + 8 + <int64_t> get32(data + offset) + <int64_t> get32(data + offset + 4)
-    return end if end <= size else -1
-
-
-cdef inline int64_t exrk_size(const uint8_t* head, int64_t head_bytes) noexcept nogil:
-    """Bytes of exchange and routing key at the front of a head; negative if they do not fit into it."""
-    cdef int64_t size
-    if head_bytes < 1:
-        return -1
-    size = 1 + <int64_t> head[0]
-    if size >= head_bytes:
-        return -1
-    size += 1 + <int64_t> head[size]
-    return size if size <= head_bytes else -1
-
-
 cdef inline uint8_t* put_frame_head(uint8_t* to, int frame_type, int channel, uint32_t payload_bytes) noexcept nogil:
     to[0] = <uint8_t> frame_type
     to[1] = <uint8_t> (channel >> 8)
@@ -586,269 +404,3 @@ def content_frames(
             pos += piece
             body -= piece
     return frames, pos
-
-
-def skip(bytes data not None, int64_t offset, int64_t count):
-    """The offset after `count` packed records; ValueError if the data ends before."""
-    cdef const uint8_t* raw = <const uint8_t*> PyBytes_AS_STRING(data)
-    cdef int64_t size = PyBytes_GET_SIZE(data)
-    cdef int64_t number, end
-    if offset < 0 or offset > size or count < 0:
-        raise ValueError(f"offset {offset}, count {count} in {size} bytes")
-    for number in range(count):
-        end = record_end(raw, size, offset)
-        if end < 0:
-            raise ValueError(f"record at {offset} ends beyond the data of {size} bytes")
-        offset = end
-    return offset
-
-
-def are_records(bytes data not None, int64_t offset, int64_t count, int64_t end):
-    """Whether a part of the data is this many packed records; see reference.are_records."""
-    cdef const uint8_t* raw = <const uint8_t*> PyBytes_AS_STRING(data)
-    cdef int64_t size = PyBytes_GET_SIZE(data)
-    cdef int64_t number, following, head_bytes, exrk_bytes
-    if offset < 0 or offset > size or count < 0:
-        return False
-    for number in range(count):
-        following = record_end(raw, size, offset)
-        if following < 0:
-            return False
-        head_bytes = get32(raw + offset)
-        exrk_bytes = exrk_size(raw + offset + 8, head_bytes)
-        if exrk_bytes < 0:
-            return False
-        if header_kind(raw + offset + 8 + exrk_bytes, head_bytes - exrk_bytes) == BROKEN:
-            return False
-        if get64(raw + offset + 8 + exrk_bytes + 4) != get32(raw + offset + 4):
-            return False
-        offset = following
-    return offset == end
-
-
-def check_header(bytes payload not None):
-    """The body size that a content header announces; see reference.check_header."""
-    cdef const uint8_t* raw = <const uint8_t*> PyBytes_AS_STRING(payload)
-    if header_kind(raw, PyBytes_GET_SIZE(payload)) == BROKEN:
-        raise header_fault(payload)
-    return get64(raw + 4)
-
-
-def is_special(bytes payload not None):
-    """Whether a content header that adds up asks something of the broker; see reference.is_special."""
-    return header_kind(<const uint8_t*> PyBytes_AS_STRING(payload), PyBytes_GET_SIZE(payload)) == SPECIAL
-
-
-# Field tables. A frame holds up to 131,000 values, and Python takes a microsecond for each.
-# What is malformed goes to `primitives`, so that the errors and their texts exist once.
-
-cdef object Byte = field_types.Byte, UnsignedByte = field_types.UnsignedByte
-cdef object Short = field_types.Short, UnsignedShort = field_types.UnsignedShort
-cdef object UnsignedInt = field_types.UnsignedInt, Long = field_types.Long, Timestamp = field_types.Timestamp
-cdef object Float = field_types.Float, Decimal = field_types.Decimal, LongstrBytes = field_types.LongstrBytes
-cdef tuple BYTES = tuple([Byte(octet - 256 if octet > 127 else octet) for octet in range(256)])
-cdef tuple UNSIGNED_BYTES = tuple([UnsignedByte(octet) for octet in range(256)])
-cdef object new_tuple = tuple.__new__
-
-
-def read_table(bytes data not None, int64_t offset, str text_errors not None):
-    """The field table at `offset`, and the offset after it; see reference.read_table."""
-    cdef const uint8_t* raw = <const uint8_t*> PyBytes_AS_STRING(data)
-    cdef int64_t pos = offset
-    cdef bytes errors = text_errors.encode()
-    if offset >= 0 and skip_nested(raw, offset, PyBytes_GET_SIZE(data), True, 1) >= 0:
-        try:
-            table = table_at(raw, &pos, errors)
-            return table, pos
-        except UnicodeDecodeError:
-            pass
-    reader = field_types.Reader(data, offset, text_errors=text_errors)
-    return reader.table(), reader.offset
-
-
-cdef dict table_at(const uint8_t* data, int64_t* pos, const char* errors):
-    """Decode a table that `skip_nested` has measured, and move `pos` past it."""
-    cdef int64_t end = pos[0] + 4 + <int64_t> get32(data + pos[0])
-    cdef dict table = {}
-    pos[0] += 4
-    while pos[0] < end:
-        name = PyUnicode_DecodeUTF8(<const char*> data + pos[0] + 1, data[pos[0]], errors)
-        pos[0] += 1 + data[pos[0]]
-        table[name] = value_at(data, pos, errors)
-    return table
-
-
-cdef object value_at(const uint8_t* data, int64_t* pos, const char* errors):
-    """Decode a measured value with its tag, and move `pos` past it."""
-    cdef uint8_t tag = data[pos[0]]
-    cdef const uint8_t* at = data + pos[0] + 1
-    cdef int64_t end
-    cdef uint32_t bits32
-    cdef uint64_t bits64
-    cdef float single
-    cdef double number
-    cdef list array
-    if tag == c"F":
-        pos[0] += 1
-        return table_at(data, pos, errors)
-    if tag == c"A":
-        end = pos[0] + 5 + <int64_t> get32(at)
-        pos[0] += 5
-        array = []
-        while pos[0] < end:
-            array.append(value_at(data, pos, errors))
-        return array
-    pos[0] = skip_value(data, pos[0], 9223372036854775807, 1)
-    if tag == c"S":
-        try:
-            return PyUnicode_DecodeUTF8(<const char*> at + 4, get32(at), NULL)
-        except UnicodeDecodeError:
-            return LongstrBytes(PyBytes_FromStringAndSize(<const char*> at + 4, get32(at)))
-    if tag == c"x":
-        return PyBytes_FromStringAndSize(<const char*> at + 4, get32(at))
-    if tag == c"V":
-        return None
-    if tag == c"t":
-        return at[0] != 0
-    if tag == c"b":
-        return BYTES[at[0]]
-    if tag == c"B":
-        return UNSIGNED_BYTES[at[0]]
-    if tag == c"s":
-        return Short(<int16_t> get16(at))
-    if tag == c"u":
-        return UnsignedShort(get16(at))
-    if tag == c"I":
-        return <int32_t> get32(at)
-    if tag == c"i":
-        return UnsignedInt(get32(at))
-    if tag == c"T":
-        return Timestamp(get64(at))
-    if tag == c"D":
-        return new_tuple(Decimal, (at[0], get32(at + 1)))
-    if tag == c"f":
-        bits32 = get32(at)
-        memcpy(&single, &bits32, 4)
-        return Float(single)
-    bits64 = get64(at)
-    if tag == c"d":
-        memcpy(&number, &bits64, 8)
-        return number
-    return Long(<int64_t> bits64)
-
-
-def write_table(table):
-    """Encode a field table with its length; see reference.write_table."""
-    cdef bytearray out = bytearray()
-    try:
-        put_table(out, table, 1)
-    except (OverflowError, TypeError):
-        return field_types.encode_table(table)
-    return bytes(out)
-
-
-cdef extern from "Python.h":
-    int PyByteArray_Resize(object, Py_ssize_t) except -1
-    char* PyByteArray_AS_STRING(object)
-
-
-cdef inline uint8_t* grow(bytearray out, Py_ssize_t count) except NULL:
-    """Make `out` longer; return where the new bytes begin. The pointer is valid until the next call."""
-    cdef Py_ssize_t size = len(out)
-    PyByteArray_Resize(out, size + count)
-    return <uint8_t*> PyByteArray_AS_STRING(out) + size
-
-
-cdef inline int put_bytes(bytearray out, bytes data) except -1:
-    memcpy(grow(out, PyBytes_GET_SIZE(data)), PyBytes_AS_STRING(data), PyBytes_GET_SIZE(data))
-    return 0
-
-
-cdef inline int put_tagged(bytearray out, uint8_t tag, uint64_t bits, int count) except -1:
-    """Append a tag, and the lowest `count` bytes of a number."""
-    cdef uint8_t* to = grow(out, 1 + count)
-    to[0] = tag
-    while count:
-        to[count] = <uint8_t> bits
-        bits >>= 8
-        count -= 1
-    return 0
-
-
-cdef inline int put_length(bytearray out, Py_ssize_t start) except -1:
-    """Fill in the four bytes before `start` with the length of all from there on."""
-    put32(<uint8_t*> PyByteArray_AS_STRING(out) + start - 4, <uint32_t> (len(out) - start))
-    return 0
-
-
-cdef int put_table(bytearray out, table, int depth) except -1:
-    cdef bytes encoded
-    grow(out, 4)
-    cdef Py_ssize_t start = len(out)
-    for name, value in table.items():
-        encoded = name.encode("utf-8", "surrogateescape")
-        if PyBytes_GET_SIZE(encoded) > 255:
-            raise OverflowError
-        put_tagged(out, <uint8_t> PyBytes_GET_SIZE(encoded), 0, 0)
-        put_bytes(out, encoded)
-        put_value(out, value, depth)
-    return put_length(out, start)
-
-
-cdef int put_value(bytearray out, value, int depth) except -1:
-    """Append a value of a type that the decoder makes. `primitives` encodes or refuses all others."""
-    cdef object kind = type(value)
-    cdef bytes encoded
-    cdef Py_ssize_t start
-    cdef int64_t whole
-    cdef uint32_t bits32
-    cdef uint64_t bits64
-    cdef double number
-    cdef float single
-    if value is None:
-        return put_tagged(out, c"V", 0, 0)
-    if kind is bool:
-        return put_tagged(out, c"t", value is True, 1)
-    if kind is str or kind is bytes or kind is LongstrBytes:
-        encoded = value.encode("utf-8", "surrogateescape") if kind is str else bytes(value)
-        put_tagged(out, c"x" if kind is bytes else c"S", <uint32_t> PyBytes_GET_SIZE(encoded), 4)
-        return put_bytes(out, encoded)
-    if kind is Timestamp:
-        return put_tagged(out, c"T", <uint64_t> value, 8)
-    if kind is float or kind is Float:
-        number = value
-        if kind is float:
-            memcpy(&bits64, &number, 8)
-            return put_tagged(out, c"d", bits64, 8)
-        if -3.4e38 <= number <= 3.4e38:
-            single = <float> number
-            memcpy(&bits32, &single, 4)
-            return put_tagged(out, c"f", bits32, 4)
-    elif kind is Decimal:
-        return put_tagged(out, c"D", <uint64_t> <uint8_t> value[0] << 32 | <uint32_t> value[1], 5)
-    elif kind is dict and depth < _table_depth_max:
-        put_tagged(out, c"F", 0, 0)
-        return put_table(out, value, depth + 1)
-    elif kind is list and depth < _table_depth_max:
-        put_tagged(out, c"A", 0, 4)
-        start = len(out)
-        for item in <list> value:
-            put_value(out, item, depth + 1)
-        return put_length(out, start)
-    elif isinstance(value, int):
-        whole = value
-        if kind is int and whole == <int32_t> whole:
-            return put_tagged(out, c"I", whole, 4)
-        if kind is int or kind is Long:
-            return put_tagged(out, c"l", whole, 8)
-        if kind is Byte and -128 <= whole < 128:
-            return put_tagged(out, c"b", whole, 1)
-        if kind is UnsignedByte and whole == <uint8_t> whole:
-            return put_tagged(out, c"B", whole, 1)
-        if kind is Short and whole == <int16_t> whole:
-            return put_tagged(out, c"s", whole, 2)
-        if kind is UnsignedShort and whole == <uint16_t> whole:
-            return put_tagged(out, c"u", whole, 2)
-        if kind is UnsignedInt and whole == <uint32_t> whole:
-            return put_tagged(out, c"i", whole, 4)
-    return put_bytes(out, field_types.encode_value(value))

@@ -14,9 +14,9 @@ from inspect import get_annotations
 from typing import ClassVar, Final, TypeAlias, TypeVar, dataclass_transform
 
 from node.errors import AmqpError, CommandInvalid
-from node.message import field_types
-from node.message.field_types import FRAME_END, Reader
-from node.protocols.amqp091.wire import codec
+from node.message import codec, field_types
+from node.message.field_types import Reader
+from node.protocols.amqp091.wire.scan_items import FRAME_END
 
 Octet: TypeAlias = int
 Short: TypeAlias = int

@@ -1,26 +1,23 @@
-"""The codec in plain Python: it makes runs of the frames of clients, and frames of runs (AMQP 4.2.3, 4.2.6).
+"""The frame codec in plain Python (AMQP 4.2.3, 4.2.6): the specification of `_codec.pyx`, and its fallback.
 
-Each message passes here when it comes and when it leaves. `_codec.pyx` does the same in compiled code, and tests
-compare both. `codec.py` chooses one of the two. Nothing here raises on bytes of a client, except for `check_header`
-and `read_table`.
-
-A packed record is `u32 head length | u32 body length | head | body`. Its head is `exchange | routing key | content
-header payload`. Exchange and routing key are shortstrs, as in basic.publish and basic.deliver.
+`scan` packs published frames into the records of `node.message`, and never raises on a client's bytes.
+`content_frames` is its inverse. Tests compare this module with the compiled one.
 """
 
 from __future__ import annotations
 
 import struct
-from collections.abc import Mapping
 from typing import Final, Literal
 
-from node.errors import AmqpError, FrameError
-from node.message.content_header import check_header, frame_fault, header_adds_up, is_special
-from node.message.field_types import FRAME_END, FRAME_OVERHEAD_BYTES, FieldValue, Reader, Table, encode_table
+from node.errors import FrameError
+from node.message.content_header import frame_fault, header_adds_up, is_special
+from node.message.reference import RECORD_HEAD, check_range, exrk_end, record_at
 from node.protocols.amqp091.wire.scan_items import (
     ACK,
     BODY,
     ERROR,
+    FRAME_END,
+    FRAME_OVERHEAD_BYTES,
     HEADER,
     HEARTBEAT,
     METHOD,
@@ -31,8 +28,6 @@ from node.protocols.amqp091.wire.scan_items import (
     Item,
     publish_args,
 )
-
-__all__ = ["check_header", "content_frames", "is_special", "read_table", "scan", "skip", "write_table"]
 
 _FRAME_METHOD: Final = 1
 _FRAME_HEADER: Final = 2
@@ -53,7 +48,6 @@ _DELIVERY_TAG_MAX: Final = (1 << 64) - 1
 _U32_MAX: Final = (1 << 32) - 1
 
 _FRAME_HEAD: Final = struct.Struct(">BHI")
-_RECORD_HEAD: Final = struct.Struct(">II")
 _ACK_ARGS: Final = struct.Struct(">QB")
 _TAG: Final = struct.Struct(">Q")
 
@@ -138,15 +132,15 @@ def content_frames(  # noqa: PLR0917 - the hot call of delivery; keywords cost a
     Raises:
         ValueError: the data ends before the last record does, a record is malformed, or an argument is out of range.
     """
-    _check_range(data, offset, count)
+    check_range(data, offset, count)
     body_max = frame_max - FRAME_OVERHEAD_BYTES if frame_max else _U32_MAX
     if body_max < 1 or not 0 <= channel <= 0xFFFF or first_tag + count > 1 << 63:
         msg = f"channel {channel}, frame_max {frame_max}, first_tag {first_tag}"
         raise ValueError(msg)
     parts: list[bytes] = []
     for number in range(count):
-        start, body_start, end = _record_at(data, offset)
-        header_start = _exrk_end(data, start, body_start)
+        start, body_start, end = record_at(data, offset)
+        header_start = exrk_end(data, start, body_start)
         tag = _TAG.pack(first_tag + number) if first_tag >= 0 else b""
         method = head + tag + flags + data[start:header_start] + tail
         parts.append(_frame(_FRAME_METHOD, channel, method))
@@ -157,38 +151,6 @@ def content_frames(  # noqa: PLR0917 - the hot call of delivery; keywords cost a
         )
         offset = end
     return b"".join(parts), offset
-
-
-def skip(data: bytes, offset: int, count: int) -> int:
-    """The offset after `count` packed records. Raises ValueError if the data ends before."""
-    _check_range(data, offset, count)
-    for _ in range(count):
-        offset = _record_at(data, offset)[2]
-    return offset
-
-
-def are_records(data: bytes, offset: int, count: int, end: int) -> bool:
-    """Whether `data[offset:end]` has exactly `count` packed records, as `scan` makes them, and nothing else."""
-    try:
-        _check_range(data, offset, count)
-        for _ in range(count):
-            start, body, offset = _record_at(data, offset)
-            if check_header(data[_exrk_end(data, start, body) : body]) != offset - body:
-                return False
-    except (ValueError, AmqpError):
-        return False
-    return offset == end
-
-
-def read_table(data: bytes, offset: int, text_errors: str) -> tuple[Table, int]:
-    """The field table at `offset`, and the offset after it. Raises 501 or 502. Args: text_errors: see `Reader`."""
-    reader = Reader(data, offset, text_errors=text_errors)
-    return reader.table(), reader.offset
-
-
-def write_table(table: Mapping[str, FieldValue]) -> bytes:
-    """Encode a field table with its length, in the order of the dict. Raises ValueError if AMQP has no such value."""
-    return encode_table(table)
 
 
 def _frame_at(data: bytes, pos: int, frame_max: int) -> _Frame | str | None:
@@ -253,12 +215,12 @@ def _scan_run(data: bytes, method: _Frame, frame_max: int, run_bytes_max: int, i
             after = found
             break
         after, payload, body = found
-        message_bytes = _RECORD_HEAD.size + len(exrk) + len(payload) + len(body)
+        message_bytes = RECORD_HEAD.size + len(exrk) + len(payload) + len(body)
         if not count:
             special = is_special(payload)
         elif run_bytes + message_bytes > run_bytes_max or is_special(payload) != special:
             break
-        parts += (_RECORD_HEAD.pack(len(exrk) + len(payload), len(body)), exrk, payload, body)
+        parts += (RECORD_HEAD.pack(len(exrk) + len(payload), len(body)), exrk, payload, body)
         count += 1
         run_bytes += message_bytes
         pos = after
@@ -336,38 +298,6 @@ def _scan_acks(data: bytes, method: _Frame, items: list[Item]) -> int:
         last = tag
         pos += FRAME_OVERHEAD_BYTES + _ACK_PAYLOAD_BYTES
     items.append((ACK, channel, first, last, False))
-    return pos
-
-
-def _check_range(data: bytes, offset: int, count: int) -> None:
-    if not 0 <= offset <= len(data) or count < 0:
-        msg = f"offset {offset}, count {count} in {len(data)} bytes"
-        raise ValueError(msg)
-
-
-def _record_at(data: bytes, offset: int) -> tuple[int, int, int]:
-    """The offsets of head, body and end of the record at `offset`. Raises ValueError if the data ends before."""
-    if len(data) - offset >= _RECORD_HEAD.size:
-        head_bytes, body_bytes = _RECORD_HEAD.unpack_from(data, offset)
-        start = offset + _RECORD_HEAD.size
-        end = start + head_bytes + body_bytes
-        if end <= len(data):
-            return start, start + head_bytes, end
-    msg = f"record at {offset} ends beyond the data of {len(data)} bytes"
-    raise ValueError(msg)
-
-
-def _exrk_end(data: bytes, start: int, end: int) -> int:
-    """The offset of the content header in a head, after exchange and routing key. Raises ValueError beyond the head."""
-    pos = start
-    for _ in range(2):
-        if pos < end:
-            pos += 1 + data[pos]
-        else:
-            pos = end + 1
-    if pos > end:
-        msg = f"head at {start} ends before its routing key does"
-        raise ValueError(msg)
     return pos
 
 

@@ -6,6 +6,11 @@ from __future__ import annotations
 
 from typing import Final, Literal, TypeAlias
 
+from node.message.published_run import SPECIAL_FLAG, PublishedRun
+
+FRAME_END: Final = 0xCE
+FRAME_OVERHEAD_BYTES: Final = 8
+
 METHOD: Final = 0
 PUBLISH: Final = 1
 ACK: Final = 2
@@ -14,19 +19,8 @@ BODY: Final = 4
 HEARTBEAT: Final = 5
 ERROR: Final = 6
 
-PublishedRun: TypeAlias = tuple[bytes, int, bytes]
-"""The arguments of basic.publish without the ticket, the number of messages, and the packed messages.
-
-The arguments end with flags. Only the flags of the protocol are kept. SPECIAL_FLAG is added if the messages are
-special. In a run, all messages are special or none.
-"""
-
-PACKED: Final = 2
-"""The position of the packed messages in a PublishedRun."""
 PUBLISH_FLAGS: Final = 3
 """The flags that a client may set in basic.publish: mandatory, immediate."""
-SPECIAL_FLAG: Final = 0x80
-"""The properties of these messages ask something of the broker."""
 
 Item: TypeAlias = (
     # METHOD, channel, class << 16 | method, arguments

@@ -5,6 +5,7 @@ import struct
 import pytest
 
 from node.errors import NotAllowed, NotFound, PreconditionFailed
+from node.message.published_run import PublishedRun
 from node.protocols.amqp091.connection import AmqpOptions
 from node.protocols.amqp091.connection.content import parse_publish
 from node.protocols.amqp091.connection.events import (
@@ -34,7 +35,6 @@ from node.protocols.amqp091.wire.methods import (
     frame,
     method_frame,
 )
-from node.protocols.amqp091.wire.scan_items import PublishedRun
 from tests.amqp_client import ChannelGone, Confirmed, ConnectionGone, Replied
 from tests.pair import Pair
 

@@ -5,6 +5,7 @@ import random
 import pytest
 
 from node.errors import ConnectionForced, NotAllowed
+from node.message.codec import skip
 from node.protocols.amqp091.connection import AmqpOptions, Connection
 from node.protocols.amqp091.connection.events import (
     ChannelOpened,
@@ -18,7 +19,6 @@ from node.protocols.amqp091.connection.events import (
     Settle,
 )
 from node.protocols.amqp091.connection.states import ConnectionState
-from node.protocols.amqp091.wire.codec import skip
 from node.protocols.amqp091.wire.methods import (
     ConnectionBlocked,
     ConnectionStartOk,

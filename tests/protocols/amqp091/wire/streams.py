@@ -8,9 +8,11 @@ from types import ModuleType
 
 from hypothesis import strategies as st
 
+from node.message import reference as message_reference
 from node.message.content_header import REPLY_TO
 from node.message.field_types import Decimal
 from node.message.properties import BasicProperties, encode_header
+from node.message.published_run import PublishedRun
 from node.protocols.amqp091.wire import reference
 from node.protocols.amqp091.wire.methods import (
     BasicAck,
@@ -28,7 +30,6 @@ from node.protocols.amqp091.wire.scan_items import (
     METHOD,
     PUBLISH,
     Item,
-    PublishedRun,
     publish_args,
 )
 
@@ -36,11 +37,14 @@ PUBLISH_ID = 60 << 16 | 40
 ACK_ID = 60 << 16 | 80
 
 try:
+    from node.message import _codec as compiled_message_codec
     from node.protocols.amqp091.wire import _codec
 except ImportError:
     CODECS: tuple[ModuleType, ...] = (reference,)
+    MESSAGE_CODECS: tuple[ModuleType, ...] = (message_reference,)
 else:
     CODECS = (reference, _codec)
+    MESSAGE_CODECS = (message_reference, compiled_message_codec)
 
 FIELD_VALUES = st.recursive(
     st.one_of(

@@ -25,6 +25,7 @@ from node.protocols.amqp091.wire.scan_items import ACK, BODY, ERROR, HEADER, HEA
 from tests.counting import counted
 from tests.protocols.amqp091.wire.streams import (
     CODECS,
+    MESSAGE_CODECS,
     PROPERTIES,
     asks,
     content_frame_list,
@@ -40,6 +41,7 @@ EXRK = b"\x01x\x03key"
 ARGS = EXRK + b"\x00"
 PLAIN_HEADER = encode_header(3, BasicProperties())
 
+MESSAGE_CODEC = dict(zip(CODECS, MESSAGE_CODECS, strict=True))
 both = pytest.mark.parametrize("codec", CODECS, ids=lambda module: module.__name__)
 EXRKS = st.sampled_from((EXRK, b"\0\0", b"\0\x05hello", b"", b"\1", b"\xffx\0"))
 any_frame_max = st.sampled_from((0, 64, 4096, 131072))
@@ -54,7 +56,7 @@ def record(body: bytes, payload: bytes | None = None, exrk: bytes = EXRK) -> byt
 def same(call: str, *args: object) -> object:
     """What all codecs answer, or raise."""
     answers = []
-    for module in CODECS:
+    for module in CODECS if call in {"scan", "content_frames"} else MESSAGE_CODECS:
         try:
             answers.append(getattr(module, call)(*args))
         except (AmqpError, ValueError) as error:
@@ -163,7 +165,7 @@ def test_scan_leaves_a_broken_header_to_the_channel(codec: ModuleType, payload: 
     items, _ = codec.scan(method + frame(2, 1, payload), 131072, RUN_MAX)
     assert [item[0] for item in items] == [METHOD, HEADER]
     with pytest.raises(AmqpError):
-        codec.check_header(payload)
+        MESSAGE_CODEC[codec].check_header(payload)
 
 
 @both
@@ -336,7 +338,7 @@ def test_content_frames_writes_a_delivery_and_splits_its_body(codec: ModuleType)
         ]
     )
     assert after == len(data)
-    assert codec.skip(data, 2, 2) == after
+    assert MESSAGE_CODEC[codec].skip(data, 2, 2) == after
     untagged, _ = codec.content_frames(data, 2, 1, 5, head, -1, b"", b"", 0)
     assert untagged.startswith(frame(1, 5, head + EXRK))
 
@@ -345,12 +347,15 @@ def test_content_frames_writes_a_delivery_and_splits_its_body(codec: ModuleType)
 def test_are_records_knows_what_scan_makes_from_anything_else(codec: ModuleType) -> None:
     """One changed octet in a length or in the header, one message more or less, or something behind the last."""
     data = record(b"0123456789", encode_header(10, BasicProperties(priority=1))) + record(b"abc")
-    assert codec.are_records(data, 0, 2, len(data))
-    assert not codec.are_records(data, 0, 1, len(data))
-    assert not codec.are_records(data, 0, 3, len(data))
-    assert not codec.are_records(data + b"x", 0, 2, len(data) + 1)
+    assert MESSAGE_CODEC[codec].are_records(data, 0, 2, len(data))
+    assert not MESSAGE_CODEC[codec].are_records(data, 0, 1, len(data))
+    assert not MESSAGE_CODEC[codec].are_records(data, 0, 3, len(data))
+    assert not MESSAGE_CODEC[codec].are_records(data + b"x", 0, 2, len(data) + 1)
     body = data.index(b"0123456789")
-    told = [codec.are_records(data[:at] + b"\xff" + data[at + 1 :], 0, 2, len(data)) for at in range(body)]
+    told = [
+        MESSAGE_CODEC[codec].are_records(data[:at] + b"\xff" + data[at + 1 :], 0, 2, len(data))
+        for at in range(body)
+    ]
     allowed = 8 + len(EXRK)  # of the head, names and the value of the priority may be any octets
     assert not any(told[:8]) and not any(told[allowed : body - 1])
 
@@ -362,10 +367,10 @@ def test_content_frames_and_skip_refuse_data_that_ends_early(codec: ModuleType) 
         with pytest.raises(ValueError, match="beyond"):
             codec.content_frames(data[:size], 0, 1, 1, b"", 1, b"", b"", 0)
         with pytest.raises(ValueError, match="beyond"):
-            codec.skip(data[:size], 0, 1)
+            MESSAGE_CODEC[codec].skip(data[:size], 0, 1)
     huge = b"\xff" * 8
     with pytest.raises(ValueError, match="beyond"):
-        codec.skip(huge, 0, 1)
+        MESSAGE_CODEC[codec].skip(huge, 0, 1)
 
 
 @both
@@ -453,7 +458,7 @@ def test_check_header_names_the_fault(codec: ModuleType) -> None:
         ),
     ):
         with pytest.raises(error, match=text):
-            codec.check_header(payload)
+            MESSAGE_CODEC[codec].check_header(payload)
 
 
 @both

@@ -1,31 +1,34 @@
-"""node/protocols/amqp091/wire/codec.py offers the compiled codec where there is one and the reference where there is
-none.
-"""
-
-from __future__ import annotations
+"""Each codec is the compiled one where that was built, and the reference otherwise."""
 
 import importlib.util
 import sys
+from types import ModuleType
 
 import pytest
 
-from node.protocols.amqp091.wire import codec, reference
-from tests.protocols.amqp091.wire.streams import CODECS
+from node.message import codec as message_codec
+from node.protocols.amqp091.wire import codec
+from tests.protocols.amqp091.wire.streams import CODECS, MESSAGE_CODECS
 
 
 def test_codec_is_the_compiled_one_where_it_was_built() -> None:
     assert (len(CODECS) == 2) == codec.COMPILED
     assert codec.scan is CODECS[-1].scan
+    assert message_codec.skip is MESSAGE_CODECS[-1].skip
 
 
-def test_codec_is_the_reference_without_a_compiler(monkeypatch: pytest.MonkeyPatch) -> None:
-    """An install without compiled parts works, only slower."""
-    monkeypatch.setitem(sys.modules, "node.protocols.amqp091.wire._codec", None)
-    spec = importlib.util.spec_from_file_location("codec_without_compiler", codec.__file__)
+@pytest.mark.parametrize(
+    ("module", "reference", "function"),
+    [(codec, CODECS[0], "scan"), (message_codec, MESSAGE_CODECS[0], "skip")],
+)
+def test_codec_is_the_reference_without_a_compiler(
+    monkeypatch: pytest.MonkeyPatch, module: ModuleType, reference: ModuleType, function: str
+) -> None:
+    monkeypatch.setitem(sys.modules, f"{module.__package__}._codec", None)
+    spec = importlib.util.spec_from_file_location("codec_without_compiler", module.__file__)
     assert spec is not None
     assert spec.loader is not None
     chosen = importlib.util.module_from_spec(spec)
     spec.loader.exec_module(chosen)
     assert chosen.COMPILED is False
-    assert chosen.scan is reference.scan
-    assert chosen.content_frames is reference.content_frames
+    assert getattr(chosen, function) is getattr(reference, function)

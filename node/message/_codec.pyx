@@ -1,0 +1,278 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, initializedcheck=False, cdivision=True
+"""The compiled codec of records, content headers and field tables. `reference.py` specifies it."""
+
+from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
+from cpython.unicode cimport PyUnicode_DecodeUTF8
+from libc.stdint cimport int16_t, int32_t, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
+from libc.string cimport memcpy
+
+from node.message import field_types
+from node.message.content_header import header_fault
+
+include "_stored_form.pxi"
+
+
+def skip(bytes data not None, int64_t offset, int64_t count):
+    """The offset after `count` packed records; ValueError if the data ends before."""
+    cdef const uint8_t* raw = <const uint8_t*> PyBytes_AS_STRING(data)
+    cdef int64_t size = PyBytes_GET_SIZE(data)
+    cdef int64_t number, end
+    if offset < 0 or offset > size or count < 0:
+        raise ValueError(f"offset {offset}, count {count} in {size} bytes")
+    for number in range(count):
+        end = record_end(raw, size, offset)
+        if end < 0:
+            raise ValueError(f"record at {offset} ends beyond the data of {size} bytes")
+        offset = end
+    return offset
+
+
+def are_records(bytes data not None, int64_t offset, int64_t count, int64_t end):
+    """Whether a part of the data is this many packed records; see reference.are_records."""
+    cdef const uint8_t* raw = <const uint8_t*> PyBytes_AS_STRING(data)
+    cdef int64_t size = PyBytes_GET_SIZE(data)
+    cdef int64_t number, following, head_bytes, exrk_bytes
+    if offset < 0 or offset > size or count < 0:
+        return False
+    for number in range(count):
+        following = record_end(raw, size, offset)
+        if following < 0:
+            return False
+        head_bytes = get32(raw + offset)
+        exrk_bytes = exrk_size(raw + offset + 8, head_bytes)
+        if exrk_bytes < 0:
+            return False
+        if header_kind(raw + offset + 8 + exrk_bytes, head_bytes - exrk_bytes) == BROKEN:
+            return False
+        if get64(raw + offset + 8 + exrk_bytes + 4) != get32(raw + offset + 4):
+            return False
+        offset = following
+    return offset == end
+
+
+def check_header(bytes payload not None):
+    """The body size that a content header announces; see reference.check_header."""
+    cdef const uint8_t* raw = <const uint8_t*> PyBytes_AS_STRING(payload)
+    if header_kind(raw, PyBytes_GET_SIZE(payload)) == BROKEN:
+        raise header_fault(payload)
+    return get64(raw + 4)
+
+
+def is_special(bytes payload not None):
+    """Whether a content header that adds up asks something of the broker; see reference.is_special."""
+    return header_kind(<const uint8_t*> PyBytes_AS_STRING(payload), PyBytes_GET_SIZE(payload)) == SPECIAL
+
+
+# Field tables. A frame holds up to 131,000 values, and Python takes a microsecond for each.
+# What is malformed goes to `field_types`, so that the errors and their texts exist once.
+
+cdef object Byte = field_types.Byte, UnsignedByte = field_types.UnsignedByte
+cdef object Short = field_types.Short, UnsignedShort = field_types.UnsignedShort
+cdef object UnsignedInt = field_types.UnsignedInt, Long = field_types.Long, Timestamp = field_types.Timestamp
+cdef object Float = field_types.Float, Decimal = field_types.Decimal, LongstrBytes = field_types.LongstrBytes
+cdef tuple BYTES = tuple([Byte(octet - 256 if octet > 127 else octet) for octet in range(256)])
+cdef tuple UNSIGNED_BYTES = tuple([UnsignedByte(octet) for octet in range(256)])
+cdef object new_tuple = tuple.__new__
+
+
+def read_table(bytes data not None, int64_t offset, str text_errors not None):
+    """The field table at `offset`, and the offset after it; see reference.read_table."""
+    cdef const uint8_t* raw = <const uint8_t*> PyBytes_AS_STRING(data)
+    cdef int64_t pos = offset
+    cdef bytes errors = text_errors.encode()
+    if offset >= 0 and skip_nested(raw, offset, PyBytes_GET_SIZE(data), True, 1) >= 0:
+        try:
+            table = table_at(raw, &pos, errors)
+            return table, pos
+        except UnicodeDecodeError:
+            pass
+    reader = field_types.Reader(data, offset, text_errors=text_errors)
+    return reader.table(), reader.offset
+
+
+cdef dict table_at(const uint8_t* data, int64_t* pos, const char* errors):
+    """Decode a table that `skip_nested` has measured, and move `pos` past it."""
+    cdef int64_t end = pos[0] + 4 + <int64_t> get32(data + pos[0])
+    cdef dict table = {}
+    pos[0] += 4
+    while pos[0] < end:
+        name = PyUnicode_DecodeUTF8(<const char*> data + pos[0] + 1, data[pos[0]], errors)
+        pos[0] += 1 + data[pos[0]]
+        table[name] = value_at(data, pos, errors)
+    return table
+
+
+cdef object value_at(const uint8_t* data, int64_t* pos, const char* errors):
+    """Decode a measured value with its tag, and move `pos` past it."""
+    cdef uint8_t tag = data[pos[0]]
+    cdef const uint8_t* at = data + pos[0] + 1
+    cdef int64_t end
+    cdef uint32_t bits32
+    cdef uint64_t bits64
+    cdef float single
+    cdef double number
+    cdef list array
+    if tag == c"F":
+        pos[0] += 1
+        return table_at(data, pos, errors)
+    if tag == c"A":
+        end = pos[0] + 5 + <int64_t> get32(at)
+        pos[0] += 5
+        array = []
+        while pos[0] < end:
+            array.append(value_at(data, pos, errors))
+        return array
+    pos[0] = skip_value(data, pos[0], 9223372036854775807, 1)
+    if tag == c"S":
+        try:
+            return PyUnicode_DecodeUTF8(<const char*> at + 4, get32(at), NULL)
+        except UnicodeDecodeError:
+            return LongstrBytes(PyBytes_FromStringAndSize(<const char*> at + 4, get32(at)))
+    if tag == c"x":
+        return PyBytes_FromStringAndSize(<const char*> at + 4, get32(at))
+    if tag == c"V":
+        return None
+    if tag == c"t":
+        return at[0] != 0
+    if tag == c"b":
+        return BYTES[at[0]]
+    if tag == c"B":
+        return UNSIGNED_BYTES[at[0]]
+    if tag == c"s":
+        return Short(<int16_t> get16(at))
+    if tag == c"u":
+        return UnsignedShort(get16(at))
+    if tag == c"I":
+        return <int32_t> get32(at)
+    if tag == c"i":
+        return UnsignedInt(get32(at))
+    if tag == c"T":
+        return Timestamp(get64(at))
+    if tag == c"D":
+        return new_tuple(Decimal, (at[0], get32(at + 1)))
+    if tag == c"f":
+        bits32 = get32(at)
+        memcpy(&single, &bits32, 4)
+        return Float(single)
+    bits64 = get64(at)
+    if tag == c"d":
+        memcpy(&number, &bits64, 8)
+        return number
+    return Long(<int64_t> bits64)
+
+
+def write_table(table):
+    """Encode a field table with its length; see reference.write_table."""
+    cdef bytearray out = bytearray()
+    try:
+        put_table(out, table, 1)
+    except (OverflowError, TypeError):
+        return field_types.encode_table(table)
+    return bytes(out)
+
+
+cdef extern from "Python.h":
+    int PyByteArray_Resize(object, Py_ssize_t) except -1
+    char* PyByteArray_AS_STRING(object)
+
+
+cdef inline uint8_t* grow(bytearray out, Py_ssize_t count) except NULL:
+    """Make `out` longer; return where the new bytes begin. The pointer is valid until the next call."""
+    cdef Py_ssize_t size = len(out)
+    PyByteArray_Resize(out, size + count)
+    return <uint8_t*> PyByteArray_AS_STRING(out) + size
+
+
+cdef inline int put_bytes(bytearray out, bytes data) except -1:
+    memcpy(grow(out, PyBytes_GET_SIZE(data)), PyBytes_AS_STRING(data), PyBytes_GET_SIZE(data))
+    return 0
+
+
+cdef inline int put_tagged(bytearray out, uint8_t tag, uint64_t bits, int count) except -1:
+    """Append a tag, and the lowest `count` bytes of a number."""
+    cdef uint8_t* to = grow(out, 1 + count)
+    to[0] = tag
+    while count:
+        to[count] = <uint8_t> bits
+        bits >>= 8
+        count -= 1
+    return 0
+
+
+cdef inline int put_length(bytearray out, Py_ssize_t start) except -1:
+    """Fill in the four bytes before `start` with the length of all from there on."""
+    put32(<uint8_t*> PyByteArray_AS_STRING(out) + start - 4, <uint32_t> (len(out) - start))
+    return 0
+
+
+cdef int put_table(bytearray out, table, int depth) except -1:
+    cdef bytes encoded
+    grow(out, 4)
+    cdef Py_ssize_t start = len(out)
+    for name, value in table.items():
+        encoded = name.encode("utf-8", "surrogateescape")
+        if PyBytes_GET_SIZE(encoded) > 255:
+            raise OverflowError
+        put_tagged(out, <uint8_t> PyBytes_GET_SIZE(encoded), 0, 0)
+        put_bytes(out, encoded)
+        put_value(out, value, depth)
+    return put_length(out, start)
+
+
+cdef int put_value(bytearray out, value, int depth) except -1:
+    """Append a value of a type that the decoder makes. `field_types` encodes or refuses all others."""
+    cdef object kind = type(value)
+    cdef bytes encoded
+    cdef Py_ssize_t start
+    cdef int64_t whole
+    cdef uint32_t bits32
+    cdef uint64_t bits64
+    cdef double number
+    cdef float single
+    if value is None:
+        return put_tagged(out, c"V", 0, 0)
+    if kind is bool:
+        return put_tagged(out, c"t", value is True, 1)
+    if kind is str or kind is bytes or kind is LongstrBytes:
+        encoded = value.encode("utf-8", "surrogateescape") if kind is str else bytes(value)
+        put_tagged(out, c"x" if kind is bytes else c"S", <uint32_t> PyBytes_GET_SIZE(encoded), 4)
+        return put_bytes(out, encoded)
+    if kind is Timestamp:
+        return put_tagged(out, c"T", <uint64_t> value, 8)
+    if kind is float or kind is Float:
+        number = value
+        if kind is float:
+            memcpy(&bits64, &number, 8)
+            return put_tagged(out, c"d", bits64, 8)
+        if -3.4e38 <= number <= 3.4e38:
+            single = <float> number
+            memcpy(&bits32, &single, 4)
+            return put_tagged(out, c"f", bits32, 4)
+    elif kind is Decimal:
+        return put_tagged(out, c"D", <uint64_t> <uint8_t> value[0] << 32 | <uint32_t> value[1], 5)
+    elif kind is dict and depth < _table_depth_max:
+        put_tagged(out, c"F", 0, 0)
+        return put_table(out, value, depth + 1)
+    elif kind is list and depth < _table_depth_max:
+        put_tagged(out, c"A", 0, 4)
+        start = len(out)
+        for item in <list> value:
+            put_value(out, item, depth + 1)
+        return put_length(out, start)
+    elif isinstance(value, int):
+        whole = value
+        if kind is int and whole == <int32_t> whole:
+            return put_tagged(out, c"I", whole, 4)
+        if kind is int or kind is Long:
+            return put_tagged(out, c"l", whole, 8)
+        if kind is Byte and -128 <= whole < 128:
+            return put_tagged(out, c"b", whole, 1)
+        if kind is UnsignedByte and whole == <uint8_t> whole:
+            return put_tagged(out, c"B", whole, 1)
+        if kind is Short and whole == <int16_t> whole:
+            return put_tagged(out, c"s", whole, 2)
+        if kind is UnsignedShort and whole == <uint16_t> whole:
+            return put_tagged(out, c"u", whole, 2)
+        if kind is UnsignedInt and whole == <uint32_t> whole:
+            return put_tagged(out, c"i", whole, 4)
+    return put_bytes(out, field_types.encode_value(value))

@@ -1,0 +1,35 @@
+"""A run of published messages with one destination: what a protocol hands to its session."""
+
+from typing import Final, NamedTuple, TypeAlias
+
+from node.message.field_types import Reader
+
+PublishedRun: TypeAlias = tuple[bytes, int, bytes]
+"""Arguments (`exchange | routing key | u8 flags`, as in basic.publish), number of messages, and their records."""
+
+PACKED: Final = 2
+"""The index of the records in a PublishedRun."""
+MANDATORY_FLAG: Final = 1
+SPECIAL_FLAG: Final = 0x80
+"""The properties have directives for the broker; see `is_special`. In a run, all messages are special or none."""
+
+
+class Destination(NamedTuple):
+    """The decoded arguments of a run. `mandatory`: return unroutable messages."""
+
+    exchange: str
+    routing_key: str
+    mandatory: bool
+
+
+def parse_destination(args: bytes) -> Destination:
+    """Decode the arguments of a run. Raises 501 FrameError if they are malformed."""
+    reader = Reader(args)
+    destination = Destination(reader.shortstr(), reader.shortstr(), bool(reader.octet() & MANDATORY_FLAG))
+    reader.finish()
+    return destination
+
+
+def exchange_of(args: bytes) -> str:
+    """The exchange in the valid arguments of a run."""
+    return args[1 : 1 + args[0]].decode()

@@ -1,0 +1,81 @@
+"""The message codec in plain Python: the specification of `_codec.pyx`, and its fallback. Tests compare the two.
+
+A record is `u32 head length | u32 body length | head | body`. Its head is `exchange | routing key | content header
+payload`. Exchange and routing key ("exrk") are shortstrs.
+"""
+
+import struct
+from collections.abc import Mapping
+from typing import Final
+
+from node.errors import AmqpError
+from node.message.content_header import check_header, is_special
+from node.message.field_types import FieldValue, Reader, Table, encode_table
+
+__all__ = ["are_records", "check_header", "is_special", "read_table", "skip", "write_table"]
+
+RECORD_HEAD: Final = struct.Struct(">II")
+
+
+def skip(data: bytes, offset: int, count: int) -> int:
+    """The offset after `count` packed records. Raises ValueError if the data ends before."""
+    check_range(data, offset, count)
+    for _ in range(count):
+        offset = record_at(data, offset)[2]
+    return offset
+
+
+def are_records(data: bytes, offset: int, count: int, end: int) -> bool:
+    """Whether `data[offset:end]` has exactly `count` packed records, all well-formed, and nothing else."""
+    try:
+        check_range(data, offset, count)
+        for _ in range(count):
+            start, body, offset = record_at(data, offset)
+            if check_header(data[exrk_end(data, start, body) : body]) != offset - body:
+                return False
+    except (ValueError, AmqpError):
+        return False
+    return offset == end
+
+
+def read_table(data: bytes, offset: int, text_errors: str) -> tuple[Table, int]:
+    """The field table at `offset`, and the offset after it. Raises 501 or 502. Args: text_errors: see `Reader`."""
+    reader = Reader(data, offset, text_errors=text_errors)
+    return reader.table(), reader.offset
+
+
+def write_table(table: Mapping[str, FieldValue]) -> bytes:
+    """Encode a field table with its length, in the order of the dict. Raises ValueError if AMQP has no such value."""
+    return encode_table(table)
+
+
+def check_range(data: bytes, offset: int, count: int) -> None:
+    if not 0 <= offset <= len(data) or count < 0:
+        msg = f"offset {offset}, count {count} in {len(data)} bytes"
+        raise ValueError(msg)
+
+
+def record_at(data: bytes, offset: int) -> tuple[int, int, int]:
+    """The offsets of head, body and end of the record at `offset`. Raises ValueError if the data ends before."""
+    if len(data) - offset >= RECORD_HEAD.size:
+        head_bytes, body_bytes = RECORD_HEAD.unpack_from(data, offset)
+        start = offset + RECORD_HEAD.size
+        end = start + head_bytes + body_bytes
+        if end <= len(data):
+            return start, start + head_bytes, end
+    msg = f"record at {offset} ends beyond the data of {len(data)} bytes"
+    raise ValueError(msg)
+
+
+def exrk_end(data: bytes, start: int, end: int) -> int:
+    """The offset of the content header in a head, after exchange and routing key. Raises ValueError beyond the head."""
+    pos = start
+    for _ in range(2):
+        if pos < end:
+            pos += 1 + data[pos]
+        else:
+            pos = end + 1
+    if pos > end:
+        msg = f"head at {start} ends before its routing key does"
+        raise ValueError(msg)
+    return pos
