@@ -54,7 +54,8 @@ class QueueStatus:
 
     Args:
         delayed: messages that wait for their time.
-        letters: dead letters that wait for a queue that takes them.
+        dead_letters: those that no target queue has accepted yet.
+        letters: deprecated alias of `dead_letters`.
     """
 
     vhost: str
@@ -65,7 +66,11 @@ class QueueStatus:
     unacked: int
     consumers: int
     delayed: int = 0
-    letters: int = 0
+    dead_letters: int = 0
+    letters: int = field(init=False)
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "letters", self.dead_letters)
 
 
 @dataclass(slots=True, frozen=True)

@@ -27,6 +27,7 @@ SEARCHED_MAX = 10_000
 SEARCHED_BYTES_MAX = 64 << 20
 """When so many bytes of entries are read, a search ends."""
 STATES = {
+    "unacked": (MessageState.HELD,),
     "held": (MessageState.HELD,),
     "ready": (MessageState.READY,),
     "delayed": (MessageState.DELAYED,),
@@ -100,7 +101,7 @@ class Filters:
             texts[name] = value
         states = STATES.get(texts["state"] or "")
         if states is None:
-            raise errors.bad_request("state is held, ready or delayed")
+            raise errors.bad_request("state is unacked, ready or delayed")
         name, equals, value = (texts["header"] or "").partition("=")
         text, oldest = texts["text"], given.get("age_s_max")
         return cls(

@@ -73,6 +73,8 @@ class Resource:
         is_long: its answers can take many megabytes. A user gets one at a time.
         is_bulk: it carries all definitions. So its body may be as large as the node's memory allows, and a request
             may take as long as it needs.
+        operation: the OpenAPI operation id without its method; by default the name of the class. Generated clients
+            depend on it, so a class that is renamed gives its old name here.
     """
 
     registered: ClassVar[list["Resource"]] = []
@@ -81,6 +83,8 @@ class Resource:
     changes: ClassVar[Tag]
     is_long: ClassVar[bool]
     is_bulk: ClassVar[bool]
+    is_deprecated: ClassVar[bool]
+    operation: ClassVar[str]
 
     def __init_subclass__(
         cls,
@@ -90,6 +94,8 @@ class Resource:
         *,
         is_long: bool = False,
         is_bulk: bool = False,
+        is_deprecated: bool = False,
+        operation: str = "",
     ) -> None:
         """Register the class."""
         cls.parts = tuple(path.split("/"))
@@ -97,6 +103,8 @@ class Resource:
         cls.changes = changes
         cls.is_long = is_long
         cls.is_bulk = is_bulk
+        cls.is_deprecated = is_deprecated
+        cls.operation = operation or cls.__name__
         Resource.registered.append(cls())
         # A word goes before a name: `users/without-permissions` is no user.
         Resource.registered.sort(key=lambda each: [part.startswith("{") for part in each.parts])

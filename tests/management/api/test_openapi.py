@@ -1,6 +1,7 @@
 """The description of the API for programs is complete, and says what the API does."""
 
 import re
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -99,3 +100,16 @@ def test_large_request_is_no_fault_of_the_node(ask: Asking, method: str, path: s
     filled = re.sub(r"{\w+}", name, path).removeprefix("/") if name else fill(path)
     answer = ask(method.upper(), filled, body)
     assert str(answer.status) in told["responses"].keys() - {"401"}
+
+
+def test_operation_ids_are_stable_and_unique() -> None:
+    """Generated clients name their methods after them. To rename a class, see `operation` of `Resource`."""
+    ids = {
+        f"{method.upper()} {path}": operation["operationId"]
+        for path, item in PATHS.items()
+        for method, operation in item.items()
+        if method.upper() in METHODS
+    }
+    recorded = Path(__file__).with_name("operation_ids.txt").read_text().splitlines()
+    assert set(recorded) <= {f"{route} {name}" for route, name in ids.items()}
+    assert len(set(ids.values())) == len(ids)

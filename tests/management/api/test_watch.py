@@ -25,7 +25,7 @@ def ask(monkeypatch: pytest.MonkeyPatch) -> Asking:
 
 def hear(ask: Asking, *questions: str, user: str = "guest") -> list[Any]:
     """The data of the events until the stream ends; None: a round is over."""
-    answer = ask("GET", f"news?ask={quote(json.dumps(questions))}", user=user)
+    answer = ask("GET", f"watch?ask={quote(json.dumps(questions))}", user=user)
     assert (answer.status, answer.headers["Content-Type"]) == (200, "text/event-stream")
     lines = answer.body.decode().splitlines()
     return [json.loads(line[6:] or "null") for line in lines if line.startswith("data:")]
@@ -43,7 +43,7 @@ def test_answer_is_told_once_unless_it_changes(ask: Asking) -> None:
 
 def test_refusals_are_told_like_answers(ask: Asking) -> None:
     """The rights of the caller count for each question, and nothing endless or long can be asked."""
-    told = hear(ask, "nodes", "queues/%2F/none", "nothing", 'news?ask=["whoami"]', "definitions", user="mia")
+    told = hear(ask, "nodes", "queues/%2F/none", "nothing", 'watch?ask=["whoami"]', "definitions", user="mia")
     assert [(number, status) for number, status, _ in told[:5]] == [
         (0, 401),
         (1, 404),
@@ -54,7 +54,15 @@ def test_refusals_are_told_like_answers(ask: Asking) -> None:
     assert told[0][2]["reason"] == "Not monitor user"
 
 
-def test_a_file_is_no_news(ask: Asking) -> None:
+def test_deprecated_path_streams_the_same_events(ask: Asking) -> None:
+    old, new = [
+        ask("GET", f'{path}?ask=["whoami"]').body.split(b"event: round")[0] for path in ("news", "watch")
+    ]
+    assert b'"guest"' in new and old == new
+    assert ask("GET", "openapi.json").json["paths"]["/news"]["get"]["deprecated"]
+
+
+def test_csv_cannot_be_watched(ask: Asking) -> None:
     """The lines of a CSV would end the event, and a name could begin another one."""
     (number, status, _), *_ = hear(ask, "queues?format=csv")
     assert (number, status) == (0, 400)
@@ -74,4 +82,4 @@ def test_stream_ends_when_the_login_is_no_longer_valid(ask: Asking, monkeypatch:
 
 @pytest.mark.parametrize("asked", ["", "x", "{}", "[1]", json.dumps(21 * ["whoami"])])
 def test_senseless_questions_are_refused(ask: Asking, asked: str) -> None:
-    assert ask("GET", f"news?ask={quote(asked)}").status == 400
+    assert ask("GET", f"watch?ask={quote(asked)}").status == 400

@@ -25,7 +25,8 @@ COUNT_MAX = 500
 PAGE_BYTES_MAX = 1 << 20
 """Bytes of all messages that one answer shows. A longer payload is cut."""
 SEARCH = {
-    "state": one_of("held", "ready", "delayed"),
+    "state": one_of("unacked", "ready", "delayed", "held")
+    | {"description": "`held` is a deprecated alias of `unacked`."},
     **dict.fromkeys(["routing_key", "exchange", "header", "text", "from"], TEXT),
     **dict.fromkeys(["age_s_min", "age_s_max", "position"], COUNT),
 }

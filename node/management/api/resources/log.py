@@ -27,7 +27,10 @@ class Log(Resource, path="log", sees=Tag.MONITORING):
         }
     )
     async def get(self, call: ApiRequest) -> dict[str, Any]:
-        """The newest lines, the newest first. Each node remembers some; `silent` names those that do not answer."""
+        """The latest lines from each node's log buffer, newest first.
+
+        `unreachable` (deprecated alias: `silent`) lists the nodes that did not respond.
+        """
         query = call.query
         node = query.get("node", "")
         level = query.get("level") or LEVELS[0]
@@ -37,4 +40,5 @@ class Log(Resource, path="log", sees=Tag.MONITORING):
         wanted = LogQuery(count, level, query.get("area", ""), query.get("text", ""))
         answer = await call.node.stats.query({"about": "log", "node": node, "wanted": [*wanted]})
         newest = sorted(answer.rows, key=lambda line: line["at_ms"], reverse=True)
-        return {"lines": newest[:count], "silent": [name for name in answer.silent if node in ("", name)]}
+        unreachable = [name for name in answer.silent if node in ("", name)]
+        return {"lines": newest[:count], "unreachable": unreachable, "silent": unreachable}

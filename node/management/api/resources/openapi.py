@@ -127,12 +127,14 @@ def _operation(resource: Resource, method: str) -> Operation:
     elif dict in kinds and method == "GET":
         query |= COLUMNS
     told: Operation = {
-        "operationId": f"{method.lower()}{type(resource).__name__}",
+        "operationId": f"{method.lower()}{resource.operation}",
         "tags": [resource.parts[0]],
         "description": f"{_text(function)}\n\n{_who(tag)}",
         "parameters": [{"name": name, "in": "query", "schema": schema} for name, schema in query.items()],
         "responses": dict(_answers(kinds)) | _refused(kinds),
     }
+    if resource.is_deprecated:
+        told["deprecated"] = True
     if taken.body is not None:
         told["requestBody"] = {
             "required": taken.body["type"] == "object",

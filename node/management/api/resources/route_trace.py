@@ -35,7 +35,10 @@ class ExchangeRoute(Resource, path="exchanges/{vhost}/{exchange}/route"):
 
     @takes(optional={"routing_key": TEXT, "properties": OBJECT})
     async def post(self, call: ApiRequest) -> dict[str, Any]:
-        """Say which queues would get a message, and by which bindings."""
+        """Say which queues would get a message, and by which bindings.
+
+        `random` (deprecated alias: `by_chance`) is true if the next message may be routed differently.
+        """
         find_exchange(call)
         routing_key = call.body().get("routing_key", "")
         if not isinstance(routing_key, str):
@@ -50,6 +53,7 @@ class ExchangeRoute(Resource, path="exchanges/{vhost}/{exchange}/route"):
             "queue_count": len(way.queues),
             "bindings": map(show_binding, way.bindings),
             "alternates": [{"source": source, "destination": target} for source, target in way.alternates],
+            "random": is_by_chance,
             "by_chance": is_by_chance,
         }
 
@@ -59,7 +63,10 @@ class VhostTopology(Resource, path="vhosts/{vhost}/topology"):
 
     @takes(query=SEARCH | {"count": COUNT})
     async def get(self, call: ApiRequest) -> dict[str, Any]:
-        """The first bindings, of all or of one `exchange` or `queue`, whose names or routing key contain a `text`."""
+        """The first bindings, of all or of one `exchange` or `queue`, whose names or routing key contain a `text`.
+
+        `truncated` (deprecated alias: `is_cut`) is true if there are more than `count`.
+        """
         vhost, topology = call.vhost, call.node.core.metadata
         count = min(non_negative_int("count", call.query.get("count", BINDINGS_MAX)), BINDINGS_MAX)
         found = await _first(_search(call, count + 1), count + 1)
@@ -74,6 +81,7 @@ class VhostTopology(Resource, path="vhosts/{vhost}/topology"):
                 {"name": record.name, "type": record.type, "alternate": record.alternate}
                 for record in exchanges
             ],
+            "truncated": len(found) > count,
             "is_cut": len(found) > count,
         }
 

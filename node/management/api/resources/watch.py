@@ -1,4 +1,4 @@
-"""`/api/news`: one stream for all that somebody looks at, in place of many requests."""
+"""`/api/watch`: one stream for all that somebody looks at, in place of many requests."""
 
 import json
 
@@ -10,7 +10,7 @@ from node.management.api.schemas import TEXT, takes
 QUESTIONS_MAX = 20
 
 
-class LiveNews(Resource, path="news"):
+class Watch(Resource, path="watch"):
     """The answers to several questions, again and again."""
 
     @takes(query={"ask": TEXT | {"description": 'A list in JSON of paths below `/api`, like `["nodes"]`.'}})
@@ -28,3 +28,7 @@ class LiveNews(Resource, path="news"):
         if not is_list or len(questions) > QUESTIONS_MAX:
             raise errors.bad_request(f"ask is a list in JSON of at most {QUESTIONS_MAX} paths")
         return EventStream(questions)
+
+
+class DeprecatedWatch(Watch, path="news", operation="LiveNews", is_deprecated=True):
+    """Deprecated alias of `/api/watch`."""
