@@ -418,7 +418,7 @@ class Host:
         if waiting.ready_number:
             group.raft.on_persisted(waiting.ready_number)
         if waiting.checkpoint:
-            group.saved()
+            group.compactor.on_persisted()
         self._send(group, waiting.messages)
         if group.raft.has_ready():
             group.touch()

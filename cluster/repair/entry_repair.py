@@ -171,7 +171,7 @@ class EntryRepair:
         if want.lacking and index <= group.applied and index in group.raft.log.damaged:
             # Only slow members need this entry. The others have applied it, and may have deleted it. A saved state
             # helps the slow ones.
-            group.checkpoint_soon()
+            group.compactor.request()
         # A member that had no whole copy may have one by now.
         reached = [node for node in hopeful or others if self._peers[node].up]
         want.asked_ms = self._clock.now_ms

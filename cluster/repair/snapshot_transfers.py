@@ -70,19 +70,19 @@ class SnapshotTransfers:
         key = (group.id, peer)
         if key in self._senders:
             return
-        if len(self._senders) >= SENDERS_MAX or group.busy:
-            if group.busy:
+        if len(self._senders) >= SENDERS_MAX or group.compactor.is_writing:
+            if group.compactor.is_writing:
                 # On a slow disk one checkpoint may follow the other, and then no slow member would ever get a state.
                 self._put_off[group.id] = self._clock.now_ms
-                group.held = True
+                group.compactor.is_pinned = True
             group.raft.report_snapshot(peer, ok=False)
             return
         self._put_off.pop(group.id, None)
-        meta = group.checkpoint_meta
+        meta = group.compactor.checkpoint
         self._begun += 1
         now_ms = self._clock.now_ms
         self._senders[key] = SnapshotSender(group.id, peer, group.raft.term, meta, self._begun, now_ms)
-        group.held = True
+        group.compactor.is_pinned = True
         self._envelope(peer).rare.append(SnapshotOffer(group.id, group.raft.term, meta, self._begun))
 
     @property
@@ -189,7 +189,9 @@ class SnapshotTransfers:
         group.touch()
 
     def _update_hold(self, gid: int) -> None:
-        self._groups[gid].held = gid in self._put_off or any(group == gid for group, _ in self._senders)
+        self._groups[gid].compactor.is_pinned = gid in self._put_off or any(
+            group == gid for group, _ in self._senders
+        )
 
     def drop_peer(self, node: int) -> None:
         """A peer has a new process: give up the transfers to the old one."""

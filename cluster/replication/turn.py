@@ -38,6 +38,12 @@ class GroupOutput:
     reset: bool = False
     goes_on: bool = False  # the group has more to do, once all this is carried out
 
+    def open_write(self, group: int) -> GroupWrite:
+        """The write of this turn, which is made at the first call."""
+        if self.write is None:
+            self.write = GroupWrite(group)
+        return self.write
+
 
 @dataclass(slots=True)
 class Turn:

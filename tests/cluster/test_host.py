@@ -220,7 +220,7 @@ def test_idle_groups_have_no_share_of_a_turn(monkeypatch: pytest.MonkeyPatch) ->
 def test_group_that_has_come_to_rest_is_saved_if_it_is_worth_it(
     monkeypatch: pytest.MonkeyPatch, bytes_min: int, *, is_saved: bool
 ) -> None:
-    monkeypatch.setattr("cluster.replication.group.IDLE_BYTES", bytes_min)
+    monkeypatch.setattr("cluster.replication.compactor.IDLE_BYTES", bytes_min)
     hosts = Cluster(1)
     world = hosts.world
     world.run(until_ms=world.now_ms + 5000)
@@ -229,19 +229,19 @@ def test_group_that_has_come_to_rest_is_saved_if_it_is_worth_it(
         hosts.submit(1, group)
         world.run(until_ms=world.now_ms + 100)
     found = [host.groups[group] for host in hosts.hosts.values()]
-    assert all(each.checkpoint_meta.index == 0 for each in found), "it was not calm"
+    assert all(each.compactor.checkpoint.index == 0 for each in found), "it was not calm"
     world.run(until_ms=world.now_ms + 2000)
     for each in found:
-        assert each.checkpoint_meta.index == (each.applied if is_saved else 0)
-    assert hosts.hosts[1].groups[GROUPS[2]].checkpoint_meta.index == 0, "nothing was applied in this one"
+        assert each.compactor.checkpoint.index == (each.applied if is_saved else 0)
+    assert hosts.hosts[1].groups[GROUPS[2]].compactor.checkpoint.index == 0, "nothing was applied in this one"
 
 
 def test_log_of_a_group_that_rests_often_stays_for_members_that_were_away(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """What it was saved for a rest does not shorten it; what followed does, once it is enough."""
-    monkeypatch.setattr("cluster.replication.group.IDLE_BYTES", 1)
-    monkeypatch.setattr("cluster.replication.group.CHECKPOINT_ENTRIES", 40)
+    monkeypatch.setattr("cluster.replication.compactor.IDLE_BYTES", 1)
+    monkeypatch.setattr("cluster.replication.compactor.CHECKPOINT_ENTRIES", 40)
     monkeypatch.setattr(
         "cluster.repair.consistency_check.COMPARE_MS", 1 << 40
     )  # each is an entry that makes it look back again
@@ -257,9 +257,9 @@ def test_log_of_a_group_that_rests_often_stays_for_members_that_were_away(
             hosts.submit(1, group.id)
             world.run(until_ms=world.now_ms + 100)
         world.run(until_ms=world.now_ms + 1500)
-        saved.add(group.checkpoint_meta.index)
+        saved.add(group.compactor.checkpoint.index)
         firsts.append(view.first_index())
-        assert group.checkpoint_meta.index == group.applied
+        assert group.compactor.checkpoint.index == group.applied
         assert group.applied - view.first_index() < 2 * 40 + 10, "it does not grow for ever"
     assert len(saved) == 60
     assert len(set(firsts)) <= 5
@@ -335,7 +335,7 @@ def test_late_commit_is_asked_of_the_member_that_was_spared() -> None:
 
 def test_barrier_passes_where_answers_take_longer_than_the_patience(monkeypatch: pytest.MonkeyPatch) -> None:
     """A read that was asked again is answered by what the first question brings, however late."""
-    monkeypatch.setattr("cluster.replication.group.BARRIER_RETRY_MS", 0)
+    monkeypatch.setattr("cluster.replication.read_barriers.BARRIER_RETRY_MS", 0)
     hosts = Cluster(1)
     hosts.world.run(until_ms=hosts.world.now_ms + 5000)
     passed: set[tuple[int, int]] = set()
@@ -372,9 +372,9 @@ def test_barrier_behind_a_command_passes_with_it() -> None:
 @pytest.mark.parametrize("seed", range(int(os.environ.get("HOST_SEEDS", "15"))))
 def test_faults(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """Crashes, pauses, cuts, losses and small checkpoints: never twice, never out of order, never different."""
-    import cluster.replication.group
+    import cluster.replication.compactor
 
-    monkeypatch.setattr(cluster.replication.group, "CHECKPOINT_ENTRIES", 15)
+    monkeypatch.setattr(cluster.replication.compactor, "CHECKPOINT_ENTRIES", 15)
     cluster_ = Cluster(seed)
     world, rng = cluster_.world, random.Random(seed)
     world.run(until_ms=world.now_ms + 3000)

@@ -263,27 +263,27 @@ def test_a_busy_leader_begins_no_checkpoint_before_a_member_that_lags_was_served
     one = OneHost()
     one.begin()
     group = one.host.groups[1]
-    group.busy = True
+    group.compactor.is_writing = True
     one.host._transfers.offer(group, 2)
-    assert group.held
+    assert group.compactor.is_pinned
     assert not one.host._transfers.is_sending
-    group.saved()
+    group.compactor.on_persisted()
     one.host._transfers.offer(group, 2)
     assert one.host._transfers.is_sending
     one.host._transfers.drop_peer(2)
-    assert not group.held
+    assert not group.compactor.is_pinned
 
 
 def test_a_member_that_does_not_ask_again_holds_up_no_checkpoint_for_long() -> None:
     one = OneHost()
     one.begin()
     group = one.host.groups[1]
-    group.busy = True
+    group.compactor.is_writing = True
     one.host._transfers.offer(group, 2)
-    group.saved()
+    group.compactor.on_persisted()
     one.host.clock.now_ms += PUT_OFF_MS_MAX
     one.host._transfers.drop_stalled()
-    assert group.held
+    assert group.compactor.is_pinned
     one.host.clock.now_ms += 1
     one.host._transfers.drop_stalled()
-    assert not group.held
+    assert not group.compactor.is_pinned

@@ -141,7 +141,7 @@ class Upgrades(MixedCluster):
         node = self.random_below.choice(list(self.world.nodes))
         if self.world.nodes[node].process is not None:
             for group in self.hosts[node].groups.values():
-                group.checkpoint_soon()
+                group.compactor.request()
 
 
 def failure(seed: int) -> str:

@@ -18,8 +18,10 @@ import cluster.raft.log
 import cluster.repair.consistency_check
 import cluster.repair.snapshot
 import cluster.repair.snapshot_transfers
+import cluster.replication.compactor
 import cluster.replication.group
 import cluster.replication.origin
+import cluster.replication.read_barriers
 import cluster.replication.transient_group
 import node.broker.queues.base
 import node.broker.queues.checkpoint
@@ -33,9 +35,9 @@ import node.session.publishing.route_cache
 from cluster.raft.core import RaftOptions
 
 CONSTANTS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
-    (cluster.replication.group, "CHECKPOINT_ENTRIES", (1, 3, 10, 40, 20_000)),
-    (cluster.replication.group, "TRIMS_MAX", (1, 5, 512)),
-    (cluster.replication.group, "BARRIER_RETRY_MS", (100, 500)),
+    (cluster.replication.compactor, "CHECKPOINT_ENTRIES", (1, 3, 10, 40, 20_000)),
+    (cluster.replication.compactor, "TRIMS_MAX", (1, 5, 512)),
+    (cluster.replication.read_barriers, "BARRIER_RETRY_MS", (100, 500)),
     (cluster.replication.origin, "BATCH_BYTES_MAX", (200, 2_000, 256 * 1024)),
     (cluster.replication.origin, "BATCH_BESIDE_BYTES_MIN", (0, 200, 16 * 1024)),
     (cluster.replication.origin, "TURNS_IN_FLIGHT_MAX", (1, 2, 6)),
@@ -58,7 +60,7 @@ CONSTANTS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
     (node.broker.queues.read_ahead, "READ_AHEAD_MAX", (1, 5, 2_000)),
     (node.session.publishing.route_cache, "PLANS_MAX", (1, 16_384)),
     (node.session.delivery.locator, "RUNS_MAX", (1, 1024)),
-    (cluster.replication.group, "IDLE_BYTES", (1, 300, 256 * 1024)),
+    (cluster.replication.compactor, "IDLE_BYTES", (1, 300, 256 * 1024)),
     (cluster.replication.group, "IDLE_TICKS", (1, 10)),
     (cluster.raft.lazy_followers, "LAZY_BYTES_MAX", (0, 300, 64 << 10)),
     (cluster.raft.lazy_followers, "COMMIT_MS_MAX", (0, 10, 300)),

@@ -59,7 +59,7 @@ def test_upgrade_can_be_taken_back_before_the_version_rises() -> None:
             cluster.rest()
             cluster.tell(node)
             for group in cluster.hosts[node].groups.values():
-                group.checkpoint_soon()
+                group.compactor.request()
             cluster.rest()
     assert cluster.alive() == [1, 2, 3]
     cluster.check()
@@ -71,7 +71,7 @@ def test_old_program_stops_at_newer_data_and_keeps_them() -> None:
     for is_saved in (False, True):
         if is_saved:
             for group in cluster.hosts[3].groups.values():
-                group.checkpoint_soon()
+                group.compactor.request()
             cluster.rest()
         cluster.exchange(3, FIRST)
         cluster.rest()

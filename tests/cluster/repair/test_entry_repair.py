@@ -138,7 +138,7 @@ def test_a_leader_steps_down_when_a_saved_state_needs_an_entry_out_of_its_reach(
 ) -> None:
     """The leader reaches only a member that lags, and the third member, which has the entry, reaches both others."""
     monkeypatch.setattr("tests.cluster.test_host.ListMachine", KeepingMachine)
-    monkeypatch.setattr("cluster.replication.group.CHECKPOINT_ENTRIES", 20)
+    monkeypatch.setattr("cluster.replication.compactor.CHECKPOINT_ENTRIES", 20)
     cluster = Cluster(seed=1)
     world, machines = cluster.world, cluster.machines
     world.run(until_ms=world.now_ms + 2_000)

@@ -1,0 +1,146 @@
+"""Checkpoints a group, compacts its log, and trims the rows that nothing needs any more.
+
+Message bodies are stored only in the log, so compaction has two steps. Raft's log is cut at the checkpoint before the
+newest one, which leaves slow followers something to catch up from. The row of a compacted entry is trimmed when it has
+no live message either.
+"""
+
+from collections.abc import Callable
+
+from cluster.ports import GroupWrite, LogStore
+from cluster.raft.core import Raft
+from cluster.replication import checkpoint
+from cluster.replication.checksums import RollingHash
+from cluster.replication.origin import Origins
+from cluster.replication.state_machine import StateMachine
+from cluster.replication.turn import GroupOutput
+from cluster.types import SnapshotMeta
+
+CHECKPOINT_BYTES = 8 * 1024 * 1024
+"""After this much applied log, a new checkpoint is worth its cost. As much of the log stays for slow followers."""
+CHECKPOINT_ENTRIES = 20_000
+"""The same for logs of small entries, which a restart has to replay one by one."""
+IDLE_BYTES = 256 * 1024
+"""An idle group gets a checkpoint only if this much was applied since the last one: less is replayed in no time."""
+TRIMS_MAX = 512
+"""Rows that one group trims in one turn, which keeps the turn short."""
+
+
+class Compactor:
+    """The checkpoints and the compaction of one group.
+
+    Invariant: first_index - 1 <= compactable.index <= checkpoint.index <= applied.
+
+    Attributes:
+        checkpoint: the position of the newest checkpoint.
+        applied_bytes: the group adds the size of each entry that it applies.
+        is_pinned: a follower gets the checkpoint as a snapshot, or waits for it. Nothing may change under it.
+        is_writing: a checkpoint is on its way to the disk.
+    """
+
+    def __init__(
+        self,
+        raft: Raft,
+        machine: StateMachine,
+        store: LogStore,
+        origins: Origins,
+        rolling_hash: RollingHash,
+        *,
+        touch: Callable[[], None],
+    ) -> None:
+        """Args: touch: has `step` called in the next turn."""
+        self._group = raft.options.group
+        self._raft = raft
+        self._machine = machine
+        self._store = store
+        self._origins = origins
+        self._rolling_hash = rolling_hash
+        self._touch = touch
+        self.checkpoint = self._compactable = SnapshotMeta(0, 0, 0, raft.configuration, machine.version)
+        self.applied_bytes = self._checkpoint_at_bytes = self._compacted_at_bytes = 0
+        self.is_pinned = self.is_writing = False
+        self._is_requested = self._is_idle = False
+        self._applied_before = 0  # at the last `check_idle`
+        self._trims: list[int] = []
+
+    def restore(self, meta: SnapshotMeta) -> None:
+        """Load the state from the checkpoint in the store, and find the rows that were not trimmed yet."""
+        rows = list(self._store.rows(self._group))
+        checkpoint.restore(rows, meta.index, self._origins, self._rolling_hash, self._machine)
+        self.checkpoint = self._compactable = meta
+        live = self._machine.live()
+        stored = self._store.stored_below(self._group, self._first_index() - 1)
+        self._trims = [index for index in stored if index not in live]
+        self._machine.take_dead()
+        self._checkpoint_at_bytes = self._compacted_at_bytes = self.applied_bytes
+        self._is_requested = False
+
+    def request(self) -> None:
+        """Checkpoint and compact in the next turn. After two requests, the log has none of the applied entries."""
+        self._is_requested = True
+        self._touch()
+
+    def check_idle(self, applied: int) -> None:
+        """A group that has applied nothing since the last call gets a checkpoint, so a restart replays nothing."""
+        self._is_idle = (
+            applied == self._applied_before and self.applied_bytes - self._checkpoint_at_bytes >= IDLE_BYTES
+        )
+        if self._is_idle:
+            self._touch()
+        self._applied_before = applied
+
+    def step(self, applied: int, term: int, ts: int, output: GroupOutput) -> None:
+        """Add what is due to the write of this turn. Args: applied, term, ts: of the last applied entry."""
+        if self.is_pinned or self.is_writing:
+            return
+        if (
+            self._is_requested
+            or self.applied_bytes - self._compacted_at_bytes >= CHECKPOINT_BYTES
+            or applied - self._compactable.index >= CHECKPOINT_ENTRIES
+        ):
+            self._compact(self._write_checkpoint(applied, term, ts, output))
+        elif self._is_idle or (self._machine.is_save_due and not self._trims):
+            self._write_checkpoint(applied, term, ts, output)
+            self._find_trims(self._first_index() - 1)
+        elif self._trims:
+            output.open_write(self._group).trims = self._trims[:TRIMS_MAX]
+            del self._trims[:TRIMS_MAX]
+            if self._trims:
+                self._touch()
+
+    def on_persisted(self) -> None:
+        self.is_writing = False
+        self._touch()
+
+    def _first_index(self) -> int:
+        return self._store.view(self._group).first_index()
+
+    def _write_checkpoint(self, applied: int, term: int, ts: int, output: GroupOutput) -> GroupWrite:
+        write = output.open_write(self._group)
+        write.checkpoint = self.checkpoint = SnapshotMeta(
+            applied, term, ts, self._raft.configuration, self._machine.version
+        )
+        write.checkpoint_rows = checkpoint.changed_rows(self._origins, self._rolling_hash, self._machine)
+        write.hard_state = self._raft.hard_state
+        self.is_writing, self._is_idle = True, False
+        self._checkpoint_at_bytes = self.applied_bytes
+        return write
+
+    def _compact(self, write: GroupWrite) -> None:
+        """Let the log begin after the checkpoint before this one. Checkpoints of an idle group do not count."""
+        previous, self._compactable = self._compactable, self.checkpoint
+        if previous.index >= self._first_index():
+            write.compact_to, write.compact_term = previous.index, previous.term
+        self._compacted_at_bytes, self._is_requested = self.applied_bytes, False
+        self._find_trims(previous.index)
+
+    def _find_trims(self, compact_to: int) -> None:
+        """Find the rows that may go once the checkpoint is durable: they are compacted, and have no live message.
+
+        They may not go earlier. A restart or a slow follower begins with the older checkpoint, in which they may be
+        live.
+        """
+        live = self._machine.live()
+        dead = {index for index in range(self._first_index(), compact_to + 1) if index not in live}
+        dead.update(index for index in self._machine.take_dead() if index <= compact_to)
+        self._trims = sorted(dead.union(self._trims))

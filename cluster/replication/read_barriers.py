@@ -1,0 +1,72 @@
+"""Read barriers: linearizable reads from the local replica, by Raft's ReadIndex (dissertation 6.4)."""
+
+from dataclasses import dataclass
+
+from cluster.raft.core import Raft
+from cluster.raft.ready import ReadState
+from cluster.replication.origin import OriginStream
+
+BARRIER_RETRY_MS = 500
+"""A ReadIndex without an answer by then may be lost with its leader. It is repeated under a new token."""
+
+
+@dataclass(slots=True)
+class _Barrier:
+    request_id: int
+    submitted: int  # number of own commands that must be applied first
+    index: int  # that must be applied; 0: not known yet
+    first_token: int = 0  # of its first ReadIndex; the answer to this or a later one will do
+    token: int = 0  # of the ReadIndex in flight; 0: none
+    requested_ms: int = 0
+
+
+class ReadBarriers:
+    """The barriers that wait in one group.
+
+    Invariant: a barrier passes only when this replica has applied all that was committed, and all that this node had
+    submitted, when the barrier was added.
+    """
+
+    def __init__(self, raft: Raft, stream: OriginStream) -> None:
+        self.waiting: list[_Barrier] = []
+        self._raft = raft
+        self._stream = stream
+        self._next_token = 1
+
+    def add(self, request_id: int, applied: int) -> None:
+        # Gathered commands become an entry behind all that is committed now. Once that entry is applied, so is the
+        # rest, and no ReadIndex is needed.
+        index = applied if self._stream.has_gathered else 0
+        self.waiting.append(_Barrier(request_id, self._stream.submitted, index))
+        self._stream.hurry()
+
+    def request_index(self, now_ms: int) -> None:
+        """Send one ReadIndex for all barriers that need one."""
+        token = 0
+        for barrier in self.waiting:
+            if barrier.index or self._stream.applied < barrier.submitted:
+                continue
+            if barrier.token and now_ms - barrier.requested_ms < BARRIER_RETRY_MS:
+                continue
+            if not token:
+                token = self._next_token
+                self._next_token += 1
+                self._raft.read_index(token)
+            barrier.token, barrier.requested_ms = token, now_ms
+            barrier.first_token = barrier.first_token or token
+
+    def on_read_state(self, state: ReadState) -> None:
+        for barrier in self.waiting:
+            if barrier.first_token <= state.token <= barrier.token and not barrier.index:
+                barrier.index = state.index
+
+    def take_passed(self, applied: int) -> list[int]:
+        """Remove the barriers that have passed, and return their request ids."""
+        passed, waiting = [], []
+        for barrier in self.waiting:
+            if 0 < barrier.index <= applied and barrier.submitted <= self._stream.applied:
+                passed.append(barrier.request_id)
+            else:
+                waiting.append(barrier)
+        self.waiting = waiting
+        return passed
