@@ -1,19 +1,19 @@
-"""What time it is: for this process, for the cluster, and in the log of a group. Pure: a shell reads the real clock.
+"""Time: of this process, of the cluster, and in the log of a group. Pure: a shell reads the real clock.
 
 Every envelope carries the clock of its sender. The time of the cluster is the time that a majority of the clocks has
-reached, just as an entry is committed when a majority has it (`Clock`). A leader stamps each entry with this time. A
-delay or a time to live in a queue ends by these stamps (`LogTime`). So one wrong clock changes nothing, whichever node
+reached, just as an entry is committed when a majority has it (`Clock`). A leader stamps each entry with this time,
+and delays and times to live end by these stamps (`LogTime`). So one wrong clock changes nothing, whichever node
 leads.
 
-A majority of the clocks may be wrong as well, and so may the clock of a single node. When these clocks are right again,
-the log is ahead of them. The time of the log cannot go back. It must not stand still either, because delays would stand
-still with it. So it goes on, a tenth slower than the clocks, until they have caught up.
+A majority of the clocks may be wrong as well, and so may the clock of a single node. When these clocks are right
+again, the log is ahead of them. The time of the log cannot go back. It must not stand still either, because delays
+would stand still with it. So it is slewed: it runs a tenth slower than the clocks until they have caught up.
 """
 
 CLOSE_MS = 1_000
 """Clocks that differ by no more count as equal: an envelope takes time to arrive, and nodes pause now and then."""
-HEARD_MS_MAX = 5_000
-"""A clock that was not heard for this long does not count."""
+SAMPLE_AGE_MS_MAX = 5_000
+"""A peer's clock counts for this long after its last envelope."""
 
 
 class Clock:
@@ -30,8 +30,8 @@ class Clock:
 
     __slots__ = (
         "_are_apart",
-        "_heard",
         "_majority",
+        "_samples",
         "_told",
         "ahead_ms",
         "ahead_since_ms",
@@ -45,10 +45,12 @@ class Clock:
         self.now_ms = self.ts = now_ms
         self.ahead_ms = self.ahead_since_ms = self.run_ms = 0
         self._majority = nodes // 2 + 1
-        self._told: dict[int, int] = {}  # what the clock of each node said; the next `advance` compares it
+        self._told: dict[
+            int, int
+        ] = {}  # the last sample of each node's clock; the next `advance` compares it
         self._are_apart = False  # whether clocks differ; if not, there is nothing to compare
         # By node: how far its clock is ahead of this one, and when that was found.
-        self._heard: dict[int, tuple[int, int]] = {}
+        self._samples: dict[int, tuple[int, int]] = {}
 
     def observe(self, node: int, clock_ms: int) -> None:
         """The clock of another node showed `clock_ms` a moment ago."""
@@ -58,9 +60,9 @@ class Clock:
         """The clock of this process shows `now_ms`."""
         passed_ms, self.now_ms = now_ms - self.now_ms, now_ms
         if passed_ms > CLOSE_MS and self._majority > 1:
-            # The node stood still, or its clock jumped. The other clocks will tell which. Until then the cluster's time
+            # The node stood still, or its clock jumped. The other clocks will show which. Until then the cluster's time
             # stands still.
-            self._heard.clear()
+            self._samples.clear()
             self._are_apart = True
             self._differ(self.ahead_ms + passed_ms)
         else:
@@ -70,7 +72,7 @@ class Clock:
             # every other clock would seem ahead.
             for node, clock_ms in self._told.items():
                 ahead_ms = clock_ms - now_ms
-                self._heard[node] = (ahead_ms, now_ms)
+                self._samples[node] = (ahead_ms, now_ms)
                 if not -CLOSE_MS <= ahead_ms <= CLOSE_MS:
                     self._are_apart = True
             self._told.clear()
@@ -84,8 +86,8 @@ class Clock:
         If fewer clocks are known, take the time that all of these have reached. That may be too early, but a log that
         is behind catches up at once.
         """
-        oldest_ms = self.now_ms - HEARD_MS_MAX
-        clocks = sorted([0, *[ahead_ms for ahead_ms, at_ms in self._heard.values() if at_ms >= oldest_ms]])
+        oldest_ms = self.now_ms - SAMPLE_AGE_MS_MAX
+        clocks = sorted([0, *[ahead_ms for ahead_ms, at_ms in self._samples.values() if at_ms >= oldest_ms]])
         reached = clocks[max(0, len(clocks) - self._majority)]
         self._differ(-reached if abs(reached) > CLOSE_MS else 0)
         self._are_apart = max(clocks[-1], -clocks[0]) > CLOSE_MS

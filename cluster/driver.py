@@ -1,6 +1,6 @@
 """The loop around the pure core of a node: it makes one turn of all that has happened since the last turn.
 
-The loop plans a turn once, at the end of the current pass of the event loop. So the node answers together what its
+The loop schedules a turn once, at the end of the current pass of the event loop. So the node answers together what its
 sockets, its links and its disk brought in this pass: with one write to the disk and one envelope for each peer. No
 timer waits for more input. A busy node gathers more, because its turns take longer.
 """
@@ -29,8 +29,7 @@ LATE_S = (COMMIT_MS_MAX + 1) / 1000
 class Core(Protocol):
     """A node without IO; see node.core."""
 
-    def receive(self, envelope: Envelope) -> None:
-        """An envelope of a peer arrived."""
+    def receive(self, envelope: Envelope) -> None: ...
 
     def persisted(self, number: int) -> None:
         """All turns up to this one are durable."""
@@ -38,20 +37,18 @@ class Core(Protocol):
     def peer_up(self, node: int, boot: int, version: int) -> None:
         """A link to a process of the peer stands. Its program knows versions up to this one."""
 
-    def peer_down(self, node: int, *, refused: bool) -> None:
-        """A link broke."""
+    def peer_down(self, node: int, *, refused: bool) -> None: ...
 
-    def tick(self, now_ms: int) -> None:
-        """Time has passed."""
+    def tick(self, now_ms: int) -> None: ...
 
     def broadcast_if_stalled(self, now_ms: int) -> bool:
         """Make sure that no commit waits for a slow peer. Returns whether to call this again after `LATE_S`."""
 
     def has_pending_work(self) -> bool:
-        """Whether `flush` would do or tell anything."""
+        """Whether `flush` would do or send anything."""
 
     def take_output(self) -> list[Any]:
-        """What clients can be told at once, without any work of the groups."""
+        """What can be sent to clients at once, without any work of the groups."""
 
     def revoke_stale(self, outputs: list[Any], now_ms: int) -> list[Any]:
         """Those of the outputs that may still be carried out: the process may have stood still since they were made."""
@@ -97,7 +94,7 @@ class Driver:
         on_failure: Callable[[Exception], None] | None = None,
         on_divergence: Callable[[Divergence], None] = lambda _: None,
         resync: Callable[[str], None] = lambda _: None,
-        on_sessions_expired: Callable[[list[tuple[int, int, str]]], None] = lambda _endings: None,
+        on_sessions_expired: Callable[[list[tuple[int, int, str]]], None] = lambda _session_expiry: None,
     ) -> None:
         """Take over a core.
 
@@ -109,7 +106,7 @@ class Driver:
                 must end, and no turn follows. The event loop alone would only log the error. None: the error is raised.
             on_divergence: called when replicas turned out to differ.
             resync: this node must give up its store, for the given reason, and get its state from the others.
-            on_sessions_expired: takes the endings of a turn, for the log.
+            on_sessions_expired: takes `Turn.expired_sessions`, for the log.
         """
         self._core = core
         self._clock = clock
@@ -127,25 +124,23 @@ class Driver:
         self._stopped = False
 
     def start(self) -> None:
-        """Begin to tick."""
         self._ticking = self._loop.call_later(TICK_S, self._tick)
         self.wake()
 
     def stop(self) -> None:
-        """No more turns."""
         self._stopped = True
         for timer in (self._ticking, self._looking):
             if timer is not None:
                 timer.cancel()
 
     def notice(self) -> None:
-        """Something came in. If it is news, plan a turn for the end of this pass of the event loop."""
-        # Half of what comes in only confirms what is known, or has to wait for what is under way.
+        """Input has arrived. If it brings work, schedule a turn for the end of this pass of the event loop."""
+        # Half of what comes in only confirms what is known, or has to wait for what is in flight.
         if not self._planned and not self._stopped and self._core.has_pending_work():
             self.wake()
 
     def wake(self) -> None:
-        """Plan a turn for the end of this pass of the event loop."""
+        """Schedule a turn for the end of this pass of the event loop."""
         if not self._planned:
             self._planned = True
             self._loop.call_soon(self._turn)
@@ -163,12 +158,10 @@ class Driver:
         self.notice()
 
     def peer_up(self, node: int, boot: int, version: int) -> None:
-        """A link stands."""
         self._guarded(self._core.peer_up, node, boot, version)
         self.wake()
 
     def peer_down(self, node: int, refused: bool) -> None:
-        """A link broke."""
         self._guarded(partial(self._core.peer_down, refused=refused), node)
         self.wake()
 
@@ -178,21 +171,21 @@ class Driver:
         self._guarded(self._core.tick, self._clock.now_ms())
         self.notice()
 
-    def _look(self) -> None:
+    def _check_pending(self) -> None:
         self._looking = None
-        self._guarded(self._ask_all_if_late)
+        self._guarded(self._broadcast_if_stalled)
         self.notice()
 
-    def _ask_all_if_late(self) -> None:
+    def _broadcast_if_stalled(self) -> None:
         if self._core.broadcast_if_stalled(self._clock.now_ms()):
-            self._looking = self._loop.call_later(LATE_S, self._look)
+            self._looking = self._loop.call_later(LATE_S, self._check_pending)
 
     def _turn(self) -> None:
         self._planned = False
         if self._stopped:
             return
         try:
-            # Clients go first: a consumer works on its next message while the groups hear of its ack.
+            # Clients go first: a consumer works on its next message while its ack goes to the groups.
             if outputs := self._core.take_output():
                 self._carry_out(self._core.revoke_stale(outputs, self._clock.now_ms()))
             if self._core.has_pending_work():
@@ -205,7 +198,7 @@ class Driver:
             return
         try:
             call(*args)
-        except PeerProtocolError:  # the peer's fault: the core is sound
+        except PeerProtocolError:  # the peer's fault: the core is intact
             raise
         except Exception as error:  # noqa: BLE001 - the root of a task
             self._fail(error)
@@ -226,13 +219,13 @@ class Driver:
         if turn.writes:
             self._write(turn.number, turn.writes)
             if self._looking is None:
-                self._looking = self._loop.call_later(LATE_S, self._look)
+                self._looking = self._loop.call_later(LATE_S, self._check_pending)
         if turn.outputs:
             self._carry_out(self._core.revoke_stale(turn.outputs, self._clock.now_ms()))
         for group, node, reason in turn.expired_sessions:
             logger.info("group %d: the sessions of node %d end: %s", group, node, reason)
-        for found in turn.divergences:
-            self._on_disagreement(found)
+        for divergence in turn.divergences:
+            self._on_disagreement(divergence)
         if turn.resync:
             self.stop()
             self._begin_anew(turn.resync)

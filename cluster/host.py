@@ -36,9 +36,9 @@ from cluster.types import METADATA_GROUP, owner_of, transient_group_of
 RESEND_MS = 1_000
 """If the oldest batch of a stream makes no progress for this long, the stream is sent again."""
 PAUSE_MS_MAX = 1_000
-"""If turns and ticks are further apart, this node stood still. Then the silence of others proves nothing."""
+"""If turns and ticks are further apart, this process was paused. Then the silence of others proves nothing."""
 TICK_TASKS = 10
-"""Ticks from one round of the host's less urgent duties to the next."""
+"""Ticks between two rounds of the host's background tasks."""
 
 
 @dataclass(slots=True)
@@ -50,7 +50,7 @@ class HostOptions:
         nodes: all nodes, ascending.
         boot: boot epoch of this process, higher than those of all earlier ones.
         election_ticks, heartbeat_ticks: see cluster.raft.
-        marks: for each other node, the highest mark of its store that earlier processes of this node have heard of.
+        marks: for each other node, the highest mark of its store that earlier processes of this node have seen.
         silent_ms_max: a peer that is silent for longer is taken for dead. Its unacked messages go to other consumers.
         version: the newest version that the state machines of this program know (cluster/replication/version.py).
     """
@@ -88,7 +88,7 @@ class Host:
         draw: Callable[[int, int], int],
         now_ms: int,
     ) -> None:
-        """Args: machines: one for each replicated group, and one for this node's memory group."""
+        """Args: machines: one for each replicated group, and one for this node's transient group."""
         self.options = options
         self.node = options.node
         self.now_ms = now_ms
@@ -114,15 +114,17 @@ class Host:
             self.node, self.groups, self.peers, self.clock, self._envelope
         )
         self.upgrade = Upgrade(options.version, self.groups, self.peers)
-        self._endings = SessionExpiry(self.groups, self.peers, self.links, self.failure_detector)
-        shared: Any = {"envelope": self._envelope, "dispatch": self._dispatch}
-        self.repair = EntryRepair(self.node, self.groups, self.peers, store, self.clock, **shared)
-        shared["entry"] = self.repair.entry
-        self._transfers = SnapshotTransfers(self.node, self.groups, store, self.clock, **shared)
-        self._takers: dict[type, Handler] = {HealthReport: self._receive_report}
+        self._session_expiry = SessionExpiry(self.groups, self.peers, self.links, self.failure_detector)
+        callbacks: Any = {"envelope": self._envelope, "dispatch": self._dispatch}
+        self.repair = EntryRepair(self.node, self.groups, self.peers, store, self.clock, **callbacks)
+        callbacks["entry"] = self.repair.entry
+        self._transfers = SnapshotTransfers(self.node, self.groups, store, self.clock, **callbacks)
+        self._handlers: dict[type, Handler] = {HealthReport: self._receive_report}
         for part in (self.consistency_check, self.repair, self._transfers):
-            self._takers.update(part.handlers())
-        self._later: dict[int, list[tuple[int, RaftMessage]]] = {}  # heartbeat replies that can wait, by peer
+            self._handlers.update(part.handlers())
+        self._deferred_replies: dict[
+            int, list[tuple[int, RaftMessage]]
+        ] = {}  # heartbeat replies that can wait, by peer
         self._answered: dict[tuple[int, int], int] = {}  # (group, leader) -> last token
         self._ticks = 0
         self._pause_ms_max = min(PAUSE_MS_MAX, options.silent_ms_max // 2)
@@ -136,7 +138,9 @@ class Host:
             if gid != self.transient.id:
                 self._open_group(gid, machines[gid], epoch, draw)
         self.all.update({**self.groups, **self.links, self.transient.id: self.transient})
-        self._edge = PeerValidator(options.nodes, self.groups, self.transient, self.links, options.version)
+        self._validator = PeerValidator(
+            options.nodes, self.groups, self.transient, self.links, options.version
+        )
         self.leases = Leases(options.nodes, self.groups, self.failure_detector)
         self.availability = Availability(
             options.nodes, self.groups, self.failure_detector, self.leases, now_ms
@@ -174,11 +178,11 @@ class Host:
         return (self.transient.time if group == self.transient.id else self.groups[group].raft.time).now()
 
     def barrier(self, group: int, request_id: int) -> None:
-        """Put the ticket into `Turn.passed` once this replica of the group is current."""
+        """Put the request id into `Turn.passed` once this replica of the group is current."""
         self.groups[group].barrier(request_id)
 
     def entry_data(self, group: int, index: int) -> bytes:
-        """Data of a live entry. Raises KeyError if it is gone, Awaited if another member is asked for it."""
+        """Data of a live entry. Raises KeyError if it is gone, RepairPending while it is repaired."""
         if group == self.transient.id:
             return self.transient.entries[index]
         try:
@@ -187,7 +191,9 @@ class Host:
             return self.repair.entry(group, index).data
 
     def entry_time(self, group: int, index: int) -> int:
-        """When a live entry was made, by the time of its log. 0: it cannot be read here, or it is in a memory group."""
+        """When a live entry was made, by the time of its log. 0: it cannot be read here, or it is in a transient
+        group.
+        """
         if group not in self.groups:
             return 0
         try:
@@ -204,9 +210,9 @@ class Host:
             if group.stream.pending and group.raft.leader:
                 self._resend_overdue(group)
         self.transient.hurry()
-        # Replies that wait leave together with the heartbeats. So in a calm cluster one envelope has both.
+        # Replies that wait leave together with the heartbeats. So in a quiet cluster one envelope has both.
         if self._ticks % self.options.heartbeat_ticks == 0:
-            for node in list(self._later):
+            for node in list(self._deferred_replies):
                 self._envelope(node)
         self._check_links()
         for link in self.links.values():
@@ -215,7 +221,7 @@ class Host:
         self.repair.tick()
         self.upgrade.tick()
         if self._ticks % TICK_TASKS == 0:
-            self._end_what_is_gone()
+            self._expire_sessions()
             self.balancer.avoid_broken_links(self.now_ms)
             self.balancer.rebalance(self.now_ms)
             self._transfers.drop_stalled()
@@ -236,15 +242,15 @@ class Host:
         """Take the present time. A tick or a turn does so, too."""
         pause_ms = now_ms - self.now_ms
         self.now_ms = max(self.now_ms, now_ms)
-        # Even if no time has passed: the clocks that others have told must count before this node can lead.
+        # Even if no time has passed: the clocks that others have reported must count before this node can lead.
         self.clock.advance(self.now_ms)
         if pause_ms > self._pause_ms_max:
             self._resume(pause_ms)
 
     def _resume(self, pause_ms: int) -> None:
         """This node stood still. That is no silence of the others, but they may have taken it for dead."""
-        connectivity = self.failure_detector
-        if self.peers and pause_ms > connectivity.grace_ms - 2 * connectivity.report_ms:
+        detector = self.failure_detector
+        if self.peers and pause_ms > detector.grace_ms - 2 * detector.report_ms:
             self.has_stalled = True
         self.availability.resume(self.now_ms)
         self._check_links()
@@ -254,16 +260,16 @@ class Host:
             link.progress_ms = self.now_ms
 
     def _check_links(self) -> None:
-        """Judge the links again, act on what follows from them, and tell the peers."""
-        connectivity, now_ms = self.failure_detector, self.now_ms
-        connectivity.update(now_ms)
+        """Update the failure detector, the leases and the readiness, and send the health reports that are due."""
+        detector, now_ms = self.failure_detector, self.now_ms
+        detector.update(now_ms)
         self.leases.update()
-        connectivity.health = self._health()
+        detector.health = self._health()
         self.availability.update(now_ms)
-        for node, report in connectivity.due_reports(now_ms, self._turn.envelopes):
+        for node, report in detector.due_reports(now_ms, self._turn.envelopes):
             self._envelope(node).rare.append(report)
         for link in self.links.values():
-            via = link.owner if link.owner in connectivity.contacts else connectivity.relay_to(link.owner)
+            via = link.owner if link.owner in detector.contacts else detector.relay_to(link.owner)
             if via != link.via:
                 link.via = via
                 self._send_batches(link, link.resend(now_ms))
@@ -276,10 +282,10 @@ class Host:
         return health if self.leases.lapsed else health | Health.LEASED
 
     def _receive_report(self, node: int, report: HealthReport) -> None:
-        known = self.peers[node].report
+        previous = self.peers[node].report
         self.failure_detector.receive(node, report, self.now_ms)
-        if known is None or known.contacts != report.contacts:
-            self._end_what_is_gone()  # this peer may have been the last one to vouch for a dead node
+        if previous is None or previous.contacts != report.contacts:
+            self._expire_sessions()  # this peer may have been the last one to vouch for a dead node
 
     def _send_batches(self, link: TransientLink, batches: list[Batch]) -> None:
         if batches:
@@ -293,16 +299,16 @@ class Host:
         # Its Expect may be lost; a leader that is not ready ignores the batches.
         stream.leader = group.raft.leader
         if group.resend_mark == oldest:
-            outcome = GroupOutput()
-            group.resend(oldest, self.now_ms, outcome)
-            self._dispatch(group, outcome)
+            output = GroupOutput()
+            group.resend(oldest, self.now_ms, output)
+            self._dispatch(group, output)
         group.resend_mark = oldest
         stream.resent_at_ms = self.now_ms
 
     def peer_up(self, node: int, boot: int, version: int) -> None:
         """A link to a process of the peer stands. Its program knows versions up to this one."""
         peer = self.peers[node]
-        self._meet(node, boot)
+        self._note_boot(node, boot)
         if boot < peer.boot:
             return
         peer.up, peer.ended, peer.version = True, False, version
@@ -324,16 +330,16 @@ class Host:
             self._check_links()
         if refused and not peer.ended:
             peer.ended = True
-            self._end_what_is_gone()
+            self._expire_sessions()
 
-    def _end_what_is_gone(self) -> None:
-        self._turn.expired_sessions += self._endings.end_origins(self.now_ms)
-        lost, unreachable = self._endings.give_up_links(self.now_ms)
+    def _expire_sessions(self) -> None:
+        self._turn.expired_sessions += self._session_expiry.end_origins(self.now_ms)
+        lost, unreachable = self._session_expiry.give_up_links(self.now_ms)
         self._turn.lost += lost
         self._turn.unreachable += unreachable
 
-    def _meet(self, node: int, boot: int) -> None:
-        """A process of the peer has spoken, perhaps a new one."""
+    def _note_boot(self, node: int, boot: int) -> None:
+        """A peer has sent something; a higher boot epoch means that it has restarted."""
         peer = self.peers[node]
         if boot <= peer.boot:
             return
@@ -341,32 +347,34 @@ class Host:
         peer.report, peer.clock_ms = None, 0
         self._follow_owner(self.links[transient_group_of(node)], boot)
         self._transfers.drop_peer(node)
-        self._later.pop(node, None)
+        self._deferred_replies.pop(node, None)
 
     def _follow_owner(self, link: TransientLink, boot: int) -> None:
         if link.follow(boot):
             self._turn.lost.append(link.id)
 
     def receive(self, envelope: Envelope) -> None:
-        """An envelope of a peer arrived. Raises PeerProtocolError if it says what no sound peer can say."""
-        node, edge = envelope.sender, self._edge
+        """An envelope of a peer arrived. Raises PeerProtocolError if no correct peer can have sent it."""
+        node, validator = envelope.sender, self._validator
         peer = self.peers.get(node)
         if peer is None or envelope.boot < peer.boot or envelope.to_boot not in (0, self.options.boot):
             return
-        edge.check_process(envelope)
-        self._meet(node, envelope.boot)
+        validator.check_process(envelope)
+        self._note_boot(node, envelope.boot)
         peer.heard_ms = self.now_ms
         peer.mark = max(peer.mark, envelope.mark)
         if peer.report is None:
-            peer.contact_ms = self.now_ms  # an older release echoes nothing, so to hear it must be enough
+            peer.contact_ms = (
+                self.now_ms
+            )  # an older release echoes nothing, so receiving from it must be enough
         if envelope.clock_ms:
             peer.clock_ms = envelope.clock_ms
             self.clock.observe(node, envelope.clock_ms)
         for gid, message in envelope.messages:
-            group = edge.check_message(gid, message)
+            group = validator.check_message(gid, message)
             self._send(group, group.step(message))
         for batch in envelope.batches:
-            edge.check_batch(node, envelope.boot, batch)
+            validator.check_batch(node, envelope.boot, batch)
             if batch.group == self.transient.id:
                 self._emit(
                     batch.group, self.transient.receive_batch(node, batch, self.transient.time.stamp())
@@ -375,18 +383,18 @@ class Host:
                 self._relay_batch(batch)
             else:
                 group = self.groups[batch.group]
-                outcome = GroupOutput()
-                group.receive_batch(node, batch.data, outcome)
-                self._dispatch(group, outcome)
+                output = GroupOutput()
+                group.receive_batch(node, batch.data, output)
+                self._dispatch(group, output)
         for expect in envelope.expects:
-            edge.check_expect(node, expect)
+            validator.check_expect(node, expect)
             self._receive_expect(node, expect)
-        for said in envelope.rare:
-            edge.check_rare(said)
-            self._takers[said.__class__](node, said)
+        for rare in envelope.rare:
+            validator.check_rare(rare)
+            self._handlers[rare.__class__](node, rare)
 
     def _relay_batch(self, batch: Batch) -> None:
-        """Pass on a batch for the memory of a third node. An older release would take it for a fault."""
+        """Pass on a batch for the transient group of a third node. An older release would take it for a fault."""
         owner = owner_of(batch.group)
         if self.peers[owner].report is not None:
             self._envelope(owner).batches.append(batch)
@@ -400,21 +408,21 @@ class Host:
                 self._emit(link.id, link.receive_expect(expect, self.now_ms))
             return
         group = self.groups[expect.group]
-        outcome = GroupOutput()
-        group.receive_expect(node, expect, self.now_ms, outcome)
-        self._dispatch(group, outcome)
+        output = GroupOutput()
+        group.receive_expect(node, expect, self.now_ms, output)
+        self._dispatch(group, output)
 
     def persisted(self, number: int) -> None:
         """All turns up to this one are durable."""
         self._durable = max(self._durable, number)
-        self._release_idle()
+        self._finish_durable()
 
     def _finish(self, waiting: _Waiting) -> None:
         group = waiting.group
         if waiting.install:
-            outcome = GroupOutput()
-            group.installed(outcome)
-            self._dispatch(group, outcome)
+            output = GroupOutput()
+            group.installed(output)
+            self._dispatch(group, output)
         if waiting.ready_number:
             group.raft.on_persisted(waiting.ready_number)
         if waiting.checkpoint:
@@ -443,11 +451,11 @@ class Host:
             self.active.update(self._touched)
             self._touched.clear()
             for group in touched:
-                outcome = GroupOutput()
-                group.collect(turn.number, self.now_ms, outcome)
-                self._dispatch(group, outcome)
+                output = GroupOutput()
+                group.collect(turn.number, self.now_ms, output)
+                self._dispatch(group, output)
         if METADATA_GROUP in self.active:
-            # Behind a broken link, only the metadata tells of a new process, and it does so before it has its queues.
+            # Behind a broken link, only the metadata shows a restart, and it does so before it has its queues.
             origins = self.groups[METADATA_GROUP].origins
             for link in self.links.values():
                 self._follow_owner(link, origins.get(link.owner)[0] >> EPOCH_SHIFT)
@@ -461,7 +469,7 @@ class Host:
             self._send_batches(link, link.collect(turn.number, self.now_ms))
         self._dirty_links.clear()
         self._transfers.send()
-        self._release_idle()
+        self._finish_durable()
         return turn
 
     def close_turn(self) -> Turn:
@@ -492,58 +500,58 @@ class Host:
         return bool(self._touched or self.transient.dirty or self._dirty_links)
 
     def has_pending_work(self) -> bool:
-        """Whether a `flush` would do or tell anything now. Often what came in changes nothing."""
+        """Whether a `flush` would do or send anything now. Often what came in changes nothing."""
         if self.has_work():
             return True
         turn = self._turn
-        told = (
+        output = (
             turn.envelopes or turn.effects or turn.writes or turn.passed or turn.lost or turn.expired_sessions
         )
-        return bool(told or turn.unreachable) or self._transfers.is_sending
+        return bool(output or turn.unreachable) or self._transfers.is_sending
 
-    def _release_idle(self) -> None:
+    def _finish_durable(self) -> None:
         """Finish what waited for a turn that is durable now. What waits for no write is finished at once."""
         while self._waiting and self._waiting[0].turn <= self._durable:
             self._finish(self._waiting.popleft())
 
-    def _dispatch(self, group: Group, outcome: GroupOutput) -> None:
-        """Put a group's outcome where it belongs in the turn."""
-        write = outcome.write
+    def _dispatch(self, group: Group, output: GroupOutput) -> None:
+        """Put a group's output where it belongs in the turn."""
+        write = output.write
         if write is not None:
             self._turn.writes.append(write)
-        if outcome.ready_number or write is not None:
+        if output.ready_number or write is not None:
             self._waiting.append(
                 _Waiting(
                     turn=self._turn.number if self._turn.writes else self._written,
                     group=group,
-                    ready_number=outcome.ready_number,
-                    messages=outcome.messages_after_persist,
+                    ready_number=output.ready_number,
+                    messages=output.messages_after_persist,
                     checkpoint=write is not None and write.checkpoint is not None,
                     install=write is not None and write.install is not None,
                 )
             )
-        self._send(group, outcome.messages)
-        for node, batch in outcome.batches:
+        self._send(group, output.messages)
+        for node, batch in output.batches:
             if node in self.peers:
                 self._envelope(node).batches.append(batch)
-        for node, expect in outcome.expects:
+        for node, expect in output.expects:
             if node != self.node:
                 self._envelope(node).expects.append(expect)
             else:
-                again = GroupOutput()
-                group.receive_expect(self.node, expect, self.now_ms, again)
-                self._dispatch(group, again)
-        self._emit(group.id, outcome.effects)
-        if outcome.passed:
-            self._turn.passed += self.leases.renew(group.id, outcome.passed)
-        for one in outcome.checksums:
-            self.consistency_check.applied(group, one)
-        if outcome.reset:
+                resent = GroupOutput()
+                group.receive_expect(self.node, expect, self.now_ms, resent)
+                self._dispatch(group, resent)
+        self._emit(group.id, output.effects)
+        if output.passed:
+            self._turn.passed += self.leases.renew(group.id, output.passed)
+        for report in output.checksums:
+            self.consistency_check.applied(group, report)
+        if output.reset:
             self._turn.resets.append(group.id)
             self.leases.revoke(group.id)
-        if outcome.goes_on:
+        if output.goes_on:
             self._touched_next[group.id] = group
-        for peer in outcome.snapshots_wanted:
+        for peer in output.snapshots_wanted:
             self._transfers.offer(group, peer)
 
     def _emit(self, group: int, effects: list[Any]) -> None:
@@ -553,21 +561,21 @@ class Host:
     def _send(self, group: Group, messages: list[RaftMessage]) -> None:
         for message in messages:
             if type(message) is HeartbeatReply and self._can_wait(group.id, message):
-                self._later.setdefault(message.target, []).append((group.id, message))
+                self._deferred_replies.setdefault(message.target, []).append((group.id, message))
             else:
                 self._envelope(message.target).messages.append((group.id, message))
 
     def _can_wait(self, group: int, reply: HeartbeatReply) -> bool:
         """Whether a reply can wait for the next envelope or heartbeat, because no read waits for it."""
         key = (group, reply.target)
-        known, self._answered[key] = self._answered.get(key), reply.token
-        return known == reply.token
+        previous, self._answered[key] = self._answered.get(key), reply.token
+        return previous == reply.token
 
     def _envelope(self, node: int) -> Envelope:
         envelope = self._turn.envelopes.get(node)
         if envelope is None:
             peer = self.peers[node]
             envelope = Envelope(self.node, self.options.boot, peer.boot)
-            envelope.messages = self._later.pop(node, [])
+            envelope.messages = self._deferred_replies.pop(node, [])
             self._turn.envelopes[node] = envelope
         return envelope

@@ -12,7 +12,7 @@ from typing import Protocol
 from cluster.types import Configuration, Entry, HardState, SnapshotMeta
 
 MARK_MAX = (1 << 63) - 1
-"""The highest mark. No store gets so far, but a damaged node may claim it."""
+"""The highest high-water mark. No store gets so far, but a damaged node may claim it."""
 
 
 class Compacted(Exception):
@@ -35,11 +35,11 @@ class DamagedRow(Exception):
 
 
 class RepairPending(Exception):
-    """The row of the entry is damaged, and this node asks another member for the entry. Read it again later."""
+    """The row of the entry is damaged, and this node fetches the entry from another member. Read it again later."""
 
 
 class LostEntry(KeyError):
-    """No member has a whole copy of the entry. Its messages are lost."""
+    """No member has an intact copy of the entry. Its messages are lost."""
 
 
 class LogView(Protocol):
@@ -70,15 +70,15 @@ class GroupWrite:
 
     Args:
         group: which group.
-        install: replace the whole saved state by `install_rows`, and set the snapshot. The log begins after it.
+        install: replace the whole checkpoint by `install_rows`, and set the snapshot. The log begins after it.
         install_applied: with `install`: log rows up to this index stay, because they are committed and may have live
             messages. Later log rows are deleted.
         truncate_from: delete every log row at or above this index.
         entries: ascending, contiguous, may be empty.
         hard_state: None if unchanged.
-        checkpoint: position of the saved state, with its changed rows in `checkpoint_rows`. `entries` up to this
+        checkpoint: position of the checkpoint, with its changed rows in `checkpoint_rows`. `entries` up to this
             position stay until they are trimmed.
-        compact_to: Raft forgets all entries up to this index. The index is not above that of the newest checkpoint.
+        compact_to: compact all entries up to this index. The index is not above that of the newest checkpoint.
             `first_index` becomes compact_to + 1, and `term(compact_to)` stays known. The rows of the entries stay,
             because they may have live messages, until they are in `trims`.
         compact_term: with `compact_to`: the term of the entry there. The store may not have the row of this entry any
@@ -107,7 +107,9 @@ class LogStore(Protocol):
 
     @property
     def mark(self) -> int:
-        """A number that rises with each durable write and never falls. It shows what this node may have promised."""
+        """The high-water mark: it rises with each durable write and never falls, so it shows what this node may have
+        promised.
+        """
 
     @property
     def is_full(self) -> bool:
@@ -142,14 +144,14 @@ class LogStore(Protocol):
         """Indexes of all rows at or below `index`, ascending. A restart compares them with the live entries."""
 
     def rows(self, group: int) -> Iterator[tuple[bytes, bytes]]:
-        """The saved state of a group, in key order."""
+        """The rows of a group's checkpoint, in key order."""
 
 
 class Stream(Protocol):
     """How far the commands of this node for a group have come.
 
     Attributes:
-        epoch: rises when the commands that were under way are given up (cluster/replication/origin.py).
+        epoch: rises when the commands that were in flight are given up (cluster/replication/origin.py).
         submitted: how many commands this node has submitted.
         applied: how many of them the group has applied.
     """
@@ -160,7 +162,7 @@ class Stream(Protocol):
 
     @property
     def is_busy(self) -> bool:
-        """Whether commands are under way. Patient ones that have not left this node yet do not count."""
+        """Whether commands are in flight. Deferred ones that have not left this node yet do not count."""
 
 
 class AnyGroup(Protocol):

@@ -1,4 +1,4 @@
-"""The words that every module of the cluster shares: identifiers, log entries, configurations.
+"""The types that every module of the cluster shares: identifiers, log entries, configurations.
 
 Nothing here knows AMQP, does IO or keeps state. `Entry` is created once per batch, never per message.
 """
@@ -10,7 +10,7 @@ from typing import NamedTuple, NewType
 NodeId = NewType("NodeId", int)
 """A node of the cluster: 1, 2, 3 ... in the order of the sorted names. No id is used for another node later."""
 GroupId = NewType("GroupId", int)
-"""A Raft group: 0 is the metadata group, 1..N are shards. Ids from `TRANSIENT_GROUP` on are memory groups."""
+"""A Raft group: 0 is the metadata group, 1..N are shards. Ids from `TRANSIENT_GROUP` on are transient groups."""
 Term = NewType("Term", int)
 Index = NewType("Index", int)
 
@@ -64,7 +64,7 @@ class HardState(NamedTuple):
     Args:
         term, commit: see the paper.
         vote: node that got this replica's vote in the term; 0: none.
-        recovering: this replica may have forgotten votes, and entries that it acknowledged
+        recovering: this replica may have lost votes, and entries that it acknowledged
             (cluster/raft/recovering.py).
     """
 
@@ -76,7 +76,7 @@ class HardState(NamedTuple):
 
 @dataclass(slots=True, frozen=True)
 class Configuration:
-    """Who belongs to a group. `outgoing` is not empty while a joint change is under way (Raft 6).
+    """Who belongs to a group. `outgoing` is not empty while a joint change is in flight (Raft 6).
 
     All tuples are sorted. No node is both a voter (in `voters` or `outgoing`) and in `learners`. `learners_next` are
     outgoing voters that become learners when the joint change ends.
@@ -90,7 +90,7 @@ class Configuration:
 
 
 class SnapshotMeta(NamedTuple):
-    """The position that a saved state of a group describes: all entries up to `index` are applied in it.
+    """The position of a checkpoint or snapshot: all entries up to `index` are applied in it.
 
     Args: machine_version: the version that the group had come to.
     """

@@ -254,7 +254,7 @@ class NodeCore:
     def _follow_cluster(self) -> None:
         """Send clients away while this node is cut off, and hold publishers back while any node is low on something."""
         host = self.host
-        self.frontend.set_cut_off(is_cut_off=host.availability.service.is_cut_off)
+        self.frontend.set_cut_off(is_cut_off=host.availability.readiness.is_cut_off)
         shortages = {self.node_id: host.shortage} | host.failure_detector.shortages()
         short = next((node for node, shortage in shortages.items() if shortage), 0)
         reason = None

@@ -1,8 +1,9 @@
-"""Whether a node can serve clients, and how many failures its cluster survives.
+"""Readiness: whether a node can serve clients, and how many failures its cluster tolerates.
 
-A node that is alive but cut off must send its clients away, or they wait for ever although other nodes would serve
-them. It is cut off in two ways: it has no contact with a majority of the nodes, or it lacks a leader that a peer has.
-Shards that have no leader anywhere cut nobody off: no other node would do better, and the other shards still work.
+A node that is alive but partitioned must disconnect its clients, or they wait for ever although other nodes would
+serve them. It is cut off in two ways: it has no contact with a majority of the nodes, or it lacks a leader that a
+peer has. Shards that have no leader anywhere cut nobody off: no other node would do better, and the other shards
+still work.
 """
 
 from collections.abc import Mapping
@@ -30,30 +31,25 @@ class Readiness(Enum):
 
 
 class Availability:
-    """Judges one node by its cluster.
-
-    Args:
-        nodes: all nodes of the cluster.
-        groups, connectivity, leases: of the host, which keeps them up to date.
+    """The readiness of one node, from the state of its cluster.
 
     Attributes:
-        service: the present judgement.
-        since_ms: when it was made.
+        since_ms: when `readiness` last changed.
     """
 
     def __init__(
         self,
         nodes: tuple[int, ...],
         groups: Mapping[int, Group],
-        connectivity: FailureDetector,
+        detector: FailureDetector,
         leases: Leases,
         now_ms: int,
     ) -> None:
         self._nodes = nodes
         self._groups = groups
-        self._connectivity = connectivity
+        self._detector = detector
         self._leases = leases
-        self.service = Readiness.STARTING
+        self.readiness = Readiness.STARTING
         self.since_ms = now_ms
         self._awake_ms = now_ms  # the node has been running without a pause since then
         self._level_ms = now_ms  # when last no peer was better off than this node
@@ -64,25 +60,22 @@ class Availability:
         self._awake_ms = self._level_ms = now_ms
 
     def update(self, now_ms: int) -> None:
-        """Judge again."""
-        service = self._judge(now_ms)
-        if service is not self.service:
-            self.service, self.since_ms = service, now_ms
+        readiness = self._readiness(now_ms)
+        if readiness is not self.readiness:
+            self.readiness, self.since_ms = readiness, now_ms
 
-    def _judge(self, now_ms: int) -> Readiness:
-        connectivity = self._connectivity
-        grace_ms = connectivity.grace_ms
-        if not connectivity.has_majority(self._nodes):
+    def _readiness(self, now_ms: int) -> Readiness:
+        detector = self._detector
+        grace_ms = detector.grace_ms
+        if not detector.has_majority(self._nodes):
             self._level_ms = self._minority_ms = now_ms
-            is_over = now_ms - max(connectivity.majority_ms(now_ms), self._awake_ms) > grace_ms
-            return Readiness.NO_MAJORITY if is_over else self.service
-        if self._leases.lapsed and any(
-            connectivity.reports_health(n, Health.LEASED) for n in connectivity.contacts
-        ):
-            return Readiness.NO_LEADER if now_ms - self._level_ms > grace_ms else self.service
+            is_over = now_ms - max(detector.majority_ms(now_ms), self._awake_ms) > grace_ms
+            return Readiness.NO_MAJORITY if is_over else self.readiness
+        if self._leases.lapsed and any(detector.reports_health(n, Health.LEASED) for n in detector.contacts):
+            return Readiness.NO_LEADER if now_ms - self._level_ms > grace_ms else self.readiness
         self._level_ms = now_ms
         may_be_electing = self._leases.lapsed and now_ms - self._minority_ms <= grace_ms
-        return self.service if may_be_electing else Readiness.SERVING
+        return self.readiness if may_be_electing else Readiness.SERVING
 
     def failures_tolerated(self) -> int:
         """How many more nodes may fail now, whichever they are, so that every group still has a quorum."""
@@ -90,13 +83,13 @@ class Availability:
 
     def _failures_tolerated(self, voters: tuple[int, ...]) -> int:
         count = 0
-        while all(self._connectivity.has_quorum(voters, gone) for gone in combinations(voters, count + 1)):
+        while all(self._detector.has_quorum(voters, gone) for gone in combinations(voters, count + 1)):
             count += 1
         return count
 
     def groups_that_need(self, node: int) -> list[int]:
         """The groups that have a quorum only with this node now, and would have one without it if all were well."""
-        has_quorum = self._connectivity.has_quorum
+        has_quorum = self._detector.has_quorum
         critical = [
             voters
             for voters in self._voter_sets()

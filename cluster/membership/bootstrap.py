@@ -1,31 +1,31 @@
-"""How a cluster is founded exactly once, and what a node with an empty store does.
+"""Bootstrap: how a cluster is created exactly once, and what a node with an empty store does.
 
 A store can be empty for two reasons: the cluster is new, or the disk of an old member was lost. The node cannot tell
-them apart. So it asks all nodes that its configuration names, before it takes part in anything:
+which. So it queries all nodes that its configuration names (discovery), before it takes part in anything:
 
-- Somebody knows the cluster: the node belongs to that cluster, and gets its state from the others. It is in doubt
-  (cluster/raft/recovering.py), unless the cluster was founded with this very store. Such a store has never promised
-  anything.
-- All nodes are there, and none has ever been a member: the first node founds the cluster, and the others hear of it.
+- A peer belongs to a cluster: the node joins that cluster, and gets its state from the others. It is recovering
+(cluster/raft/recovering.py), unless the cluster was bootstrapped with this very store, which has never promised
+anything.
+- All nodes answer, and none has ever been a member: the first node bootstraps the cluster, and the others join it.
 - Otherwise the node waits. A node that does not answer may have the data of the cluster.
 
-A node that has been a member remembers this outside its store. It joins only the cluster that it was a member of, and
-it offers no store for a founding. So no second cluster can begin beside one that has data, or in the place of one whose
-nodes have all lost or quarantined their stores, whatever a configuration says (ADR 27).
+A node that has been a member records this outside its store. It joins only the cluster that it was a member of, and
+it offers no store for a bootstrap. So no second cluster can begin beside one that has data, or in the place of one
+whose nodes have all lost or quarantined their stores, whatever a configuration says (ADR 27).
 """
 
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
 NO_STORE = ""
-"""What a former member with an empty store names as its store. No cluster can be founded with it."""
+"""What a former member with an empty store names as its store. No cluster can be bootstrapped with it."""
 
 
 class BootstrapRecord(NamedTuple):
     """The beginning of a cluster; every member keeps it in its store.
 
     Args:
-        cluster: identity of the cluster, drawn when it was founded.
+        cluster: identity of the cluster, drawn when it was bootstrapped.
         stores: identity of each node's store at that time, in the order of the nodes.
     """
 
@@ -33,22 +33,22 @@ class BootstrapRecord(NamedTuple):
     stores: tuple[str, ...]
 
     def is_founder(self, node: int, store: str) -> bool:
-        """Whether the cluster was founded with this store of this node."""
+        """Whether the cluster was bootstrapped with this store of this node."""
         return node <= len(self.stores) and self.stores[node - 1] == store
 
 
 class DiscoveryReply(NamedTuple):
-    """What a node answers to another node that asks.
+    """A node's reply to the discovery query of a peer.
 
     Args:
         store: identity of its store, or `NO_STORE`.
-        founding: of the cluster to which it belongs; None: its store is empty.
-        mark: the highest mark of the asking node's store that this node remembers.
-        boot: the highest boot epoch of the asking node that this node remembers.
+        record: of the cluster to which it belongs; None: its store is empty.
+        mark: the highest high-water mark of the querying node's store that this node remembers.
+        boot: the highest boot epoch of the querying node that this node remembers.
     """
 
     store: str
-    founding: BootstrapRecord | None
+    record: BootstrapRecord | None
     mark: int = 0
     boot: int = 0
 
@@ -68,7 +68,7 @@ def decide(
     """The cluster in which a node with an empty store takes part from now on. None: the node goes on waiting.
 
     Args:
-        node, store: of the node that asks.
+        node, store: of the querying node.
         others: what every other node has answered; None for one that has not.
         draw: makes a new identity.
         member_of: identity of the cluster that the node has been a member of. Empty: it has been a member, but does
@@ -77,10 +77,10 @@ def decide(
     for answer in others.values():
         if (
             answer is not None
-            and answer.founding is not None
-            and member_of in (None, "", answer.founding.cluster)
+            and answer.record is not None
+            and member_of in (None, "", answer.record.cluster)
         ):
-            return answer.founding
+            return answer.record
     stores = [offered_store(store, member_of)]
     stores += [NO_STORE if answer is None else answer.store for _, answer in sorted(others.items())]
     if node != 1 or NO_STORE in stores:
@@ -88,11 +88,11 @@ def decide(
     return BootstrapRecord(draw(), tuple(stores))
 
 
-def is_replaced(quarantined: str, founding: BootstrapRecord, groups_in_doubt: int) -> bool:
+def is_replaced(quarantined: str, record: BootstrapRecord, recovering_groups: int) -> bool:
     """Whether a quarantined store may be deleted: its own cluster has given back all that the store may hold.
 
     Args:
         quarantined: identity of the cluster to which that store belongs; empty if that is not known.
-        founding: of the cluster in which the node takes part now.
+        record: of the cluster in which the node takes part now.
     """
-    return quarantined == founding.cluster and not groups_in_doubt
+    return quarantined == record.cluster and not recovering_groups

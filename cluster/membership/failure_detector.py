@@ -2,8 +2,9 @@
 
 Two nodes are in contact while envelopes pass in both directions. Each node sends each peer a `HealthReport` several
 times in a grace period (`HostOptions.silent_ms_max`). The report echoes the receiver's clock, which proves when the
-receiver was last heard. So a link that works in one direction, or that delivers old envelopes, is no contact. The
-report also names the sender's own contacts. So every node learns of a broken link, also if it is at neither end.
+receiver's last envelope arrived. So a link that works in one direction, or that delivers old envelopes, is no
+contact. The report also names the sender's own contacts. So every node learns of a broken link, also if it is at
+neither end.
 
 Invariant: a node loses contact with a peer after half a grace period, long before that peer may take it for dead.
 """
@@ -56,14 +57,13 @@ class FailureDetector:
     # -- inputs ----------------------------------------------------------------------------------------
 
     def receive(self, node: int, report: HealthReport, now_ms: int) -> None:
-        """Take the report of a peer."""
         peer = self._peers[node]
         peer.report = report
         peer.contact_ms = max(peer.contact_ms, min(report.echo_ms, now_ms))
         self.update(now_ms)
 
     def update(self, now_ms: int) -> None:
-        """Judge all links again, because time has passed or a link has changed."""
+        """Recompute the contacts and the broken links, because time has passed or a link has changed."""
         self.contacts = tuple(
             [
                 node
@@ -72,9 +72,11 @@ class FailureDetector:
             ]
         )
         self._reports = {n: report for n in self.contacts if (report := self._peers[n].report) is not None}
-        known = {self._node: self.contacts} | {node: each.contacts for node, each in self._reports.items()}
-        alive = self._alive = set(known).union(*known.values())
-        pairs = {(min(a, b), max(a, b)) for a in known for b in alive if a != b and b not in known[a]}
+        previous = {self._node: self.contacts} | {
+            node: peer_id.contacts for node, peer_id in self._reports.items()
+        }
+        alive = self._alive = set(previous).union(*previous.values())
+        pairs = {(min(a, b), max(a, b)) for a in previous for b in alive if a != b and b not in previous[a]}
         if pairs or self._missing:
             self._missing = {pair: self._missing.get(pair, now_ms) for pair in sorted(pairs)}
             self._suspected_ms.update((node, now_ms) for pair in self._missing for node in pair)
@@ -88,13 +90,13 @@ class FailureDetector:
     # -- reports ---------------------------------------------------------------------------------------
 
     def due_reports(self, now_ms: int, addressed: Container[int]) -> list[tuple[int, HealthReport]]:
-        """The reports to send now, by peer: those that are periodic, and those that have news.
+        """The reports to send now, by peer: those that are periodic, and those whose content has changed.
 
         Args:
             addressed: peers that get an envelope now anyway. Their reports go early, and save an envelope later.
         """
         due = []
-        shortages = tuple(self._shortages_at_first_hand())
+        shortages = tuple(self._direct_shortages())
         for node, peer in self._peers.items():
             report = HealthReport(peer.clock_ms, self.contacts, self.health, shortages)
             sent_ms, sent = self._reported.get(node, (0, None))
@@ -104,7 +106,7 @@ class FailureDetector:
                 due.append((node, report))
         return due
 
-    def _shortages_at_first_hand(self) -> list[tuple[int, Health]]:
+    def _direct_shortages(self) -> list[tuple[int, Health]]:
         return [
             (node, report.health & Health.SHORTAGE)
             for node, report in self._reports.items()
@@ -114,25 +116,25 @@ class FailureDetector:
     # -- what follows from them ------------------------------------------------------------------------
 
     def reports_health(self, node: int, health: Health) -> bool:
-        """Whether this node, or a peer that it is in contact with, says this of itself."""
+        """Whether this node, or a peer that it is in contact with, reports this health."""
         if node == self._node:
             return health in self.health
         report = self._reports.get(node)
         return report is not None and health in report.health
 
     def shortages(self) -> dict[int, Health]:
-        """The other nodes that are low on disk or memory, ascending. A contact tells of those behind a broken link."""
-        found = {
+        """The other nodes that are low on disk or memory, ascending. A contact relays those behind a broken link."""
+        shortages = {
             node: shortage
             for report in self._reports.values()
             for node, shortage in report.shortages
             if node != self._node and node not in self.contacts
         }
-        return dict(sorted([*found.items(), *self._shortages_at_first_hand()]))
+        return dict(sorted([*shortages.items(), *self._direct_shortages()]))
 
     def relay_to(self, node: int) -> int:
         """A contact that is in contact with a node; 0: there is none, so nobody vouches that the node is alive."""
-        return next((other for other, each in self._reports.items() if node in each.contacts), 0)
+        return next((other for other, contact in self._reports.items() if node in contact.contacts), 0)
 
     def has_majority(self, voters: tuple[int, ...]) -> bool:
         """Whether this node and its contacts are a majority of these nodes."""

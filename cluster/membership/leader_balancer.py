@@ -1,10 +1,10 @@
-"""Which node leads each group: a rule spreads the leaders over the nodes, and one group moves at a time.
+"""Leader balancing: a rule spreads the leaders over the nodes, and one group moves at a time.
 
-A node that was away leads its groups again when it has been well for a while. A node that stops first hands its groups
-over to others, so nobody has to wait for an election.
+A node that was away leads its groups again when it has been healthy for a while. A node that stops first transfers
+its leaderships, so nobody has to wait for an election.
 
 Every node needs the leader of every group. Raft keeps a leader that reaches a majority, so a leader at one end of a
-broken link hands over to a voter that reaches more nodes.
+broken link transfers leadership to a voter that reaches more nodes.
 """
 
 from collections.abc import Mapping
@@ -16,20 +16,18 @@ from cluster.replication.group import Group
 SETTLED_MS = 5_000
 """A peer must have been up, with all its links, for this long before leadership is handed back to it."""
 REBALANCE_MS = 30_000
-"""After a hand-back that failed, the next try waits this long: each try can block the group for an election timeout."""
+"""Backoff after a leadership transfer that failed: each attempt can block the group for an election timeout."""
 
 
 class LeaderBalancer:
-    """The leaderships of one node."""
-
     def __init__(
-        self, node: int, groups: Mapping[int, Group], peers: Mapping[int, Peer], connectivity: FailureDetector
+        self, node: int, groups: Mapping[int, Group], peers: Mapping[int, Peer], detector: FailureDetector
     ) -> None:
         """Args: groups, peers, connectivity: of the host, which keeps them up to date."""
         self._node = node
         self._groups = groups
         self._peers = peers
-        self._connectivity = connectivity
+        self._detector = detector
         self._yielded_ms: dict[int, int] = {}  # when each group was last offered to a better connected voter
 
     def preferred_leader(self, group: Group) -> int:
@@ -38,15 +36,15 @@ class LeaderBalancer:
         return voters[group.id % len(voters)]
 
     def rebalance(self, now_ms: int) -> None:
-        """Give the lead of one group back to the node that should have it, once that node is well.
+        """Give the lead of one group back to the node that should have it, once that node is healthy.
 
         If this node should lead a group that has no leader, it campaigns.
         """
         for group in self._groups.values():
             preferred = self.preferred_leader(group)
             if preferred == self._node:
-                # Only if no campaign is under way: one may still wait for votes, or for the own vote to be durable.
-                if group.raft.is_idle and self._connectivity.has_majority(group.raft.configuration.voters):
+                # Only if no campaign is in flight: one may still wait for votes, or for the own vote to be durable.
+                if group.raft.is_idle and self._detector.has_majority(group.raft.configuration.voters):
                     group.raft.campaign()
                     group.touch()
                 continue
@@ -59,22 +57,22 @@ class LeaderBalancer:
                 return
 
     def _is_settled(self, node: int, now_ms: int) -> bool:
-        if node not in self._connectivity.contacts:
+        if node not in self._detector.contacts:
             return False
-        return now_ms - max(self._peers[node].since_ms, self._connectivity.suspected_ms(node)) >= SETTLED_MS
+        return now_ms - max(self._peers[node].since_ms, self._detector.suspected_ms(node)) >= SETTLED_MS
 
     def avoid_broken_links(self, now_ms: int) -> None:
         """Offer each group that this node leads to a voter with fewer broken links, if there is one."""
-        connectivity = self._connectivity
-        own = connectivity.broken_count(self._node)
+        detector = self._detector
+        own = detector.broken_count(self._node)
         if not own:
             return
         for gid, group in self._groups.items():
             # An offer that fails blocks the group for an election timeout.
-            if not group.leads or now_ms - self._yielded_ms.get(gid, 0) < connectivity.grace_ms:
+            if not group.leads or now_ms - self._yielded_ms.get(gid, 0) < detector.grace_ms:
                 continue
             best = self._successor(group)
-            if best and connectivity.broken_count(best) < own and group.raft.keeps_up(best):
+            if best and detector.broken_count(best) < own and group.raft.keeps_up(best):
                 self._yielded_ms[gid] = now_ms
                 group.raft.transfer_leader(best)
                 group.touch()
@@ -93,7 +91,7 @@ class LeaderBalancer:
 
     def _successor(self, group: Group) -> int:
         """The voter in contact with the fewest broken links and, among those, the longest log; 0: there is none."""
-        connectivity, progress = self._connectivity, group.raft.progress
+        detector, progress = self._detector, group.raft.progress
         voters = group.raft.configuration.voters
-        able = [node for node in connectivity.contacts if node in voters and not progress[node].recovering]
-        return max(able, key=lambda n: (-connectivity.broken_count(n), progress[n].match_index), default=0)
+        able = [node for node in detector.contacts if node in voters and not progress[node].recovering]
+        return max(able, key=lambda n: (-detector.broken_count(n), progress[n].match_index), default=0)

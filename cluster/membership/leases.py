@@ -1,6 +1,6 @@
 """Leases: whether a node may still act on what a group has assigned to it.
 
-A leader ends the sessions of a node that it does not hear (session_expiry.py), and their messages go to other
+A leader ends the sessions of a silent node (session_expiry.py), and their messages go to other
 consumers. The node learns of this only when it applies that entry. Until then it would deliver its old assignments,
 and they would be duplicates without the mark `redelivered`. So its lease in a group lapses as soon as it loses
 contact with the leader or with a majority, which is before any leader may give up on it for its silence
@@ -24,37 +24,37 @@ class Leases:
         groups, connectivity: of the host, which keeps them up to date.
 
     Attributes:
-        lapsed: the groups without a lease, each with the ticket of the barrier that renews it, or 0.
+        lapsed: the groups without a lease, each with the request id of the barrier that renews it, or 0.
     """
 
     def __init__(
-        self, nodes: tuple[int, ...], groups: Mapping[int, Group], connectivity: FailureDetector
+        self, nodes: tuple[int, ...], groups: Mapping[int, Group], detector: FailureDetector
     ) -> None:
         self._nodes = nodes
         self._groups = groups
-        self._connectivity = connectivity
-        self._ticket = 0  # negative, so that they differ from the tickets of the host's caller
+        self._detector = detector
+        self._request_id = 0  # negative, so that they differ from the request ids of the host's caller
         self.lapsed: dict[int, int] = dict.fromkeys(groups, 0)
 
     def update(self) -> None:
-        """Let leases lapse, and ask for those that can be renewed."""
-        has_majority = self._connectivity.has_majority(self._nodes)
+        """Let leases lapse, and request those that can be renewed."""
+        has_majority = self._detector.has_majority(self._nodes)
         for gid, group in self._groups.items():
             if group.throttle.is_backing_off:  # it falls behind, and its clients had better go elsewhere
                 self.lapsed.setdefault(gid, 0)
             if not (has_majority and self._follows_leader(group)):
                 self.lapsed[gid] = 0
             elif self.lapsed.get(gid) == 0:
-                self._ticket -= 1
-                self.lapsed[gid] = self._ticket
-                group.barrier(self._ticket)
+                self._request_id -= 1
+                self.lapsed[gid] = self._request_id
+                group.barrier(self._request_id)
 
     def revoke(self, group: int) -> None:
         """This node's epoch in a group has ended, and with it all barriers."""
         self.lapsed[group] = 0
 
     def renew(self, group: int, passed: list[int]) -> list[int]:
-        """Take the tickets of a group's barriers that have passed. Returns those that are not for leases."""
+        """Take the request ids of a group's barriers that have passed. Returns those that are not for leases."""
         if self.lapsed.get(group) in passed:
             del self.lapsed[group]
         return [request_id for request_id in passed if request_id > 0]
@@ -62,7 +62,5 @@ class Leases:
     def _follows_leader(self, group: Group) -> bool:
         raft = group.raft
         if raft.is_leader:
-            return self._connectivity.has_majority(raft.configuration.voters)
-        return (
-            raft.leader in self._connectivity.contacts and raft.election_elapsed < raft.options.election_ticks
-        )
+            return self._detector.has_majority(raft.configuration.voters)
+        return raft.leader in self._detector.contacts and raft.election_elapsed < raft.options.election_ticks

@@ -10,7 +10,7 @@ class Peer:
     """Another node. All times are those of this node's clock, but for `clock_ms`."""
 
     boot: int = 0
-    # The highest that its store has told; if a lower one comes later, the store has lost something.
+    # The highest high-water mark of its store; if a lower one comes later, the store has lost something.
     mark: int = 0
     up: bool = False  # the link from this node to it stands
     ended: bool = (
@@ -20,5 +20,5 @@ class Peer:
     since_ms: int = 0  # when it came up
     version: int = 0  # the newest version that its program knows; 0: the program has not said so yet
     clock_ms: int = 0  # its own clock in its newest envelope
-    contact_ms: int = 0  # it is known to have heard this node at this time or later
+    contact_ms: int = 0  # it is known to have received from this node at this time or later
     report: HealthReport | None = None  # its newest one; None: there was none yet, or its release makes none

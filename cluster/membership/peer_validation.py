@@ -1,11 +1,10 @@
-"""The edge of a node: it checks what a peer says, before a group hears it.
+"""Validates the messages of peers before a group gets them.
 
-A peer knows the secret of the cluster. But the peer may be damaged, run another version, or not be what it seems. If it
-says something that no sound peer can say, the edge raises `PeerProtocolError`: the link to the peer ends, and this
-node goes on. Behind the edge, a failed `assert` means a fault of our own.
+A peer knows the secret of the cluster. But it may be damaged, run another version, or not be what it seems. For a
+message that no correct peer can send, the validator raises `PeerProtocolError`: the link to the peer ends, and this
+node goes on. After validation, a failed `assert` means a fault of our own.
 
-As Raft does, the edge believes what a leader says about its log. But it lets only entries pass that every member can
-apply.
+As Raft does, the validator trusts a leader about its log. But it lets only entries pass that every member can apply.
 """
 
 import struct
@@ -45,13 +44,13 @@ from cluster.replication.transient_group import TransientGroup, TransientLink
 from cluster.types import Entry, EntryKind, owner_of, transient_group_of
 
 LEAP_MAX = 1 << 40
-"""No sound peer names a term or an index further ahead than this. If a group took one over, it could exceed a u64."""
+"""No correct peer names a term or an index further ahead than this. If a group took one over, it could exceed a u64."""
 TS_MAX = 1 << 48
 """The latest time in ms, some nine thousand years away. State machines add to times and store them."""
 
 
 class PeerValidator:
-    """Judges what peers say to the groups of one node.
+    """Checks the messages of peers for the groups of one node.
 
     Args:
         nodes: all nodes of the cluster.
@@ -84,14 +83,14 @@ class PeerValidator:
             SnapshotAccept: lambda accept: self.check_group(accept.group, accept.term),
             SnapshotPart: self._part,
             SnapshotPartReply: lambda reply: self.check_group(reply.group, reply.term),
-            ChecksumReport: self._sum,
-            RepairRequest: lambda wanted: self.check_group(wanted.group, 0),
-            RepairReply: self._found,
+            ChecksumReport: self._checksum_report,
+            RepairRequest: lambda request: self.check_group(request.group, 0),
+            RepairReply: self._repair_reply,
             HealthReport: self._report,
         }
 
     def check_process(self, envelope: Envelope) -> None:
-        """Check what a peer says about its process, its store and its clock."""
+        """Check the boot epoch, the high-water mark and the clock of an envelope."""
         if envelope.boot > BOOT_MAX:
             raise PeerProtocolError(f"a node cannot have started {envelope.boot} times")
         if envelope.mark > MARK_MAX:
@@ -153,7 +152,7 @@ class PeerValidator:
         return all(node in self._nodes for _, node in change.operations)
 
     def check_batch(self, sender: int, boot: int, batch: Batch) -> None:
-        """Check commands of a peer's stream into a group of the cluster, or into the memory of a node."""
+        """Check commands of a peer's stream into a group of the cluster, or into a transient group."""
         is_for_memory = batch.group == self._memory.id or batch.group in self._links
         machine: StateMachine = (
             self._memory.machine if is_for_memory else self.check_group(batch.group, 0).machine
@@ -172,7 +171,7 @@ class PeerValidator:
             raise PeerProtocolError(f"commands that group {batch.group} does not know")
 
     def check_expect(self, sender: int, expect: Expect) -> None:
-        """Check what a leader wants next, or what the owner of a memory group has done."""
+        """Check what a leader wants next, or what the owner of a transient group has done."""
         owner, link = owner_of(expect.group), self._links.get(expect.group)
         if not owner:
             self.check_group(expect.group, expect.term)
@@ -186,26 +185,26 @@ class PeerValidator:
         elif expect.epoch == link.stream.epoch and expect.seq > link.stream.next_seq:
             raise PeerProtocolError(f"group {expect.group} had no batch {expect.seq - 1}")
 
-    def check_rare(self, said: Rare) -> None:
-        """Check what a peer says about snapshots, comparisons, damaged rows and its links."""
-        check = self._rare.get(said.__class__)
+    def check_rare(self, message: Rare) -> None:
+        """Check a message about snapshots, checksums, repairs or health."""
+        check = self._rare.get(message.__class__)
         if check is not None:
-            check(said)
+            check(message)
 
     def _report(self, report: HealthReport) -> None:
         if not self._nodes.issuperset([*report.contacts, *(node for node, _ in report.shortages)]):
             raise PeerProtocolError("a report of nodes that the cluster does not have")
 
-    def _sum(self, told: ChecksumReport) -> None:
-        self.check_group(told.group, 0)
-        if not told.is_valid:
-            raise PeerProtocolError(f"checksums of group {told.group} that are none")
+    def _checksum_report(self, report: ChecksumReport) -> None:
+        self.check_group(report.group, 0)
+        if not report.is_valid:
+            raise PeerProtocolError(f"checksums of group {report.group} that are none")
 
-    def _found(self, found: RepairReply) -> None:
-        group = self.check_group(found.group, 0)
-        for entry in found.entries:
-            if entry.index != found.index:
-                raise PeerProtocolError(f"another entry of group {found.group} than {found.index}")
+    def _repair_reply(self, reply: RepairReply) -> None:
+        group = self.check_group(reply.group, 0)
+        for entry in reply.entries:
+            if entry.index != reply.index:
+                raise PeerProtocolError(f"another entry of group {reply.group} than {reply.index}")
             self._entry(group, entry)
 
     def _offer(self, offer: SnapshotOffer) -> None:

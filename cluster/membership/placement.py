@@ -1,4 +1,4 @@
-"""Which nodes hold which group, decided when a cluster is formed.
+"""Replica placement: which nodes vote in which group, decided at bootstrap.
 
 Every node is a member of every group and applies its log, because a node answers its clients from its own replica. Some
 members of a group vote. The others are learners.
@@ -17,8 +17,8 @@ def first_configuration(group: int, nodes: tuple[int, ...], replicas: int) -> Co
         nodes: all nodes, ascending.
         replicas: how many voters a shard should have. It has fewer if there are fewer nodes.
     """
-    wanted = METADATA_VOTERS_MAX if group == METADATA_GROUP else replicas
+    voter_count = METADATA_VOTERS_MAX if group == METADATA_GROUP else replicas
     start = group % len(nodes)
     rotated = nodes[start:] + nodes[:start]
-    voters = rotated[: min(wanted, len(nodes))]
+    voters = rotated[: min(voter_count, len(nodes))]
     return Configuration(tuple(sorted(voters)), tuple(sorted(rotated[len(voters) :])))

@@ -14,20 +14,18 @@ VOUCHED_GRACES = 2
 
 
 class SessionExpiry:
-    """What one node does about processes that have ended."""
-
     def __init__(
         self,
         groups: Mapping[int, Group],
         peers: Mapping[int, Peer],
         links: Mapping[int, TransientLink],
-        connectivity: FailureDetector,
+        detector: FailureDetector,
     ) -> None:
         """Args: all of the host, which keeps them up to date."""
         self._groups = groups
         self._peers = peers
         self._links = links
-        self._connectivity = connectivity
+        self._detector = detector
         self._proposed: dict[tuple[int, int], tuple[int, int]] = {}  # (group, node) -> epoch, own term
         self._led: dict[
             int, tuple[int, int]
@@ -48,7 +46,9 @@ class SessionExpiry:
             led_ms = now_ms - self._led[group.id][1]
             for node, epoch in group.origins.alive():
                 reason = (
-                    self._end_of(node, epoch >> EPOCH_SHIFT, now_ms, led_ms) if node in self._peers else ""
+                    self._death_reason(node, epoch >> EPOCH_SHIFT, now_ms, led_ms)
+                    if node in self._peers
+                    else ""
                 )
                 if not reason:
                     continue
@@ -59,39 +59,39 @@ class SessionExpiry:
         return ended
 
     def give_up_links(self, now_ms: int) -> tuple[list[int], list[int]]:
-        """Give up the commands for memory groups that are out of reach: nobody will answer them.
+        """Give up the commands for transient groups that are out of reach: nobody will answer them.
 
         Only the metadata says whether the queues of such a group have ended. This node may be the one that is cut off.
 
         Returns:
-            The memory groups whose queues have ended, and those that may still have them.
+            The transient groups whose queues have ended, and those that may still have them.
         """
         lost: list[int] = []
         unreachable: list[int] = []
-        connectivity = self._connectivity
+        detector = self._detector
         for link in self._links.values():
-            if not link.stream.pending or link.owner in connectivity.contacts:
+            if not link.stream.pending or link.owner in detector.contacts:
                 continue
             if self._groups[METADATA_GROUP].origins.get(link.owner)[1] == ENDED:
                 lost.append(link.id)
-            elif now_ms - link.progress_ms > VOUCHED_GRACES * connectivity.grace_ms:
+            elif now_ms - link.progress_ms > VOUCHED_GRACES * detector.grace_ms:
                 unreachable.append(link.id)
             else:
                 continue
             link.stream.restart()
         return lost, unreachable
 
-    def _end_of(self, node: int, boot: int, now_ms: int, led_ms: int) -> str:
+    def _death_reason(self, node: int, boot: int, now_ms: int, led_ms: int) -> str:
         """Why this node, which has led a group for `led_ms`, takes a peer's process for dead. Empty if it does not."""
-        peer, grace_ms = self._peers[node], self._connectivity.grace_ms
+        peer, grace_ms = self._peers[node], self._detector.grace_ms
         if boot < peer.boot:
-            return "it has started anew"
+            return "it has restarted"
         is_refusing = peer.ended and boot == peer.boot
         silent_ms = now_ms - peer.heard_ms
         if not is_refusing and silent_ms <= grace_ms:
             return ""
         # A firewall between two nodes may refuse connections, too.
-        if self._connectivity.relay_to(node):
+        if self._detector.relay_to(node):
             is_over = min(silent_ms, led_ms) > VOUCHED_GRACES * grace_ms
             return "it is silent, though others reach it" if is_over else ""
         return "its address refuses connections" if is_refusing else "it is silent"

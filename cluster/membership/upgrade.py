@@ -1,7 +1,7 @@
 """How the groups of a cluster come to a newer version: by themselves, once every node runs a program that knows it.
 
 All nodes must be up at that moment, because a node that is away may return with an older program. So an operator can
-still go back to the old program on every node while an upgrade is under way.
+still go back to the old program on every node while an upgrade is in flight.
 """
 
 from collections.abc import Mapping
@@ -27,11 +27,11 @@ class Upgrade:
 
     def tick(self) -> None:
         """As a leader, bring each group to the newest version that every node knows."""
-        known = self._newest
+        common = self._newest
         for peer in self._peers.values():
-            known = min(known, peer.version if peer.up else 0)
+            common = min(common, peer.version if peer.up else 0)
         for group in self._groups.values():
-            if group.machine.version < known and group.leads:
-                mark = (known, group.raft.term)
-                if self._proposed.get(group.id) != mark and group.propose_version(known):
+            if group.machine.version < common and group.leads:
+                mark = (common, group.raft.term)
+                if self._proposed.get(group.id) != mark and group.propose_version(common):
                     self._proposed[group.id] = mark

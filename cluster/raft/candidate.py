@@ -5,8 +5,8 @@ there. A granted vote is a promise for the rest of the term. So the reply leaves
 candidate counts its own vote only then, too. Otherwise a crash could take away the end of the log, and the node might
 campaign twice in one term with different logs.
 
-In a membership change, the old voters still count: they are `outgoing` (`Configuration` in cluster/types.py). A member
-in doubt may have forgotten its votes (recovering.py).
+In a membership change, the old voters still count: they are `outgoing` (`Configuration` in cluster/types.py). A
+recovering member may have lost its votes (recovering.py).
 """
 
 from typing import TYPE_CHECKING
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from cluster.raft.core import Raft
 
 RESEND_TICKS = 2
-"""Ticks until a candidate repeats an unanswered request. A voter does not answer while it hears the old leader."""
+"""Ticks until a candidate repeats an unanswered request. A voter does not answer while it hears from the old leader."""
 STAGGER_TICKS = 3
 """When a leader dies, the others campaign one after the other, so that they do not split the votes. This is the time
 between two of them, in ticks."""
@@ -31,7 +31,7 @@ SCAN_BYTES_MAX = 1 << 20
 
 
 def campaign(raft: "Raft") -> None:
-    """Ask for pre-votes, unless this member must not campaign."""
+    """Request pre-votes, unless this member must not campaign."""
     raft.reset_election_timer()
     if can_campaign(raft):
         _become_pre_candidate(raft)
@@ -40,7 +40,7 @@ def campaign(raft: "Raft") -> None:
 def can_campaign(raft: "Raft") -> bool:
     """Whether this member may campaign.
 
-    - It is a voter, and not in doubt.
+    - It is a voter, and not recovering.
     - It has not just stepped down for a damaged entry.
     - It has its state: it does not wait for a snapshot.
     - It has applied every committed membership change. So it counts votes by a configuration that is at most one change
@@ -147,7 +147,7 @@ def record_vote(raft: "Raft", voter: int, *, granted: bool) -> None:
 
 
 def step_vote_reply(raft: "Raft", message: VoteReply) -> None:
-    """Count an answer to the campaign under way. An answer to the other kind of campaign does not count."""
+    """Count an answer to the campaign in flight. An answer to the other kind of campaign does not count."""
     if _learn_commit(raft, message) and not can_campaign(raft):
         # A membership change is committed that this member has not applied. So it has asked the voters of an old
         # configuration.

@@ -1,7 +1,8 @@
 """One member of one Raft group: its state, the check of terms, the call of its role's code, and its output.
 
-Nothing here waits, reads a clock or uses chance of its own. The caller tells the time by `tick` (about every 50 ms) and
-`clock`, and `draw` gives random numbers. The rules of the roles stand in follower.py, candidate.py and leader.py.
+Nothing here waits, reads a clock or has randomness of its own. The caller gives the time by `tick` (about every 50
+ms) and `clock`, and `draw` gives random numbers. The rules of the roles stand in follower.py, candidate.py and
+leader.py.
 
 How to drive it: advance `clock`, and call `tick`, `step`, `propose` and so on. While `has_ready()`, take `ready()` and
 do what it says, in the order that ready.py gives. Report `on_persisted(number)` and `on_applied(index)`. While
@@ -33,7 +34,7 @@ from cluster.raft.rpc import (
 from cluster.types import Configuration, Entry, EntryKind, HardState
 
 CLOSE_ENTRIES = 64
-"""A member that lacks no more entries than this gets them quickly enough for a hand-over."""
+"""A member that lacks no more entries than this gets them quickly enough for a leadership transfer."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -44,7 +45,8 @@ class RaftOptions:
         id: this node.
         group: the group. It decides who campaigns first after a leader's death.
         heartbeat_ticks: ticks from one heartbeat of a leader to the next.
-        election_ticks: a follower that hears no leader campaigns after a random time, between once and twice this long.
+        election_ticks: a follower without word from a leader campaigns after a random time, between once and twice
+            this long.
             About ten heartbeats.
         message_bytes_max: data in one append. A larger entry is sent alone.
         inflight_max: appends to one peer that are not answered yet.
@@ -135,7 +137,7 @@ class Raft:
         self.leadership: Leadership | None = None
         self.votes: dict[int, bool] = {}
         self.is_lazy = False  # set from outside: no client of this node waits for commits
-        self.is_transfer = False  # the old leader asked for this campaign
+        self.is_transfer = False  # the old leader requested this campaign
         self.self_vote_number = 0  # number of the Ready that makes the own vote durable; 0: none yet
         self.campaign_in = 0  # ticks until a campaign after the leader's death; 0: none planned
         self.number = 0
@@ -186,7 +188,9 @@ class Raft:
         return self.leadership.progress if self.leadership is not None else {}
 
     def has_capacity(self, size_bytes: int) -> bool:
-        """Whether this leader has room for an entry: not in a hand-over, nor if too much is uncommitted already."""
+        """Whether this leader has capacity for an entry: not in a leadership transfer, nor if too much is uncommitted
+        already.
+        """
         lead = self.leadership
         if lead is None or lead.transferee:
             return False
@@ -201,7 +205,7 @@ class Raft:
 
     @property
     def transferee(self) -> int:
-        """The member that this leader is handing over to, 0 if none."""
+        """The member that this leader is transferring leadership to, 0 if none."""
         return self.leadership.transferee if self.leadership is not None else 0
 
     # Input -----------------------------------------------------------------------------------------
@@ -230,13 +234,15 @@ class Raft:
             payloads: not empty.
 
         Returns:
-            Index of the first; None if this member does not lead, hands over, or has too much uncommitted data.
+            Index of the first; None if this member does not lead, transfers leadership, or has too much uncommitted
+            data.
         """
         assert payloads and kind != EntryKind.MEMBERSHIP
         return leader.propose(self, kind, payloads)
 
     def propose_membership(self, change: MembershipChange) -> int | None:
-        """Append a membership change. None if this member does not lead, hands over, or cannot make the change now.
+        """Append a membership change. None if this member does not lead, transfers leadership, or cannot make the
+        change now.
 
         Promote a learner only when its match_index is close to the commit index. Until the learner applies its
         promotion, it votes but does not campaign.
@@ -267,14 +273,14 @@ class Raft:
         return True
 
     def transfer_leader(self, target: int) -> bool:
-        """Hand the lead over. False if this member does not lead, or if `target` is no other voter, or is in doubt.
+        """Transfer leadership. False if this member does not lead, or if `target` is no other voter, or is recovering.
 
         This member refuses proposals until the other one leads, or until an election timeout has passed.
         """
         return leader.transfer(self, target)
 
     def campaign(self) -> None:
-        """Ask for pre-votes now, unless this member leads or must not campaign."""
+        """Request pre-votes now, unless this member leads or must not campaign."""
         if self.role is not Role.LEADER:
             candidate.campaign(self)
 
@@ -301,7 +307,7 @@ class Raft:
         leader.unreachable(self, peer)
 
     def report_snapshot(self, peer: int, *, ok: bool) -> None:
-        """The saved state for a peer in `Ready.snapshots_wanted` was sent (`ok`), or could not be sent."""
+        """The snapshot for a peer in `Ready.snapshots_wanted` was sent (`ok`), or could not be sent."""
         leader.snapshot_reported(self, peer, ok=ok)
 
     def log_compacted(self) -> None:
@@ -427,8 +433,8 @@ class Raft:
             self._answer_stale(message)
             return False
         if isinstance(message, RequestVote):
-            if not message.transfer and self._hears_leader():
-                return False  # nobody may depose a leader that this member hears (dissertation 4.2.3)
+            if not message.transfer and self._has_live_leader():
+                return False  # nobody may depose a leader that this member hears from (dissertation 4.2.3)
             if message.pre:
                 return True  # a pre-vote asks about a term, and does not begin it
         elif isinstance(message, VoteReply) and message.pre and message.granted:
@@ -441,7 +447,7 @@ class Raft:
         """Tell a sender that its term is over, if it can learn this in no other way.
 
         A member may have a higher term than its leader. It then ignores the leader, and the others ignore this member,
-        because they hear the leader. Only this answer brings all of them into one term again.
+        because they hear from the leader. Only this answer brings all of them into one term again.
         """
         if isinstance(message, AppendEntries | Heartbeat):
             self.messages_after_persist.append(
@@ -452,7 +458,7 @@ class Raft:
                 VoteReply(self.id, message.source, self.term, granted=False, pre=True)
             )
 
-    def _hears_leader(self) -> bool:
+    def _has_live_leader(self) -> bool:
         return self.leader != 0 and self.election_elapsed < self.options.election_ticks
 
     def enter(self, role: Role, *, leader: int) -> None:

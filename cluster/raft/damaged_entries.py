@@ -6,8 +6,8 @@ entry to nobody. All else goes on, votes and acknowledgements too, because a maj
 `cluster/repair/entry_repair.py` gets the entry back from another member.
 
 A leader may lack an entry that others need, and may not reach the member that has the entry. Then another member must
-lead: `blocks_followers` says so. The entry may also belong to a saved state that the leader sends, and no longer to
-its log. The transfer tells that with `on_snapshot_unavailable`.
+lead: `blocks_followers` says so. The entry may also belong to a snapshot that the leader sends, and no longer to
+its log. The transfer reports that with `on_snapshot_unavailable`.
 
 An entry that is not known to be committed may be on this disk alone. If it is damaged, the whole store counts as
 damaged.
@@ -40,7 +40,7 @@ def step_down(raft: "Raft") -> None:
 
 
 def on_snapshot_unavailable(raft: "Raft") -> None:
-    """A member waits for a saved state, and this leader cannot read an entry of that state now."""
+    """A member waits for a snapshot, and this leader cannot read an entry of that state now."""
     if raft.leadership is not None:
         raft.leadership.lacks_until_ms = raft.clock.now_ms + STUCK_MS
 

@@ -80,7 +80,7 @@ def _reject(raft: "Raft", message: AppendEntries) -> None:
 def step_heartbeat(raft: "Raft", message: Heartbeat) -> None:
     """The leader is alive. Take over its commit index, which does not pass what the leader knows this member to hold.
 
-    A member in doubt does not take it over: it may have forgotten entries that the leader still counts on.
+    A recovering member does not take it over: it may have lost entries that the leader still counts on.
     """
     raft.on_leader_message(message.source)
     token = 0 if raft.recovering else message.token
@@ -91,7 +91,7 @@ def step_heartbeat(raft: "Raft", message: Heartbeat) -> None:
 
 
 def step_snapshot(raft: "Raft", message: InstallSnapshot) -> None:
-    """The leader's saved state is complete here: install it, unless this log has got that far by itself."""
+    """The leader's snapshot is complete here: install it, unless this log has got that far by itself."""
     raft.on_leader_message(message.source)
     log, meta = raft.log, message.meta
     if meta.index <= log.commit:
@@ -108,9 +108,9 @@ def step_snapshot(raft: "Raft", message: InstallSnapshot) -> None:
 
 
 def step_timeout_now(raft: "Raft", message: TimeoutNow) -> None:
-    """The leader hands over: campaign at once (dissertation 3.10).
+    """The leader transfers leadership: campaign at once (dissertation 3.10).
 
-    A pre-vote would fail, because the others still hear the leader.
+    A pre-vote would fail, because the others still hear from the leader.
     """
     if message.source != raft.leader:
         return

@@ -1,6 +1,6 @@
-"""Spare members: a leader sends them new entries a little later, because no client waits there.
+"""Lazy followers: a leader sends them new entries a little later, because no client waits there.
 
-A commit needs only a majority of the members. The leader sends a spare member its missing entries when they are enough
+A commit needs only a majority of the members. The leader sends a lazy follower its missing entries when they are enough
 to fill a message, after the next heartbeat, or as soon as a commit takes long. So a round of consensus costs the work
 of a majority and not of all members, and a quick member replaces a slow one within milliseconds. As always, what is
 committed is durable on a majority.
@@ -19,9 +19,10 @@ if TYPE_CHECKING:
     from cluster.raft.core import Raft
 
 LAZY_BYTES_MAX = 512 << 10
-"""A spare member that lacks more than this gets its entries now: one more message costs little beside them (ADR 17)."""
+"""A lazy follower that lacks more than this gets its entries now: one more message costs little beside them (ADR 17).
+"""
 BEHIND_BYTES_MAX = 2 << 20
-"""Data under way to a member that catches up. Clients publish less in a round trip, so the member does catch up."""
+"""Data in flight to a member that catches up. Clients publish less in a round trip, so the member does catch up."""
 COMMIT_MS_MAX = 10
 """If a commit takes longer, all members get the entries: the quick ones may be slow now, or have died in silence."""
 
@@ -39,27 +40,27 @@ def lazy_followers(raft: "Raft") -> list[Progress]:
     ]
     if not idle:
         return idle
-    asked = {
+    needed = {
         peer.id: True for peer in lead.peers if peer.flow is ProgressState.REPLICATE and not peer.recovering
     }
-    asked[raft.id] = True
-    spare: list[Progress] = []
-    # Peers with the oldest logs become spare first. So peers that answer quickly stay in the majority that gets
+    needed[raft.id] = True
+    lazy: list[Progress] = []
+    # Peers with the oldest logs become lazy first. So peers that answer quickly stay in the majority that gets
     # entries.
     for progress in sorted(idle, key=attrgetter("match_index")):
-        del asked[progress.id]
-        if vote_outcome(configuration.voters, configuration.outgoing, asked) is not Election.WON:
-            asked[progress.id] = True
+        del needed[progress.id]
+        if vote_outcome(configuration.voters, configuration.outgoing, needed) is not Election.WON:
+            needed[progress.id] = True
         elif (
             lead.appended_bytes - progress.fed_bytes <= LAZY_BYTES_MAX
             and progress.next_index <= log.last_index
         ):
-            spare.append(progress)
-    return spare
+            lazy.append(progress)
+    return lazy
 
 
 def window_bytes(raft: "Raft", progress: Progress) -> int:
-    """How much data may be under way to a peer. It is little while the peer catches up and the others do without it.
+    """How much data may be in flight to a peer. It is little while the peer catches up and the others do without it.
 
     The entries that the peer has missed are read, sent and written beside those for which clients wait.
     """
@@ -83,7 +84,9 @@ def is_stuck(raft: "Raft") -> bool:
 
 
 def _is_idle(raft: "Raft", progress: Progress) -> bool:
-    """Whether nobody needs this peer now: no client, no doubt, no hand-over, no change of members, no lost append."""
+    """Whether nobody needs this peer now: no client, no recovery, no leadership transfer, no change of members, no
+    lost append.
+    """
     lead = raft.leadership
     assert lead is not None
     is_needed = progress.wants_echo or progress.recovering or progress.id == lead.transferee

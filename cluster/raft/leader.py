@@ -1,12 +1,12 @@
 """What a leader does: append, replicate, commit, hand over, answer reads.
 
-Raft 5.3, 5.4.2 and 6; hand-over and reads: dissertation 3.10 and 6.4.
+Raft 5.3, 5.4.2 and 6; leadership transfer and reads: dissertation 3.10 and 6.4.
 
 `broadcast` runs once for each Ready. So each peer gets one append with all that was proposed, acknowledged and
 committed in one turn.
 
-Each node answers its own clients from what it has applied. So a peer with waiting clients, even a learner, hears of a
-new commit index at once. Two kinds of peers hear of it later:
+Each node answers its own clients from what it has applied. So a peer with waiting clients, even a learner, learns of a
+new commit index at once. Two kinds of peers learn of it later:
 
 - A peer at which nobody waits (`AppendReply.lazy`) learns the new commit index with the next append or heartbeat.
 - A peer with a batch of its own still uncommitted learns the new commit index together with that batch.
@@ -57,7 +57,8 @@ class Leadership:
         uncommitted_bytes: data of this leader's entries that were not handed out for applying yet.
         appended_bytes: data of all entries that this leader was asked to append.
         moved_ms: when the commit index last rose, or when an entry came while all others were committed.
-        lacks_until_ms: until then this leader counts as one that cannot read an entry of a saved state; see `damage`.
+        lacks_until_ms: until then this leader counts as one that cannot read an entry of a snapshot; see
+            damaged_entries.py.
         transferee: the member that is to lead next, 0 if none.
     """
 
@@ -83,7 +84,7 @@ def become_leader(raft: "Raft") -> None:
     # The log may have a membership change of an older leader. A new change must wait until all of this log is applied.
     raft.leadership = Leadership(term_start=log.last_index + 1, pending_change=log.last_index)
     raft.time.last_ts = _last_ts(raft)
-    _meet_members(raft, is_active=False)
+    _sync_progress(raft, is_active=False)
     _append(raft, EntryKind.NOOP, [b""])
 
 
@@ -94,12 +95,14 @@ def _last_ts(raft: "Raft") -> int:
     return log.view.snapshot_meta().ts
 
 
-def _meet_members(raft: "Raft", *, is_active: bool) -> None:
+def _sync_progress(raft: "Raft", *, is_active: bool) -> None:
     lead = raft.leadership
     assert lead is not None
-    known, next_index = lead.progress, raft.log.last_index + 1
+    progress_before, next_index = lead.progress, raft.log.last_index + 1
     peers = [member for member in membership.members(raft.configuration) if member != raft.id]
-    lead.peers = [known.get(peer) or Progress(peer, next_index, is_active=is_active) for peer in peers]
+    lead.peers = [
+        progress_before.get(peer) or Progress(peer, next_index, is_active=is_active) for peer in peers
+    ]
     lead.progress = {progress.id: progress for progress in lead.peers}
 
 
@@ -116,7 +119,7 @@ def _append(raft: "Raft", kind: int, payloads: list[bytes]) -> int:
 
 
 def propose(raft: "Raft", kind: int, payloads: list[bytes]) -> int | None:
-    """Append one entry for each payload. None during a hand-over, or above the limit of uncommitted bytes."""
+    """Append one entry for each payload. None during a leadership transfer, or above the limit of uncommitted bytes."""
     lead = raft.leadership
     if lead is None or lead.transferee:
         return None
@@ -146,7 +149,7 @@ def leave_joint(raft: "Raft") -> None:
     """Propose the end of an applied joint change, once all earlier changes are applied. Each tick tries it."""
     lead = raft.leadership
     if lead is not None and raft.configuration.auto_leave and lead.pending_change <= raft.log.applied:
-        # `propose_membership` refuses during a hand-over, but this entry must not get lost.
+        # `propose_membership` refuses during a leadership transfer, but this entry must not get lost.
         lead.pending_change = _append(raft, EntryKind.MEMBERSHIP, [membership.encode_change(LEAVE_JOINT)])
 
 
@@ -158,7 +161,7 @@ def configuration_changed(raft: "Raft") -> None:
         # The peers know of the commit: the Ready that handed out this change also sent them the commit index.
         raft.become_follower(raft.term, 0)
         return
-    _meet_members(raft, is_active=True)
+    _sync_progress(raft, is_active=True)
     if lead.transferee and not membership.is_voter(raft.configuration, lead.transferee):
         lead.transferee = 0
     lead.wants_broadcast = True
@@ -189,13 +192,13 @@ def tick(raft: "Raft") -> None:
 
 
 def _has_quorum(raft: "Raft", lead: Leadership) -> bool:
-    """Whether a majority was heard since the last call (CheckQuorum). The next period begins now."""
-    heard = {progress.id: progress.is_active for progress in lead.peers}
-    heard[raft.id] = True
+    """Whether a majority has answered since the last call (CheckQuorum). The next period begins now."""
+    active = {progress.id: progress.is_active for progress in lead.peers}
+    active[raft.id] = True
     for progress in lead.peers:
         progress.is_active = False
     configuration = raft.configuration
-    return vote_outcome(configuration.voters, configuration.outgoing, heard) is Election.WON
+    return vote_outcome(configuration.voters, configuration.outgoing, active) is Election.WON
 
 
 def _send_heartbeats(raft: "Raft", lead: Leadership) -> None:
@@ -224,15 +227,15 @@ def broadcast(raft: "Raft") -> None:
     assert lead is not None
     lead.wants_broadcast = False
     slices: Slices = {}
-    spare = lazy_followers(raft)
+    lazy = lazy_followers(raft)
     for progress in lead.peers:
         try:
-            if progress.flow is ProgressState.REPLICATE and progress not in spare:
-                _feed(raft, progress, slices)
+            if progress.flow is ProgressState.REPLICATE and progress not in lazy:
+                _send_entries(raft, progress, slices)
             elif progress.flow is ProgressState.PROBE and not progress.is_paused:
                 _probe(raft, progress, slices)
         except RepairPending:
-            pass  # the peer gets the entry once its row is mended
+            pass  # the peer gets the entry once its row is repaired
     # Until an entry of this term is committed, an earlier leader may have given readers a higher commit index.
     if lead.reads.waiting and raft.log.commit >= lead.term_start:
         lead.reads.begin(raft.log.commit)
@@ -240,7 +243,7 @@ def broadcast(raft: "Raft") -> None:
         _answer_reads(raft, lead)
 
 
-def _feed(raft: "Raft", progress: Progress, slices: Slices) -> None:
+def _send_entries(raft: "Raft", progress: Progress, slices: Slices) -> None:
     """Send entries until the window is full. If there are none, send the commit index, if the peer needs it now."""
     lead, log, options = raft.leadership, raft.log, raft.options
     assert lead is not None
@@ -275,8 +278,8 @@ def _feed(raft: "Raft", progress: Progress, slices: Slices) -> None:
 def _can_wait(raft: "Raft", progress: Progress) -> bool:
     """Whether the peer need not get a message for the new commit index alone.
 
-    Either nobody waits at the peer, or a batch of the peer is still uncommitted: then it hears of both commits
-    together. But all peers hear of a committed membership change at once.
+    Either nobody waits at the peer, or a batch of the peer is still uncommitted: then it learns of both commits
+    together. But all peers learn of a committed membership change at once.
     """
     lead = raft.leadership
     assert lead is not None
@@ -324,10 +327,10 @@ def _send_append(
 
 
 def _want_snapshot(raft: "Raft", progress: Progress) -> None:
-    """The peer needs entries that are compacted. Ask for a snapshot, but not for a peer that does not answer."""
+    """The peer needs entries that are compacted. Request a snapshot, but not for a peer that does not answer."""
     lead = raft.leadership
     assert lead is not None
-    lead.wants_broadcast = True  # a spare peer may have to take its place
+    lead.wants_broadcast = True  # a lazy follower may have to take its place
     if progress.is_active:
         progress.become_snapshot(raft.log.first_index - 1)
         raft.snapshots_wanted.append(progress.id)
@@ -343,8 +346,8 @@ def step_append_reply(raft: "Raft", message: AppendReply) -> None:
     if progress is None:
         return
     progress.is_active = True
-    was_in_doubt = progress.recovering
-    if was_in_doubt or message.recovering:
+    was_recovering = progress.recovering
+    if was_recovering or message.recovering:
         recovering.on_append_reply(lead, progress, message)
     if progress.is_lazy and not message.lazy:
         lead.wants_broadcast = True
@@ -357,7 +360,7 @@ def step_append_reply(raft: "Raft", message: AppendReply) -> None:
             lead.wants_broadcast = True
         return
     assert message.index <= log.last_index, "a member holds more of this term than its leader"
-    is_news = progress.accepted(message.index) or was_in_doubt
+    is_news = progress.accepted(message.index) or was_recovering
     if progress.flow is ProgressState.PROBE:
         if message.index == progress.match_index:
             progress.become_replicate()
@@ -372,7 +375,7 @@ def step_append_reply(raft: "Raft", message: AppendReply) -> None:
         if progress.next_index <= log.last_index:
             lead.wants_broadcast = True
         if lead.transferee == progress.id:
-            _hand_over(raft, progress)
+            _send_timeout_now(raft, progress)
 
 
 def step_heartbeat_reply(raft: "Raft", message: HeartbeatReply) -> None:
@@ -420,7 +423,7 @@ def _answer_reads(raft: "Raft", lead: Leadership) -> None:
 
 
 def broadcast_if_stalled(raft: "Raft") -> bool:
-    """Whether entries wait for a majority. If they wait for too long, even spare members get them."""
+    """Whether entries wait for a majority. If they wait for too long, even lazy followers get them."""
     lead, log = raft.leadership, raft.log
     if lead is None or log.commit == log.last_index:
         return False
@@ -442,7 +445,7 @@ def peer_waits(raft: "Raft", peer: int, index: int = 0) -> None:
 
 
 def transfer(raft: "Raft", target: int) -> bool:
-    """Hand over to a voter as soon as its log is complete. Until then this leader accepts no proposals."""
+    """Transfer leadership to a voter as soon as its log is complete. Until then this leader accepts no proposals."""
     lead = raft.leadership
     if lead is None:
         return False
@@ -452,24 +455,24 @@ def transfer(raft: "Raft", target: int) -> bool:
     if lead.transferee != target:
         lead.transferee, lead.transfer_elapsed = target, 0
         lead.wants_broadcast = True
-        _hand_over(raft, progress)
+        _send_timeout_now(raft, progress)
     return True
 
 
-def _hand_over(raft: "Raft", progress: Progress) -> None:
+def _send_timeout_now(raft: "Raft", progress: Progress) -> None:
     if progress.match_index == raft.log.last_index:
         raft.messages.append(TimeoutNow(raft.id, progress.id, raft.term))
 
 
 def peer_lost(raft: "Raft", peer: int) -> None:
-    """The link to the peer broke: all messages under way to it are lost, and probably its process has ended."""
+    """The link to the peer broke: all messages in flight to it are lost, and probably its process has ended."""
     lead = raft.leadership
     progress = lead.progress.get(peer) if lead is not None else None
     if lead is None or progress is None:
         return
     progress.become_probe(paused=True)
     progress.is_active = False
-    lead.wants_broadcast = True  # a spare peer may have to take its place
+    lead.wants_broadcast = True  # a lazy follower may have to take its place
     if lead.transferee == peer:
         lead.transferee = 0
 
@@ -484,7 +487,7 @@ def unreachable(raft: "Raft", peer: int) -> None:
 
 
 def snapshot_reported(raft: "Raft", peer: int, *, ok: bool) -> None:
-    """The saved state was sent, or could not be. Go on when the peer answers, or after a heartbeat."""
+    """The snapshot was sent, or could not be. Go on when the peer answers, or after a heartbeat."""
     lead = raft.leadership
     progress = lead.progress.get(peer) if lead is not None else None
     if progress is not None and progress.flow is ProgressState.SNAPSHOT:

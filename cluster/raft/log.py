@@ -7,7 +7,7 @@ last_index. Only while a snapshot is being installed, `persisted` is below the s
 - `handed`: the last index handed out for applying; `applied`: the last index that is applied.
 
 Leaders count `persisted` towards a majority. So it must never cover an entry that was replaced in memory after its
-write began. `_writes` prevents this: for each Ready under way it has the number, and the last index whose entry is
+write began. `_writes` prevents this: for each Ready in flight it has the number, and the last index whose entry is
 still the same. A truncation lowers these indexes at once. An entry that is written again belongs to its new write, even
 if its index and term are the old ones.
 
@@ -143,7 +143,7 @@ class RaftLog:
             self.append(entries)
 
     def truncate(self, index: int) -> None:
-        """Forget the entries from `index` on. None of them may be committed."""
+        """Drop the entries from `index` on. None of them may be committed."""
         assert index > self.commit, f"would truncate committed entries from {index}, commit is {self.commit}"
         last_term = self.term(index - 1)
         if index <= self.written:
@@ -176,7 +176,7 @@ class RaftLog:
 
         Raises:
             Compacted: the log begins after `lo`.
-            Awaited: the row of `lo` is damaged.
+            RepairPending: the row of `lo` is damaged.
             DamagedRow: a row is damaged, and its entry is not known to be committed.
         """
         if lo < self.first_index:
@@ -193,13 +193,13 @@ class RaftLog:
                     raise RepairPending from damage
                 return self.view.entries(lo, index, bytes_max)
         start = lo - self._offset
-        found = self._tail[start : hi - self._offset]
+        entries = self._tail[start : hi - self._offset]
         total = 0
-        for position, entry in enumerate(found):
+        for position, entry in enumerate(entries):
             total += len(entry.data)
             if total > bytes_max and position:
-                return found[:position]
-        return found
+                return entries[:position]
+        return entries
 
     def log_compacted(self) -> None:
         """The store has compacted the log. Raft no longer sees the entries below the new first index."""

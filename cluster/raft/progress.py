@@ -3,7 +3,7 @@
 - PROBE: the leader does not know where the logs match. It sends one message, and waits for an answer to this message or
   to a heartbeat.
 - REPLICATE: the leader sends entries without waiting for answers, up to a window of messages and of bytes.
-- SNAPSHOT: the next entry for the peer is compacted. The leader sends no entries until the peer was sent a saved state.
+- SNAPSHOT: the next entry for the peer is compacted. The leader sends no entries until the peer was sent a snapshot.
 
 Invariant: match_index < next_index.
 """
@@ -28,7 +28,7 @@ class Progress:
     Args:
         peer: its node id.
         next_index: first guess, the leader's last index + 1.
-        is_active: whether the leader has heard the peer since it last checked its quorum.
+        is_active: whether the leader has heard from the peer since it last checked its quorum.
     """
 
     __slots__ = (
@@ -67,7 +67,7 @@ class Progress:
         self.inflight_bytes = 0
 
     def reset(self, index: int) -> None:
-        """The peer has forgotten entries that it acknowledged. Its first answer since then names `index`."""
+        """The peer has lost entries that it acknowledged. Its first answer since then names `index`."""
         self.match_index, self.next_index = 0, index + 1
         self._enter(ProgressState.PROBE)
 
@@ -83,7 +83,7 @@ class Progress:
         self._enter(ProgressState.REPLICATE)
 
     def become_snapshot(self, index: int) -> None:
-        """Wait until the peer was sent the saved state of `index` or a newer one."""
+        """Wait until the peer was sent the snapshot of `index` or a newer one."""
         self._enter(ProgressState.SNAPSHOT)
         self.snapshot_index = index
 
@@ -102,7 +102,7 @@ class Progress:
         self.inflight_bytes += size_bytes
 
     def accepted(self, index: int) -> bool:
-        """The peer has all entries up to `index`, durably. Returns whether this is news."""
+        """The peer has all entries up to `index`, durably. Returns whether `match_index` rose."""
         inflights = self.inflights
         while inflights and inflights[0][0] <= index:
             self.inflight_bytes -= inflights.popleft()[1]

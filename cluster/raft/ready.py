@@ -14,7 +14,7 @@ from cluster.types import Entry, HardState, SnapshotMeta
 
 
 class Role(IntEnum):
-    """The roles of Raft figure 4, and that of a member that asks for pre-votes."""
+    """The roles of Raft figure 4, and that of a member that requests pre-votes."""
 
     FOLLOWER = 0
     PRE_CANDIDATE = 1
@@ -28,7 +28,7 @@ MAY_BECOME: dict[Role, tuple[Role, ...]] = {
     Role.CANDIDATE: (Role.FOLLOWER, Role.PRE_CANDIDATE, Role.LEADER),
     Role.LEADER: (Role.FOLLOWER,),
 }
-"""Which role may follow which. A follower becomes a candidate directly only when its leader asks for it."""
+"""Which role may follow which. A follower becomes a candidate directly only when its leader requests it."""
 
 
 class SoftState(NamedTuple):
@@ -64,7 +64,7 @@ class Ready:
         messages_after_persist: leave when this Ready and all before it are durable.
         committed: to apply, in order. They are durable here. Call `on_applied` when some are applied.
         read_states: answers to `read_index`.
-        snapshots_wanted: peers whose next entry is compacted. Send them the newest saved state, then call
+        snapshots_wanted: peers whose next entry is compacted. Send them the newest snapshot, then call
             `report_snapshot`.
     """
 

@@ -59,7 +59,7 @@ class AppendReply:
         hint_term: term of the member's entry at hint_index, 0 if unknown.
         lazy: no client waits at this member for commits. It is enough to tell it of them with the next append or
             heartbeat.
-        recovering: the member is in doubt, so a leader must not count this answer towards a majority.
+        recovering: the member is recovering, so a leader must not count this answer towards a majority.
     """
 
     KIND: ClassVar[RpcKind] = RpcKind.APPEND_REPLY
@@ -94,7 +94,7 @@ class Heartbeat:
 class HeartbeatReply:
     """Member to leader: I follow you in this term.
 
-    `token` is that of the heartbeat. It is 0 from a member in doubt, whose answer confirms no read.
+    `token` is that of the heartbeat. It is 0 from a recovering member, whose answer confirms no read.
     """
 
     KIND: ClassVar[RpcKind] = RpcKind.HEARTBEAT_REPLY
@@ -111,7 +111,7 @@ class RequestVote:
     Args:
         term: the term for which the sender campaigns. With `pre` the sender has not entered this term yet.
         pre: the sender only asks whether it would get the vote. Nothing changes at the voter.
-        transfer: the leader asked for this campaign, so even a voter that hears the leader answers.
+        transfer: the leader requested this campaign, so even a voter that hears from the leader answers.
         commit: the sender's commit index; commit_term is the term of that entry. A receiver that has this entry knows
             now that it is committed. Without this, voter and candidate could be stuck in different configurations after
             the leader that made the change has failed.
@@ -133,7 +133,7 @@ class RequestVote:
 class VoteReply:
     """Voter to candidate. `term` is the voter's term, with two exceptions in the answers to pre-votes.
 
-    A granted pre-vote has the term that was asked for. A refused one has the candidate's term, if that is higher.
+    A granted pre-vote has the term that was requested. A refused one has the candidate's term, if that is higher.
     `commit` and `commit_term` are as in RequestVote.
     """
 
@@ -149,7 +149,7 @@ class VoteReply:
 
 @dataclass(slots=True)
 class InstallSnapshot:
-    """Leader to member: its saved state at `meta`.
+    """Leader to member: its snapshot at `meta`.
 
     This message does not travel. The receiver's host makes it when all parts of the state have arrived.
     """

@@ -1,1 +1,1 @@
-"""How replicas stay the same: they send each other saved states and lost entries, and compare themselves."""
+"""Anti-entropy: snapshots for followers that lag, repair of damaged entries, and checksums that find divergence."""

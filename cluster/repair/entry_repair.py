@@ -1,8 +1,9 @@
-"""Entries whose rows on this disk are damaged come back from other members, while everybody else is served.
+"""Read repair: entries whose rows on this disk are damaged are fetched from other members, while everybody else is
+served.
 
 A row is checked when somebody needs it: a consumer, a member that is sent a snapshot, or Raft. Whoever needs a damaged
 row gets `RepairPending` and tries again later. Meanwhile this node asks the other members for the entry, one by one.
-Only committed entries are asked for, so the entry is the same on all members. The copy is stored beside the log, and
+Only committed entries are requested, so the entry is the same on all members. The copy is stored beside the log, and
 read in place of the damaged row.
 """
 
@@ -19,14 +20,14 @@ from cluster.replication.group import Group
 from cluster.replication.turn import GroupOutput
 from cluster.types import Entry
 
-AGAIN_MS = 500
+RETRY_MS = 500
 """If a member does not answer within this time, the next member is asked."""
-WANTED_MS = 2_000
+NEEDED_MS = 2_000
 """Whoever waits for an entry tries to read it more often than this. If nobody did, nobody waits for it any more."""
 GIVEN_UP_MS = 10_000
 """An entry is given up if it has been missing for this long, and all other members have said that they lack it too."""
 ASKED_MAX = 16
-"""This many entries are asked for in one tick, because each may have megabytes."""
+"""This many entries are requested in one tick, because each may have megabytes."""
 
 
 @dataclass(slots=True)
@@ -35,16 +36,16 @@ class PendingRepair:
 
     Args:
         since_ms: when it was missed first.
-        wanted_ms: when it was missed last.
-        asked_ms: when a member was last asked for it; 0: none was.
-        asked: how often members were asked.
-        lacking: members that have no whole copy of it either.
+        needed_ms: when it was missed last.
+        requested_ms: when a member was last requested it; 0: none was.
+        attempts: how often members were asked.
+        lacking: members that have no undamaged copy of it either.
     """
 
     since_ms: int
-    wanted_ms: int
-    asked_ms: int = 0
-    asked: int = 0
+    needed_ms: int
+    requested_ms: int = 0
+    attempts: int = 0
     lacking: dict[int, None] = field(default_factory=dict)
 
 
@@ -62,7 +63,7 @@ class EntryRepair:
     """The damaged entries of all groups of one node.
 
     Attributes:
-        mended: how many entries came back.
+        repaired: how many entries came back.
         lost: entries that no member has: (group, index) -> time at which the entry was given up.
     """
 
@@ -82,7 +83,7 @@ class EntryRepair:
         Args:
             groups, peers: of the host, which keeps them up to date.
             envelope: returns this turn's envelope to a peer.
-            dispatch: puts an outcome into the turn.
+            dispatch: puts a group's output into the turn.
         """
         self._node = node
         self._groups = groups
@@ -100,9 +101,9 @@ class EntryRepair:
         """Read an entry with live messages.
 
         Raises:
-            RepairPending: its row is damaged or missing, and other members are asked for the entry.
+            RepairPending: its row is damaged or missing, and other members are requested the entry.
             LostEntry: no member has the entry, or its last message has gone while somebody waited for it.
-            KeyError: there is no whole row, and no message in it is live. So the others may have deleted the entry
+            KeyError: there is no undamaged row, and no message in it is live. So the others may have deleted the entry
                 already.
         """
         try:
@@ -116,21 +117,21 @@ class EntryRepair:
                 ) from failure
             if (gid, index) in self.lost:
                 raise LostEntry from failure
-            self._want(gid, index)
+            self._note_missing(gid, index)
             raise RepairPending from failure
 
     def overdue(self) -> Iterator[OverdueRepair]:
-        """Entries that were asked for more often than there are peers, and have not come."""
-        for (gid, index), want in self._open.items():
-            if want.asked > len(self._peers):
-                away = tuple(node for node in self._others(self._groups[gid]) if node not in want.lacking)
-                yield OverdueRepair(gid, index, want.since_ms, away)
+        """Entries that were requested more often than there are peers, and have not come."""
+        for (gid, index), repair in self._open.items():
+            if repair.attempts > len(self._peers):
+                away = tuple(node for node in self._others(self._groups[gid]) if node not in repair.lacking)
+                yield OverdueRepair(gid, index, repair.since_ms, away)
 
     def tick(self) -> None:
-        """Ask for the entries that are missing.
+        """Request the entries that are missing.
 
         Raises:
-            DamagedRow: Raft needs an entry that no other member has any more, so only a saved state can help.
+            DamagedRow: Raft needs an entry that no other member has any more, so only a snapshot can help.
         """
         now_ms = self._clock.now_ms
         for gid, group in self._groups.items():
@@ -139,83 +140,82 @@ class EntryRepair:
                 if index < log.first_index:
                     del log.damaged[index]
                 else:
-                    self._want(gid, index)
-        due = [key for key, want in self._open.items() if now_ms - want.asked_ms >= AGAIN_MS]
+                    self._note_missing(gid, index)
+        due = [key for key, repair in self._open.items() if now_ms - repair.requested_ms >= RETRY_MS]
         for gid, index in islice(due, ASKED_MAX):
             # Put it at the end again: then an entry that nobody has does not hold up the others.
-            want = self._open.pop((gid, index))
-            if now_ms - want.wanted_ms <= WANTED_MS:
-                self._open[gid, index] = want
-                self._ask(self._groups[gid], index, want)
+            repair = self._open.pop((gid, index))
+            if now_ms - repair.needed_ms <= NEEDED_MS:
+                self._open[gid, index] = repair
+                self._request(self._groups[gid], index, repair)
 
-    def _want(self, gid: int, index: int) -> None:
-        want = self._open.get((gid, index))
-        if want is None:
+    def _note_missing(self, gid: int, index: int) -> None:
+        repair = self._open.get((gid, index))
+        if repair is None:
             self._open[gid, index] = PendingRepair(self._clock.now_ms, self._clock.now_ms)
         else:
-            want.wanted_ms = self._clock.now_ms
+            repair.needed_ms = self._clock.now_ms
 
     def _others(self, group: Group) -> list[int]:
         configuration = group.raft.configuration
         return [node for node in configuration.voters + configuration.learners if node != self._node]
 
-    def _ask(self, group: Group, index: int, want: PendingRepair) -> None:
+    def _request(self, group: Group, index: int, repair: PendingRepair) -> None:
         others = self._others(group)
-        hopeful = [node for node in others if node not in want.lacking]
+        hopeful = [node for node in others if node not in repair.lacking]
         if not hopeful and index in group.raft.log.damaged:
             raise group.raft.log.damaged[index]
-        if not hopeful and self._clock.now_ms - want.since_ms >= GIVEN_UP_MS:
+        if not hopeful and self._clock.now_ms - repair.since_ms >= GIVEN_UP_MS:
             del self._open[group.id, index]
             self.lost[group.id, index] = self._clock.now_ms
             return
-        if want.lacking and index <= group.applied and index in group.raft.log.damaged:
-            # Only slow members need this entry. The others have applied it, and may have deleted it. A saved state
+        if repair.lacking and index <= group.applied and index in group.raft.log.damaged:
+            # Only slow members need this entry. The others have applied it, and may have deleted it. A snapshot
             # helps the slow ones.
             group.compactor.request()
-        # A member that had no whole copy may have one by now.
+        # A member that had no undamaged copy may have one by now.
         reached = [node for node in hopeful or others if self._peers[node].up]
-        want.asked_ms = self._clock.now_ms
-        want.asked += 1
+        repair.requested_ms = self._clock.now_ms
+        repair.attempts += 1
         if reached:
-            node = reached[want.asked % len(reached)]
+            node = reached[repair.attempts % len(reached)]
             self._envelope(node).rare.append(RepairRequest(group.id, index))
 
     def handlers(self) -> Mapping[type, Handler]:
-        """The functions that take what peers say about damaged rows."""
-        return {RepairRequest: self._receive_wanted, RepairReply: self._receive_found}
+        return {RepairRequest: self._receive_request, RepairReply: self._receive_reply}
 
-    def _receive_wanted(self, node: int, wanted: RepairRequest) -> None:
-        group = self._groups[wanted.group]
-        is_applied = wanted.index <= group.applied
-        copy = self._whole_copy(wanted.group, wanted.index)
+    def _receive_request(self, node: int, request: RepairRequest) -> None:
+        group = self._groups[request.group]
+        is_applied = request.index <= group.applied
+        copy = self._intact_copy(request.group, request.index)
         # A member that may still get the entry does not say that it lacks it.
         if copy or (is_applied and not group.raft.recovering):
-            self._envelope(node).rare.append(RepairReply(wanted.group, wanted.index, copy, is_applied))
+            self._envelope(node).rare.append(RepairReply(request.group, request.index, copy, is_applied))
 
-    def _receive_found(self, node: int, found: RepairReply) -> None:
-        want = self._open.get((found.group, found.index))
-        if want is not None:
-            self._take(node, found, want)
+    def _receive_reply(self, node: int, reply: RepairReply) -> None:
+        repair = self._open.get((reply.group, reply.index))
+        if repair is not None:
+            self._take(node, reply, repair)
 
-    def _whole_copy(self, gid: int, index: int) -> tuple[Entry, ...]:
+    def _intact_copy(self, gid: int, index: int) -> tuple[Entry, ...]:
         try:
             return (self._store.entry(gid, index),)
         except (KeyError, DamagedRow):
             return ()
 
-    def _take(self, node: int, found: RepairReply, want: PendingRepair) -> None:
-        if not found.entries:
-            want.lacking[node] = None
+    def _take(self, node: int, reply: RepairReply, repair: PendingRepair) -> None:
+        if not reply.entries:
+            repair.lacking[node] = None
             return
-        group, entry = self._groups[found.group], found.entries[0]
+        group, entry = self._groups[reply.group], reply.entries[0]
         log = group.raft.log
         if entry.index < log.first_index:
-            is_committed = found.is_applied  # the own log no longer knows the term of the entry
+            is_committed = reply.is_applied  # the own log no longer knows the term of the entry
         else:
             is_committed = log.term(entry.index) == entry.term
         if is_committed:
             self._dispatch(group, GroupOutput(write=GroupWrite(group.id, live_rows=[entry])))
-            self._given.append((found.group, found.index))
+            self._given.append((reply.group, reply.index))
 
     def noted(self) -> None:
         """The writes of the turn can be read now, and with them the entries that came back."""

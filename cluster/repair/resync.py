@@ -1,11 +1,11 @@
-"""One node at a time may begin anew because its replicas are wrong.
+"""The resync lock: one node at a time may discard its store because its replicas have diverged.
 
-A node that begins anew gives up its store, and the others give it the data back. If two nodes did so at once, the data
-that only these two had would be lost, and in many groups two nodes are a majority. So a node first asks all others. A
-node that agrees keeps its own store until the node that asked has started again. If two nodes have agreed to each
-other, the one with the lower number goes first.
+A node that resyncs gets all data back from the others. If two nodes did so at once, the data that only these two had
+would be lost, and in many groups two nodes are a majority. So a node first needs the vote of all others. A node that
+votes for it keeps its own store until that node has restarted. If two nodes have voted for each other, the one with
+the lower id goes first.
 
-A node whose disk is damaged has no choice and does not ask.
+A node whose disk is damaged has no choice, and takes no lock.
 """
 
 from collections.abc import Callable, Mapping
@@ -15,7 +15,7 @@ from cluster.replication.envelope import Envelope, ResyncVote
 
 
 class ResyncLock:
-    """What one node knows about who may begin anew."""
+    """One node's view of who may resync."""
 
     def __init__(self, node: int, peers: Mapping[int, Peer], envelope: Callable[[int], Envelope]) -> None:
         """Args: peers: of the host; envelope: returns this turn's envelope to a peer."""
@@ -23,14 +23,14 @@ class ResyncLock:
         self._peers = peers
         self._envelope = envelope
         self._agreed: dict[int, int] = {}  # peer that agreed -> boot epoch of its process then
-        # Peer that this node has allowed to begin anew -> boot epoch of its process then.
+        # Peer that this node has allowed to resync -> boot epoch of its process then.
         self._allowed: dict[int, int] = {}
         self.reason = ""
-        """Why this node wants to begin anew; empty: it does not."""
+        """Why this node wants to resync; empty: it does not."""
 
     @property
     def is_complete(self) -> bool:
-        """Whether this node wants to begin anew, and may do so."""
+        """Whether this node wants to resync, and may do so."""
         if not self.reason or not all(self._has_agreed(node) for node in self._peers):
             return False
         return not any(
@@ -42,21 +42,21 @@ class ResyncLock:
         return peer.up and self._agreed.get(node) == peer.boot
 
     def request(self) -> None:
-        """Ask the peers that have not agreed. Call this again and again, because an envelope can get lost."""
+        """Request the votes that are missing. Call this again and again, because an envelope can get lost."""
         if self.reason:
             for node, peer in self._peers.items():
                 if peer.up and not self._has_agreed(node):
                     self._envelope(node).rare.append(ResyncVote(is_consent=False))
 
-    def receive(self, node: int, said: ResyncVote, *, is_whole: bool) -> None:
-        """A peer asks or agrees.
+    def receive(self, node: int, message: ResyncVote, *, is_intact: bool) -> None:
+        """A peer requests a vote, or grants one.
 
         Args:
-            is_whole: this node has all that it ever acknowledged. Otherwise it could not give others their data back,
+            is_intact: this node has all that it ever acknowledged. Otherwise it could not give others their data back,
                 and does not agree.
         """
-        if said.is_consent:
+        if message.is_consent:
             self._agreed[node] = self._peers[node].boot
-        elif is_whole:
+        elif is_intact:
             self._allowed[node] = self._peers[node].boot
             self._envelope(node).rare.append(ResyncVote(is_consent=True))

@@ -1,4 +1,4 @@
-"""Moving a group's saved state to a member that lags behind the leader's log.
+"""Sends a snapshot of a group to a member that lags behind the leader's log.
 
 1. The sender offers its newest checkpoint, and the member says up to where it has applied the log.
 2. The sender sends the stored entries from there up to the checkpoint. They are committed, so they are the same
@@ -6,7 +6,7 @@
 3. The sender sends the rows of the state. When all parts are there, the member hands the position to Raft.
 
 While a transfer runs, the sender makes no newer checkpoint and trims no row of the group. So all that it reads is of
-one state, without a long read transaction. A transfer that stands still is given up and offered anew.
+one state, without a long read transaction. A transfer that stands still is given up and offered again.
 """
 
 from array import array
@@ -25,7 +25,7 @@ STALLED_MS_MAX = 10_000
 
 @dataclass(slots=True)
 class SnapshotSender:
-    """One transfer under way from here to `peer`."""
+    """One transfer in flight from here to `peer`."""
 
     group: int
     peer: int

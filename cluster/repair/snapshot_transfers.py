@@ -50,7 +50,7 @@ class SnapshotTransfers:
         Args:
             entry: `EntryRepair.entry`.
             envelope: returns this turn's envelope to a peer.
-            dispatch: puts an outcome into the turn.
+            dispatch: puts a group's output into the turn.
         """
         self._node = node
         self._groups = groups
@@ -62,22 +62,22 @@ class SnapshotTransfers:
         self._senders: dict[tuple[int, int], SnapshotSender] = {}
         self._receivers: dict[int, SnapshotReceiver] = {}
         # Group -> since when it makes no new checkpoint, because a slow member needs the present one.
-        self._put_off: dict[int, int] = {}
+        self._postponed: dict[int, int] = {}
         self._begun = 0
 
     def offer(self, group: Group, peer: int) -> None:
-        """A member lags behind the log: offer it the newest saved state."""
+        """A member lags behind the log: offer it the newest checkpoint."""
         key = (group.id, peer)
         if key in self._senders:
             return
         if len(self._senders) >= SENDERS_MAX or group.compactor.is_writing:
             if group.compactor.is_writing:
                 # On a slow disk one checkpoint may follow the other, and then no slow member would ever get a state.
-                self._put_off[group.id] = self._clock.now_ms
+                self._postponed[group.id] = self._clock.now_ms
                 group.compactor.is_pinned = True
             group.raft.report_snapshot(peer, ok=False)
             return
-        self._put_off.pop(group.id, None)
+        self._postponed.pop(group.id, None)
         meta = group.compactor.checkpoint
         self._begun += 1
         now_ms = self._clock.now_ms
@@ -100,7 +100,6 @@ class SnapshotTransfers:
                 damaged_entries.on_snapshot_unavailable(self._groups[sender.group].raft)
 
     def handlers(self) -> Mapping[type, Handler]:
-        """The functions that take what peers say about snapshots."""
         return {
             SnapshotOffer: self._receive_offer,
             SnapshotAccept: self._receive_accept,
@@ -125,15 +124,15 @@ class SnapshotTransfers:
 
     def _receive_part(self, node: int, part: SnapshotPart) -> None:
         receiver = self._receivers.get(part.group)
-        wanted = receiver is not None and receiver.matches(node, part) and receiver.add(part)
+        is_accepted = receiver is not None and receiver.matches(node, part) and receiver.add(part)
         group = self._groups[part.group]
-        if receiver is not None and wanted and self.is_too_large(receiver):
+        if receiver is not None and is_accepted and self.is_too_large(receiver):
             del self._receivers[part.group]
             group.throttle.back_off()
-            wanted = False
-        reply = SnapshotPartReply(part.group, part.term, part.index, part.number, wanted, part.transfer)
+            is_accepted = False
+        reply = SnapshotPartReply(part.group, part.term, part.index, part.number, is_accepted, part.transfer)
         self._envelope(node).rare.append(reply)
-        if receiver is None or not wanted:
+        if receiver is None or not is_accepted:
             return
         if receiver.entries and (receiver.complete or not self._store.is_full):
             entries = [entry for entry in receiver.entries if not self._is_stored(part.group, entry)]
@@ -177,19 +176,19 @@ class SnapshotTransfers:
         sender.received = max(sender.received, reply.number + 1)
         sender.moved_at_ms = self._clock.now_ms
         if sender.finished and sender.received == sender.sent:
-            # The member now needs the entries after this state. A new checkpoint could make the log forget them.
-            self._put_off[reply.group] = sender.moved_at_ms
+            # The member now needs the entries after this state. A new checkpoint could compact them away.
+            self._postponed[reply.group] = sender.moved_at_ms
             self._end(key, ok=True)
 
     def _end(self, key: tuple[int, int], *, ok: bool) -> None:
         del self._senders[key]
         group = self._groups[key[0]]
-        self._update_hold(key[0])
+        self._update_pin(key[0])
         group.raft.report_snapshot(key[1], ok=ok)
         group.touch()
 
-    def _update_hold(self, gid: int) -> None:
-        self._groups[gid].compactor.is_pinned = gid in self._put_off or any(
+    def _update_pin(self, gid: int) -> None:
+        self._groups[gid].compactor.is_pinned = gid in self._postponed or any(
             group == gid for group, _ in self._senders
         )
 
@@ -206,8 +205,8 @@ class SnapshotTransfers:
             stalled = now_ms - sender.moved_at_ms > STALLED_MS_MAX
             if stalled or group.raft.term != sender.term or not group.raft.is_leader:
                 self._end(key, ok=False)
-        for gid, put_off_ms in list(self._put_off.items()):
-            if now_ms - put_off_ms > PUT_OFF_MS_MAX:
-                del self._put_off[gid]
-                self._update_hold(gid)
+        for gid, postponed_ms in list(self._postponed.items()):
+            if now_ms - postponed_ms > PUT_OFF_MS_MAX:
+                del self._postponed[gid]
+                self._update_pin(gid)
                 self._groups[gid].touch()

@@ -1,4 +1,4 @@
-"""What a group saves: the rows of its streams and of its state machine, and the checksum of its log."""
+"""The rows of a group's checkpoint: its origin streams, its state machine, and the rolling hash of its log."""
 
 from cluster.replication.checksums import RollingHash
 from cluster.replication.origin import Origins
@@ -10,22 +10,26 @@ MACHINE_ROWS = b"m"
 TRAIL_ROW = b"t"
 
 
-def changed_rows(origins: Origins, trail: RollingHash, machine: StateMachine) -> list[Row]:
+def changed_rows(origins: Origins, rolling_hash: RollingHash, machine: StateMachine) -> list[Row]:
     """The rows that changed since the last call."""
     rows: list[Row] = [(ORIGIN_ROWS + k, v) for k, v in origins.rows(full=False)]
-    rows.append((TRAIL_ROW, trail.row()))
+    rows.append((TRAIL_ROW, rolling_hash.row()))
     rows += [(MACHINE_ROWS + k, v) for k, v in machine.checkpoint(full=False)]
     return rows
 
 
 def restore(
-    rows: list[tuple[bytes, bytes]], applied: int, origins: Origins, trail: RollingHash, machine: StateMachine
+    rows: list[tuple[bytes, bytes]],
+    applied: int,
+    origins: Origins,
+    rolling_hash: RollingHash,
+    machine: StateMachine,
 ) -> None:
-    """Restore streams, trail and machine from the rows that were saved at `applied`."""
+    """Restore streams, rolling hash and machine from the rows that were saved at `applied`."""
     cut = len(ORIGIN_ROWS)
     origins.restore([(k[cut:], v) for k, v in rows if k.startswith(ORIGIN_ROWS)])
     machine.restore([(k[cut:], v) for k, v in rows if k.startswith(MACHINE_ROWS)])
-    trail.restore([v for k, v in rows if k == TRAIL_ROW], applied)
+    rolling_hash.restore([v for k, v in rows if k == TRAIL_ROW], applied)
 
 
 def is_state(rows: list[tuple[bytes, bytes]], meta: SnapshotMeta, machine: StateMachine) -> bool:

@@ -1,10 +1,10 @@
-"""What replicas tell each other to see whether they are still the same: checksums as of one position of the log.
+"""The checksums by which replicas find out whether they have diverged, as of one position of the log.
 
-A leader writes an entry of kind COMPARE now and then (cluster/repair/consistency_check.py). Each member that applies
-it computes the checksums of its log and of a part of its state, both as of that entry, and tells them to the others.
+A leader periodically appends an entry of kind COMPARE (cluster/repair/consistency_check.py). Each member that
+applies it computes the checksums of its log and of a part of its state, both as of that entry, and sends them to the
+others.
 
-The state of a group is made of things. In a shard, each queue is a thing. In the metadata, each row is one: a user, an
-exchange, a binding and so on. Every thing has a number, its uid.
+The state of a group is made of entities, each with a uid: the queues of a shard, and the rows of the metadata.
 """
 
 import struct
@@ -18,32 +18,30 @@ from cluster.types import Entry
 _IDENTITY_BYTES = 32
 """The first bytes of an entry's data tell it from all others: a batch begins with its node, epoch and number."""
 SIZE_MAX = 10_000
-"""How many things a part can have. Members compute the checksums of a part in one turn."""
+"""How many entities a part can have. Members compute the checksums of a part in one turn."""
 _QUESTION = struct.Struct(">QQ?")
 _TRAIL = struct.Struct(">Q")
 _THING = struct.Struct(">QI")
 
 
 class ChecksumRequest(NamedTuple):
-    """What an entry of kind COMPARE asks for.
+    """What an entry of kind COMPARE requests.
 
     Args:
-        start: where the part of the state begins; 0: with the first thing in it.
-        size: how many things the part has at most.
-        trail_anew: every member begins its `RollingHash` anew here, because one of them does not know its trail.
+        start: where the part of the state begins; 0: with the first entity in it.
+        size: how many entities the part has at most.
+        restarts_hash: every member restarts its `RollingHash` here, because one of them does not know its value.
     """
 
     start: int
     size: int
-    trail_anew: bool
+    restarts_hash: bool
 
     def encode(self) -> bytes:
-        """The data of the entry."""
         return _QUESTION.pack(*self)
 
     @classmethod
     def decode(cls, data: bytes) -> "ChecksumRequest":
-        """Read what `encode` made."""
         return cls(*_QUESTION.unpack(data))
 
 
@@ -56,10 +54,10 @@ class ChecksumReport(NamedTuple):
     """The checksums that one member computed for a group as of the entry `index`.
 
     Args:
-        start, size: of the question.
+        start, size: of the request.
         following: where the next part begins; 0: this was the last one.
-        trail: checksum of the log up to here; 0: not known.
-        state: uid and checksum of each thing in the part.
+        rolling_hash: checksum of the log up to here; 0: not known.
+        state: uid and checksum of each entity in the part.
     """
 
     group: int
@@ -76,7 +74,7 @@ class ChecksumReport(NamedTuple):
         return len(self.state) % _THING.size == 0
 
     def entities(self) -> set[tuple[int, int]]:
-        """(uid, checksum) of each thing in `state`."""
+        """(uid, checksum) of each entity in `state`."""
         return set(_THING.iter_unpack(self.state))
 
 
@@ -87,7 +85,7 @@ class Divergence(NamedTuple):
         index: they were compared as of this entry.
         sides: members that agree with each other; the largest side first.
         wrong: members that a majority contradicts; empty: nobody can tell which side is right.
-        things: uids of what differs, ascending; empty: only the logs differ.
+        entities: uids of what differs, ascending; empty: only the logs differ.
         since_ms: when it was found.
     """
 
@@ -100,16 +98,16 @@ class Divergence(NamedTuple):
 
 
 class RollingHash:
-    """A running checksum of all entries that a replica has applied. It is part of the saved state.
+    """A running checksum of all entries that a replica has applied. It is part of the checkpoint.
 
     Two logs may have different messages at the same place. The state machine may not notice, because it never sees
-    bodies. But from there on the trails differ.
+    bodies. But from there on the hashes differ.
     """
 
     __slots__ = ("value",)
 
     def __init__(self) -> None:
-        self.value = 1  # 0: not known, because the saved state is of a version without a trail
+        self.value = 1  # 0: not known, because the checkpoint is of a version without a rolling hash
 
     def add(self, entry: Entry) -> None:
         """Count in an entry that this replica has just applied."""
@@ -127,11 +125,15 @@ class RollingHash:
         self.value = _TRAIL.unpack(rows[0])[0] if rows else int(not applied)
 
 
-def compute_report(group: int, entry: Entry, trail: RollingHash, machine: StateMachine) -> ChecksumReport:
+def compute_report(
+    group: int, entry: Entry, rolling_hash: RollingHash, machine: StateMachine
+) -> ChecksumReport:
     """Compute the checksums for a COMPARE entry. All entries up to this one are applied, and no later one."""
-    question = ChecksumRequest.decode(entry.data)
-    if question.trail_anew:
-        trail.value = 1
-    sums, following = machine.checksums(question.start, question.size)
-    state = b"".join([_THING.pack(*thing) for thing in sums.items()])
-    return ChecksumReport(group, entry.index, question.start, question.size, following, trail.value, state)
+    request = ChecksumRequest.decode(entry.data)
+    if request.restarts_hash:
+        rolling_hash.value = 1
+    checksums, following = machine.checksums(request.start, request.size)
+    state = b"".join([_THING.pack(*entity) for entity in checksums.items()])
+    return ChecksumReport(
+        group, entry.index, request.start, request.size, following, rolling_hash.value, state
+    )

@@ -15,13 +15,13 @@ from cluster.types import Entry, SnapshotMeta
 
 
 class PeerProtocolError(ValueError):
-    """A peer said what no sound peer says. The part of the envelope before that was taken, the rest was not."""
+    """A peer sent what no correct peer sends. The part of the envelope before that was taken, the rest was not."""
 
 
 class Batch(NamedTuple):
     """A batch of an origin stream on its way to the group's leader. `data` becomes the data of an entry (origin.py).
 
-    A batch for a memory group may travel through a third node (transient_group.py). `pending_from` is the oldest
+    A batch for a transient group may travel through a third node (transient_group.py). `pending_from` is the oldest
     batch of such a stream whose `Expect` the origin still lacks; 0: its release does not say, and takes no replies.
     """
 
@@ -33,10 +33,10 @@ class Batch(NamedTuple):
 class Expect(NamedTuple):
     """The leader of `group` in `term` is ready, and wants the receiver's stream from (epoch, seq) on.
 
-    For a memory group its owner says this, in term 0. The owner has then carried out all batches before `seq`.
+    For a transient group its owner says this, in term 0. The owner has then carried out all batches before `seq`.
 
     Args:
-        replies: of a memory group: (seq, what its machine has replied to this batch), ascending.
+        replies: of a transient group: (seq, what its machine has replied to this batch), ascending.
         origin: whose stream is meant, if the message travels through a third node; else 0.
     """
 
@@ -49,7 +49,7 @@ class Expect(NamedTuple):
 
 
 class SnapshotOffer(NamedTuple):
-    """A leader offers the saved state at `meta` to a member whose log ends before the leader's begins.
+    """A leader offers the snapshot at `meta` to a member whose log ends before the leader's begins.
 
     `transfer` numbers the transfers of the sender's process. A transfer that is begun again may offer the same state.
     """
@@ -94,14 +94,14 @@ class SnapshotPartReply(NamedTuple):
 
 
 class RepairRequest(NamedTuple):
-    """The sender's row of a committed entry is damaged, and it asks for the entry."""
+    """The sender's row of a committed entry is damaged, and it requests the entry."""
 
     group: int
     index: int  # type: ignore[assignment]  # the word of the log; tuple.index is not used
 
 
 class RepairReply(NamedTuple):
-    """The entry that the receiver wanted. `entries` is empty if the sender has no whole copy either.
+    """The entry that the receiver wanted. `entries` is empty if the sender has no undamaged copy either.
 
     If the sender has not applied the entry, it may be another one with the same index, which was never committed.
     """
@@ -113,7 +113,7 @@ class RepairReply(NamedTuple):
 
 
 class ResyncVote(NamedTuple):
-    """`is_consent` True: the receiver may begin anew. False: the sender asks whether it may
+    """`is_consent` True: the receiver may resync. False: the sender asks whether it may
     (cluster/repair/resync.py).
     """
 

@@ -1,8 +1,8 @@
 """One group on this node: its Raft core, its machine, and this node's stream of commands into it.
 
-`collect` does the group's share of a turn. It forms batches, and proposes them or sends them to the leader. It asks the
-Raft core what to write, send and apply, and applies what was committed. Nothing here waits or does IO: the log is read
-through the synchronous view of the store.
+`collect` does the group's share of a turn. It forms batches, and proposes them or sends them to the leader. It takes
+Raft's Ready, and applies what was committed. Nothing here waits or does IO: the log is read through the synchronous
+view of the store.
 """
 
 from typing import Any
@@ -26,7 +26,7 @@ from cluster.types import Entry, EntryKind
 
 IDLE_TICKS = 10
 """Ticks between two checks whether a group is idle."""
-ASK_AGAIN_MS = 100
+REQUEST_AGAIN_MS = 100
 """Least time between two requests for a refused batch: each makes the node send all its waiting batches."""
 
 
@@ -43,14 +43,14 @@ class Group:
         *,
         newest: int,
     ) -> None:
-        """The machine is restored from the saved state in the store. `raft` starts at the position of this state.
+        """The machine is restored from the checkpoint in the store. `raft` starts at its position.
 
         Args:
             touched: of the host; the groups that have something to do in the next turn.
             newest: the newest version that this program knows.
 
         Raises:
-            NewerVersion: the saved state is of a newer version.
+            NewerVersion: the checkpoint is of a newer version.
         """
         self.id = stream.group
         self.node = stream.node
@@ -74,11 +74,11 @@ class Group:
         self.installs = 0  # how often this replica has installed a snapshot
         self.latencies = Latencies(raft, stream)
         self.offered_ms = 0  # when leadership was last offered to the node that should have it
-        self.resend_mark = 0  # seq of the oldest batch when the host last looked for overdue ones
+        self.resend_mark = 0  # seq of the oldest batch when the host last checked for overdue ones
         self._ready_term = 0  # the term in which this node leads and has applied an entry of its own
-        self._put_off: list[Entry] = []  # committed entries that the next turn applies
+        self._postponed: list[Entry] = []  # committed entries that the next turn applies
         self._refused: dict[int, int] = {}  # node -> bytes of its batch that the log did not take
-        self._asked_again_ms = 0
+        self._requested_ms = 0
         self._expected: tuple[int, int, int, int] = (0, 0, 0, 0)  # the last Expect acted upon
         self._load()
 
@@ -93,7 +93,7 @@ class Group:
         self.compactor.restore(meta)
         self.applied, self.applied_term, self.last_ts = meta.index, meta.term, meta.ts
 
-    # -- what others ask of the group ------------------------------------------------------------------
+    # -- inputs ----------------------------------------------------------------------------------------
 
     def touch(self) -> None:
         """Take part in the next turn, because there may be something to do."""
@@ -111,18 +111,18 @@ class Group:
             self.touch()
 
     def barrier(self, request_id: int) -> None:
-        """Put the ticket into `GroupOutput.passed` once this replica is current (Raft dissertation 6.4)."""
+        """Put the request id into `GroupOutput.passed` once this replica is current (Raft dissertation 6.4)."""
         self._barriers.add(request_id, self.applied)
         self.touch()
 
-    def receive_batch(self, node: int, data: bytes, outcome: GroupOutput) -> None:
+    def receive_batch(self, node: int, data: bytes, output: GroupOutput) -> None:
         """Propose a batch of another node's stream if it is the next one. If one is missing, tell the node which."""
         sender, epoch, seq = HEADER.unpack_from(data)
         if sender == node and self.leads:
-            self._take_batch(node, epoch, seq, data, outcome)
+            self._take_batch(node, epoch, seq, data, output)
             self.touch()
 
-    def _take_batch(self, node: int, epoch: int, seq: int, data: bytes, outcome: GroupOutput) -> None:
+    def _take_batch(self, node: int, epoch: int, seq: int, data: bytes, output: GroupOutput) -> None:
         if self.intake.accepts(node, epoch, seq):
             index = self.raft.propose(EntryKind.BATCH, [data])
             if index is None:
@@ -134,44 +134,46 @@ class Group:
             if node != self.node:
                 self.raft.peer_waits(node, index)
             return
-        known, expected = self.intake.get(node)
-        if epoch > known or seq > expected:
-            outcome.expects.append((node, Expect(self.id, self.raft.term, known, expected)))
+        current_epoch, expected = self.intake.get(node)
+        if epoch > current_epoch or seq > expected:
+            output.expects.append((node, Expect(self.id, self.raft.term, current_epoch, expected)))
 
-    def _ask_again(self, now_ms: int, outcome: GroupOutput) -> None:
-        """Ask for refused batches once the log has room for them. Otherwise they would wait until they are overdue."""
+    def _request_refused(self, now_ms: int, output: GroupOutput) -> None:
+        """Request refused batches once the log has capacity for them. Otherwise they would wait until they are
+        overdue.
+        """
         if not self.leads:
             self._refused.clear()
-        elif now_ms - self._asked_again_ms >= ASK_AGAIN_MS:
-            wanted = [node for node, size in self._refused.items() if self.raft.has_capacity(size)]
-            if wanted:
-                self._asked_again_ms = now_ms
-                outcome.expects.extend((node, self.expect_of(node)) for node in wanted)
+        elif now_ms - self._requested_ms >= REQUEST_AGAIN_MS:
+            nodes = [node for node, size in self._refused.items() if self.raft.has_capacity(size)]
+            if nodes:
+                self._requested_ms = now_ms
+                output.expects.extend((node, self.expect_of(node)) for node in nodes)
 
-    def receive_expect(self, leader: int, expect: Expect, now_ms: int, outcome: GroupOutput) -> None:
+    def receive_expect(self, leader: int, expect: Expect, now_ms: int, output: GroupOutput) -> None:
         """The leader is ready for this node's stream from a seq on: send all batches that are not applied."""
         stream = self.stream
-        said = (leader, expect.term, expect.epoch, expect.seq)
+        request = (leader, expect.term, expect.epoch, expect.seq)
         if expect.term < self.raft.term:
             return
-        repeated = said == self._expected and now_ms - stream.resent_at_ms < ASK_AGAIN_MS // 2
+        repeated = request == self._expected and now_ms - stream.resent_at_ms < REQUEST_AGAIN_MS // 2
         stream.leader = leader
         if not repeated:
-            self._expected = said
-            self.resend(expect.seq if expect.epoch == stream.epoch else 1, now_ms, outcome)
+            self._expected = request
+            self.resend(expect.seq if expect.epoch == stream.epoch else 1, now_ms, output)
 
-    def resend(self, seq: int, now_ms: int, outcome: GroupOutput) -> None:
-        """Send the stream's batches from seq on again, to the leader that asked for the stream last."""
+    def resend(self, seq: int, now_ms: int, output: GroupOutput) -> None:
+        """Send the stream's batches from seq on again, to the leader that requested the stream last."""
         self.stream.resent_at_ms = now_ms
         for batch in self.stream.from_seq(seq):
-            self._send_batch(batch.seq, batch.data, outcome)
+            self._send_batch(batch.seq, batch.data, output)
         self.touch()
 
-    def _send_batch(self, seq: int, data: bytes, outcome: GroupOutput) -> None:
+    def _send_batch(self, seq: int, data: bytes, output: GroupOutput) -> None:
         if self.stream.leader != self.node:
-            outcome.batches.append((self.stream.leader, Batch(self.id, data)))
+            output.batches.append((self.stream.leader, Batch(self.id, data)))
         elif self.leads:
-            self._take_batch(self.node, self.stream.epoch, seq, data, outcome)
+            self._take_batch(self.node, self.stream.epoch, seq, data, output)
 
     def propose_gone(self, node: int, epoch: int) -> bool:
         """As the leader, propose that the process behind a stream has ended. False: not taken now, propose it again."""
@@ -215,40 +217,40 @@ class Group:
 
     # -- a turn ----------------------------------------------------------------------------------------
 
-    def collect(self, turn: int, now_ms: int, outcome: GroupOutput) -> None:
+    def collect(self, turn: int, now_ms: int, output: GroupOutput) -> None:
         """Do this group's share of a turn, with at most one Ready."""
-        if self._put_off:
-            self._apply(self._put_off, outcome)
-            self._put_off = []
+        if self._postponed:
+            self._apply(self._postponed, output)
+            self._postponed = []
         stream = self.stream
         if stream.leader != self.raft.leader:
             stream.leader = 0
         for batch in stream.form(turn):
             if stream.leader:
-                self._send_batch(batch.seq, batch.data, outcome)
+                self._send_batch(batch.seq, batch.data, output)
         barriers = self._barriers
         if barriers.waiting:
             barriers.request_index(now_ms)
         if self.raft.has_ready():
-            self._carry_out(self.raft.ready(), outcome)
+            self._handle_ready(self.raft.ready(), output)
         if barriers.waiting:
-            outcome.passed += barriers.take_passed(self.applied)
+            output.passed += barriers.take_passed(self.applied)
         if self._refused:
-            self._ask_again(now_ms, outcome)
+            self._request_refused(now_ms, output)
         self.latencies.observe(now_ms)
         if not self.installing:
-            self.compactor.step(self.applied, self.applied_term, self.last_ts, outcome)
+            self.compactor.step(self.applied, self.applied_term, self.last_ts, output)
         self.raft.is_lazy = not (stream.pending or barriers.waiting or self.machine.serves())
         if self.raft.has_ready():
             self.touch()
 
-    def _carry_out(self, ready: Ready, outcome: GroupOutput) -> None:
-        outcome.ready_number = ready.number
-        outcome.messages = ready.messages
-        outcome.messages_after_persist = ready.messages_after_persist
-        outcome.snapshots_wanted = ready.snapshots_wanted
+    def _handle_ready(self, ready: Ready, output: GroupOutput) -> None:
+        output.ready_number = ready.number
+        output.messages = ready.messages
+        output.messages_after_persist = ready.messages_after_persist
+        output.snapshots_wanted = ready.snapshots_wanted
         if ready.must_sync:
-            write = outcome.open_write(self.id)
+            write = output.open_write(self.id)
             if ready.snapshot is not None:
                 write.install, write.install_rows = ready.snapshot, self.staged
                 write.install_applied = self.applied
@@ -261,10 +263,10 @@ class Group:
         if ready.entries and self._can_wait(ready.committed):
             # The leader waits for these entries to be durable. What is to be applied is less urgent, and waits for the
             # next turn.
-            self._put_off = ready.committed
-            outcome.goes_on = True
+            self._postponed = ready.committed
+            output.goes_on = True
         elif ready.committed:
-            self._apply(ready.committed, outcome)
+            self._apply(ready.committed, output)
 
     def _can_wait(self, committed: list[Entry]) -> bool:
         """Whether the next turn may apply these entries. A membership change must be in force before Raft goes on."""
@@ -272,7 +274,7 @@ class Group:
             self.raft.is_leader or any(entry.kind == EntryKind.MEMBERSHIP for entry in committed)
         )
 
-    def _apply(self, entries: list[Entry], outcome: GroupOutput) -> None:
+    def _apply(self, entries: list[Entry], output: GroupOutput) -> None:
         for entry in entries:
             assert entry.index == self.applied + 1
             self.applied, self.applied_term = entry.index, entry.term
@@ -280,28 +282,28 @@ class Group:
             self.compactor.applied_bytes += len(entry.data)
             self.rolling_hash.add(entry)
             if entry.kind == EntryKind.BATCH:
-                self._apply_batch(entry, outcome)
+                self._apply_batch(entry, output)
             elif entry.kind == EntryKind.MEMBERSHIP:
                 self.raft.apply_membership(entry)
             elif entry.kind == EntryKind.ORIGIN_GONE:
-                self._apply_gone(entry, outcome)
+                self._apply_gone(entry, output)
             elif entry.kind == EntryKind.COMPARE:
-                outcome.checksums.append(compute_report(self.id, entry, self.rolling_hash, self.machine))
+                output.checksums.append(compute_report(self.id, entry, self.rolling_hash, self.machine))
             elif entry.kind == EntryKind.VERSION:
                 self.machine.version = version.to_follow(self.id, version.decode(entry.data), self._newest)
             if self._ready_term != entry.term and entry.term == self.raft.term and self.raft.is_leader:
-                self._begin_leading(outcome)
+                self._begin_leading(output)
         self.raft.time.last_ts = max(self.raft.time.last_ts, self.last_ts)
         self.raft.on_applied(self.applied)
 
-    def _apply_batch(self, entry: Entry, outcome: GroupOutput) -> None:
+    def _apply_batch(self, entry: Entry, output: GroupOutput) -> None:
         node, epoch, seq = HEADER.unpack_from(entry.data)
         if not self.origins.accepts(node, epoch, seq):
             return
         meta = Meta(entry.index, self.last_ts, node)
-        known, expected = self.origins.get(node)
-        if known != epoch and expected:
-            self.publish_effects(self.machine.origin_gone(meta), outcome)
+        current_epoch, expected = self.origins.get(node)
+        if current_epoch != epoch and expected:
+            self.publish_effects(self.machine.origin_gone(meta), output)
         self.origins.advance(node, epoch, seq)
         effects = self.machine.apply(meta, entry.data, HEADER.size)
         if node == self.node and epoch == self.stream.epoch:
@@ -310,37 +312,37 @@ class Group:
                 recovering.finish(self.raft)
             if self.stream.can_form or self._barriers.waiting:
                 self.touch()
-        self.publish_effects(effects, outcome)
+        self.publish_effects(effects, output)
 
-    def _apply_gone(self, entry: Entry, outcome: GroupOutput) -> None:
+    def _apply_gone(self, entry: Entry, output: GroupOutput) -> None:
         node, epoch = GONE.unpack(entry.data)
         if not self.origins.end(node, epoch):
             return
         self._refused.pop(node, None)
         effects = self.machine.origin_gone(Meta(entry.index, self.last_ts, node))
         if node != self.node:
-            self.publish_effects(effects, outcome)
+            self.publish_effects(effects, output)
         elif epoch == self.stream.epoch:
-            self._reset(outcome)
+            self._reset(output)
 
-    def publish_effects(self, effects: list[Any], outcome: GroupOutput) -> None:
+    def publish_effects(self, effects: list[Any], output: GroupOutput) -> None:
         """Keep effects from this epoch's first batch on. Earlier ones are of a replay, and their sessions are gone."""
         if effects and self.origins.get(self.node)[0] == self.stream.epoch:
-            outcome.effects.extend(effects)
+            output.effects.extend(effects)
 
-    def _reset(self, outcome: GroupOutput) -> None:
+    def _reset(self, output: GroupOutput) -> None:
         self.stream.restart()
         self.submit(())  # an empty batch begins the new epoch without waiting for a client
         self._barriers.waiting.clear()
-        outcome.effects.clear()
-        outcome.reset = True
+        output.effects.clear()
+        output.reset = True
 
-    def _begin_leading(self, outcome: GroupOutput) -> None:
+    def _begin_leading(self, output: GroupOutput) -> None:
         self._ready_term = self.raft.term
         members = self.raft.configuration.voters + self.raft.configuration.learners
         self.intake.begin(self.origins, members)
         for node in members:
-            outcome.expects.append((node, self.expect_of(node)))
+            output.expects.append((node, self.expect_of(node)))
 
     def expect_of(self, node: int) -> Expect:
         """What this leader wants next from a node's stream."""
@@ -351,11 +353,11 @@ class Group:
         if self.applied >= self.raft.log.first_index:
             self.compactor.request()
 
-    def installed(self, outcome: GroupOutput) -> None:
-        """The store holds another member's state, durably: load it."""
+    def installed(self, output: GroupOutput) -> None:
+        """A snapshot is durably installed in the store: load it."""
         self.staged, self.installing = [], False
         self.installs += 1
         self._load()
         self.raft.on_applied(self.applied)
-        self._reset(outcome)
+        self._reset(output)
         self.touch()

@@ -1,6 +1,6 @@
 """How long a group takes: to commit what it leads, and to answer the clients of this node. Pure.
 
-These are samples: while one wait lasts, no other one is measured. So a turn costs the same however much is under way.
+These are samples: while one wait lasts, no other one is measured. So a turn costs the same however much is in flight.
 """
 
 from cluster.raft.core import Raft
@@ -24,18 +24,16 @@ class Stopwatch:
         self.spread = Histogram(LATENCIES_MS)
 
     def begin(self, until: int, now_ms: int) -> None:
-        """Measure from now on."""
         self.until, self._since_ms = until, now_ms
 
     def end(self, now_ms: int) -> None:
-        """The position is reached."""
         self.until = 0
         self.last_ms = now_ms - self._since_ms
         self.spread.add(self.last_ms)
 
 
 class Latencies:
-    """Looks at a group at the end of its share of each turn.
+    """Samples a group at the end of its share of each turn.
 
     Args:
         raft: of the group.
@@ -56,7 +54,6 @@ class Latencies:
         self.commits = Stopwatch()
 
     def observe(self, now_ms: int) -> None:
-        """See what has begun or ended in this turn."""
         stream, answers = self._stream, self.answers
         if stream.epoch != self._epoch:  # its commands were lost, and it counts from 0 again
             self._epoch, answers.until = stream.epoch, 0

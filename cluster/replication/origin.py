@@ -27,13 +27,14 @@ A single command may be larger, and then gets a batch of its own."""
 TURNS_IN_FLIGHT_MAX = 3
 """Turns with batches that are not applied yet. More turns at once would only make batches smaller."""
 BATCH_BESIDE_BYTES_MIN = 16 * 1024
-"""While batches are under way, new commands wait for their end, unless there are this many bytes of them. A round of
+"""While batches are in flight, new commands wait for their end, unless there are this many bytes of them. A round of
 consensus costs as much for one message as for a hundred, and two small rounds at once slow each other down."""
 UNAPPLIED_BYTES_MAX = 8 * 1024 * 1024
 """Formed batches of one stream that are not applied yet. A leader may have to hold them for each node and group."""
 
 EPOCH_SHIFT = 16
-"""The first epoch of a stream is the boot epoch of its process, shifted by this. So there is room for more epochs."""
+"""The first epoch of a stream is the boot epoch of its process, shifted by this. The low bits count the later epochs.
+"""
 BOOT_MAX = (1 << 63 - EPOCH_SHIFT) - 1
 """The highest boot epoch. No node starts so often, but a damaged node may claim it."""
 ENDED = 0
@@ -61,7 +62,7 @@ class OriginStream:
     submitted: int = 0
     applied: int = 0
     pending_bytes: int = 0
-    # The leader that asked for the stream with an Expect; 0: none yet, so keep all batches here.
+    # The leader that requested the stream with an Expect; 0: none yet, so keep all batches here.
     leader: int = 0
     resent_at_ms: int = 0
     pending: deque[PendingBatch] = field(default_factory=deque)
@@ -79,7 +80,7 @@ class OriginStream:
 
     @property
     def is_busy(self) -> bool:
-        """Whether commands are under way, or will be once there is a leader. Patient commands alone do not count."""
+        """Whether commands are in flight, or will be once there is a leader. Deferred commands alone do not count."""
         return bool(self.pending) or self._is_urgent
 
     @property
@@ -96,7 +97,7 @@ class OriginStream:
         return is_worth_it and self._turns_under_way < TURNS_IN_FLIGHT_MAX
 
     def hurry(self) -> None:
-        """Take patient commands in the next `form`, too: they have waited long enough, or somebody needs them now."""
+        """Take deferred commands in the next `form`, too: they have waited long enough, or somebody needs them now."""
         self._is_urgent = bool(self._ends)
 
     def submit(self, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:
@@ -117,7 +118,7 @@ class OriginStream:
         self.submitted += 1
 
     def form(self, turn: int) -> list[PendingBatch]:
-        """Make numbered batches of the gathered commands, unless enough is under way already."""
+        """Make numbered batches of the gathered commands, unless enough is in flight already."""
         if not self.can_form:
             return []
         formed: list[PendingBatch] = []
@@ -164,7 +165,7 @@ class OriginStream:
         return [batch for batch in self.pending if batch.seq >= seq]
 
     def restart(self) -> None:
-        """The epoch ended: forget everything and begin the next."""
+        """The epoch ended: drop everything and begin the next."""
         self.epoch += 1
         self.next_seq = 1
         self.submitted = self.applied = 0
@@ -185,13 +186,13 @@ class Origins:
         self._dirty: set[int] = set()
 
     def get(self, node: int) -> tuple[int, int]:
-        """(epoch, next seq) of a node; (0, ENDED) if it never spoke."""
+        """(epoch, next seq) of a node; (0, ENDED) if it never sent a batch."""
         return self._streams.get(node, (0, ENDED))
 
     def accepts(self, node: int, epoch: int, seq: int) -> bool:
         """Whether this batch is the next one of its node. Does not change anything."""
-        known, expected = self.get(node)
-        return seq == expected if epoch == known else epoch > known and seq == 1
+        current_epoch, expected = self.get(node)
+        return seq == expected if epoch == current_epoch else epoch > current_epoch and seq == 1
 
     def advance(self, node: int, epoch: int, seq: int) -> None:
         """The batch was accepted."""
@@ -200,8 +201,8 @@ class Origins:
 
     def end(self, node: int, epoch: int) -> bool:
         """End an epoch. False if it is not the present one of the node, or has ended already."""
-        known, expected = self.get(node)
-        if epoch != known or expected == ENDED:
+        current_epoch, expected = self.get(node)
+        if epoch != current_epoch or expected == ENDED:
             return False
         self._streams[node] = (epoch, ENDED)
         self._dirty.add(node)
@@ -244,8 +245,8 @@ class Intake:
 
     def accepts(self, node: int, epoch: int, seq: int) -> bool:
         """Whether this batch may go into the log now. If so, the next one is expected from here on."""
-        known, expected = self.get(node)
-        if not (seq == expected if epoch == known else epoch > known and seq == 1):
+        current_epoch, expected = self.get(node)
+        if not (seq == expected if epoch == current_epoch else epoch > current_epoch and seq == 1):
             return False
         self._expected[node] = (epoch, seq + 1)
         return True

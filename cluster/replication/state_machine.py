@@ -1,8 +1,8 @@
-"""What a replicated state machine offers to the cluster, and what it is told.
+"""The interface of a replicated state machine.
 
-To the cluster, commands are bytes that it never looks into. Every member calls `apply` and `origin_gone` in the order
-of the log. So a machine must be deterministic: it uses no clock, no chance, and no order of sets. If it wants something
-done outside of itself, it returns an effect.
+To the cluster, commands are bytes that it never decodes. Every member calls `apply` and `origin_gone` in the order
+of the log. So a machine must be deterministic: it uses no clock, no randomness, and no order of sets. If it wants
+something done outside of itself, it returns an effect.
 """
 
 from collections.abc import Iterable, Mapping
@@ -24,16 +24,16 @@ class Meta(NamedTuple):
 
 
 class RemoteReply(NamedTuple):
-    """An effect of a memory group's machine for the origin of a batch, if that is another node.
+    """An effect of a transient group's machine for the origin of a batch, if that is another node.
 
-    There it is an effect of the same group, no later than the news that the batch was carried out.
+    There it is an effect of the same group, no later than the notice that the batch was carried out.
     """
 
     data: bytes
 
 
 Row = tuple[bytes, bytes | None]
-"""A row of saved state: key and value. The value is None if the row was deleted."""
+"""A row of a checkpoint: key and value. The value is None if the row was deleted."""
 
 
 class StateMachine(Protocol):
@@ -57,7 +57,7 @@ class StateMachine(Protocol):
         """The process that was `meta.origin` has ended, with all its sessions."""
 
     def serves(self) -> bool:
-        """Whether a session of this node has state here. Then this node wants to hear of commits at once."""
+        """Whether a session of this node has state here. Then this node needs to learn of commits at once."""
 
     def live(self) -> Mapping[int, int]:
         """Every log entry whose data are still needed, by index, with the number of its uses."""
@@ -75,9 +75,9 @@ class StateMachine(Protocol):
         """Compute checksums of a part of the state. All replicas that have applied the same entries get the same ones.
 
         Args:
-            start: where the part begins; 0: with the first thing of the state.
-            size: how many things the part has at most. Each takes some microseconds, however many messages there are.
+            start: where the part begins; 0: with the first entity of the state.
+            size: how many entities the part has at most. Each takes some microseconds, however many messages there are.
 
         Returns:
-            The uid of each thing -> its checksum of 32 bits; and where the next part begins, 0: this was the last one.
+            The uid of each entity -> its checksum of 32 bits; and where the next part begins, 0: this was the last one.
         """

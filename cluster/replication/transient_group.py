@@ -1,4 +1,4 @@
-"""Groups without a log: queues that live in one node's memory and end with its process.
+"""Transient groups, which have no log: queues that live in one node's memory and end with its process.
 
 The node that owns such a group applies each command at once. Other nodes send it their commands as they would to a
 leader. It answers with the number of the next batch that it expects. This also tells them what is done, and
@@ -18,12 +18,12 @@ from cluster.types import owner_of, transient_group_of
 RESEND_MS = 1_000
 TURN_BYTES_MAX = 8 * 1024 * 1024
 """Commands of this node that one turn carries out, in bytes. The last batch may exceed it."""
-FORGET_ENTRIES = 4_096
+DIRTY_ENTRIES_MAX = 4_096
 """Nobody saves this group. After this many entries, the machine's notes for a checkpoint are thrown away."""
 
 
 class TransientGroup:
-    """The memory group of this node.
+    """The transient group of this node.
 
     Commands of the node's own sessions cannot get lost on the way, so their batches need no numbers. Otherwise the
     group gathers them as an `OriginStream` does, and applies them.
@@ -50,7 +50,7 @@ class TransientGroup:
         self._origins = Origins()
         self._index = self._forgotten = 0
         self._fresh: list[int] = []  # entries that were applied in this turn
-        # Origins to which this node must tell how far their streams are applied, each with the peer to send it to.
+        # Origins to which this node must report how far their streams are applied, each with the peer to send it to.
         self._heard: dict[int, int] = {}
         self._replies: dict[
             int, list[tuple[int, bytes]]
@@ -89,7 +89,7 @@ class TransientGroup:
             self._parts, self._bytes = [], 0
 
     def hurry(self) -> None:
-        """Apply patient commands in the next turn, too: they have waited long enough, or somebody needs them now."""
+        """Apply deferred commands in the next turn, too: they have waited long enough, or somebody needs them now."""
         if self._parts:
             self.dirty = True
 
@@ -112,7 +112,7 @@ class TransientGroup:
         return [effect for effect in effects if type(effect) is not RemoteReply]
 
     def collect(self, ts: int) -> tuple[list[Any], list[tuple[int, Expect]]]:
-        """This turn's effects, and what to tell other nodes."""
+        """This turn's effects, and the replies for other nodes."""
         self._close()
         effects: list[Any] = []
         size = 0
@@ -147,13 +147,13 @@ class TransientGroup:
             if index not in live:
                 self.entries.pop(index, None)
         self._fresh.clear()
-        if self._index - self._forgotten >= FORGET_ENTRIES or self.machine.is_save_due:
+        if self._index - self._forgotten >= DIRTY_ENTRIES_MAX or self.machine.is_save_due:
             self._forgotten = self._index
             self.machine.checkpoint(full=False)
 
 
 class TransientLink:
-    """This node's stream into the memory group of another node.
+    """This node's stream into the transient group of another node.
 
     Attributes:
         via: the peer that gets the batches: the owner, or a relay; 0: there is no way now.

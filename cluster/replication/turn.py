@@ -2,8 +2,8 @@
 
     Ready    what Raft wants of one group: write, send, apply (cluster/raft/ready.py)
       |      `Group.collect` applies what was committed
-    Outcome  what the group wants: its write, its messages, and the effects of what it applied
-      |      `Host.collect` puts the outcomes of all groups together
+    GroupOutput  what the group wants: its write, its messages, and the effects of what it applied
+      |      `Host.collect` puts the outputs of all groups together
     Turn     what the node wants: one write for the disk, one envelope for each peer
       |      `NodeCore.flush` gives the effects to the sessions, and adds what they want done with client sockets
     the shells carry it out (cluster/driver.py)
@@ -23,7 +23,7 @@ from cluster.replication.envelope import Batch, Envelope, Expect
 
 @dataclass(slots=True)
 class GroupOutput:
-    """What one group wants written, sent and told in a turn."""
+    """What one group wants written, sent and answered in a turn."""
 
     write: GroupWrite | None = None
     ready_number: int = 0
@@ -32,7 +32,7 @@ class GroupOutput:
     batches: list[tuple[int, Batch]] = field(default_factory=list)  # (leader, batch)
     expects: list[tuple[int, Expect]] = field(default_factory=list)
     effects: list[Any] = field(default_factory=list)
-    passed: list[int] = field(default_factory=list)  # tickets of barriers
+    passed: list[int] = field(default_factory=list)  # request ids of barriers
     snapshots_wanted: list[int] = field(default_factory=list)
     checksums: list[ChecksumReport] = field(default_factory=list)
     reset: bool = False
@@ -54,14 +54,14 @@ class Turn:
         writes: one transaction. Call `Host.persisted(number)` when it is durable, but not if there are no writes.
         envelopes: to send now, at most one a peer.
         effects: (group, its effects in order), for the sessions of this node.
-        passed: tickets of barriers that this replica has reached.
+        passed: request ids of barriers that this replica has reached.
         resets: groups in which this node's epoch has ended. Sessions with state there have lost it.
-        lost: memory groups of other nodes whose queues have ended. Commands for them are not answered.
-        unreachable: memory groups of other nodes that may still have their queues. Commands for them were given up.
+        lost: transient groups of other nodes whose queues have ended. Commands for them are not answered.
+        unreachable: transient groups of other nodes that may still have their queues. Commands for them were given up.
         outputs: what the sessions want done with the sockets of clients.
-        endings: (group, node, reason) of each process that this node, as the group's leader, declared dead.
+        expired_sessions: (group, node, reason) of each process that this node, as the group's leader, declared dead.
         divergences: replicas that turned out to differ.
-        resync: why this node must give up its store and begin anew now. Empty: it need not.
+        resync: why this node must give up its store and resync now. Empty: it need not.
         more: there is more to do, and nothing to wait for.
     """
 

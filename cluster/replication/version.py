@@ -26,7 +26,6 @@ class NewerVersion(Exception):
 
 
 def encode(version: int) -> bytes:
-    """The data of an entry of kind VERSION."""
     return _VERSION.pack(version)
 
 
@@ -36,7 +35,7 @@ def decode(data: bytes) -> int:
 
 
 def to_follow(group: int, number: int, newest: int) -> int:
-    """The version that a group's machine follows from now on: its log or its saved state says `number`.
+    """The version that a group's machine follows from now on: its log or its checkpoint says `number`.
 
     Args: newest: version that this program knows.
 

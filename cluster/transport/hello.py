@@ -114,7 +114,7 @@ def hello_frame(identity: PeerIdentity, target: int, lane: pb.Lane) -> pb.Frame:
     frame.hello.node, frame.hello.boot = identity.node, identity.boot
     frame.hello.target, frame.hello.lane = target, lane
     frame.hello.mark, frame.hello.version = identity.mark(), identity.version
-    founding = identity.standing(target).founding
+    founding = identity.standing(target).record
     frame.hello.founding = founding.cluster if founding is not None else ""
     return frame
 
@@ -123,9 +123,9 @@ def answer_to(identity: PeerIdentity, peers: frozenset[int], hello: pb.Hello) ->
     """The answer to a hello. It has a refusal if this process does not talk to the caller."""
     standing = identity.standing(hello.node)
     answer = pb.Answer(node=identity.node, boot=identity.boot, store=standing.store, version=identity.version)
-    if standing.founding is not None:
-        answer.founding = standing.founding.cluster
-        answer.founders.extend(standing.founding.stores)
+    if standing.record is not None:
+        answer.founding = standing.record.cluster
+        answer.founders.extend(standing.record.stores)
     answer.refusal = _refusal(identity, peers, hello)
     if not answer.refusal:
         answer.remembered_mark, answer.remembered_boot = standing.mark, standing.boot

@@ -19,7 +19,7 @@ class ClusterHealth:
     def unready_reason(self) -> str | None:
         """None if this node can serve clients; else why not, as it goes on after "this node"."""
         host = self._host
-        service = host.availability.service
+        service = host.availability.readiness
         if service is Readiness.SERVING:
             return None
         if not host.failure_detector.has_majority(host.options.nodes):
@@ -58,9 +58,9 @@ class ClusterHealth:
         host = self._host
         availability, broken = host.availability, host.failure_detector.broken
         text = f"this node {self.unready_reason()}; it sends its clients to other nodes"
-        if availability.service is Readiness.NO_MAJORITY:
+        if availability.readiness is Readiness.NO_MAJORITY:
             yield AlarmStatus("no_majority", text, availability.since_ms)
-        elif availability.service is Readiness.NO_LEADER:
+        elif availability.readiness is Readiness.NO_LEADER:
             yield AlarmStatus("cut_off", text, availability.since_ms)
         if broken:
             links = ", ".join([f"{self._names[a]} and {self._names[b]}" for a, b in broken])

@@ -84,10 +84,10 @@ class Discoverer:
         """
         answers = await self._meeting.query()
         own = self._identity.standing(0)
-        if own.founding is not None:
+        if own.record is not None:
             if not self._past.is_trusted:
                 self._compare(answers)
-            return _place(own.founding, answers)
+            return _place(own.record, answers)
         if answers:
             await self._meeting.listen(*self._listen)
         try:
@@ -123,7 +123,7 @@ class Discoverer:
             name = self._peers[node].name
             if isinstance(answer, str):
                 silent.append(f"{name} {answer}")
-            elif answer.founding is not None:
+            elif answer.record is not None:
                 foreign.append(f"{name} belongs to another cluster of the same name")
             elif answer.store == NO_STORE:
                 former.append(f"{name} has been a member of a cluster and has lost its store")

@@ -2,13 +2,13 @@
 
 import pytest
 
-from cluster.clock import CLOSE_MS, HEARD_MS_MAX, Clock, LogTime
+from cluster.clock import CLOSE_MS, SAMPLE_AGE_MS_MAX, Clock, LogTime
 
 NOW = 1_700_000_000_000
 HOUR = 3_600_000
 
 
-def heard(own_ms: int, *others_ms: int) -> Clock:
+def received(own_ms: int, *others_ms: int) -> Clock:
     """The clock of a node in a cluster of three, which has heard others; all are given as what they are ahead."""
     clock = Clock(NOW + own_ms, nodes=3)
     for node, other_ms in enumerate(others_ms, start=2):
@@ -40,13 +40,13 @@ def test_cluster_time_is_what_a_majority_has_reached(
     own_ms: int, others_ms: tuple[int, ...], time_ms: int
 ) -> None:
     """One wrong clock of three moves nothing, be it the own one; clocks that differ by a second agree."""
-    assert heard(own_ms, *others_ms).ts == NOW + time_ms
+    assert received(own_ms, *others_ms).ts == NOW + time_ms
 
 
 def test_clock_that_fell_silent_has_no_say() -> None:
     """Two clocks that agree are a majority, until one of them was not heard for too long."""
-    clock = heard(HOUR, HOUR)
-    for passed_ms in range(500, HEARD_MS_MAX + 501, 500):
+    clock = received(HOUR, HOUR)
+    for passed_ms in range(500, SAMPLE_AGE_MS_MAX + 501, 500):
         assert clock.ahead_ms == 0
         clock.observe(3, NOW + passed_ms)
         clock.advance(NOW + HOUR + passed_ms)
@@ -55,7 +55,7 @@ def test_clock_that_fell_silent_has_no_say() -> None:
 
 def test_clock_that_jumps_takes_no_time_along() -> None:
     """Until another node was heard, a leader whose clock jumped would write that into its logs."""
-    clock = heard(0, 0, 0)
+    clock = received(0, 0, 0)
     clock.advance(NOW + HOUR)
     assert clock.ts == NOW
     clock.observe(2, NOW + 50)
@@ -65,7 +65,7 @@ def test_clock_that_jumps_takes_no_time_along() -> None:
 
 def test_paused_node_does_not_take_its_pause_for_an_error() -> None:
     """What others said is compared with the time after the pause, which the node learns a moment later."""
-    clock = heard(0, 0, 0)
+    clock = received(0, 0, 0)
     for node in (2, 3):
         clock.observe(node, NOW + 10_000)
     clock.advance(NOW + 10_000)
@@ -74,7 +74,7 @@ def test_paused_node_does_not_take_its_pause_for_an_error() -> None:
 
 def test_difference_of_clocks_is_counted_from_its_begin() -> None:
     """An alarm tells since when."""
-    clock = heard(HOUR, 0, 0)
+    clock = received(HOUR, 0, 0)
     began_ms = clock.now_ms
     clock.observe(2, NOW + 100)
     clock.advance(began_ms + 100)
@@ -126,7 +126,7 @@ def test_clock_that_runs_fast_does_not_take_a_log_along() -> None:
 
 def test_log_follows_a_clock_that_was_behind_for_a_moment() -> None:
     """What others said came ten seconds late: the log is not ahead once the clocks agree again."""
-    clock = heard(0, 0, 0)
+    clock = received(0, 0, 0)
     time = LogTime(clock, NOW)
     for node in (2, 3):
         clock.observe(node, NOW - 10_000)

@@ -243,7 +243,7 @@ def test_failure_of_the_core_is_reported_once_and_ends_the_turns(
     assert caplog.text.count("the core of this node failed") == 1
 
 
-def test_senseless_envelope_is_no_failure_of_the_core() -> None:
+def test_invalid_envelope_is_no_failure_of_the_core() -> None:
     """It goes up to the link, which ends; what stood before it in the envelope may be news."""
 
     class Listener(RecordingCore):

@@ -32,7 +32,7 @@ class ListMachine:
 
     def __init__(self, node: int) -> None:
         self.node = node
-        self.told: list[tuple[int, int, int]] = []  # (index, origin, number)
+        self.reports: list[tuple[int, int, int]] = []  # (index, origin, number)
         self.gone: list[tuple[int, int]] = []
         self._dirty = False
 
@@ -46,7 +46,7 @@ class ListMachine:
         effects = []
         for at in range(offset, len(data), 8):
             number = int.from_bytes(data[at : at + 8], "big")
-            self.told.append((meta.index, meta.origin, number))
+            self.reports.append((meta.index, meta.origin, number))
             if meta.origin == self.node:
                 effects.append(number)
         self._dirty = True
@@ -67,7 +67,7 @@ class ListMachine:
         return []
 
     def checkpoint(self, *, full: bool) -> list[Row]:
-        return [(b"s", repr((self.told, self.gone)).encode())]
+        return [(b"s", repr((self.reports, self.gone)).encode())]
 
     def checksums(self, start: int, size: int) -> tuple[dict[int, int], int]:
         """Nothing to compare."""
@@ -75,7 +75,7 @@ class ListMachine:
 
     def restore(self, rows: Iterable[tuple[bytes, bytes]]) -> None:
         found = dict(rows)
-        self.told, self.gone = eval(found[b"s"]) if found else ([], [])
+        self.reports, self.gone = eval(found[b"s"]) if found else ([], [])
 
 
 class Cluster:
@@ -142,8 +142,8 @@ class Cluster:
     def check(self) -> None:
         """Everywhere the same; each epoch's numbers in order, once; what was reported done is there."""
         for group in GROUPS:
-            lists = [self.machines[node][group].told for node in self.world.nodes]
-            assert all(told == lists[0] for told in lists), f"group {group} differs"
+            lists = [self.machines[node][group].reports for node in self.world.nodes]
+            assert all(reports == lists[0] for reports in lists), f"group {group} differs"
             for node in self.world.nodes:
                 mine = [number for _, origin, number in lists[0] if origin == node]
                 assert len(mine) == len(set(mine)), "twice"
@@ -188,7 +188,7 @@ def test_clocks_count_from_the_next_turn_on_in_the_same_millisecond() -> None:
 
 
 def test_idle_groups_have_no_share_of_a_turn(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A calm cluster costs heartbeats and their answers only: one envelope each way and beat for all groups."""
+    """A quiet cluster costs heartbeats and their answers only: one envelope each way and beat for all groups."""
     cluster = Cluster(1)
     world = cluster.world
     world.run(until_ms=world.now_ms + 10_000)
@@ -278,15 +278,17 @@ def test_follower_stores_what_came_before_it_applies_what_is_committed() -> None
     def look(sim: SimNode, turn: Any) -> None:
         if sim.id != leader:
             stores = any(write.group == 1 and write.entries for write in turn.writes)
-            turns[sim.id].append((stores and turn.more, len(cluster.machines[sim.id][1].told)))
+            turns[sim.id].append((stores and turn.more, len(cluster.machines[sim.id][1].reports)))
 
     world.on_turn.append(look)
     for _ in range(200):
         cluster.submit(leader, 1)
         world.run(until_ms=world.now_ms + 5)
     put_off = 0
-    for told in turns.values():
-        for (_, before), (is_put_off, now), (_, after) in zip(told, told[1:], told[2:], strict=False):
+    for reports in turns.values():
+        for (_, before), (is_put_off, now), (_, after) in zip(
+            reports, reports[1:], reports[2:], strict=False
+        ):
             if is_put_off:
                 put_off += 1
                 assert now == before
@@ -310,7 +312,7 @@ def test_change_of_members_is_not_put_off() -> None:
     assert 9 in follower.raft.configuration.learners
 
 
-def test_late_commit_is_asked_of_the_member_that_was_spared() -> None:
+def test_late_commit_is_asked_of_the_member_that_was_lazyd() -> None:
     cluster = Cluster(1)
     world = cluster.world
     world.run(until_ms=world.now_ms + 5000)
@@ -326,10 +328,12 @@ def test_late_commit_is_asked_of_the_member_that_was_spared() -> None:
     assert host.flush(now_ms + COMMIT_MS_MAX).envelopes == {}
     assert host.broadcast_if_stalled(now_ms + COMMIT_MS_MAX + 1)
     envelopes = host.flush(now_ms + COMMIT_MS_MAX + 1).envelopes
-    (spare,) = envelopes
-    assert spare not in (asked, host.node)
+    (lazy,) = envelopes
+    assert lazy not in (asked, host.node)
     # The answer to a heartbeat may ride along.
-    (message,) = [told for _, told in envelopes[spare].messages if not isinstance(told, HeartbeatReply)]
+    (message,) = [
+        reports for _, reports in envelopes[lazy].messages if not isinstance(reports, HeartbeatReply)
+    ]
     assert isinstance(message, AppendEntries) and len(message.entries) == 1
 
 
@@ -364,9 +368,9 @@ def test_barrier_behind_a_command_passes_with_it() -> None:
         hosts.submit(node, GROUPS[0])
         hosts.hosts[node].barrier(GROUPS[0], 7)
     hosts.world.run(until_ms=hosts.world.now_ms + 3000)
-    for told in turns.values():
-        assert next(passed for left, passed in told if not left) == [7]
-        assert all(not passed for left, passed in told if left)
+    for reports in turns.values():
+        assert next(passed for left, passed in reports if not left) == [7]
+        assert all(not passed for left, passed in reports if left)
 
 
 @pytest.mark.parametrize("seed", range(int(os.environ.get("HOST_SEEDS", "15"))))
@@ -410,5 +414,5 @@ def test_faults(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     number = [cluster_.submit(node, group) for node in world.nodes for group in GROUPS]
     world.run(until_ms=world.now_ms + 5000)
     cluster_.check()
-    told = {n for group in GROUPS for _, _, n in cluster_.machines[1][group].told}
-    assert all(n in told for n in number), "no progress after healing"
+    reports = {n for group in GROUPS for _, _, n in cluster_.machines[1][group].reports}
+    assert all(n in reports for n in number), "no progress after healing"

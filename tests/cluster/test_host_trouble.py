@@ -101,7 +101,7 @@ class OneHost:
                 self.turn()
 
     def begin(self) -> None:
-        """Lead, with a stream of node 2 under way."""
+        """Lead, with a stream of node 2 in flight."""
         self.host.peer_up(2, START_MS, FIRST)
         self.run(1000)
         assert self.group.leads
@@ -159,7 +159,7 @@ def test_all_that_was_gathered_for_the_own_memory_is_done() -> None:
     assert machine.applied == 3 * TURN_BYTES_MAX
 
 
-def test_a_patient_command_for_the_own_memory_asks_for_no_turn_before_the_next_tick() -> None:
+def test_a_deferred_command_for_the_own_memory_asks_for_no_turn_before_the_next_tick() -> None:
     """A settle for each delivery would else double the turns of a node that answers requests."""
     one = OneHost()
     one.begin()

@@ -48,7 +48,7 @@ def a_restart_brings_the_newest_version(patch: Patch) -> None:
     patch.setattr(Group, "__init__", begin)
 
 
-def the_saved_state_does_not_say_its_version(patch: Patch) -> None:
+def the_snapshot_does_not_say_its_version(patch: Patch) -> None:
     """A group that begins from it behaves as the first version again."""
 
     def forget(*position: Any) -> SnapshotMeta:
@@ -71,7 +71,7 @@ MUTANTS: list[tuple[Mutant, int]] = [
     (nodes_that_are_away_are_not_asked, 2),
     (the_leader_does_not_wait_for_the_entry, 11),
     (a_restart_brings_the_newest_version, 1),
-    (the_saved_state_does_not_say_its_version, 2),
+    (the_snapshot_does_not_say_its_version, 2),
     (old_programs_are_let_in, 5),
     (an_old_program_passes_over_the_entry, 10),
 ]

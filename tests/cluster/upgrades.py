@@ -100,14 +100,14 @@ class Upgrades(MixedCluster):
 
     def __init__(self, seed: int) -> None:
         super().__init__(seed)
-        self.random_below = random.Random(seed)
+        self.rng = random.Random(seed)
         self.were_all_new = False
 
     def play(self, steps: int = 60) -> None:
         """Exchange programs and fail for a while; then all nodes get the new program, and must agree."""
         for _ in range(steps):
-            self.random_below.choice((self._tell, self._tell, self._exchange, self._fail, self._save))()
-            self.world.run(until_ms=self.world.now_ms + self.random_below.choice((5, 200, 2_000)))
+            self.rng.choice((self._tell, self._tell, self._exchange, self._fail, self._save))()
+            self.world.run(until_ms=self.world.now_ms + self.rng.choice((5, 200, 2_000)))
             self._judge()
         for node in self.world.nodes:
             self.exchange(node, NEWER)
@@ -127,18 +127,18 @@ class Upgrades(MixedCluster):
             self.tell(node)
 
     def _exchange(self) -> None:
-        node = self.random_below.choice(list(self.world.nodes))
-        self.exchange(node, self.random_below.choice((FIRST, NEWER, NEWER, NEWER)))
+        node = self.rng.choice(list(self.world.nodes))
+        self.exchange(node, self.rng.choice((FIRST, NEWER, NEWER, NEWER)))
 
     def _fail(self) -> None:
-        node = self.random_below.choice(list(self.world.nodes))
+        node = self.rng.choice(list(self.world.nodes))
         if self.world.nodes[node].process is None:
             self.exchange(node, self.newest[node])
         else:
             self.world.crash(node)
 
     def _save(self) -> None:
-        node = self.random_below.choice(list(self.world.nodes))
+        node = self.rng.choice(list(self.world.nodes))
         if self.world.nodes[node].process is not None:
             for group in self.hosts[node].groups.values():
                 group.compactor.request()

@@ -101,7 +101,7 @@ def test_cold_start_works_however_long_the_first_node_is_alone():
     cluster.crash(2)
     cluster.crash(3)
     wait(cluster, 8_000)
-    assert cluster.cores[1].host.availability.service is Readiness.NO_MAJORITY
+    assert cluster.cores[1].host.availability.readiness is Readiness.NO_MAJORITY
     cluster.world.start(3)
     wait(cluster, 2_000)
     client = SimClient(cluster, 1)
@@ -188,7 +188,7 @@ def test_node_that_reaches_a_majority_but_no_voter_of_a_shard_sends_its_clients_
     cut(cluster, (1, 2), (1, 3), (1, 4))
     wait(cluster, 12_000)
     assert [code for code, _ in farewell(client)] == [320]
-    cut_off = [n for n, core in cluster.cores.items() if core.host.availability.service.is_cut_off]
+    cut_off = [n for n, core in cluster.cores.items() if core.host.availability.readiness.is_cut_off]
     assert cut_off == [1]
 
 
@@ -201,7 +201,7 @@ def test_five_nodes_with_three_replicas_survive_one_failure_and_serve_the_rest_a
     assert availability.failures_tolerated() == 0
     cluster.crash(5)
     wait(cluster, 15_000)
-    assert [cluster.cores[n].host.availability.service for n in (1, 2, 3)] == [Readiness.SERVING] * 3
+    assert [cluster.cores[n].host.availability.readiness for n in (1, 2, 3)] == [Readiness.SERVING] * 3
 
 
 def test_node_may_stop_only_while_the_others_have_a_majority_without_it():
@@ -237,7 +237,7 @@ def test_node_that_is_too_full_to_catch_up_counts_for_no_majority():
     cluster.world.start(3)
     wait(cluster, 7_000)
     assert status_of(cluster, 2, {}).unstoppable_reason().endswith("n3 recovers its data")
-    assert cluster.cores[3].host.availability.service.is_cut_off
+    assert cluster.cores[3].host.availability.readiness.is_cut_off
     cluster.world.nodes[3].disk.is_full = False
     wait(cluster, 3_000)
     assert status_of(cluster, 2, {}).unstoppable_reason() is None

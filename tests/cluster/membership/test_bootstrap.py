@@ -18,13 +18,13 @@ def draw() -> str:
     return "new"
 
 
-def test_first_node_founds_the_cluster_when_all_stores_are_empty() -> None:
+def test_first_node_bootstraps_the_cluster_when_all_stores_are_empty() -> None:
     """The founding names the store of every node, in the order of the nodes."""
     others = {3: DiscoveryReply("s3", None), 2: DiscoveryReply("s2", None)}
     assert decide(1, "s1", others, draw) == BootstrapRecord("new", ("s1", "s2", "s3"))
 
 
-def test_nobody_founds_while_a_node_does_not_answer() -> None:
+def test_nobody_bootstraps_while_a_node_does_not_answer() -> None:
     """The silent node may have all the data: a configuration that grew from one node to three looks like this."""
     assert decide(1, "s1", {2: DiscoveryReply("s2", None), 3: None}, draw) is None
 
@@ -40,19 +40,19 @@ def test_node_joins_the_cluster_that_somebody_knows() -> None:
         assert decide(node, "x", {3: DiscoveryReply("s3", KNOWN), 4: None}, draw) == KNOWN
 
 
-def test_single_node_founds_at_once() -> None:
+def test_single_node_bootstraps_at_once() -> None:
     """There is nobody to ask."""
     assert decide(1, "s1", {}, draw) == BootstrapRecord("new", ("s1",))
 
 
 @pytest.mark.parametrize("member_of", ["c1", ""])
-def test_former_member_founds_no_cluster(member_of: str) -> None:
+def test_former_member_bootstraps_no_cluster(member_of: str) -> None:
     """Neither alone nor with new nodes, even if it does not know which cluster it was a member of."""
     assert decide(1, "s1", {}, draw, member_of) is None
     assert decide(1, "s1", {2: DiscoveryReply("s2", None)}, draw, member_of) is None
 
 
-def test_new_node_founds_no_cluster_with_a_former_member() -> None:
+def test_new_node_bootstraps_no_cluster_with_a_former_member() -> None:
     """The first node has lost its whole volume, and the quarantined store of another one has the data."""
     others = {2: DiscoveryReply("s2", None), 3: DiscoveryReply(offered_store("s3", "c1"), None)}
     assert decide(1, "s1", others, draw) is None
@@ -74,7 +74,7 @@ def test_quarantined_store_is_replaced_only_by_all_data_of_its_cluster(
     assert is_replaced(cluster, KNOWN, recovering) == expected
 
 
-def test_only_the_store_of_the_founding_is_a_founder() -> None:
+def test_only_the_store_of_the_bootstrap_is_a_founder() -> None:
     """A later store of the same node is empty because the earlier one was lost."""
     assert KNOWN.is_founder(2, "s2")
     assert not KNOWN.is_founder(2, "other")

@@ -1,4 +1,4 @@
-"""A peer that says what no sound peer says is found out before it changes anything."""
+"""A peer that says what no correct peer says is found out before it changes anything."""
 
 from collections.abc import Callable
 from typing import Any
@@ -42,7 +42,7 @@ class Peers:
         raft = self.cluster.hosts[self.leader].groups[1].raft
         self.term, self.last = raft.term, raft.last_index
 
-    def said(self, source: int, target: int) -> Envelope:
+    def message(self, source: int, target: int) -> Envelope:
         """An empty envelope of one to another."""
         nodes = self.cluster.world.nodes
         return Envelope(source, nodes[source].boot, nodes[target].boot)
@@ -96,7 +96,7 @@ MESSAGES: list[tuple[str, Callable[[Peers], rpc.RaftMessage]]] = [
 
 
 @pytest.mark.parametrize(("text", "make"), MESSAGES)
-def test_message_that_no_sound_member_sends_is_senseless(
+def test_message_that_no_sound_member_sends_is_invalid(
     peers: Peers, text: str, make: Callable[[Peers], rpc.RaftMessage]
 ) -> None:
     """The group does not hear it."""
@@ -104,29 +104,29 @@ def test_message_that_no_sound_member_sends_is_senseless(
     host = peers.host(peers.member)
     raft = host.groups[1].raft
     before = (raft.term, raft.commit, raft.last_index, raft.leader, raft.configuration)
-    envelope = peers.said(message.source, peers.member)
+    envelope = peers.message(message.source, peers.member)
     envelope.messages = [(1, message)]
     with pytest.raises(PeerProtocolError, match=text):
         host.receive(envelope)
     assert (raft.term, raft.commit, raft.last_index, raft.leader, raft.configuration) == before
 
 
-def test_message_to_an_unknown_group_is_senseless(peers: Peers) -> None:
+def test_message_to_an_unknown_group_is_invalid(peers: Peers) -> None:
     """One such frame ended each node."""
-    envelope = peers.said(peers.leader, peers.member)
+    envelope = peers.message(peers.leader, peers.member)
     envelope.messages = [(9, rpc.TimeoutNow(peers.leader, peers.member, peers.term))]
     with pytest.raises(PeerProtocolError, match="there is no group 9"):
         peers.host(peers.member).receive(envelope)
 
 
-def test_reply_about_what_a_leader_never_sent_is_senseless(peers: Peers) -> None:
+def test_reply_about_what_a_leader_never_sent_is_invalid(peers: Peers) -> None:
     """Neither entries nor reads that there are not; an answer of an earlier term means nothing and is passed over."""
     host = peers.host(peers.leader)
     for reply in (
         rpc.AppendReply(peers.member, peers.leader, peers.term, peers.last + 1),
         rpc.HeartbeatReply(peers.member, peers.leader, peers.term, 1 << 20),
     ):
-        envelope = peers.said(peers.member, peers.leader)
+        envelope = peers.message(peers.member, peers.leader)
         envelope.messages = [(1, reply)]
         with pytest.raises(PeerProtocolError, match=r"group 1 ha[sd] no"):
             host.receive(envelope)
@@ -149,14 +149,14 @@ def test_batch_is_taken_from_its_own_process_only(peers: Peers) -> None:
         (1, peers.batch(peers.member, boot, b"odd"), "does not know"),
         (TRANSIENT_GROUP + peers.leader, peers.batch(peers.member, boot, b"odd"), "does not know"),
     ):
-        envelope = peers.said(peers.member, peers.leader)
+        envelope = peers.message(peers.member, peers.leader)
         envelope.batches = [Batch(group, data)]
         with pytest.raises(PeerProtocolError, match=text):
             host.receive(envelope)
 
 
-def test_expect_of_what_was_never_sent_is_senseless(peers: Peers) -> None:
-    """A memory group is spoken for by its owner alone."""
+def test_expect_of_what_was_never_sent_is_invalid(peers: Peers) -> None:
+    """A transient group is spoken for by its owner alone."""
     host = peers.host(peers.member)
     epoch = host.links[TRANSIENT_GROUP + peers.leader].stream.epoch
     for expect, text in (
@@ -167,13 +167,13 @@ def test_expect_of_what_was_never_sent_is_senseless(peers: Peers) -> None:
         (Expect(TRANSIENT_GROUP + peers.other, 0, epoch, 1 << 20, (), peers.member), "had no batch"),
         (Expect(TRANSIENT_GROUP + peers.leader, 0, epoch, 1, (), 9), "passed on to node 9"),
     ):
-        envelope = peers.said(peers.leader, peers.member)
+        envelope = peers.message(peers.leader, peers.member)
         envelope.expects = [expect]
         with pytest.raises(PeerProtocolError, match=text):
             host.receive(envelope)
 
 
-def test_snapshot_that_no_group_can_have_is_senseless(peers: Peers) -> None:
+def test_snapshot_that_no_group_can_have_is_invalid(peers: Peers) -> None:
     """It would take the place of what is here."""
     host, term = peers.host(peers.member), peers.term
     offers = [
@@ -185,18 +185,18 @@ def test_snapshot_that_no_group_can_have_is_senseless(peers: Peers) -> None:
         (peers.state(machine_version=FIRST + 1), f"of the newer version {FIRST + 1}"),
     ]
     for meta, text in offers:
-        envelope = peers.said(peers.leader, peers.member)
+        envelope = peers.message(peers.leader, peers.member)
         envelope.rare = [SnapshotOffer(1, term, meta, 1)]
         with pytest.raises(PeerProtocolError, match=text):
             host.receive(envelope)
-    for said in (
+    for message in (
         SnapshotAccept(9, term, 1, 1),
         SnapshotPartReply(9, term, 1, 0, ok=True, transfer=1),
         SnapshotPart(9, term, 1, 0, (), (), last=True, transfer=1),
         SnapshotPart(1, term, 5, 0, (peers.entry(b"", index=6),), (), last=True, transfer=1),
     ):
-        envelope = peers.said(peers.leader, peers.member)
-        envelope.rare = [said]
+        envelope = peers.message(peers.leader, peers.member)
+        envelope.rare = [message]
         with pytest.raises(PeerProtocolError, match=r"no group 9|cannot hold"):
             host.receive(envelope)
 
@@ -206,7 +206,7 @@ def test_state_that_nobody_can_become_is_not_installed() -> None:
     peers = Peers()
     host = peers.host(peers.member)
     meta = peers.state()
-    envelope = peers.said(peers.leader, peers.member)
+    envelope = peers.message(peers.leader, peers.member)
     rows = ((b"ms", b"no python"),)
     part = SnapshotPart(1, peers.term, meta.index, 0, (), rows, last=True, transfer=1)
     envelope.rare = [SnapshotOffer(1, peers.term, meta, 1), part]
@@ -215,30 +215,30 @@ def test_state_that_nobody_can_become_is_not_installed() -> None:
     assert host.groups[1].raft.last_index == peers.last
 
 
-def test_checksums_that_are_none_are_senseless(peers: Peers) -> None:
+def test_checksums_that_are_none_are_invalid(peers: Peers) -> None:
     """Of an unknown group, or of no whole number of things."""
-    for told in (ChecksumReport(9, 1, 0, 1, 0, 1, b""), ChecksumReport(1, 1, 0, 1, 0, 1, b"odd")):
-        envelope = peers.said(peers.leader, peers.member)
-        envelope.rare = [told]
+    for reports in (ChecksumReport(9, 1, 0, 1, 0, 1, b""), ChecksumReport(1, 1, 0, 1, 0, 1, b"odd")):
+        envelope = peers.message(peers.leader, peers.member)
+        envelope.rare = [reports]
         with pytest.raises(PeerProtocolError, match=r"no group 9|that are none"):
             peers.host(peers.member).receive(envelope)
 
 
-def test_copy_of_another_entry_than_was_asked_for_is_senseless(peers: Peers) -> None:
+def test_copy_of_another_entry_than_was_asked_for_is_invalid(peers: Peers) -> None:
     """It would be stored under the number that it says."""
-    for said in (
+    for message in (
         RepairRequest(9, 1),
         RepairReply(9, 1, ()),
         RepairReply(1, 1, (peers.entry(b"", index=2),)),
         RepairReply(1, 1, (peers.entry(b"odd", index=1),)),
     ):
-        envelope = peers.said(peers.leader, peers.member)
-        envelope.rare = [said]
+        envelope = peers.message(peers.leader, peers.member)
+        envelope.rare = [message]
         with pytest.raises(PeerProtocolError, match=r"no group 9|another entry|nobody can apply"):
             peers.host(peers.member).receive(envelope)
 
 
-def test_process_that_cannot_have_started_is_senseless(peers: Peers) -> None:
+def test_process_that_cannot_have_started_is_invalid(peers: Peers) -> None:
     """Once believed, it would make the peer's real processes old ones."""
     host = peers.host(peers.member)
     for name, value, text in (
@@ -246,7 +246,7 @@ def test_process_that_cannot_have_started_is_senseless(peers: Peers) -> None:
         ("mark", MARK_MAX + 1, "cannot have come to mark"),
         ("clock_ms", 1 << 63, "no clock shows"),
     ):
-        envelope = peers.said(peers.leader, peers.member)
+        envelope = peers.message(peers.leader, peers.member)
         setattr(envelope, name, value)
         with pytest.raises(PeerProtocolError, match=text):
             host.receive(envelope)

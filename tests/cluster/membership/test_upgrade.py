@@ -66,7 +66,7 @@ def test_upgrade_can_be_taken_back_before_the_version_rises() -> None:
 
 
 def test_old_program_stops_at_newer_data_and_keeps_them() -> None:
-    """Whether the version stands in the saved state or only in the log; the new program goes on with the same data."""
+    """Whether the version stands in the snapshot or only in the log; the new program goes on with the same data."""
     cluster = upgraded()
     for is_saved in (False, True):
         if is_saved:

@@ -10,7 +10,7 @@ from cluster.types import Configuration, Entry, HardState, SnapshotMeta
 
 @dataclass(slots=True)
 class Saved:
-    """A saved state: its position and the state machine's one number."""
+    """A snapshot: its position and the state machine's one number."""
 
     meta: SnapshotMeta
     state: int
@@ -37,7 +37,7 @@ class Image:
         return entry.term if entry is not None else -1
 
     def holds(self, index: int, term: int) -> bool:
-        """Whether this entry is here, or in the saved state."""
+        """Whether this entry is here, or in the snapshot."""
         return self.saved.meta.index >= index or self.term(index) == term
 
     def carry_out(self, write: "Ready | Saved", staged: Saved | None) -> None:
@@ -85,7 +85,7 @@ class Disk:
             self.durable.carry_out(write, staged)
 
     def crash(self, kept: int) -> None:
-        """Lose power: the first `kept` writes under way reached the disk, the others did not."""
+        """Lose power: the first `kept` writes in flight reached the disk, the others did not."""
         for _, write, staged in list(self.pending)[:kept]:
             self.durable.carry_out(write, staged)
         self.pending.clear()

@@ -164,7 +164,7 @@ def reads_are_answered_without_asking_anybody(patch: Patch) -> None:
     patch.setattr(ReadRounds, "take_confirmed", take)
 
 
-def several_changes_are_under_way(patch: Patch) -> None:
+def several_changes_are_in_flight(patch: Patch) -> None:
     original = leader.propose_membership
 
     def propose(raft: Any, change: Any) -> Any:
@@ -233,11 +233,11 @@ def commit_is_left_out_beside_entries(patch: Patch) -> None:
     patch.setattr(core.Raft, "ready", ready)
 
 
-# -- members in doubt -----------------------------------------------------------------------------------
+# -- recovering members -----------------------------------------------------------------------------------
 
 
 def _trusting(patch: Patch, module: Any, name: str) -> None:
-    """One function takes members in doubt for whole."""
+    """One function takes recovering members for whole."""
     original = getattr(module, name)
 
     def trust(raft: Any, *args: Any, **kwargs: Any) -> Any:
@@ -258,19 +258,19 @@ def lost_disk_goes_unnoticed(patch: Patch) -> None:
     after(patch, core.Raft, "__init__", lambda raft, *_: setattr(raft, "recovering", False))
 
 
-def member_in_doubt_votes(patch: Patch) -> None:
+def recovering_member_votes(patch: Patch) -> None:
     _trusting(patch, candidate, "step_request_vote")
 
 
-def member_in_doubt_campaigns(patch: Patch) -> None:
+def recovering_member_campaigns(patch: Patch) -> None:
     _trusting(patch, candidate, "can_campaign")
 
 
-def member_in_doubt_is_counted(patch: Patch) -> None:
+def recovering_member_is_counted(patch: Patch) -> None:
     _trusting(patch, follower, "acknowledge")
 
 
-def member_in_doubt_confirms_reads(patch: Patch) -> None:
+def recovering_member_confirms_reads(patch: Patch) -> None:
     _trusting(patch, follower, "step_heartbeat")
 
 
@@ -284,10 +284,10 @@ def doubt_ends_with_a_leader(patch: Patch) -> None:
 
 MUTANTS: list[tuple[Mutant, int]] = [
     (lost_disk_goes_unnoticed, 7),
-    (member_in_doubt_votes, 7),
-    (member_in_doubt_campaigns, 7),
-    (member_in_doubt_is_counted, 346),
-    (member_in_doubt_confirms_reads, 7),
+    (recovering_member_votes, 7),
+    (recovering_member_campaigns, 7),
+    (recovering_member_is_counted, 346),
+    (recovering_member_confirms_reads, 7),
     (doubt_ends_with_whatever_is_applied, 289),
     (doubt_ends_with_a_leader, 16),
     (append_is_acknowledged_before_it_is_durable, 1),
@@ -303,7 +303,7 @@ MUTANTS: list[tuple[Mutant, int]] = [
     (late_append_truncates_what_matches, 9),
     (reads_are_answered_before_the_terms_first_commit, 5),
     (reads_are_answered_without_asking_anybody, 18),
-    (several_changes_are_under_way, 3),
+    (several_changes_are_in_flight, 3),
     (snapshot_brings_no_configuration, 43),
     (own_vote_counts_before_it_is_durable, 1),
     (heartbeat_commits_what_the_member_may_not_have, 4),

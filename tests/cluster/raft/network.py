@@ -75,11 +75,11 @@ class Member:
 
     @property
     def recovering(self) -> bool:
-        """Whether it may have forgotten what it acknowledged."""
+        """Whether it may have lost what it acknowledged."""
         return self.disk.shown.hard_state.recovering
 
     def crash(self, kept: int = 0) -> None:
-        """End the process; of the writes under way the first `kept` reached the disk."""
+        """End the process; of the writes in flight the first `kept` reached the disk."""
         self.disk.crash(kept)
         self.outbox = []
         self.is_up = False
@@ -95,7 +95,7 @@ class Member:
         return self.raft.propose_membership(MembershipChange(operations))
 
     def take_ready(self) -> Ready:
-        """Take one Ready and begin what it asks for."""
+        """Take one Ready and begin what it requests."""
         ready = self.raft.ready()
         if ready.must_sync:
             staged = None
@@ -135,7 +135,7 @@ class Member:
             self.raft.on_applied(batch[-1].index)
 
     def persist(self, count: int | None = None) -> None:
-        """Finish some or all of the writes under way, in order."""
+        """Finish some or all of the writes in flight, in order."""
         for _ in range(len(self.in_flight) if count is None else count):
             ready = self.in_flight.pop(0)
             self.disk.sync(ready.number)
@@ -253,7 +253,7 @@ class Network:
         raise AssertionError("the group never comes to rest")
 
     def ship(self) -> None:
-        """Ship the saved states that leaders want shipped."""
+        """Ship the snapshots that leaders want shipped."""
         for member in self.members.values():
             wanted, member.wanted = member.wanted if member.raft.is_leader else [], []
             for peer in wanted:
@@ -265,7 +265,7 @@ class Network:
                 member.raft.report_snapshot(peer, ok=True)
 
     def snapshot_for(self, leader: Member, peer: int) -> InstallSnapshot:
-        """Stage the leader's saved state at a peer; returns the message that makes it take it."""
+        """Stage the leader's snapshot at a peer; returns the message that makes it take it."""
         saved = leader.disk.durable.saved
         self[peer].staged[saved.meta.index, saved.meta.term] = saved
         return InstallSnapshot(leader.id, peer, leader.raft.term, saved.meta)
@@ -287,7 +287,7 @@ class Network:
         self.is_cut = lambda message: False
 
     def forget_wire(self) -> None:
-        """Lose everything under way."""
+        """Lose everything in flight."""
         self.wire = []
 
     @property

@@ -20,38 +20,38 @@ class Simulation:
     """A group of up to five members and what can happen to it, weighted by the seed."""
 
     def __init__(self, seed: int) -> None:
-        self.random_below = chance = random.Random(seed)
-        voters = chance.choice([1, 2, 3, 3, 3, 4, 5])
-        learners = [node for node in range(voters + 1, NODES + 1) if chance.random() < 0.4]
+        self.rng = rng = random.Random(seed)
+        voters = rng.choice([1, 2, 3, 3, 3, 4, 5])
+        learners = [node for node in range(voters + 1, NODES + 1) if rng.random() < 0.4]
         others = [node for node in range(voters + 1, NODES + 1) if node not in learners]
         self.group = Network(
             voters,
             learners,
             others=others,
-            draw=chance.randint,
-            heartbeat_ticks=chance.choice([1, 2]),
-            election_ticks=chance.choice([3, 5, 10]),
-            message_bytes_max=chance.choice([1, 20, 1000]),
-            inflight_max=chance.choice([1, 2, 16]),
-            inflight_bytes_max=chance.choice([20, 100, 10_000]),
-            applying_bytes_max=chance.choice([1, 30, 10_000]),
-            uncommitted_bytes_max=chance.choice([50, 10_000]),
+            draw=rng.randint,
+            heartbeat_ticks=rng.choice([1, 2]),
+            election_ticks=rng.choice([3, 5, 10]),
+            message_bytes_max=rng.choice([1, 20, 1000]),
+            inflight_max=rng.choice([1, 2, 16]),
+            inflight_bytes_max=rng.choice([20, 100, 10_000]),
+            applying_bytes_max=rng.choice([1, 30, 10_000]),
+            uncommitted_bytes_max=rng.choice([50, 10_000]),
         )
         self.group.ships = False
         self.invariants = Invariants(self.group)
         self.group.watch = self.invariants.sent
         self.group.after = self.invariants.check
-        self.loss = chance.choice([0.0, 0.02, 0.2])
-        self.repetition = chance.choice([0.0, 0.05, 0.3])
-        self.disorder = chance.choice([0.0, 0.3, 1.0])
-        self.slow = chance.choice([0, 0, *range(1, NODES + 1)])
+        self.loss = rng.choice([0.0, 0.02, 0.2])
+        self.repetition = rng.choice([0.0, 0.05, 0.3])
+        self.disorder = rng.choice([0.0, 0.3, 1.0])
+        self.slow = rng.choice([0, 0, *range(1, NODES + 1)])
         self.count = 0
-        self.bad_disks_max = chance.choice([0, (voters - 1) // 2])
+        self.bad_disks_max = rng.choice([0, (voters - 1) // 2])
         self.copies: dict[int, Image] = {}  # older contents of disks
         self.partition: tuple[int, ...] = ()
         self.snapshots: list[InstallSnapshot] = []
         self.events = [self._deliver, self._ready, self._persist, self._apply, self._tick, self._propose]
-        self.weights = [40.0, 25, 15, 10, chance.choice([1, 3]), 6]
+        self.weights = [40.0, 25, 15, 10, rng.choice([1, 3]), 6]
         for event, weight in (
             (self._crash, 0.3),
             (self._boot, 2),
@@ -71,12 +71,12 @@ class Simulation:
                 continue  # a change could leave no majority of whole disks, and then nobody may go on
             # Swarm testing: each seed has its own mixture of faults.
             self.events.append(event)
-            self.weights.append(weight * chance.choice([0, 1, 1, 3]) if event != self._boot else weight)
+            self.weights.append(weight * rng.choice([0, 1, 1, 3]) if event != self._boot else weight)
 
     def run(self, events: int) -> None:
-        """Let that many things happen."""
-        for event in self.random_below.choices(self.events, self.weights, k=events):
-            if self.bad_disks_max and len(self.group.leaders) > 1 and self.random_below.random() < 0.05:
+        """Let that many entities happen."""
+        for event in self.rng.choices(self.events, self.weights, k=events):
+            if self.bad_disks_max and len(self.group.leaders) > 1 and self.rng.random() < 0.05:
                 # The worst moment: who elected the newer leader may forget it, and meet the older one.
                 event = self._lose_disk
             if event == self._boot:
@@ -94,16 +94,16 @@ class Simulation:
             if event == self._propose:
                 self._greet()
             if member is None or (event == self._deliver and not self.group.wire):
-                # Nothing of that kind to do; time passes only when nothing is under way, or all is elections.
+                # Nothing of that kind to do; time passes only when nothing is in flight, or all is elections.
                 event = self._deliver if self.group.wire else self._tick
                 member = self._one_of(lambda member: member.is_up)
             if member is not None:
-                member.raft.clock.ts = self.random_below.randint(0, 1000)
+                member.raft.clock.ts = self.rng.randint(0, 1000)
                 event(member)
 
     def _one_of(self, is_fit: Callable[[Member], bool]) -> Member | None:
         fit = [member for member in self.group.members.values() if is_fit(member)]
-        return self.random_below.choice(fit) if fit else None
+        return self.rng.choice(fit) if fit else None
 
     def calm(self, rounds: int = 400) -> None:
         """End all faults: a leader must be found, commit, and bring all members along."""
@@ -148,10 +148,10 @@ class Simulation:
         wire = self.group.wire
         if not wire:
             return
-        position = self.random_below.randrange(len(wire)) if self.random_below.random() < self.disorder else 0
-        message = wire[position] if self.random_below.random() < self.repetition else wire.pop(position)
+        position = self.rng.randrange(len(wire)) if self.rng.random() < self.disorder else 0
+        message = wire[position] if self.rng.random() < self.repetition else wire.pop(position)
         target = self.group[message.target]
-        if self.random_below.random() < self.loss or self._is_cut(message) or not target.is_up:
+        if self.rng.random() < self.loss or self._is_cut(message) or not target.is_up:
             return
         target.raft.step(message)
         self._after(target)
@@ -170,12 +170,12 @@ class Simulation:
 
     def _persist(self, member: Member) -> None:
         if member.in_flight and not self._is_slow(member):
-            member.persist(self.random_below.randint(1, len(member.in_flight)))
+            member.persist(self.rng.randint(1, len(member.in_flight)))
             self._after(member)
 
     def _apply(self, member: Member) -> None:
         if member.backlog:
-            member.apply(self.random_below.randint(1, len(member.backlog)))
+            member.apply(self.rng.randint(1, len(member.backlog)))
             self._after(member)
 
     def _tick(self, member: Member) -> None:
@@ -186,13 +186,13 @@ class Simulation:
 
     def _propose(self, member: Member) -> None:
         self.count += 1
-        member.propose(*[b"%d.%d" % (self.count, i) for i in range(self.random_below.choice([1, 1, 2, 5]))])
+        member.propose(*[b"%d.%d" % (self.count, i) for i in range(self.rng.choice([1, 1, 2, 5]))])
         self._after(member)
 
     def _crash(self, member: Member) -> None:
-        member.crash(self.random_below.randint(0, len(member.disk.pending)))
+        member.crash(self.rng.randint(0, len(member.disk.pending)))
         self.invariants.crashed(member)
-        if self.random_below.random() < 0.5:
+        if self.rng.random() < 0.5:
             self._boot(member)
 
     def _boot(self, member: Member) -> None:
@@ -206,9 +206,9 @@ class Simulation:
     def _lose_disk(self, member: Member) -> None:
         bad = [other for other in self.group.members.values() if other.recovering and other is not member]
         if len(bad) < self.bad_disks_max:
-            member.lose_disk(self.random_below.choice([None, self.copies.pop(member.id, None)]))
+            member.lose_disk(self.rng.choice([None, self.copies.pop(member.id, None)]))
             self.invariants.forgot(member)
-            if self.random_below.random() < 0.5:
+            if self.rng.random() < 0.5:
                 # It comes back into the worst company: whoever knows least, or a leader that was voted out.
                 others = [other for other in self.group.members.values() if other.is_up]
                 if others:
@@ -219,21 +219,21 @@ class Simulation:
                     self.partition = (member.id, worst.id)
 
     def _greet(self) -> None:
-        """Members in doubt have a first entry of their new process proposed, as every process of a node does."""
+        """Recovering members have a first entry of their new process proposed, as every process of a node does."""
         for member in self.group.members.values():
             if member.is_up and member.recovering and self.group.leaders:
-                self.group[self.random_below.choice(self.group.leaders)].propose(member.greeting)
+                self.group[self.rng.choice(self.group.leaders)].propose(member.greeting)
 
     def _change(self, member: Member) -> None:
         operations = [
-            (self.random_below.choice(list(Operation)), self.random_below.randint(1, NODES))
-            for _ in range(self.random_below.choice([1, 1, 2, 3]))
+            (self.rng.choice(list(Operation)), self.rng.randint(1, NODES))
+            for _ in range(self.rng.choice([1, 1, 2, 3]))
         ]
         member.change(*operations)
         self._after(member)
 
     def _transfer(self, member: Member) -> None:
-        member.raft.transfer_leader(self.random_below.randint(1, NODES))
+        member.raft.transfer_leader(self.rng.randint(1, NODES))
         self._after(member)
 
     def _read(self, member: Member) -> None:
@@ -251,8 +251,8 @@ class Simulation:
         self._after(member)
 
     def _ship(self, member: Member) -> None:
-        if self.snapshots and self.random_below.random() < 0.5:
-            message = self.snapshots[self.random_below.randrange(len(self.snapshots))]
+        if self.snapshots and self.rng.random() < 0.5:
+            message = self.snapshots[self.rng.randrange(len(self.snapshots))]
             target = self.group[message.target]
             if target.is_up and (message.meta.index, message.meta.term) in target.staged:
                 target.raft.step(message)
@@ -260,7 +260,7 @@ class Simulation:
             return
         while member.wanted:
             peer = member.wanted.pop()
-            ok = self.random_below.random() < 0.7
+            ok = self.rng.random() < 0.7
             if ok and member.raft.is_leader:
                 self.snapshots.append(self.group.snapshot_for(member, peer))
             member.raft.report_snapshot(peer, ok=ok)
@@ -272,23 +272,23 @@ class Simulation:
 
     def _is_slow(self, member: Member) -> bool:
         """One member of a cluster may have a slow clock and a slow disk."""
-        return member.id == self.slow and self.random_below.random() < 0.9
+        return member.id == self.slow and self.rng.random() < 0.9
 
     def _doze(self, member: Member) -> None:
         member.raft.is_lazy = not member.raft.is_lazy
 
     def _cut(self, _: Member) -> None:
-        size = self.random_below.choice([0, 0, 1, 2])
-        self.partition = tuple(self.random_below.sample(sorted(self.group.members), size))
+        size = self.rng.choice([0, 0, 1, 2])
+        self.partition = tuple(self.rng.sample(sorted(self.group.members), size))
         leaders = self.group.leaders
-        if leaders and self.random_below.random() < 0.5:
+        if leaders and self.rng.random() < 0.5:
             # A leader that does not know yet that it is none any more is worth as much as all other cuts.
-            self.slow = self.random_below.choice(leaders)
+            self.slow = self.rng.choice(leaders)
             self.partition = (self.slow,)
 
     def _lose_peer(self, member: Member) -> None:
-        peer = self.random_below.randint(1, NODES)
+        peer = self.rng.randint(1, NODES)
         if peer != member.id:
-            report = self.random_below.choice([member.raft.peer_lost, member.raft.report_unreachable])
+            report = self.rng.choice([member.raft.peer_lost, member.raft.report_unreachable])
             report(peer)
             self._after(member)

@@ -18,10 +18,10 @@ class PurgedMachine(ListMachine):
     is_purged = False
 
     def live(self) -> Mapping[int, int]:
-        return {} if self.is_purged else {index: 1 for index, _, _ in self.told}
+        return {} if self.is_purged else {index: 1 for index, _, _ in self.reports}
 
     def take_dead(self) -> list[int]:
-        return [index for index, _, _ in self.told] if self.is_purged else []
+        return [index for index, _, _ in self.reports] if self.is_purged else []
 
 
 class Full(Cluster):
@@ -38,8 +38,8 @@ class Full(Cluster):
                 self.world.wake(self.world.nodes[node])
             self.wait(1_000)
 
-    def told(self, node: int) -> list[Any]:
-        return self.machines[node][0].told
+    def reports(self, node: int) -> list[Any]:
+        return self.machines[node][0].reports
 
 
 @pytest.fixture
@@ -62,23 +62,23 @@ def behind(monkeypatch: pytest.MonkeyPatch) -> Full:
 
 
 def test_full_member_catches_up_only_when_it_has_space(behind: Full) -> None:
-    assert (len(behind.told(1)), behind.told(3)) == (MISSED, [])
+    assert (len(behind.reports(1)), behind.reports(3)) == (MISSED, [])
     behind.world.nodes[3].disk.is_full = False
     behind.wait(1_000)
-    assert behind.told(3) == behind.told(1)
+    assert behind.reports(3) == behind.reports(1)
 
 
 def test_full_member_takes_a_snapshot_only_after_the_purge(behind: Full) -> None:
     """Nothing of the large snapshot stays on its disk."""
     behind.compact()
-    assert (behind.told(3), behind.world.nodes[3].disk.images[0].live) == ([], {})
+    assert (behind.reports(3), behind.world.nodes[3].disk.images[0].live) == ([], {})
     for node in (1, 2):
         machine = behind.machines[node][0]
         assert isinstance(machine, PurgedMachine)
         machine.is_purged = True
     behind.submit(1, 0)
     behind.compact()
-    assert behind.told(3) == behind.told(1)
+    assert behind.reports(3) == behind.reports(1)
 
 
 def test_full_members_still_make_a_majority(behind: Full) -> None:

@@ -32,7 +32,7 @@ def test_target_is_brought_up_to_date_first() -> None:
     assert group.leaders == [3]
 
 
-def test_target_that_needs_the_saved_state_gets_it_first() -> None:
+def test_target_that_needs_the_snapshot_gets_it_first() -> None:
     """A target behind the snapshot takes it, catches up, and leads."""
     group = Network(3)
     leader = group.elect(1)
@@ -67,7 +67,7 @@ def test_lead_goes_to_other_voters_only(target: int) -> None:
 
 
 def test_second_target_replaces_the_first() -> None:
-    """A newer wish wins over one under way."""
+    """A newer wish wins over one in flight."""
     group = Network(3)
     leader = group.elect(1)
     group.isolate(2)
@@ -77,7 +77,7 @@ def test_second_target_replaces_the_first() -> None:
     assert group.leaders == [3]
 
 
-def test_hand_over_ends_with_its_target() -> None:
+def test_leadership_transfer_ends_with_its_target() -> None:
     """A target that is removed, or whose process ends, is waited for no longer."""
     group = Network(3)
     leader = group.elect(1)

@@ -58,12 +58,12 @@ def test_member_is_told_of_commits_when_the_entry_that_came_from_it_is_committed
     leader.propose(b"first")
     group.pump()
     second: int | None = None
-    told: list[int] = []
+    reports: list[int] = []
 
     def watch(messages: list[object]) -> None:
         for message in messages:
             if isinstance(message, AppendEntries) and second and not message.entries:
-                told.append(message.target)
+                reports.append(message.target)
 
     group.watch = watch  # type: ignore[assignment]
     group.persist()
@@ -76,10 +76,10 @@ def test_member_is_told_of_commits_when_the_entry_that_came_from_it_is_committed
     group.deliver(lambda message: message.source != 1)
     group.pump()
     assert leader.raft.commit == second - 1
-    assert told == [3]
+    assert reports == [3]
     group.settle()
     assert leader.raft.commit == group[2].raft.commit == second
-    assert told == [3, 2, 3]
+    assert reports == [3, 2, 3]
 
 
 def test_member_whose_entry_never_commits_learns_of_what_did_with_a_heartbeat() -> None:

@@ -42,15 +42,15 @@ def test_one_of_two_members_at_which_nobody_waits_gets_entries_later() -> None:
 
 
 def test_member_at_which_somebody_waits_is_in_the_majority_that_is_asked() -> None:
-    for waits, spare in ((2, 3), (3, 2)):
-        group = group_with_lazy(spare)
+    for waits, lazy in ((2, 3), (3, 2)):
+        group = group_with_lazy(lazy)
         group[1].propose(b"x")
         group.settle()
         assert has_newest(group) == [1, waits]
         assert group[waits].raft.commit == group[1].raft.commit
 
 
-def test_nobody_is_spared_where_somebody_waits_at_all() -> None:
+def test_nobody_is_lazyd_where_somebody_waits_at_all() -> None:
     group = group_with_lazy()
     group[1].propose(b"x")
     group.settle()
@@ -66,7 +66,7 @@ def test_majority_of_five_and_every_learner() -> None:
     assert group[1].raft.commit == group[1].raft.last_index
 
 
-def test_learner_alone_is_spared() -> None:
+def test_learner_alone_is_lazyd() -> None:
     group = group_with_lazy(2, members=1, learners=(2,))
     group[1].propose(b"x")
     group.settle()
@@ -74,7 +74,7 @@ def test_learner_alone_is_spared() -> None:
     assert group[1].raft.commit == group[1].raft.last_index
 
 
-def test_spare_member_is_fed_once_it_lacks_enough() -> None:
+def test_lazy_follower_is_fed_once_it_lacks_enough() -> None:
     group = group_with_lazy(2, 3)
     piece = bytes(LAZY_BYTES_MAX // 4)
     for _ in range(4):
@@ -89,66 +89,66 @@ def test_spare_member_is_fed_once_it_lacks_enough() -> None:
     assert len(has_newest(group)) == 2, "from there on it waits again"
 
 
-def test_spare_member_whose_client_proposes_is_told_at_once() -> None:
+def test_lazy_follower_whose_client_proposes_is_told_at_once() -> None:
     group = group_with_lazy(2, 3)
     group[1].propose(b"x")
     group.settle()
-    (spare,) = {2, 3} - set(has_newest(group))
-    group[1].raft.peer_waits(spare, group[1].raft.last_index)
+    (lazy,) = {2, 3} - set(has_newest(group))
+    group[1].raft.peer_waits(lazy, group[1].raft.last_index)
     group.settle()
-    assert group[spare].raft.commit == group[1].raft.commit
+    assert group[lazy].raft.commit == group[1].raft.commit
     assert has_newest(group) == [1, 2, 3]
 
 
-def test_spare_member_that_reads_is_told_at_once() -> None:
+def test_lazy_follower_that_reads_is_told_at_once() -> None:
     group = group_with_lazy(2, 3)
     group[1].propose(b"x")
     group.settle()
-    (spare,) = {2, 3} - set(has_newest(group))
-    assert group[spare].raft.read_index(7)
+    (lazy,) = {2, 3} - set(has_newest(group))
+    assert group[lazy].raft.read_index(7)
     group.settle()
-    assert group[spare].raft.commit == group[1].raft.commit
+    assert group[lazy].raft.commit == group[1].raft.commit
 
 
 def _stands_for(group: Network) -> tuple[int, int]:
     """(the member that is asked, the spare one)"""
     group[1].propose(b"x")
     group.settle()
-    (spare,) = {2, 3} - set(has_newest(group))
-    return 5 - spare, spare
+    (lazy,) = {2, 3} - set(has_newest(group))
+    return 5 - lazy, lazy
 
 
-def test_spare_member_stands_in_for_one_whose_process_ends() -> None:
+def test_lazy_follower_stands_in_for_one_whose_process_ends() -> None:
     group = group_with_lazy(2, 3)
-    asked, spare = _stands_for(group)
+    asked, lazy = _stands_for(group)
     group[asked].crash()
     group[1].propose(b"y")
     group.pump()
     group[1].raft.peer_lost(asked)
     group.settle()
-    assert has_newest(group) == [1, spare]
+    assert has_newest(group) == [1, lazy]
     assert group[1].raft.commit == group[1].raft.last_index
-    assert group[spare].raft.last_index == group[1].raft.last_index
+    assert group[lazy].raft.last_index == group[1].raft.last_index
 
 
-def test_spare_member_stands_in_for_one_whose_link_breaks() -> None:
+def test_lazy_follower_stands_in_for_one_whose_link_breaks() -> None:
     group = group_with_lazy(2, 3)
-    asked, spare = _stands_for(group)
+    asked, lazy = _stands_for(group)
     group.isolate(asked)
     group[1].propose(b"y")
     group.settle()
     assert group[1].raft.commit < group[1].raft.last_index
     group[1].raft.report_unreachable(asked)
     group.settle()
-    assert has_newest(group) == [1, spare]
+    assert has_newest(group) == [1, lazy]
     assert group[1].raft.commit == group[1].raft.last_index
 
 
 @pytest.mark.parametrize("is_busy", [True, False])
-def test_spare_member_stands_in_for_one_that_is_silent(*, is_busy: bool) -> None:
+def test_lazy_follower_stands_in_for_one_that_is_silent(*, is_busy: bool) -> None:
     """With the next entry on a busy leader, by itself on one whose client waits for this very commit."""
     group = group_with_lazy(2, 3)
-    asked, spare = _stands_for(group)
+    asked, lazy = _stands_for(group)
     group.isolate(asked)
     leader = group[1]
     leader.propose(b"y")
@@ -168,12 +168,12 @@ def test_spare_member_stands_in_for_one_that_is_silent(*, is_busy: bool) -> None
     group.settle()
     assert leader.raft.commit == leader.raft.last_index
     assert not leader.raft.broadcast_if_stalled()
-    assert has_newest(group) == [1, spare]
+    assert has_newest(group) == [1, lazy]
 
 
-def test_member_that_answered_late_is_spared_from_then_on() -> None:
+def test_member_that_answered_late_is_lazyd_from_then_on() -> None:
     group = group_with_lazy(2, 3)
-    asked, spare = _stands_for(group)
+    asked, lazy = _stands_for(group)
     leader = group[1]
     group.isolate(asked)
     leader.propose(b"y")
@@ -187,17 +187,17 @@ def test_member_that_answered_late_is_spared_from_then_on() -> None:
     leader.propose(b"w")
     group.settle()
     fed = {message.target for message in sent if isinstance(message, AppendEntries) and message.entries}
-    assert fed == {spare}
+    assert fed == {lazy}
     group.tick(HEARTBEAT_TICKS)
     assert has_newest(group) == [1, 2, 3], "what was lost is sent again"
 
 
-def test_member_that_is_to_lead_is_not_spared() -> None:
+def test_member_that_is_to_lead_is_not_lazyd() -> None:
     group = group_with_lazy(2, 3)
-    _, spare = _stands_for(group)
-    assert group[1].raft.transfer_leader(spare)
+    _, lazy = _stands_for(group)
+    assert group[1].raft.transfer_leader(lazy)
     group.settle()
-    assert group.leaders == [spare]
+    assert group.leaders == [lazy]
 
 
 def test_change_of_members_is_told_to_all() -> None:
@@ -211,12 +211,12 @@ def test_change_of_members_is_told_to_all() -> None:
 def test_member_far_behind_catches_up_without_pauses() -> None:
     """What it lacks of earlier terms is not in the leader's count."""
     group = group_with_lazy(2, 3)
-    _, spare = _stands_for(group)
-    group.isolate(spare)
+    _, lazy = _stands_for(group)
+    group.isolate(lazy)
     for _ in range(200):
         group[1].propose(bytes(1024))
         group.settle()
-    asked = 5 - spare
+    asked = 5 - lazy
     group[asked].raft.is_lazy = False
     assert group[1].raft.transfer_leader(asked)
     group.settle()

@@ -56,7 +56,7 @@ def test_joint_configuration_is_left_by_its_own_entry() -> None:
             changed(configuration, change)
 
 
-def test_only_one_change_is_under_way() -> None:
+def test_only_one_change_is_in_flight() -> None:
     """A change is refused until the one before it is applied, not merely committed."""
     group = Network(3, others=[4])
     leader = group.elect(1)
@@ -222,7 +222,7 @@ def lagging(*, ships: bool = True) -> tuple[Network, Member]:
     return group, leader
 
 
-def test_lagging_member_gets_the_saved_state() -> None:
+def test_lagging_member_gets_the_snapshot() -> None:
     """Raft 7: the leader sends its snapshot when it has discarded the next entry that a follower needs."""
     group, leader = lagging()
     group.tick(2)
@@ -258,7 +258,7 @@ def test_snapshot_is_not_wanted_for_a_silent_peer() -> None:
 
 
 def test_any_snapshot_that_joins_the_logs_is_good_enough() -> None:
-    """An older or newer snapshot than the one asked for resumes replication if the logs meet."""
+    """An older or newer snapshot than the one requested resumes replication if the logs meet."""
     group, leader = lagging(ships=False)
     group.tick(2)
     leader.raft.step(AppendReply(3, 1, 1, 4))

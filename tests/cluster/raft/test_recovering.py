@@ -1,4 +1,4 @@
-"""Members in doubt: what a replica may do that has perhaps forgotten what it acknowledged
+"""Recovering members: what a replica may do that has perhaps forgotten what it acknowledged
 (cluster/raft/recovering.py).
 """
 
@@ -15,7 +15,7 @@ def _lose_disk(group: Network, node: int) -> None:
     group[node].boot()
 
 
-def test_member_in_doubt_gives_no_vote_until_it_is_whole() -> None:
+def test_recovering_member_gives_no_vote_until_it_is_whole() -> None:
     """Member 3 forgot an entry that it acknowledged. Its vote could make member 2 the leader, without it."""
     group = Network(3)
     group.elect(1)
@@ -36,7 +36,7 @@ def test_member_in_doubt_gives_no_vote_until_it_is_whole() -> None:
     assert not group[3].recovering
 
 
-def test_member_in_doubt_is_not_counted_by_a_leader_that_was_voted_out() -> None:
+def test_recovering_member_is_not_counted_by_a_leader_that_was_voted_out() -> None:
     """Member 1 still leads an old term. Member 3 forgot the newer term, and must not help member 1 to commit."""
     group = Network(3)
     group.elect(1)
@@ -56,7 +56,7 @@ def test_member_in_doubt_is_not_counted_by_a_leader_that_was_voted_out() -> None
     assert group[1].data[:1] == group[3].data[:1] == [b"confirmed"]
 
 
-def test_answers_of_a_member_in_doubt_say_so() -> None:
+def test_answers_of_a_recovering_member_say_so() -> None:
     """Replies to appends carry the doubt, and replies to heartbeats confirm no round of reads."""
     group = Network(3)
     group.elect(1)
@@ -73,8 +73,8 @@ def test_answers_of_a_member_in_doubt_say_so() -> None:
     assert not any(message.granted for message in said if isinstance(message, VoteReply))
 
 
-def test_member_in_doubt_does_not_campaign_or_take_over() -> None:
-    """It holds too little to lead, even when the leader asks for it or no other member is there."""
+def test_recovering_member_does_not_campaign_or_take_over() -> None:
+    """It holds too little to lead, even when the leader requests it or no other member is there."""
     group = Network(3)
     group.elect(1)
     _lose_disk(group, 3)
@@ -100,7 +100,7 @@ def test_doubt_outlives_a_restart_and_a_lost_disk_twice() -> None:
     assert not group[3].recovering and not group[1].raft.progress[3].recovering
 
 
-def test_what_was_acknowledged_in_doubt_counts_once_the_doubt_has_ended() -> None:
+def test_what_was_acknowledged_while_recovering_counts_once_the_recovery_has_ended() -> None:
     """The leader has nothing more to send, and member 2 is gone: the end of the doubt alone must commit the entry."""
     group = Network(3)
     group.elect(1)

@@ -261,7 +261,7 @@ def test_lost_appends_are_found_by_the_next_heartbeat() -> None:
 
 
 def test_probe_sends_one_message_until_it_is_answered() -> None:
-    """In PROBE one append is under way; a heartbeat's answer allows the next."""
+    """In PROBE one append is in flight; a heartbeat's answer allows the next."""
     group = Network(3)
     leader = group.elect(1)
     leader.raft.report_unreachable(2)
@@ -276,7 +276,7 @@ def test_probe_sends_one_message_until_it_is_answered() -> None:
 
 
 @pytest.mark.parametrize(("messages", "size_bytes"), [(2, 1000), (100, 20)])
-def test_window_bounds_what_is_under_way(messages: int, size_bytes: int) -> None:
+def test_window_bounds_what_is_in_flight(messages: int, size_bytes: int) -> None:
     """A full window stops entries; an answer moves it; a heartbeat's answer lets one empty append through."""
     group = Network(3, message_bytes_max=10, inflight_max=messages, inflight_bytes_max=size_bytes)
     leader = group.elect(1)
@@ -358,7 +358,7 @@ def test_applying_is_bounded_and_nothing_is_skipped() -> None:
 
 
 def test_stale_write_does_not_vouch_for_overwritten_entries() -> None:
-    """Two writes under way: the first one's entries were replaced, so only the second makes the new ones stable."""
+    """Two writes in flight: the first one's entries were replaced, so only the second makes the new ones stable."""
     member = Network(3)[1]
     raft, log = member.raft, member.raft.log
     raft.step(append(1, (0, 0), entry(1, 1), entry(2, 1), entry(3, 1)))

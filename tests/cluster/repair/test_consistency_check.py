@@ -26,7 +26,7 @@ class Compared(Cluster):
         super().__init__(seed=1)
         self.found: dict[int, list[Divergence]] = {node: [] for node in self.world.nodes}
         self.begins: list[int] = []
-        self.doomed = 0  # this node's process ends when a disagreement is found
+        self.doomed = 0  # this node's process ends when a divergence is found
         self.world.on_turn.append(self._note)
         self.run(4_000)
 
@@ -71,7 +71,7 @@ def test_replicas_that_are_the_same_say_nothing() -> None:
 
 
 @pytest.mark.parametrize("wrong", [1, 2, 3])
-def test_replica_against_a_majority_is_wrong_and_begins_anew(wrong: int) -> None:
+def test_replica_against_a_majority_is_wrong_and_resyncs(wrong: int) -> None:
     """Whether it leads the group or not. All nodes see it, and the others have no doubt about themselves."""
     hosts = Compared()
     hosts.drift(wrong)

@@ -15,7 +15,7 @@ class KeepingMachine(ListMachine):
     """Needs the data of all its entries for ever."""
 
     def live(self) -> Mapping[int, int]:
-        return {index: 1 for index, _, _ in self.told}
+        return {index: 1 for index, _, _ in self.reports}
 
 
 class Damaged(Cluster):
@@ -28,7 +28,7 @@ class Damaged(Cluster):
         for _ in range(NUMBERS):
             self.submit(1, GROUP)
             self.run(100)
-        self.index = self.machines[1][GROUP].told[NUMBERS // 2][0]
+        self.index = self.machines[1][GROUP].reports[NUMBERS // 2][0]
         self.world.crash(3)
 
     def run(self, ms: int) -> None:
@@ -49,7 +49,7 @@ def test_node_applies_a_damaged_entry_when_another_member_has_given_it_back(
     cluster.damage(3)
     cluster.world.start(3)
     cluster.run(3_000)
-    assert cluster.machines[3][GROUP].told == cluster.machines[1][GROUP].told
+    assert cluster.machines[3][GROUP].reports == cluster.machines[1][GROUP].reports
     assert not cluster.world.nodes[3].disk.has_damage
 
 
@@ -66,7 +66,7 @@ def test_reader_of_a_damaged_entry_gets_it_when_it_is_back(monkeypatch: pytest.M
 def test_entry_that_no_member_can_give_back_is_overdue_for_those_that_are_away(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """The one that is away may have a whole copy: as soon as it is there, the entry is back."""
+    """The one that is away may have an undamaged copy: as soon as it is there, the entry is back."""
     cluster = Damaged(monkeypatch)
     cluster.damage(1, 2)
     for _ in range(5):
@@ -84,7 +84,7 @@ def test_entry_that_no_member_can_give_back_is_overdue_for_those_that_are_away(
 def test_store_is_given_up_when_raft_needs_an_entry_that_no_member_has(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """The others have forgotten it, because its effect is in their saved state: that is what can help."""
+    """The others have forgotten it, because its effect is in their snapshot: that is what can help."""
     cluster = Damaged(monkeypatch)
     given_up: list[int] = []
     cluster.world.on_damage = lambda sim: given_up.append(sim.id)
@@ -123,17 +123,17 @@ def test_entry_is_given_up_when_no_member_has_it(monkeypatch: pytest.MonkeyPatch
         cluster.world.start(3)
         cluster.run(3_000)
     cluster.damage(1, 2, 3)
-    said: list[type] = []
+    message: list[type] = []
     for _ in range(15):
         with pytest.raises((RepairPending, LostEntry)) as caught:
             cluster.hosts[1].entry_data(GROUP, cluster.index)
-        said.append(caught.type)
+        message.append(caught.type)
         cluster.run(1_000)
-    assert said[:10] == [RepairPending] * 10
-    assert said[-1] is (RepairPending if is_away else LostEntry)
+    assert message[:10] == [RepairPending] * 10
+    assert message[-1] is (RepairPending if is_away else LostEntry)
 
 
-def test_a_leader_steps_down_when_a_saved_state_needs_an_entry_out_of_its_reach(
+def test_a_leader_steps_down_when_a_snapshot_needs_an_entry_out_of_its_reach(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """The leader reaches only a member that lags, and the third member, which has the entry, reaches both others."""
@@ -148,7 +148,7 @@ def test_a_leader_steps_down_when_a_saved_state_needs_an_entry_out_of_its_reach(
     for _ in range(100):
         cluster.submit(whole, GROUP)
         world.run(until_ms=world.now_ms + 100)
-    entry = machines[leader][GROUP].told[NUMBERS][0]
+    entry = machines[leader][GROUP].reports[NUMBERS][0]
     assert entry < world.nodes[leader].disk.view(GROUP).first_index(), "only a saved state can help who lags"
     world.nodes[leader].disk.damage(GROUP, entry)
     world.cut(leader, whole)
@@ -156,4 +156,4 @@ def test_a_leader_steps_down_when_a_saved_state_needs_an_entry_out_of_its_reach(
     world.start(late)
     number = cluster.submit(whole, GROUP)
     world.run(until_ms=world.now_ms + 20_000)
-    assert number in [told for _, _, told in machines[late][GROUP].told]
+    assert number in [reports for _, _, reports in machines[late][GROUP].reports]

@@ -1,4 +1,4 @@
-"""Nodes that want to begin anew do so one after the other, whatever the network does to their envelopes."""
+"""Nodes that want to resync do so one after the other, whatever the network does to their envelopes."""
 
 import random
 
@@ -10,7 +10,7 @@ from cluster.replication.envelope import Envelope, ResyncVote
 
 
 class Nodes:
-    """Some nodes with links that lose, delay and reorder. A node that may begin anew is away for a while."""
+    """Some nodes with links that lose, delay and reorder. A node that may resync is away for a while."""
 
     def __init__(self, seed: int, count: int) -> None:
         self.draw = random.Random(seed)
@@ -51,10 +51,10 @@ class Nodes:
             return
         if envelope.boot < self.peers[target][envelope.sender].boot:
             return
-        consent = self.consents[target]
-        for said in envelope.rare:
-            consent.receive(envelope.sender, said, is_whole=True)
-        if consent.is_complete:
+        lock = self.consents[target]
+        for message in envelope.rare:
+            lock.receive(envelope.sender, message, is_intact=True)
+        if lock.is_complete:
             self.begun.append(target)
             self.away[target] = self.draw.randint(1, 30)
             for other in self.ids:
@@ -73,7 +73,7 @@ class Nodes:
 
 
 @pytest.mark.parametrize("seed", range(30))
-def test_nodes_begin_anew_one_at_a_time(seed: int) -> None:
+def test_nodes_resync_one_at_a_time(seed: int) -> None:
     """All of them want it, at various times; each gets there, and never two at once."""
     nodes = Nodes(seed, count=3 + seed % 3)
     wishes = {node: nodes.draw.randint(0, 40) for node in nodes.ids}
@@ -91,28 +91,28 @@ def test_nodes_begin_anew_one_at_a_time(seed: int) -> None:
 def test_a_node_waits_for_the_consent_of_all() -> None:
     """With another one down it stays: the two together may have been the majority for something."""
     peers = {2: Peer(boot=1, up=True), 3: Peer(boot=1, up=False)}
-    consent = ResyncLock(1, peers, lambda peer: Envelope(1, 1, peers[peer].boot))
-    consent.reason = "it is wrong"
-    consent.request()
-    consent.receive(2, ResyncVote(is_consent=True), is_whole=True)
-    assert not consent.is_complete
+    lock = ResyncLock(1, peers, lambda peer: Envelope(1, 1, peers[peer].boot))
+    lock.reason = "it is wrong"
+    lock.request()
+    lock.receive(2, ResyncVote(is_consent=True), is_intact=True)
+    assert not lock.is_complete
     peers[3].up = True
-    consent.receive(3, ResyncVote(is_consent=True), is_whole=True)
-    assert consent.is_complete
+    lock.receive(3, ResyncVote(is_consent=True), is_intact=True)
+    assert lock.is_complete
     peers[2].boot = 2  # a process that knows nothing of what was agreed
-    assert not consent.is_complete
+    assert not lock.is_complete
 
 
 def test_a_node_that_is_not_whole_does_not_agree() -> None:
     """It has begun anew itself, and has not got everything back."""
-    told: list[Envelope] = []
+    reports: list[Envelope] = []
 
     def envelope(peer: int) -> Envelope:
-        told.append(Envelope(1, 1, 1))
-        return told[-1]
+        reports.append(Envelope(1, 1, 1))
+        return reports[-1]
 
-    consent = ResyncLock(1, {2: Peer(boot=1, up=True)}, envelope)
-    consent.receive(2, ResyncVote(is_consent=False), is_whole=False)
-    assert told == []
-    consent.receive(2, ResyncVote(is_consent=False), is_whole=True)
-    assert [made.rare for made in told] == [[ResyncVote(is_consent=True)]]
+    lock = ResyncLock(1, {2: Peer(boot=1, up=True)}, envelope)
+    lock.receive(2, ResyncVote(is_consent=False), is_intact=False)
+    assert reports == []
+    lock.receive(2, ResyncVote(is_consent=False), is_intact=True)
+    assert [made.rare for made in reports] == [[ResyncVote(is_consent=True)]]

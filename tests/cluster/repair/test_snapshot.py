@@ -36,7 +36,7 @@ def sent(sender: SnapshotSender) -> list[Entry]:
     return found
 
 
-def test_rows_whose_trim_was_under_way_are_left_out(harness: Harness) -> None:
+def test_rows_whose_trim_was_in_flight_are_left_out(harness: Harness) -> None:
     """Rows that were dead before the transfer began may vanish while it runs: nobody needs them."""
     sender = SnapshotSender(1, 2, 1, META, 7, 0)
     sender.begin(harness.store, harness.store.entry, 2)

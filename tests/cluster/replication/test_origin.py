@@ -11,7 +11,7 @@ def commands_of(made: OriginStream, turn: int) -> list[bytes]:
     return [batch.data[HEADER.size :] for batch in made.form(turn)]
 
 
-def test_patient_commands_make_no_batch_by_themselves() -> None:
+def test_deferred_commands_make_no_batch_by_themselves() -> None:
     """An ack that nobody waits for costs no entry of its own."""
     made = stream()
     made.submit((b"a",), is_deferred=True)
@@ -20,7 +20,7 @@ def test_patient_commands_make_no_batch_by_themselves() -> None:
     assert made.has_gathered
 
 
-def test_patient_commands_ride_with_the_next_urgent_one_in_order() -> None:
+def test_deferred_commands_ride_with_the_next_urgent_one_in_order() -> None:
     made = stream()
     made.submit((b"a",), is_deferred=True)
     made.submit((b"b",))
@@ -29,7 +29,7 @@ def test_patient_commands_ride_with_the_next_urgent_one_in_order() -> None:
     assert not made.has_gathered
 
 
-def test_patient_commands_go_when_they_are_hurried() -> None:
+def test_deferred_commands_go_when_they_are_hurried() -> None:
     """So a tick bounds how long they wait."""
     made = stream()
     made.hurry()
@@ -39,7 +39,7 @@ def test_patient_commands_go_when_they_are_hurried() -> None:
     assert commands_of(made, 1) == [b"a"]
 
 
-def test_patient_commands_keep_a_stream_no_more_busy_than_none() -> None:
+def test_deferred_commands_keep_a_stream_no_more_busy_than_none() -> None:
     """Else who waits for a stream to rest would wait for a tick."""
     made = stream()
     made.submit((b"a",), is_deferred=True)
@@ -52,7 +52,7 @@ def test_patient_commands_keep_a_stream_no_more_busy_than_none() -> None:
     assert not made.is_busy
 
 
-def test_a_bounded_number_of_turns_is_under_way() -> None:
+def test_a_bounded_number_of_turns_is_in_flight() -> None:
     """More would only make batches smaller; a turn counts once, however many batches it made."""
     made = stream()
     for turn in range(1, TURNS_IN_FLIGHT_MAX + 1):
@@ -79,7 +79,7 @@ def test_a_turn_that_forms_twice_counts_once() -> None:
     assert made.can_form
 
 
-def test_few_commands_wait_for_the_turn_under_way() -> None:
+def test_few_commands_wait_for_the_turn_in_flight() -> None:
     """A round costs as much for one message as for a hundred; what is much does not wait."""
     made = stream()
     made.submit((b"a",))
@@ -92,7 +92,7 @@ def test_few_commands_wait_for_the_turn_under_way() -> None:
     assert made.can_form
 
 
-def test_a_new_epoch_forgets_what_was_under_way() -> None:
+def test_a_new_epoch_forgets_what_was_in_flight() -> None:
     made = stream()
     for turn in range(1, TURNS_IN_FLIGHT_MAX + 1):
         made.submit((bytes(BATCH_BESIDE_BYTES_MIN),))
