@@ -54,7 +54,7 @@ def the_snapshot_does_not_say_its_version(patch: Patch) -> None:
     def forget(*position: Any) -> SnapshotMeta:
         return SnapshotMeta(*position[:-1], FIRST)
 
-    patch.setattr("cluster.replication.group.SnapshotMeta", forget)
+    patch.setattr("cluster.replication.compactor.SnapshotMeta", forget)
 
 
 def old_programs_are_let_in(patch: Patch) -> None:

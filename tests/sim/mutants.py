@@ -178,7 +178,7 @@ def checkpoint_lacks_the_members(patch: Patch) -> None:
     def without(index: int, term: int, ts: int, _: Configuration, version: int) -> SnapshotMeta:
         return SnapshotMeta(index, term, ts, Configuration(()), version)
 
-    patch.setattr("cluster.replication.group.SnapshotMeta", without)
+    patch.setattr("cluster.replication.compactor.SnapshotMeta", without)
 
 
 def checkpoint_rows_are_lost(patch: Patch) -> None:
