@@ -120,9 +120,9 @@ def say_goodbye(connection: Connection, event: object) -> None:
         case ChannelClosing():
             if event.channel.number != SLOW_CHANNEL:
                 event.channel.finish()
-                event.channel.take_all()
+                event.channel.unacked.take_all()
         case ChannelClosed():
-            event.channel.take_all()
+            event.channel.unacked.take_all()
         case ConnectionClosing():
             if SLOW_CHANNEL not in connection.channels:
                 connection.finish()

@@ -418,7 +418,7 @@ def cancel_forgets_who_waits(patch: Patch) -> None:
 
     def forget_and_drop(channel: Any, consumer: Any) -> None:
         original(channel, consumer)
-        if not channel.amqp.unacked_count:
+        if not channel.amqp.unacked.count:
             channel.holders.pop(consumer.id, None)
 
     patch.setattr(ChannelSession, "forget", forget_and_drop)

@@ -13,9 +13,9 @@ from node.broker.queues.dead_letter_sources import DeadLetterSource
 from node.broker.queues.dedup import DedupWindow
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.queue import DeathReason, Queue
-from node.protocols.amqp091.session import channel
+from node.protocols.amqp091.session import session as amqp_session
+from node.protocols.amqp091.session import transaction as tx
 from node.protocols.amqp091.session.settle import settle
-from node.protocols.amqp091.session.transaction import Transaction
 from node.session.dead_lettering import DeadLetterForwarders
 from node.session.publishing.receipt import RefusableReceipt
 from tests.cluster.raft.mutants import after
@@ -248,9 +248,9 @@ def what_times_out_is_lost(patch: Patch) -> None:
 
 def commits_come_in_pieces(patch: Patch) -> None:
     """Each command of a commit is submitted for itself: a crash in between leaves a part."""
-    original = Transaction.commit
+    original = tx.submit
 
-    def commit(transaction: Any, which: Any) -> Any:
+    def commit(which: Any, transaction: Any) -> Any:
         node = which.session.node
         submit = node.submit
 
@@ -268,11 +268,11 @@ def commits_come_in_pieces(patch: Patch) -> None:
 
         node.submit = submit_pieces
         try:
-            return original(transaction, which)
+            return original(which, transaction)
         finally:
             del node.submit
 
-    patch.setattr(Transaction, "commit", commit)
+    patch.setattr(tx, "submit", commit)
 
 
 def settlements_do_not_wait_for_the_commit(patch: Patch) -> None:
@@ -283,7 +283,7 @@ def settlements_do_not_wait_for_the_commit(patch: Patch) -> None:
         settle(which, event)
         which.transaction = transaction
 
-    patch.setattr(channel, "settle", settle_at_once)
+    patch.setattr(amqp_session, "settle", settle_at_once)
 
 
 def changes_are_not_brought(patch: Patch) -> None:

@@ -32,7 +32,7 @@ from node.protocols.amqp091.connection.events import (
     Settle,
 )
 from node.protocols.amqp091.connection.states import ChannelState
-from node.protocols.amqp091.connection.unacked import Deliveries, UnackedWindow, unknown_tag
+from node.protocols.amqp091.connection.unacked import UnackedWindow, unknown_tag
 from node.protocols.amqp091.wire.codec import ACK, BODY, HEADER, METHOD, PUBLISH, Item
 from node.protocols.amqp091.wire.methods import (
     BasicAck,
@@ -51,8 +51,6 @@ _BODY_LENGTH: Final = slice(4, 8)
 """Where a packed record says how long its body is."""
 _TICKET_BYTES: Final = 2
 _OPEN: Final = ChannelState.OPEN  # members of an enum are slow to look up
-RUNS_LOOKED_AT_MAX: Final = 1000
-"""Of the unacknowledged deliveries, when somebody wants to know who holds them."""
 
 
 @dataclass(slots=True)
@@ -150,15 +148,6 @@ class Channel:
 
     # For the session
 
-    @property
-    def unacked_count(self) -> int:
-        """Messages that the client has not settled."""
-        return self.unacked.count
-
-    def oldest_tags(self) -> dict[int, int]:
-        """The same of each consumer that holds messages, except some if the client settles in no order."""
-        return self.unacked.oldest_tags(RUNS_LOOKED_AT_MAX)
-
     def send(self, method: Method) -> None:
         """Send a method; nothing where the channel is not open any more."""
         if self.is_open:
@@ -182,12 +171,6 @@ class Channel:
             return
         if confirms.gather(ranges, ok=ok):
             self._shared.confirming.append(confirms)
-
-    def take_all(self) -> Deliveries:
-        """Take all unacknowledged deliveries as (consumer, first_id, last_id): for basic.recover and at the
-        end.
-        """
-        return self.unacked.take_all()
 
     def fail(self, error: AmqpError) -> None:
         """Close the channel with a soft error; no event tells of it. A hard one is for `Connection.fail`."""

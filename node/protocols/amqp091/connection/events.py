@@ -12,14 +12,30 @@ all earlier events.
 
 from dataclasses import dataclass
 from enum import Enum
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, Protocol
 
 from node.errors import AmqpError
 
 if TYPE_CHECKING:
     from node.message.published_run import PublishedRun
-    from node.protocols.amqp091.connection.channel import Channel
+    from node.protocols.amqp091.connection.confirms import Confirms
+    from node.protocols.amqp091.connection.unacked import UnackedWindow
     from node.protocols.amqp091.wire.methods import Method
+
+
+class ChannelHandle(Protocol):
+    """The session's view of a `Channel`, which documents these members."""
+
+    number: int
+    session: Any
+    confirms: "Confirms | None"
+    unacked: "UnackedWindow"
+
+    def send(self, method: "Method") -> None: ...
+    def send_content(self, frames: bytes) -> None: ...
+    def confirm(self, ranges: list[tuple[int, int]], *, ok: bool = True) -> None: ...
+    def fail(self, error: AmqpError) -> None: ...
+    def finish(self) -> None: ...
 
 
 class Disposition(Enum):
@@ -99,8 +115,8 @@ class ChannelOpened:
             is none.
     """
 
-    channel: "Channel"
-    before: "Channel | None"
+    channel: ChannelHandle
+    before: ChannelHandle | None
 
 
 @dataclass(slots=True)
@@ -112,7 +128,7 @@ class ChannelClosing:
         error: the fault that ends the channel. None: the client has closed it.
     """
 
-    channel: "Channel"
+    channel: ChannelHandle
     error: AmqpError | None
 
 
@@ -120,10 +136,10 @@ class ChannelClosing:
 class ChannelClosed:
     """A channel has ended, because `ChannelClosing` was not answered in time.
 
-    `channel.take_all()` still returns its unacknowledged deliveries.
+    `channel.unacked` still has its unacknowledged deliveries.
     """
 
-    channel: "Channel"
+    channel: ChannelHandle
 
 
 @dataclass(slots=True)
@@ -138,7 +154,7 @@ class Publish:
         first_seq: confirm number of the first message. The others follow without gaps. 0: the client wants no confirms.
     """
 
-    channel: "Channel"
+    channel: ChannelHandle
     runs: "list[PublishedRun]"
     first_seq: int
 
@@ -154,7 +170,7 @@ class Settle:
             gave these ids to `UnackedWindow.record`. Never empty.
     """
 
-    channel: "Channel"
+    channel: ChannelHandle
     outcome: Disposition
     deliveries: list[tuple[int, int, int]]
 
@@ -169,7 +185,7 @@ class Request:
     The session answers with `channel.send`. If the method says no-wait, it does not answer.
     """
 
-    channel: "Channel"
+    channel: ChannelHandle
     method: "Method"
 
 

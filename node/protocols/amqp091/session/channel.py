@@ -5,15 +5,17 @@ While a channel waits for an answer, other channels go on. A channel is the `Pub
 """
 
 import struct
-from typing import TYPE_CHECKING
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from cluster.ports import LostEntry
 from cluster.types import METADATA_GROUP
+from node.broker.metadata.accounts.permissions import resource_name
+from node.broker.queues import commands
 from node.errors import AmqpError, HardError, InternalError, NotFound
 from node.protocols.amqp091.connection.events import ChannelClosed, ChannelClosing, Publish, Request, Settle
-from node.protocols.amqp091.session.dispatch import start, subject_of
 from node.protocols.amqp091.session.events import consumer_deleted
-from node.protocols.amqp091.session.settle import settle
+from node.protocols.amqp091.session.pending_release import PendingRelease
 from node.protocols.amqp091.wire import codec
 from node.protocols.amqp091.wire.methods import (
     BasicCancel,
@@ -31,13 +33,13 @@ from node.session.sequencer import Script, Sequencer
 if TYPE_CHECKING:
     from node.broker.effects import GetResult, Slice
     from node.message.published_run import PublishedRun
-    from node.protocols.amqp091.connection.channel import Channel
-    from node.protocols.amqp091.session.holder import Holder
-    from node.protocols.amqp091.session.reply_queue import ReplyConsumer
-    from node.protocols.amqp091.session.session import AmqpSession
-    from node.protocols.amqp091.session.transaction import Transaction
+    from node.protocols.amqp091.connection.connection import Connection
+    from node.protocols.amqp091.connection.events import ChannelHandle
+    from node.protocols.amqp091.session.holder import Holder, ReplyConsumer
+    from node.protocols.amqp091.session.transaction_buffer import Transaction
     from node.protocols.amqp091.wire.methods import Method
     from node.rate_limit import TokenBucket
+    from node.session.client import ClientSession
     from node.session.delivery.consumer import ClientConsumer
     from node.session.delivery.getter import Getter
     from node.session.delivery.shared_prefetch import SharedPrefetch
@@ -51,6 +53,15 @@ _REDELIVERED = (_NEW, b"\x01")  # the flag on the wire, by `Slice.redelivered`
 _MESSAGE_COUNT = struct.Struct(">I")
 
 
+class ChannelHooks(NamedTuple):
+    """What a channel calls in the modules above it, which import this one."""
+
+    start: Callable[["ChannelSession", "Method"], None]  # runs the handler of a request
+    settle: Callable[["ChannelSession", Settle], None]
+    closed: Callable[["ChannelSession"], None]
+    begin: Callable[["ChannelSession"], None]  # resumes a channel that has waited for its number
+
+
 class ChannelSession(Sequencer[ChannelEvent]):
     """The broker's side of one channel.
 
@@ -60,7 +71,9 @@ class ChannelSession(Sequencer[ChannelEvent]):
     """
 
     __slots__ = (
+        "_connection",
         "_held_bytes",
+        "_hooks",
         "_is_leaving",
         "_notices",
         "_successor",
@@ -85,10 +98,12 @@ class ChannelSession(Sequencer[ChannelEvent]):
         "transaction",
     )  # fmt: skip
 
-    session: "AmqpSession"
-
-    def __init__(self, session: "AmqpSession", amqp: "Channel") -> None:
+    def __init__(
+        self, session: "ClientSession", connection: "Connection", amqp: "ChannelHandle", hooks: ChannelHooks
+    ) -> None:
         super().__init__(session)
+        self._connection = connection
+        self._hooks = hooks
         self.amqp = amqp
         self.id = session.node.next_id()
         self.traffic = Traffic(session.node.now_ms())
@@ -172,12 +187,40 @@ class ChannelSession(Sequencer[ChannelEvent]):
         self._held_bytes = 0
         if self.transaction is not None:
             self.transaction.forget()
-        self.session.channel_closed(self)
+        self._hooks.closed(self)
         self._make_way()
+
+    def free(self, *, is_awaited: bool) -> None:
+        """Release what the channel holds, here and in the groups. If `is_awaited`, their replies count as in flight."""
+        session = self.session
+        if self.limit is not None:
+            session.shared.timers.drop(self.limit)
+            self.limit = None
+        leaving: dict[int, list[bytes]] = {}  # by group
+        for consumer in self.consumers.values():
+            consumer.forget()
+            consumer_deleted(session, self.id, consumer, self.holders)
+            leaving.setdefault(consumer.group, []).extend(consumer.leaving())
+        self.consumers.clear()
+        # These come last, because a request that has no answer yet may get messages that the consumers give back.
+        for taker in (*self.getters.values(), self.attaching):
+            if taker is not None:
+                leaving.setdefault(taker.group, []).extend(taker.leaving())
+        for group in self.groups:
+            session.shared.consumers.submit_settlements(group)
+            request_id = 0
+            if is_awaited:
+                self.in_flight += 1
+                freeing = PendingRelease(session, self.answer_received)
+                request_id = session.requests.issue(freeing, group, has_deadline=False)
+            session.node.submit(
+                group, (*leaving.get(group, ()), *commands.close_session(request_id, self.id))
+            )
+        self.groups.clear()
 
     def evict_holders(self) -> None:
         """Forget ids of ended consumers. Not while events wait: one of them may be an ack for such a consumer."""
-        if self._waiting or self.amqp.unacked_count or (self.transaction and self.transaction.size_bytes):
+        if self._waiting or self.amqp.unacked.count or (self.transaction and self.transaction.size_bytes):
             return
         kept = [consumer.id for consumer in self.consumers.values()]
         kept += [getter.id for getter in self.getters.values()]
@@ -214,7 +257,7 @@ class ChannelSession(Sequencer[ChannelEvent]):
     def send_returned(self, count: int, packed: bytes) -> None:
         """Send basic.return for messages, now."""
         if not self.gone:
-            number, frame_max = self.amqp.number, self.session.amqp.frame_max
+            number, frame_max = self.amqp.number, self._connection.frame_max
             frames, _ = codec.content_frames(packed, 0, count, number, _RETURN, -1, b"", b"", frame_max)
             self._send_frames(frames)
 
@@ -243,7 +286,7 @@ class ChannelSession(Sequencer[ChannelEvent]):
 
     def write_packed(self, consumer: "ClientConsumer", count: int, packed: bytes) -> None:
         """Send messages that are in no entry and need no ack, by basic.deliver."""
-        number, tag, frame_max = self.amqp.number, self.amqp.unacked.skip(count), self.session.amqp.frame_max
+        number, tag, frame_max = self.amqp.number, self.amqp.unacked.skip(count), self._connection.frame_max
         frames, _ = codec.content_frames(packed, 0, count, number, consumer.head, tag, _NEW, b"", frame_max)
         self._send_frames(frames)
         for traffic in self.holders[consumer.id].traffic:
@@ -266,7 +309,7 @@ class ChannelSession(Sequencer[ChannelEvent]):
         """End a consumer whose queue is gone. The client is told if it can understand that."""
         self.forget(consumer)
         consumer.read_ahead.keep(0)
-        if self.session.amqp.capabilities.get("consumer_cancel_notify"):
+        if self._connection.capabilities.get("consumer_cancel_notify"):
             self.notify(BasicCancel(consumer_tag=consumer.tag, no_wait=True))
 
     def forget(self, consumer: "ClientConsumer") -> None:
@@ -274,7 +317,7 @@ class ChannelSession(Sequencer[ChannelEvent]):
         consumer.forget()
         if self.consumers.get(consumer.tag) is consumer:
             del self.consumers[consumer.tag]
-            consumer_deleted(self, consumer)
+            consumer_deleted(self.session, self.id, consumer, self.holders)
             if self.reply_consumer is not None and self.reply_consumer.tag == consumer.tag:
                 self.reply_consumer = None
 
@@ -295,7 +338,7 @@ class ChannelSession(Sequencer[ChannelEvent]):
             return
         count, tag, flags = piece.count, unacked.next_tag, _REDELIVERED[piece.redelivered]
         frames, _ = codec.content_frames(
-            data, offset, count, amqp.number, head, tag, flags, more, session.amqp.frame_max
+            data, offset, count, amqp.number, head, tag, flags, more, self._connection.frame_max
         )
         self._send_frames(frames)
         if not holder:
@@ -317,8 +360,7 @@ class ChannelSession(Sequencer[ChannelEvent]):
 
     def expired(self) -> None:
         """Close the channel with 404, because the running request got no answer in time."""
-        subject = subject_of(self, self.method)
-        self.fail(NotFound(f"failed to perform operation on {subject} due to timeout"))
+        self.fail(NotFound(f"failed to perform operation on {self._subject()} due to timeout"))
 
     def send(self, method: "Method") -> None:
         """Send a method to the client, unless the client has left the channel."""
@@ -337,6 +379,17 @@ class ChannelSession(Sequencer[ChannelEvent]):
         else:
             self.send(method)
 
+    def _subject(self) -> str:
+        """The queue, exchange or consumer of the running request, as error texts name it."""
+        fields: Any = self.method
+        vhost = self.session.vhost
+        if hasattr(fields, "queue"):
+            return resource_name("queue", fields.queue or self.last_queue, vhost)
+        if hasattr(fields, "consumer_tag"):
+            return f"consumer '{fields.consumer_tag}' in vhost '{vhost}'"
+        name = fields.destination if hasattr(fields, "destination") else getattr(fields, "exchange", "")
+        return resource_name("exchange", name, vhost)
+
     def _dispatch(self, event: ChannelEvent) -> None:
         kind = type(event)
         try:
@@ -348,11 +401,11 @@ class ChannelSession(Sequencer[ChannelEvent]):
                 if done < len(runs):
                     self.run(self._publish_when_current(runs, done, first_seq))
             elif kind is Settle:
-                settle(self, event)  # type: ignore[arg-type]
+                self._hooks.settle(self, event)  # type: ignore[arg-type]
             elif kind is Request:
                 if self.getters and type(event.method) is not BasicGet:  # type: ignore[union-attr]
                     self.return_read_ahead()
-                start(self, event.method)  # type: ignore[union-attr]
+                self._hooks.start(self, event.method)  # type: ignore[union-attr]
             elif kind is ChannelClosing:
                 self._leave(event.error)  # type: ignore[union-attr]
             else:
@@ -389,7 +442,7 @@ class ChannelSession(Sequencer[ChannelEvent]):
         So a client that hears of the end finds all these messages in their queues.
         """
         self._is_leaving = True
-        self.session.free(self, is_awaited=True)
+        self.free(is_awaited=True)
         if self.in_flight:
             yield
         self._finish()
@@ -406,7 +459,7 @@ class ChannelSession(Sequencer[ChannelEvent]):
     def _make_way(self) -> None:
         successor, self._successor = self._successor, None
         if successor is not None and not successor.gone:
-            self.session.begin(successor)
+            self._hooks.begin(successor)
 
     def _forget_script(self) -> None:
         super()._forget_script()

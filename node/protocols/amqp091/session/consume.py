@@ -56,7 +56,7 @@ def recover(channel: "ChannelSession", method: methods.BasicRecover | methods.Ba
     if not method.requeue:
         raise AmqpNotImplemented("requeue=false")
     submit = channel.session.node.submit
-    returned = channel.amqp.take_all()
+    returned = channel.amqp.unacked.take_all()
     for consumer, ranges in by_consumer(returned).items():
         submit(channel.holders[consumer].group, commands.requeue(consumer, ranges, failed=True))
     if isinstance(method, methods.BasicRecover):
@@ -112,7 +112,7 @@ def consume(channel: "ChannelSession", method: methods.BasicConsume) -> Script:
     traffic = (channel.traffic, of_queue, session.traffic)
     channel.holders[consumer.id] = Holder(group, name, traffic, method, is_single_active=is_single_active)
     session.shared.consumers.by_id[consumer.id] = consumer
-    consumer_created(channel, consumer)
+    consumer_created(session, channel.id, consumer, channel.holders)
     if channel.gone:  # without acks, messages that are written to nobody would be lost
         consumer.pause()
     if not method.no_wait:

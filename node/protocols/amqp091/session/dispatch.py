@@ -1,10 +1,9 @@
 """The table that says which function carries out which method of a channel."""
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from node.broker.argument_tables import check_extent
-from node.broker.metadata.accounts.permissions import resource_name
 from node.errors import CommandInvalid
 from node.protocols.amqp091.session import consume, declare, transaction
 from node.protocols.amqp091.wire import methods
@@ -82,15 +81,3 @@ def start(channel: "ChannelSession", method: methods.Method) -> None:
     if isinstance(method, _KEEPING_ARGUMENTS) and method.arguments:
         check_extent(method.arguments)
     channel.run(script(channel, method))
-
-
-def subject_of(channel: "ChannelSession", method: methods.Method | None) -> str:
-    """The words that stand for the queue or exchange of a request in the texts of errors."""
-    fields: Any = method
-    vhost = channel.session.vhost
-    if hasattr(fields, "queue"):
-        return resource_name("queue", fields.queue or channel.last_queue, vhost)
-    if hasattr(fields, "consumer_tag"):
-        return f"consumer '{fields.consumer_tag}' in vhost '{vhost}'"
-    name = fields.destination if hasattr(fields, "destination") else getattr(fields, "exchange", "")
-    return resource_name("exchange", name, vhost)

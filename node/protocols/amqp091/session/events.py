@@ -12,17 +12,18 @@ from node.limits import NAME_BYTES_MAX
 from node.session.ports import WRONG
 
 if TYPE_CHECKING:
-    from node.protocols.amqp091.session.channel import ChannelSession
-    from node.protocols.amqp091.session.session import AmqpSession
+    from node.protocols.amqp091.connection.connection import Connection
+    from node.protocols.amqp091.session.holder import Holder
+    from node.session.client import ClientSession
     from node.session.delivery.consumer import ClientConsumer
 
 
-def login_checked(session: "AmqpSession", refusal: str | None = None) -> None:
+def login_checked(session: "ClientSession", amqp: "Connection", refusal: str | None = None) -> None:
     """user.authentication.success or .failure. Args: refusal: why the login is refused, in the words of the log."""
     if not _is_wanted(session):
         return
     user = session.user[:NAME_BYTES_MAX]
-    headers = _socket(session) | {
+    headers = _socket(session, amqp) | {
         "name": user,
         "connection_name": _name(session),
         "connection_type": "network",
@@ -34,14 +35,14 @@ def login_checked(session: "AmqpSession", refusal: str | None = None) -> None:
     session.shared.events.publish(Event(key, headers))
 
 
-def connection_created(session: "AmqpSession") -> None:
+def connection_created(session: "ClientSession", amqp: "Connection") -> None:
     """connection.created: the client has entered its vhost."""
     if not _is_wanted(session):
         return
-    amqp, local = session.amqp, session.local
+    local = session.local
     headers = {
-        **_connection(session),
-        **_socket(session),
+        **_connection(session, amqp),
+        **_socket(session, amqp),
         "type": "network",
         "port": local.address.port,
         "ssl_protocol": local.tls_version.lower(),
@@ -54,60 +55,64 @@ def connection_created(session: "AmqpSession") -> None:
     _publish(session, "connection.created", headers)
 
 
-def connection_closed(session: "AmqpSession") -> None:
+def connection_closed(session: "ClientSession", amqp: "Connection") -> None:
     """connection.closed, of a client that had entered its vhost."""
     if _is_wanted(session):
-        _publish(session, "connection.closed", _connection(session))
+        _publish(session, "connection.closed", _connection(session, amqp))
 
 
-def channel_created(channel: "ChannelSession") -> None:
+def channel_created(session: "ClientSession", channel_id: int, number: int) -> None:
     """channel.created."""
-    if _is_wanted(channel.session):
-        _publish(channel.session, "channel.created", _channel(channel))
+    if _is_wanted(session):
+        _publish(session, "channel.created", _channel(session, channel_id, number))
 
 
-def channel_closed(channel: "ChannelSession") -> None:
+def channel_closed(session: "ClientSession", channel_id: int, number: int) -> None:
     """channel.closed."""
-    if _is_wanted(channel.session):
-        _publish(channel.session, "channel.closed", _channel(channel))
+    if _is_wanted(session):
+        _publish(session, "channel.closed", _channel(session, channel_id, number))
 
 
-def consumer_created(channel: "ChannelSession", consumer: "ClientConsumer") -> None:
+def consumer_created(
+    session: "ClientSession", channel_id: int, consumer: "ClientConsumer", holders: "dict[int, Holder]"
+) -> None:
     """consumer.created."""
-    if not _is_wanted(channel.session):
+    if not _is_wanted(session):
         return
-    method = channel.holders[consumer.id].wish
+    method = holders[consumer.id].wish
     assert method is not None, "it was made by basic.consume"
-    headers = _consumer(channel, consumer) | {
+    headers = _consumer(session, channel_id, consumer, holders) | {
         "exclusive": method.exclusive,
         "ack_required": not method.no_ack,
         "prefetch_count": consumer.prefetch,
         "arguments": table_terms(method.arguments),
     }
-    _publish(channel.session, "consumer.created", headers)
+    _publish(session, "consumer.created", headers)
 
 
-def consumer_deleted(channel: "ChannelSession", consumer: "ClientConsumer") -> None:
+def consumer_deleted(
+    session: "ClientSession", channel_id: int, consumer: "ClientConsumer", holders: "dict[int, Holder]"
+) -> None:
     """consumer.deleted, however the consumer has ended."""
-    if _is_wanted(channel.session):
-        _publish(channel.session, "consumer.deleted", _consumer(channel, consumer))
+    if _is_wanted(session):
+        _publish(session, "consumer.deleted", _consumer(session, channel_id, consumer, holders))
 
 
-def _is_wanted(session: "AmqpSession") -> bool:
+def _is_wanted(session: "ClientSession") -> bool:
     return session.node.metadata.has_event_bindings and not session.is_internal
 
 
-def _publish(session: "AmqpSession", routing_key: str, headers: dict[str, Any]) -> None:
+def _publish(session: "ClientSession", routing_key: str, headers: dict[str, Any]) -> None:
     session.shared.events.publish(
         Event(routing_key, {**headers, "vhost": session.vhost, ACTOR: session.user})
     )
 
 
-def _name(session: "AmqpSession") -> str:
+def _name(session: "ClientSession") -> str:
     return f"{session.peer} -> {session.local.address}"
 
 
-def _socket(session: "AmqpSession") -> dict[str, Any]:
+def _socket(session: "ClientSession", amqp: "Connection") -> dict[str, Any]:
     host, _, port = session.peer.rpartition(":")
     peer = Address(host.strip("[]"), int(port) if port.isdigit() else 0)
     return {
@@ -116,7 +121,7 @@ def _socket(session: "AmqpSession") -> dict[str, Any]:
         "peer_port": peer.port,
         "ssl": bool(session.local.tls_version),
         "protocol": "{0,9,1}",
-        "auth_mechanism": session.amqp.mechanism,
+        "auth_mechanism": amqp.mechanism,
     }
 
 
@@ -131,8 +136,8 @@ def _address_term(host: str) -> str:
     return f"{{{','.join(map(str, numbers))}}}"
 
 
-def _connection(session: "AmqpSession") -> dict[str, Any]:
-    properties, node_name = session.amqp.client_properties, session.node.node_name
+def _connection(session: "ClientSession", amqp: "Connection") -> dict[str, Any]:
+    properties, node_name = amqp.client_properties, session.node.node_name
     name = properties.get("connection_name")
     return {
         "name": _name(session),
@@ -144,20 +149,21 @@ def _connection(session: "AmqpSession") -> dict[str, Any]:
     }
 
 
-def _channel(channel: "ChannelSession") -> dict[str, Any]:
-    session, number = channel.session, channel.amqp.number
+def _channel(session: "ClientSession", channel_id: int, number: int) -> dict[str, Any]:
     return {
         "name": f"{_name(session)} ({number})",
         "number": number,
-        "pid": pid(session.node.node_name, channel.id),
+        "pid": pid(session.node.node_name, channel_id),
         "connection": pid(session.node.node_name, session.id),
         "user": session.user,
     }
 
 
-def _consumer(channel: "ChannelSession", consumer: "ClientConsumer") -> dict[str, Any]:
+def _consumer(
+    session: "ClientSession", channel_id: int, consumer: "ClientConsumer", holders: "dict[int, Holder]"
+) -> dict[str, Any]:
     return {
         "consumer_tag": consumer.tag,
-        "queue": channel.holders[consumer.id].queue,
-        "channel": pid(channel.session.node.node_name, channel.id),
+        "queue": holders[consumer.id].queue,
+        "channel": pid(session.node.node_name, channel_id),
     }

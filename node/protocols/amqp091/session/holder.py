@@ -26,3 +26,15 @@ class Holder(NamedTuple):
     wish: "BasicConsume | None" = None
     getter: "Getter | None" = None
     is_single_active: bool = False
+
+
+class ReplyConsumer(NamedTuple):
+    """The consumer for direct replies to a channel.
+
+    Args:
+        tag: tag of the consumer.
+        address: the routing key of the replies.
+    """
+
+    tag: str
+    address: str

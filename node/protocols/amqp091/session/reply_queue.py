@@ -4,13 +4,14 @@
 """
 
 from collections.abc import Generator
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any
 
 from cluster.types import transient_group_of
 from node.broker.metadata.accounts.permissions import resource_name
 from node.broker.metadata.records import OUTSIDE_METADATA
 from node.broker.queues import commands
 from node.errors import AccessRefused, NotFound, PreconditionFailed
+from node.protocols.amqp091.session.holder import ReplyConsumer
 from node.protocols.amqp091.session.lookup import state_of
 from node.protocols.amqp091.wire import methods
 from node.session.direct_reply import QUEUE, UID_BYTES, address, target
@@ -18,18 +19,6 @@ from node.session.sequencer import Script
 
 if TYPE_CHECKING:
     from node.protocols.amqp091.session.channel import ChannelSession
-
-
-class ReplyConsumer(NamedTuple):
-    """The consumer for direct replies to a channel.
-
-    Args:
-        tag: tag of the consumer.
-        address: the routing key of the replies.
-    """
-
-    tag: str
-    address: str
 
 
 def open_queue(channel: "ChannelSession", method: methods.BasicConsume, tag: str) -> tuple[int, int]:

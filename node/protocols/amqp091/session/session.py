@@ -5,15 +5,13 @@ what concerns the whole connection: login, vhost, bounds, exclusive queues, and 
 """
 
 from collections import deque
-from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.broker.metadata.accounts.limits import CHANNELS, is_reached, too_many_channels
 from node.broker.metadata.records import Scope
-from node.broker.queues import commands
-from node.errors import AmqpError, InternalError
+from node.errors import AmqpError, CommandInvalid, InternalError, NotAllowed
 from node.protocols.amqp091.connection.connection import Connection
 from node.protocols.amqp091.connection.events import (
     ChannelClosed,
@@ -31,14 +29,18 @@ from node.protocols.amqp091.connection.events import (
 )
 from node.protocols.amqp091.connection.handshake import AmqpOptions
 from node.protocols.amqp091.session import events as client_events
-from node.protocols.amqp091.session import update_secret
-from node.protocols.amqp091.session.channel import ChannelSession
-from node.protocols.amqp091.session.stats import ROWS
+from node.protocols.amqp091.session import stats
+from node.protocols.amqp091.session.channel import ChannelHooks, ChannelSession
+from node.protocols.amqp091.session.dispatch import start
+from node.protocols.amqp091.session.pending_release import PendingRelease
+from node.protocols.amqp091.session.settle import settle
 from node.protocols.amqp091.wire.methods import (
     ChannelOpen,
     ConnectionBlocked,
     ConnectionOpen,
     ConnectionUnblocked,
+    ConnectionUpdateSecret,
+    ConnectionUpdateSecretOk,
 )
 from node.session import connection_limits
 from node.session.client import ClientSession
@@ -53,31 +55,7 @@ if TYPE_CHECKING:
     from node.session.client import Kind, Row
     from node.session.context import SessionContext
 
-
-class PendingRelease:
-    """Waits until a group has freed what it held for a client that closes its connection or a channel.
-
-    Args:
-        session: session of the client.
-        done: is called then.
-    """
-
-    __slots__ = ("_done", "session")
-
-    def __init__(self, session: "AmqpSession", done: Callable[[], None]) -> None:
-        self.session = session
-        self._done = done
-
-    def answered(self, _value: object) -> None:
-        """Go on: the group has freed everything."""
-        self._done()
-
-    def expired(self) -> None:
-        """Never called: the protocol core has a deadline for the whole end instead."""
-        raise AssertionError
-
-    def abandoned(self) -> None:
-        """Do nothing: no answer will come, but the connection is about to be closed anyway."""
+_UPDATE_SECRET_IDS = (ConnectionUpdateSecret.class_id, ConnectionUpdateSecret.method_id)
 
 
 class AmqpSession(ClientSession):
@@ -149,7 +127,7 @@ class AmqpSession(ClientSession):
         if self.ended:
             return
         if self.is_renewing:
-            update_secret.updated(self, answer)
+            self._secret_checked(answer)
         elif isinstance(answer, str):
             self._refuse(answer)
         else:
@@ -157,7 +135,7 @@ class AmqpSession(ClientSession):
             if self._is_from_afar():  # a token names its user only now
                 self._refuse(NOT_LOOPBACK)
                 return
-            client_events.login_checked(self)
+            client_events.login_checked(self, self.amqp)
             self.amqp.login_accepted(self.user)
             self.receive(b"")
         self.touch()
@@ -193,7 +171,7 @@ class AmqpSession(ClientSession):
     def end(self) -> None:
         """See `ClientSession`."""
         if not self.ended and self.vhost:
-            client_events.connection_closed(self)
+            client_events.connection_closed(self, self.amqp)
         super().end()
 
     def channel_closed(self, channel: ChannelSession) -> None:
@@ -203,41 +181,9 @@ class AmqpSession(ClientSession):
         self.shared.count_channel(self.user, -1)
         self.shared.ledger.churn.channel_closed += 1
         self.shared.ledger.publishers -= channel.traffic.publish > 0
-        self.free(channel, is_awaited=False)
-        client_events.channel_closed(channel)
+        channel.free(is_awaited=False)
+        client_events.channel_closed(self, channel.id, channel.amqp.number)
         self._finish_when_done()
-
-    def free(self, channel: ChannelSession, *, is_awaited: bool) -> None:
-        """Free what a channel holds, here and in the groups.
-
-        Args:
-            channel: gets no deliveries any more.
-            is_awaited: the channel wants to know when the groups are done. Until then it counts them in `in_flight`.
-        """
-        if channel.limit is not None:
-            self.shared.timers.drop(channel.limit)
-            channel.limit = None
-        leaving: dict[int, list[bytes]] = {}  # by group
-        for consumer in channel.consumers.values():
-            consumer.forget()
-            client_events.consumer_deleted(channel, consumer)
-            leaving.setdefault(consumer.group, []).extend(consumer.leaving())
-        channel.consumers.clear()
-        # These come last, because a request that has no answer yet may get messages that the consumers give back.
-        for taker in (*channel.getters.values(), channel.attaching):
-            if taker is not None:
-                leaving.setdefault(taker.group, []).extend(taker.leaving())
-        for group in channel.groups:
-            self.shared.consumers.submit_settlements(group)
-            request_id = 0
-            if is_awaited:
-                channel.in_flight += 1
-                freeing = PendingRelease(self, channel.answer_received)
-                request_id = self.requests.issue(freeing, group, has_deadline=False)
-            self.node.submit(
-                group, (*leaving.get(group, ()), *commands.close_session(request_id, channel.id))
-            )
-        channel.groups.clear()
 
     def begin(self, channel: ChannelSession) -> None:
         """Let a channel begin that has waited until its number was free.
@@ -261,7 +207,13 @@ class AmqpSession(ClientSession):
 
     def rows(self, kind: "Kind") -> "Iterable[Row]":
         """What people are shown of the connection, its channels or its consumers."""
-        return ROWS[kind](self)
+        if kind == "connections":
+            return stats.connection_rows(self, self.amqp, self.channels)
+        return (
+            stats.channel_rows(self, self.channels)
+            if kind == "channels"
+            else stats.consumer_rows(self.channels)
+        )
 
     def notify_blocked(self, reason: str | None) -> bool:
         """Send connection.blocked or connection.unblocked, if the client knows these methods."""
@@ -286,7 +238,7 @@ class AmqpSession(ClientSession):
             case Open(vhost):
                 self._open(vhost)
             case NewSecret(new):
-                update_secret.update(self, new)
+                self._update_secret(new)
             case ConnectionClosing():
                 self._leave(event)
             case ConnectionClosed(reason):
@@ -305,12 +257,13 @@ class AmqpSession(ClientSession):
             error.class_id, error.method_id = ChannelOpen.class_id, ChannelOpen.method_id
             self.fail(error)
             return
-        opened = ChannelSession(self, event.channel)
+        hooks = ChannelHooks(start, settle, self.channel_closed, self.begin)
+        opened = ChannelSession(self, self.amqp, event.channel, hooks)
         event.channel.session = opened
         self.channels[opened.id] = opened
         self.shared.count_channel(self.user, 1)
         self.shared.ledger.churn.channel_created += 1
-        client_events.channel_created(opened)
+        client_events.channel_created(self, opened.id, opened.amqp.number)
         opened.open(event.before.session if event.before is not None else None)
 
     def _set_timer(self) -> None:
@@ -325,12 +278,41 @@ class AmqpSession(ClientSession):
         check = CheckLogin(self.conn, mechanism, user, password, self.host)
         self.shared.metadata_sync.wait(self, lambda: self.shared.outputs.append(check))
 
+    def _update_secret(self, secret: bytes) -> None:
+        """Have a new token checked. If the client logged in with a password, nothing changes, as in RabbitMQ."""
+        if self.grant is None:
+            self.amqp.send(0, ConnectionUpdateSecretOk())
+            return
+        if self.is_renewing:
+            self.fail(CommandInvalid("the secret before this one is not checked yet", *_UPDATE_SECRET_IDS))
+            return
+        token = secret.decode("latin-1")
+        if not is_token(token):
+            self._secret_checked("the new secret is no token")
+            return
+        self.is_renewing = True
+        self.shared.outputs.append(CheckLogin(self.conn, self.amqp.mechanism, self.user, token, self.host))
+
+    def _secret_checked(self, answer: Identity | str) -> None:
+        """Go on with what the new token allows, or end the connection. Args: answer: a text says why it was refused."""
+        self.is_renewing = False
+        if isinstance(answer, Identity) and _person(answer) != _person(Identity(self.user, self.grant)):
+            answer = "the new token is another user's"
+        if isinstance(answer, str):
+            self.shared.outputs.append(LoginRefused(self.conn, self.user, answer))
+            self.fail(NotAllowed("New secret was refused by one of the backends", *_UPDATE_SECRET_IDS))
+            return
+        self.grant = answer.grant
+        self.plans = self.shared.plans_of(self)
+        self.amqp.send(0, ConnectionUpdateSecretOk())
+        self.touch()
+
     def _is_from_afar(self) -> bool:
         return self.user in self.shared.options.loopback_users and not self.is_loopback
 
     def _refuse(self, reason: str) -> None:
         self.shared.outputs.append(LoginRefused(self.conn, self.user, reason))
-        client_events.login_checked(self, reason)
+        client_events.login_checked(self, self.amqp, reason)
         self.amqp.login_refused()
         self.touch()
         self._set_timer()
@@ -361,7 +343,7 @@ class AmqpSession(ClientSession):
         self.plans = self.shared.plans_of(self)
         self.traffic = self.shared.ledger.vhost(vhost)
         self.shared.ledger.churn.connection_created += 1
-        client_events.connection_created(self)
+        client_events.connection_created(self, self.amqp)
         self.shared.throttles.follow(self)
         self.amqp.open_accepted()
         self.receive(b"")
@@ -401,3 +383,8 @@ class AmqpSession(ClientSession):
             self.amqp.finish()
             self.touch()
             self._set_timer()
+
+
+def _person(identity: Identity) -> tuple[str, str]:
+    """The name alone is not enough: it may be an application's, or the one that the client gave."""
+    return identity.user, identity.grant.subject if identity.grant else ""

@@ -11,23 +11,27 @@ from node.message.field_types import Decimal, shown_bytes
 from node.protocols.amqp091.connection.states import ConnectionState
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Iterator
 
+    from node.protocols.amqp091.connection.connection import Connection
     from node.protocols.amqp091.session.channel import ChannelSession
-    from node.protocols.amqp091.session.session import AmqpSession
-    from node.session.client import Kind, Row
+    from node.session.client import ClientSession, Row
+
+    Channels = dict[int, ChannelSession]
+
+UNACKED_RUNS_SCANNED_MAX = 1000
+"""Bounds the search for the oldest delivery of each consumer. If a client acks out of order, some may be missed."""
 
 
-def _state(session: "AmqpSession") -> str:
-    if session.amqp.state is not ConnectionState.RUNNING:
+def _state(session: "ClientSession", amqp: "Connection") -> str:
+    if amqp.state is not ConnectionState.RUNNING:
         return "closing"
     if session.shared.pressure.is_blocked(session):
         return "blocked"
     return "flow" if session.node.now_ms() < session.slowed_until_ms else "running"
 
 
-def _connection(session: "AmqpSession") -> "Iterator[Row]":
-    amqp = session.amqp
+def connection_rows(session: "ClientSession", amqp: "Connection", channels: "Channels") -> "Iterator[Row]":
     name = amqp.client_properties.get("connection_name")
     # Bunny says that its name is nothing. Clients that await a text would refuse the whole list because of a null.
     said = {key: value for key, value in amqp.client_properties.items() if value is not None}
@@ -36,8 +40,8 @@ def _connection(session: "AmqpSession") -> "Iterator[Row]":
         "vhost": session.vhost,
         "protocol": "AMQP 0-9-1",
         "auth_mechanism": amqp.mechanism,
-        "state": _state(session),
-        "channels": len(session.channels),
+        "state": _state(session, amqp),
+        "channels": len(channels),
         "channel_max": amqp.channel_max,
         "frame_max": amqp.frame_max,
         "timeout": amqp.heartbeat_s,
@@ -47,9 +51,9 @@ def _connection(session: "AmqpSession") -> "Iterator[Row]":
     }
 
 
-def _channels(session: "AmqpSession") -> "Iterator[Row]":
+def channel_rows(session: "ClientSession", channels: "Channels") -> "Iterator[Row]":
     now_ms = session.node.now_ms()
-    for channel in list(session.channels.values()):
+    for channel in list(channels.values()):
         amqp, confirms = channel.amqp, channel.amqp.confirms
         channel.traffic.mark_if_due(now_ms)
         limit = channel.limit.prefetch if channel.limit is not None else 0
@@ -61,8 +65,8 @@ def _channels(session: "AmqpSession") -> "Iterator[Row]":
             "consumer_count": len(channel.consumers),
             "prefetch_count": channel.prefetch,
             "global_prefetch_count": limit,
-            "messages_unacknowledged": amqp.unacked_count,
-            **({"held_since_ms": channel.sent_at.of(amqp.unacked.oldest_tag)} if amqp.unacked_count else {}),
+            "messages_unacknowledged": amqp.unacked.count,
+            **({"held_since_ms": channel.sent_at.of(amqp.unacked.oldest_tag)} if amqp.unacked.count else {}),
             "messages_unconfirmed": confirms.open_count if confirms is not None else 0,
             "messages_uncommitted": channel.transaction.message_count if channel.transaction else 0,
             "acks_uncommitted": channel.transaction.ack_count if channel.transaction else 0,
@@ -72,13 +76,13 @@ def _channels(session: "AmqpSession") -> "Iterator[Row]":
         }
 
 
-def _consumers(session: "AmqpSession") -> "Iterator[Row]":
-    for channel in list(session.channels.values()):
+def consumer_rows(channels: "Channels") -> "Iterator[Row]":
+    for channel in list(channels.values()):
         yield from _consumers_of(channel)
 
 
 def _consumers_of(channel: "ChannelSession") -> "Iterator[Row]":
-    oldest = channel.amqp.oldest_tags()
+    oldest = channel.amqp.unacked.oldest_tags(UNACKED_RUNS_SCANNED_MAX)
     for tag, consumer in list(channel.consumers.items()):
         if channel.consumers.get(tag) is not consumer:
             continue  # it was cancelled meanwhile
@@ -99,13 +103,6 @@ def _consumers_of(channel: "ChannelSession") -> "Iterator[Row]":
             "channel_number": channel.amqp.number,
             "user": channel.session.user,
         }
-
-
-ROWS: "dict[Kind, Callable[[AmqpSession], Iterator[Row]]]" = {
-    "connections": _connection,
-    "channels": _channels,
-    "consumers": _consumers,
-}
 
 
 def shown(value: Any) -> Any:

@@ -10,112 +10,15 @@ from typing import TYPE_CHECKING
 
 from node.broker.effects import Overflowed
 from node.broker.queues import commands
-from node.errors import ContentTooLarge, PreconditionFailed
+from node.errors import PreconditionFailed
 from node.protocols.amqp091.session.settle import by_consumer, command, release, resume_deliveries
+from node.protocols.amqp091.session.transaction_buffer import Transaction
 from node.protocols.amqp091.wire import methods
 from node.session.sequencer import Script
 
 if TYPE_CHECKING:
     from node.protocols.amqp091.connection.events import Settle
     from node.protocols.amqp091.session.channel import ChannelSession
-    from node.session.client import ClientSession
-    from node.session.publishing.bundler import Bundle
-
-SETTLEMENT_BYTES = 64
-"""In the bounds, a kept range of deliveries counts as so many bytes."""
-
-
-class Transaction:
-    """What a channel has published and settled since tx.select, or since the last commit or rollback.
-
-    Attributes:
-        size_bytes: how many bytes it counts for in the bounds.
-    """
-
-    __slots__ = ("_bundles", "_is_too_large", "_returned", "_session", "_settled", "size_bytes")
-
-    def __init__(self, session: "ClientSession") -> None:
-        self._session = session
-        self._bundles: list[Bundle] = []
-        self._returned: list[tuple[int, bytes]] = []  # count, packed
-        self._settled: list[Settle] = []
-        self._is_too_large = False
-        self.size_bytes = 0
-
-    @property
-    def message_count(self) -> int:
-        """Messages that were published and not committed."""
-        return sum([bundle.count for bundle in self._bundles]) + sum([count for count, _ in self._returned])
-
-    @property
-    def ack_count(self) -> int:
-        """Deliveries that were settled, which is not committed."""
-        settled = [delivery for event in self._settled for delivery in event.deliveries]
-        return sum([last - first + 1 for _, first, last in settled])
-
-    def keep(self, bundles: "list[Bundle]", size_bytes: int) -> None:
-        """Keep messages that go to queues."""
-        self._bundles += bundles
-        self._keep(size_bytes)
-
-    def keep_returned(self, count: int, packed: bytes) -> None:
-        """Keep mandatory messages that no queue takes."""
-        self._returned.append((count, packed))
-        self._keep(len(packed))
-
-    def keep_settled(self, event: "Settle") -> None:
-        """Keep what the client has settled."""
-        self._settled.append(event)
-        self._keep(SETTLEMENT_BYTES * len(event.deliveries))
-
-    def check(self) -> None:
-        """Raise 311 if the transaction has become too large."""
-        if self._is_too_large:
-            bytes_max = self._session.shared.options.connection_bytes_max
-            raise ContentTooLarge(f"the transactions of this connection hold more than {bytes_max} bytes")
-
-    def forget(self) -> None:
-        """Drop all that is kept."""
-        self._bundles, self._returned, self._settled = [], [], []
-        self._session.release_transaction(self.size_bytes)
-        self.size_bytes = 0
-
-    def commit(self, channel: "ChannelSession") -> "Commit | None":
-        """Submit everything to the groups. Returns None if no group has to answer.
-
-        Args:
-            channel: the channel of the transaction. It is no attribute, because two objects that hold each other stay
-                in memory for a while.
-        """
-        session = self._session
-        bundles, returned, settled = self._bundles, self._returned, self._settled
-        size_bytes = self.size_bytes
-        self.forget()
-        for count, packed in returned:
-            channel.send_returned(count, packed)
-        committed = Commit(channel, size_bytes)
-        by_group: dict[int, list[bytes]] = {}
-        for bundle in bundles:
-            for position, group in enumerate(bundle.plan.groups):
-                by_group.setdefault(group, []).extend(bundle.command(committed.request_id(group), position))
-        settled_in = _add_settled(channel, settled, by_group)
-        for group, parts in by_group.items():
-            if group in settled_in:
-                parts.extend(commands.fence(committed.request_id(group)))
-            session.node.submit(group, tuple(parts))
-        for event in settled:
-            release(channel, event.deliveries, event.outcome)
-        for event in settled:
-            resume_deliveries(channel, event.deliveries)
-        if not by_group:
-            return None
-        session.charge(size_bytes)
-        return committed
-
-    def _keep(self, size_bytes: int) -> None:
-        self.size_bytes += size_bytes
-        if not self._session.charge_transaction(size_bytes):
-            self._is_too_large = True
 
 
 class Commit:
@@ -172,7 +75,7 @@ def commit(channel: "ChannelSession", _method: methods.TxCommit) -> Script:
     """
     assert channel.transaction is not None, "the protocol core knows that the channel is transactional"
     channel.transaction.check()
-    if channel.transaction.commit(channel) is not None:
+    if submit(channel, channel.transaction) is not None:
         is_partial = yield
         if is_partial:
             raise PreconditionFailed("partial tx completion")
@@ -184,6 +87,34 @@ def rollback(channel: "ChannelSession", _method: methods.TxRollback) -> None:
     assert channel.transaction is not None, "the protocol core knows that the channel is transactional"
     channel.transaction.forget()
     channel.send(methods.TxRollbackOk())
+
+
+def submit(channel: "ChannelSession", transaction: Transaction) -> Commit | None:
+    """Submit the transaction to its groups. Returns None if no group has to answer."""
+    session = channel.session
+    bundles, returned, settled = transaction.bundles, transaction.returned, transaction.settled
+    size_bytes = transaction.size_bytes
+    transaction.forget()
+    for count, packed in returned:
+        channel.send_returned(count, packed)
+    committed = Commit(channel, size_bytes)
+    by_group: dict[int, list[bytes]] = {}
+    for bundle in bundles:
+        for position, group in enumerate(bundle.plan.groups):
+            by_group.setdefault(group, []).extend(bundle.command(committed.request_id(group), position))
+    settled_in = _add_settled(channel, settled, by_group)
+    for group, parts in by_group.items():
+        if group in settled_in:
+            parts.extend(commands.fence(committed.request_id(group)))
+        session.node.submit(group, tuple(parts))
+    for event in settled:
+        release(channel, event.deliveries, event.outcome)
+    for event in settled:
+        resume_deliveries(channel, event.deliveries)
+    if not by_group:
+        return None
+    session.charge(size_bytes)
+    return committed
 
 
 def _add_settled(

@@ -164,7 +164,7 @@ def test_acks_settle_runs() -> None:
     ]
     pair.client.nack(1, 0, multiple=True)
     assert pair.to_server() == [Settle(channel, Disposition.REQUEUE, [(90, 2, 2)])]
-    assert channel.unacked_count == 0
+    assert channel.unacked.count == 0
 
 
 def test_reject_and_nack_say_what_becomes_of_the_message() -> None:
@@ -192,7 +192,7 @@ def test_unknown_tag_closes_the_channel_after_what_was_right() -> None:
     assert settle == Settle(channel, Disposition.ACK, [(7, 2, 2)])
     assert isinstance(closed, ChannelClosing) and isinstance(closed.error, PreconditionFailed)
     assert (closed.error.class_id, closed.error.method_id) == (60, 80)
-    assert channel.take_all() == [(7, 1, 1)]
+    assert channel.unacked.take_all() == [(7, 1, 1)]
     assert pair.to_client() == [ChannelGone(1, 406, "PRECONDITION_FAILED - unknown delivery tag 2")]
 
 

@@ -1,0 +1,74 @@
+"""The uncommitted publishes and settlements of a transactional channel. `transaction.py` commits them."""
+
+from typing import TYPE_CHECKING
+
+from node.errors import ContentTooLarge
+
+if TYPE_CHECKING:
+    from node.protocols.amqp091.connection.events import Settle
+    from node.session.client import ClientSession
+    from node.session.publishing.bundler import Bundle
+
+SETTLEMENT_BYTES = 64
+"""In the bounds, a kept range of deliveries counts as so many bytes."""
+
+
+class Transaction:
+    """What a channel has published and settled since tx.select, or since the last commit or rollback.
+
+    Attributes:
+        size_bytes: how many bytes it counts for in the bounds.
+    """
+
+    __slots__ = ("_is_too_large", "_session", "bundles", "returned", "settled", "size_bytes")
+
+    def __init__(self, session: "ClientSession") -> None:
+        self._session = session
+        self.bundles: list[Bundle] = []
+        self.returned: list[tuple[int, bytes]] = []  # count, packed
+        self.settled: list[Settle] = []
+        self._is_too_large = False
+        self.size_bytes = 0
+
+    @property
+    def message_count(self) -> int:
+        """Messages that were published and not committed."""
+        return sum([bundle.count for bundle in self.bundles]) + sum([count for count, _ in self.returned])
+
+    @property
+    def ack_count(self) -> int:
+        """Deliveries that were settled, which is not committed."""
+        settled = [delivery for event in self.settled for delivery in event.deliveries]
+        return sum([last - first + 1 for _, first, last in settled])
+
+    def keep(self, bundles: "list[Bundle]", size_bytes: int) -> None:
+        """Keep messages that go to queues."""
+        self.bundles += bundles
+        self._keep(size_bytes)
+
+    def keep_returned(self, count: int, packed: bytes) -> None:
+        """Keep mandatory messages that no queue takes."""
+        self.returned.append((count, packed))
+        self._keep(len(packed))
+
+    def keep_settled(self, event: "Settle") -> None:
+        """Keep what the client has settled."""
+        self.settled.append(event)
+        self._keep(SETTLEMENT_BYTES * len(event.deliveries))
+
+    def check(self) -> None:
+        """Raise 311 if the transaction has become too large."""
+        if self._is_too_large:
+            bytes_max = self._session.shared.options.connection_bytes_max
+            raise ContentTooLarge(f"the transactions of this connection hold more than {bytes_max} bytes")
+
+    def forget(self) -> None:
+        """Drop all that is kept."""
+        self.bundles, self.returned, self.settled = [], [], []
+        self._session.release_transaction(self.size_bytes)
+        self.size_bytes = 0
+
+    def _keep(self, size_bytes: int) -> None:
+        self.size_bytes += size_bytes
+        if not self._session.charge_transaction(size_bytes):
+            self._is_too_large = True
