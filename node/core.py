@@ -27,7 +27,7 @@ from node.broker.queues.transient import TransientQueueMachine, decode_rejection
 from node.session.context import SessionOptions
 from node.session.frontend import Frontend
 from node.session.ports import Output
-from node.session.rules import creation, follow
+from node.session.queue_creation import arguments_command, create_command
 
 TICK_MS = 50
 DUTY_TICKS = 20
@@ -240,7 +240,7 @@ class NodeCore:
             if not self.host.has_work():
                 break
         self._carry_out_duties()
-        if self.frontend.lags.levelled:
+        if self.frontend.lag_control.controlled_uids:
             self._tell_flows()
         outputs = self.frontend.take_output()
         if self.host.has_stalled:
@@ -269,16 +269,16 @@ class NodeCore:
 
     def _watch_lags(self) -> None:
         """Decide which queues have a level. For the shards of these queues, this node must not be a spare member."""
-        lags = self.frontend.lags
+        lags = self.frontend.lag_control
         self._tell_flows()
         lags.tick(self.host.now_ms)
         for machine in self.queues.values():
-            machine.is_needed = any(map(machine.has_queue, lags.levelled))
+            machine.is_needed = any(map(machine.has_queue, lags.controlled_uids))
 
     def _tell_flows(self) -> None:
         """Tell the sessions which queues have had acks, and how long these queues are now."""
         for machine in self.queues.values():
-            self.frontend.lags.learn(machine.take_flows())
+            self.frontend.lag_control.observe(machine.take_flows())
 
     def _hand_out(self, turn: Turn) -> None:
         """What the groups have come to goes to the sessions."""
@@ -461,9 +461,9 @@ class NodeCore:
             followed = machine.followed(uid)
             if followed is None:
                 if record.group in self.shards:  # only who declared an exclusive queue may create it
-                    self._tell(record.group, creation(self.metadata, record))
+                    self._tell(record.group, create_command(self.metadata, record))
             elif followed[0] != record.effective_arguments and followed[1] < self.metadata.revision:
-                self._tell(record.group, follow(self.metadata, uid, 0))
+                self._tell(record.group, arguments_command(self.metadata, uid, 0))
 
     def _forget_sources(self, group: int, machine: QueueMachine) -> None:
         """Queues that are deleted send no more dead letters: which ones came need not be known any longer."""

@@ -19,7 +19,7 @@ from node.broker.version import Behaviour
 from node.core import NodeCore
 from node.errors import AmqpError, PreconditionFailed
 from node.management.ports import Caller, UnansweredError
-from node.session.rules import follow
+from node.session.queue_creation import arguments_command
 from node.session.token_scopes import Identity
 from node.system.cooperative import yield_if_due, yield_to_loop
 
@@ -163,9 +163,11 @@ class Administration:
         there = [uid for uid in uids if topology.queue_by_uid(uid) is not None]
         if there:
             *others, last = there
-            parts = [part for uid in others for part in follow(topology, uid, 0)]
+            parts = [part for uid in others for part in arguments_command(topology, uid, 0)]
             # One answer is enough: a group carries out its commands in their order.
-            await self._ask(group, lambda request_id: (*parts, *follow(topology, last, request_id)))
+            await self._ask(
+                group, lambda request_id: (*parts, *arguments_command(topology, last, request_id))
+            )
 
     async def submit(
         self, caller: Caller, change: str, group: int, command: Callable[[int], commands.Parts]
@@ -194,13 +196,13 @@ class Administration:
 
         Without a majority, it goes on after `CURRENT_S_MAX`, because then people want to look at the cluster, too.
         """
-        current, catch_up = asyncio.Event(), self._core.frontend.catch_up
-        catch_up.wait(current, current.set)
+        current, sync = asyncio.Event(), self._core.frontend.metadata_sync
+        sync.wait(current, current.set)
         if not current.is_set():
             self._wake()
             with suppress(TimeoutError):
                 await asyncio.wait_for(current.wait(), CURRENT_S_MAX)
-            catch_up.forget(current)
+            sync.cancel(current)
 
     async def catch_up(self) -> None:
         """Wait until this node knows all metadata that was committed before. Raises UnansweredError."""

@@ -56,7 +56,7 @@ class ClientSession(ABC):
     """The broker's side of one connection.
 
     Args:
-        shared: what all connections of the node share.
+        context: what all connections of the node share.
         conn: the shell's number for the socket.
         peer: address of the client, for the log.
         is_loopback: True: the client is on this host.
@@ -90,6 +90,7 @@ class ClientSession(ABC):
         "budget_bytes",
         "conn",
         "connected_ms",
+        "context",
         "core",
         "ended",
         "grant",
@@ -106,7 +107,6 @@ class ClientSession(ABC):
         "received_bytes",
         "requests",
         "rests",
-        "shared",
         "slowed_until_ms",
         "stalled",
         "streak",
@@ -123,28 +123,28 @@ class ClientSession(ABC):
 
     def __init__(
         self,
-        shared: "SessionContext",
+        context: "SessionContext",
         conn: int,
         *,
         peer: str,
         is_loopback: bool,
         core: ProtocolCore,
     ) -> None:
-        self.shared = shared
-        self.node = shared.node
-        self.requests = shared.requests
+        self.context = context
+        self.node = context.node
+        self.requests = context.requests
         self.conn = conn
         self.core = core
         self.peer = peer
         self.local = NO_SOCKET
         self.is_loopback = is_loopback
-        self.id = shared.node.next_id()
+        self.id = context.node.next_id()
         self.user = ""
         self.vhost = ""
         self.grant: Grant | None = None
-        self.plans = shared.plans_of(self)
-        self.traffic = shared.ledger.vhost("")
-        self.connected_ms = shared.node.now_ms()
+        self.plans = context.plans_of(self)
+        self.traffic = context.counters.vhost("")
+        self.connected_ms = context.node.now_ms()
         self.ended = False
         self.timer_due_ms = NEVER_MS
         self.may_own = False
@@ -155,7 +155,7 @@ class ClientSession(ABC):
         self.partial_bytes = self.received_bytes = 0
         self.unread_bytes = self.read_ms = 0
         self._asked_bytes = 0  # bytes of answers that were sent while the client was not `writable`
-        self.budget_bytes = shared.options.output_bytes_max
+        self.budget_bytes = context.options.output_bytes_max
         self.writable = True
         self.stalled: dict[int, ClientConsumer] = {}
 
@@ -215,23 +215,23 @@ class ClientSession(ABC):
 
     def charge(self, size_bytes: int) -> None:
         """Count `size_bytes` that the client has handed in."""
-        self.shared.pressure.charge(self, size_bytes)
+        self.context.pressure.charge(self, size_bytes)
 
     def release(self, size_bytes: int) -> None:
         """Count `size_bytes` no longer: the groups have applied them, or they were given up."""
-        self.shared.pressure.release(self, size_bytes)
+        self.context.pressure.release(self, size_bytes)
 
     def charge_transaction(self, size_bytes: int) -> bool:
         """Count `size_bytes` that a transaction keeps until its commit. False: the transactions keep too much."""
-        return self.shared.pressure.charge_transaction(self, size_bytes)
+        return self.context.pressure.charge_transaction(self, size_bytes)
 
     def release_transaction(self, size_bytes: int) -> None:
         """Count `size_bytes` no longer: the transaction has ended."""
-        self.shared.pressure.release_transaction(self, size_bytes)
+        self.context.pressure.release_transaction(self, size_bytes)
 
     def touch(self) -> None:
         """Note that there may be output for the client."""
-        self.shared.dirty[self.conn] = self
+        self.context.dirty[self.conn] = self
 
     def sent_unread(self, chunks: list[bytes]) -> None:
         """Note that `chunks` go to a client that has too much to read already.
@@ -246,7 +246,7 @@ class ClientSession(ABC):
 
     def set_unread(self, size_bytes: int) -> None:
         """Note that `size_bytes` of the output are sent and not yet read by the client."""
-        self.shared.output_budget.set(self, size_bytes, self.node.now_ms())
+        self.context.output_budget.set(self, size_bytes, self.node.now_ms())
         self.writable = size_bytes <= AHEAD_BYTES_MAX
         if self.writable and self._asked_bytes:
             asked_bytes, self._asked_bytes = self._asked_bytes, 0
@@ -255,13 +255,13 @@ class ClientSession(ABC):
     def end(self) -> None:
         """End the session: ignore further events, and free its share of all bounds."""
         if not self.ended and self.vhost:
-            self.shared.ledger.churn.connection_closed += 1
+            self.context.counters.churn.connection_closed += 1
         self.ended = True
-        self.shared.evict_plans(self)
+        self.context.evict_plans(self)
         self.stalled.clear()
         self.set_unread(0)
-        self.shared.pressure.remove(self)
-        self.shared.throttles.remove(self)
-        self.shared.input_budget.remove(self)
-        self.shared.output_budget.remove(self)
-        self.shared.metadata_sync.forget(self)
+        self.context.pressure.remove(self)
+        self.context.throttles.remove(self)
+        self.context.input_budget.remove(self)
+        self.context.output_budget.remove(self)
+        self.context.metadata_sync.cancel(self)

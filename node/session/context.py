@@ -19,6 +19,7 @@ from node.session.metadata_sync import MetadataSync
 from node.session.pending_requests import PendingRequests
 from node.session.ports import NodePort, Output
 from node.session.publishing.route_cache import ExpiringPlanCache, PlanCache
+from node.session.queue_creation import QueueCreator
 from node.session.timers import Timers
 
 if TYPE_CHECKING:
@@ -60,21 +61,21 @@ class SessionContext:
         "_plans",
         "channel_counts",
         "consumers",
+        "counters",
         "dirty",
-        "ensured",
         "events",
-        "getting",
         "input_budget",
-        "lags",
-        "ledger",
+        "lag_control",
+        "local_transient",
         "locator",
         "metadata_sync",
         "node",
         "options",
         "output_budget",
         "outputs",
-        "own_memory",
         "pressure",
+        "queue_creator",
+        "repair_waits",
         "requests",
         "sessions",
         "stalled",
@@ -85,11 +86,11 @@ class SessionContext:
     def __init__(self, options: SessionOptions, node: NodePort) -> None:
         self.options = options
         self.node = node
-        self.own_memory = (
+        self.local_transient = (
             transient_group_of(node.node_id),
         )  # the groups of a plan that stays in this node's memory
         self.timers = Timers(node)
-        self.ledger = NodeCounters(node.now_ms(), self._account)
+        self.counters = NodeCounters(node.now_ms(), self._account)
         self.outputs: list[Output] = []
         self.requests = PendingRequests(node, options.request_timeout_ms)
         self.pressure = BackPressure(options.connection_bytes_max, options.node_bytes_max, self.outputs)
@@ -98,16 +99,14 @@ class SessionContext:
         self.metadata_sync = MetadataSync(node, self.timers, self.sessions)
         self.channel_counts: dict[str, int] = {}  # open channels of each user
         self.input_budget = InputBudget(options.budget_bytes_max, self.sessions, self.pressure, self.timers)
-        self.lags = LagControl(node.now_ms())
+        self.lag_control = LagControl(node.now_ms())
         self.locator = Locator(node)
         self.consumers = Consumers(node)
-        self.getting: list[
-            int
-        ] = []  # tickets of those who wait for one message that another node has to give back
+        self.repair_waits: list[int] = []  # request ids of basic.get whose entry must come from another node
         self.dirty: dict[int, ClientSession] = {}  # connections with something to send
         self.stalled: dict[int, ClientSession] = {}  # connections whose deliveries go on in the next turn
         self.output_budget = OutputBudget(options.budget_bytes_max, self.stalled, self.outputs, self.timers)
-        self.ensured: dict[int, None] = {}  # uids for which this node has submitted create_queue
+        self.queue_creator = QueueCreator(node)
         self.events = EventPublisher(self)
         self._plans: dict[tuple[str, str], PlanCache] = {}  # by vhost and user; there are few of both
         self._lent: dict[int, PlanCache] = {}  # of the connections with a token
@@ -115,7 +114,7 @@ class SessionContext:
     def plans_of(self, session: "ClientSession") -> PlanCache:
         """The plans for messages that a client publishes. Clients without a token share those of their user."""
         vhost, grant = session.vhost, session.grant
-        account = partial(self.ledger.published, vhost)
+        account = partial(self.counters.published, vhost)
         if grant is not None:
             self.evict_plans(session)
             plans = self._lent[session.conn] = ExpiringPlanCache(
@@ -143,7 +142,7 @@ class SessionContext:
 
     def evict_creations(self) -> None:
         """Forget which queues were created in their groups. Commands were lost, so the groups must be told again."""
-        self.ensured.clear()
+        self.queue_creator.created.clear()
         for plans in (*self._plans.values(), *self._lent.values()):
             plans.clear()
 

@@ -23,8 +23,7 @@ from node.broker.queues.queue import DeathReason
 from node.limits import NAME_BYTES_MAX
 from node.message import codec
 from node.message.records import Record, joined_record, pack_record, parts_of, read_record
-from node.session.publishing.route_cache import PlanCache, RoutePlan
-from node.session.rules import ensure, options_for
+from node.session.publishing.route_cache import PlanCache, RoutePlan, options_for
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -167,8 +166,8 @@ class MetadataWait:
 class DeadLetterForwarder:
     """Sends the letters of one queue. This node leads the group of the queue."""
 
-    def __init__(self, shared: "SessionContext", group: int, uid: int) -> None:
-        self._shared = shared
+    def __init__(self, context: "SessionContext", group: int, uid: int) -> None:
+        self._context = context
         self._group = group
         self._uid = uid
         self._sent = 0  # number of the newest letter that was sent
@@ -190,7 +189,7 @@ class DeadLetterForwarder:
 
     def forward(self, letters: "Letters") -> None:
         """Send the letters that were not sent yet, as far as the bounds allow."""
-        node = self._shared.node
+        node = self._context.node
         if node.now_ms() < self._retry_ms:
             return
         record = node.metadata.queue_by_uid(self._uid)
@@ -211,7 +210,7 @@ class DeadLetterForwarder:
         """Send the messages of a run, from letter `number` on. Returns whether more letters can be sent now."""
         index, command_offset, first_record, count = letter.run[:4]
         try:
-            data = self._shared.node.entry_data(self._group, index)
+            data = self._context.node.entry_data(self._group, index)
         except RepairPending:
             return False  # the next tick tries again
         except LostEntry:
@@ -250,14 +249,14 @@ class DeadLetterForwarder:
 
     def _may_drop(self, record: "QueueRecord", letter: "DeadLetter", number: int, last: int) -> bool:
         """Whether to give up the way of letter `number` now, because no queue takes it. If not, it is tried later."""
-        node = self._shared.node
+        node = self._context.node
         if record.settings.keeps_dead_letters and not letter.target:
             self._retry_ms = node.now_ms() + RETRY_MS
             return False
         if number > self._current and not self._is_asking:
             # Somebody may have made a binding on another node, and this node has not heard of it yet.
             self._is_asking = True
-            request_id = self._shared.requests.issue(
+            request_id = self._context.requests.issue(
                 MetadataWait(self, last), METADATA_GROUP, has_deadline=False
             )
             node.barrier(request_id)
@@ -272,7 +271,7 @@ class DeadLetterForwarder:
         self, record: "QueueRecord", letter: "DeadLetter", data: bytes, offset: int, arrival: Arrival
     ) -> tuple[Prepared, bytes, int]:
         """Return what becomes of the message at `offset`, its new packed form, and the offset after the message."""
-        version = self._shared.node.metadata.routes_version
+        version = self._context.node.metadata.routes_version
         if version != self._version or len(self._kept) >= KEPT_MAX:
             self._kept.clear()
             self._plans.known(version)
@@ -292,7 +291,7 @@ class DeadLetterForwarder:
         self, record: "QueueRecord", letter: "DeadLetter", message: Record, arrival: Arrival
     ) -> Prepared:
         """Work out the next queues of a dead message, and its new properties."""
-        node = self._shared.node
+        node = self._context.node
         settings = record.settings
         exchange, own_key = settings.dead_letter_exchange or "", settings.dead_letter_routing_key
         before = message.properties
@@ -317,7 +316,7 @@ class DeadLetterForwarder:
             reached = node.metadata.route_all(record.vhost, exchange, list(dict.fromkeys(keys)), view)
         found = [target for target in reached or () if not is_cycle(target.name, properties)]
         for target in found:
-            ensure(self._shared, target)
+            self._context.queue_creator.ensure(target)
         packed = pack_record(_sayable(exchange), _sayable(keys[0]), properties, b"")
         head, encoded, _, _ = parts_of(packed, 0)
         plan = self._plans.to(found)
@@ -334,9 +333,9 @@ class DeadLetterForwarder:
             way=(message.exchange, message.routing_key),
             is_redriven=letter.reason == DeathReason.REDRIVEN,
         )
-        target = self._shared.node.metadata.queue_by_uid(letter.target)
+        target = self._context.node.metadata.queue_by_uid(letter.target)
         if target is not None:
-            ensure(self._shared, target)
+            self._context.queue_creator.ensure(target)
         head, encoded, _, _ = parts_of(pack_record(exchange, key, properties, b""), 0)
         plan = self._plans.to([target] if target is not None else [])
         ttl_ms = int(properties.expiration) if properties.expiration else -1
@@ -356,12 +355,12 @@ class DeadLetterForwarder:
         options = MessageOptions(
             priority, ttl_ms, source_uid=self._uid, source_low=low, source_seq=parcel.first, bcc=bcc
         )
-        options = options_for(self._shared.node, plan.groups, options)
+        options = options_for(self._context.node, plan.groups, options)
         count = len(parcel.packed)
         for group, targets in zip(plan.groups, plan.targets, strict=True):
-            request_id = self._shared.requests.issue(parcel, group, has_deadline=False)
+            request_id = self._context.requests.issue(parcel, group, has_deadline=False)
             command = commands.enqueue_with(request_id, targets, count, parcel.packed, options)
-            self._shared.node.submit(group, command)
+            self._context.node.submit(group, command)
         parcel.packed = []
         if not plan.groups:
             self.settle()
@@ -373,32 +372,32 @@ class DeadLetterForwarder:
             parcel = self._open[0]
             if parcel.is_refused and (parcel.is_moved or self._keeps_letters()):
                 self.restart()
-                self._retry_ms = self._shared.node.now_ms() + RETRY_MS
+                self._retry_ms = self._context.node.now_ms() + RETRY_MS
                 break
             last = parcel.last
             self._open_bytes -= parcel.size_bytes
             self._open.popleft()
         if last:
-            self._shared.node.submit(self._group, commands.dead_letters_done(self._uid, last))
+            self._context.node.submit(self._group, commands.dead_letters_done(self._uid, last))
 
     def _keeps_letters(self) -> bool:
-        record = self._shared.node.metadata.queue_by_uid(self._uid)
+        record = self._context.node.metadata.queue_by_uid(self._uid)
         return record is not None and record.settings.keeps_dead_letters
 
 
 class DeadLetterForwarders:
     """The outlets of this node: one for each queue that has dead letters, if this node leads its group."""
 
-    def __init__(self, shared: "SessionContext") -> None:
-        self._shared = shared
+    def __init__(self, context: "SessionContext") -> None:
+        self._context = context
         self._by_group: dict[int, dict[int, DeadLetterForwarder]] = {}
 
     def forward(self, group: int, letters: "Mapping[int, Letters]") -> None:
         """Send the letters of a group. `letters` has them all, by the uid of their queue."""
         known = self._by_group.get(group, {})
-        kept = {uid: known.get(uid) or DeadLetterForwarder(self._shared, group, uid) for uid in letters}
+        kept = {uid: known.get(uid) or DeadLetterForwarder(self._context, group, uid) for uid in letters}
         self._by_group[group] = kept
-        if not self._shared.metadata_sync.need():
+        if not self._context.metadata_sync.need():
             return  # the next tick tries again
         for uid, outlet in kept.items():
             outlet.forward(letters[uid])

@@ -45,15 +45,23 @@ class Frontend:
         node: answers what the sessions ask of the node.
     """
 
-    __slots__ = ("_holdings", "_is_cut_off", "_node", "_sessions", "_shared", "dead_lettering", "lags")
+    __slots__ = (
+        "_context",
+        "_holdings",
+        "_is_cut_off",
+        "_node",
+        "_sessions",
+        "dead_lettering",
+        "lag_control",
+    )
 
     def __init__(self, options: SessionOptions, node: NodePort) -> None:
         self._node = node
-        self._shared = SessionContext(options, node)
-        self.lags = self._shared.lags
-        self.dead_lettering = DeadLetterForwarders(self._shared)
-        self._sessions = self._shared.sessions
-        self._holdings = UnlimitedWindows(self._shared.consumers, self._shared.pressure)
+        self._context = SessionContext(options, node)
+        self.lag_control = self._context.lag_control
+        self.dead_lettering = DeadLetterForwarders(self._context)
+        self._sessions = self._context.sessions
+        self._holdings = UnlimitedWindows(self._context.consumers, self._context.pressure)
         self._is_cut_off = False
 
     # The shell's side: sockets and time
@@ -79,13 +87,13 @@ class Frontend:
             local: the node's end of the socket.
         """
         session = self._sessions[conn] = speaks(
-            self._shared, conn, peer=peer, is_loopback=loopback, certified_user=certified_user
+            self._context, conn, peer=peer, is_loopback=loopback, certified_user=certified_user
         )
         session.local = local
         if self._is_cut_off and not session.is_internal:
             # Before the handshake: some clients take an end during the login for a wrong password, and give up.
             self.disconnect(conn)
-            self._shared.outputs.append(Close(conn))
+            self._context.outputs.append(Close(conn))
         else:
             session.on_timer(self._node.now_ms())
 
@@ -93,8 +101,8 @@ class Frontend:
         """End the session of a socket that is gone, for whatever reason. The shell also calls this after a Close."""
         session = self._sessions.pop(conn, None)
         if session is not None:
-            self._shared.dirty.pop(conn, None)
-            self._shared.stalled.pop(conn, None)
+            self._context.dirty.pop(conn, None)
+            self._context.stalled.pop(conn, None)
             session.lose()
 
     def receive(self, conn: int, data: bytes) -> None:
@@ -103,7 +111,7 @@ class Frontend:
         if session is None:
             return
         if session.throttle is not None:
-            self._shared.throttles.receive(session, session.throttle, data)
+            self._context.throttles.receive(session, session.throttle, data)
         elif data:
             session.receive(data)
 
@@ -126,12 +134,12 @@ class Frontend:
         if session is not None:
             session.set_unread(size_bytes)
             if session.writable and session.stalled:
-                self._shared.stalled[conn] = session
+                self._context.stalled[conn] = session
 
     @property
-    def catch_up(self) -> "MetadataSync":
+    def metadata_sync(self) -> "MetadataSync":
         """Where clients wait until the metadata is current; others can do so, too."""
-        return self._shared.metadata_sync
+        return self._context.metadata_sync
 
     def submit_request(
         self,
@@ -146,25 +154,25 @@ class Frontend:
             command: makes it, from the ticket of its reply.
             user: who wants it. Events name this user.
         """
-        request_id = self._shared.requests.issue(OnBehalf(waiter, user), group, has_deadline=True)
+        request_id = self._context.requests.issue(OnBehalf(waiter, user), group, has_deadline=True)
         self._node.submit(group, command(request_id))
 
     def query_queue(self, waiter: "Waiter", group: int, uid: int) -> None:
         """Ask a group for one of its queues; see `NodePort.query_queue`. No client has asked for it."""
-        self._node.query_queue(group, uid, self._shared.requests.issue(waiter, group, has_deadline=True))
+        self._node.query_queue(group, uid, self._context.requests.issue(waiter, group, has_deadline=True))
 
     def tick(self) -> None:
         """Do what is due. Call this a few times a second."""
-        self._shared.requests.expire()
+        self._context.requests.expire()
         self._holdings.tick()
-        self._shared.consumers.tick()
-        self._shared.locator.tick()
-        getting, self._shared.getting = self._shared.getting, []
+        self._context.consumers.tick()
+        self._context.locator.tick()
+        getting, self._context.repair_waits = self._context.repair_waits, []
         for request_id in getting:
-            self._shared.requests.answer(request_id, None)
-        self._shared.timers.tick()
-        self._shared.events.tick()
-        self._shared.ledger.tick(self._node.now_ms(), self._node.metadata)
+            self._context.requests.answer(request_id, None)
+        self._context.timers.tick()
+        self._context.events.tick()
+        self._context.counters.tick(self._node.now_ms(), self._node.metadata)
 
     def login_result(self, conn: int, answer: Identity | str) -> None:
         """Answer a CheckLogin. Args: answer: who the client is, or why it is refused, in the words of the log."""
@@ -174,12 +182,12 @@ class Frontend:
 
     def set_shortage(self, reason: str | None, *, is_low_on_memory: bool = False) -> None:
         """Stop reading from publishers, because a node is short of something. None: read from them again."""
-        self._shared.pressure.is_low_on_memory = is_low_on_memory
-        self._shared.pressure.set_shortage(reason)
+        self._context.pressure.is_low_on_memory = is_low_on_memory
+        self._context.pressure.set_shortage(reason)
 
     def set_alarms(self, *, disk: bool, memory: bool) -> None:
         """Note which alarms this node itself has. Each change is an event."""
-        self._shared.events.set_alarms(disk=disk, memory=memory)
+        self._context.events.set_alarms(disk=disk, memory=memory)
 
     def set_cut_off(self, *, is_cut_off: bool) -> None:
         """While the node is cut off from its cluster, it has no clients: they are closed with 320, or refused."""
@@ -189,7 +197,7 @@ class Frontend:
 
     def fence(self, groups: "Container[int]") -> None:
         """Deliver no message of a group while it is among these. The caller keeps them up to date."""
-        self._shared.locator.fenced = groups
+        self._context.locator.fenced = groups
 
     def revoke_deliveries(self, outputs: list[Output]) -> list[Output]:
         """Return outputs without what is written to clients that consume. These clients are closed with 320."""
@@ -202,41 +210,41 @@ class Frontend:
 
     def set_full(self, limits: "Mapping[str, int]") -> None:
         """Stop reading from the publishers of these vhosts. Args: limits: how many bytes each of them may store."""
-        self._shared.pressure.set_full(limits)
+        self._context.pressure.set_full(limits)
 
     def sessions(self) -> "list[ClientSession]":
         """All connections, for people who look at them."""
         return list(self._sessions.values())
 
     @property
-    def ledger(self) -> "NodeCounters":
+    def counters(self) -> "NodeCounters":
         """The counters of this node, with all that was published so far."""
-        self._shared.ledger.collect()
-        return self._shared.ledger
+        self._context.counters.collect()
+        return self._context.counters
 
     def count_deleted_queue(self) -> None:
         """A queue is gone, however it ended. Only the node that leads its group counts it."""
-        self._shared.ledger.churn.queue_deleted += 1
+        self._context.counters.churn.queue_deleted += 1
 
     def close(self, conn: int, text: str) -> None:
         """Close a connection with 320. Confirms that wait are sent first."""
-        self.lags.release_all()
+        self.lag_control.release_all()
         self._force([self._sessions[conn]] if conn in self._sessions else [], text)
 
     def close_all(self, text: str) -> None:
         """Close every connection with 320, because the node stops or is cut off."""
-        self.lags.release_all()  # without its confirm, a publisher would send a stored message again
+        self.lag_control.release_all()  # without its confirm, a publisher would send a stored message again
         self._force(self._sessions.values(), text)
 
     @property
     def has_work(self) -> bool:
         """Whether deliveries are left over for the next turn. Then call `take_output` again soon."""
-        return bool(self._shared.stalled)
+        return bool(self._context.stalled)
 
     def has_pending_work(self) -> bool:
         """Whether `take_output` would do anything."""
-        shared = self._shared
-        return bool(shared.dirty or shared.outputs or shared.stalled)
+        context = self._context
+        return bool(context.dirty or context.outputs or context.stalled)
 
     @property
     def connection_count(self) -> int:
@@ -246,54 +254,54 @@ class Frontend:
     @property
     def channel_count(self) -> int:
         """Number of open channels of all connections."""
-        return sum(self._shared.channel_counts.values())
+        return sum(self._context.channel_counts.values())
 
     @property
     def consumer_count(self) -> int:
         """Number of consumers of all channels."""
-        return len(self._shared.consumers.by_id)
+        return len(self._context.consumers.by_id)
 
     @property
     def pending_bytes(self) -> int:
         """Bytes that publishers have handed in and that no group has applied yet."""
-        return self._shared.pressure.pending_bytes
+        return self._context.pressure.pending_bytes
 
     @property
     def partial_bytes(self) -> int:
         """Bytes of messages that clients have begun to send and not finished."""
-        return self._shared.input_budget.taken_bytes
+        return self._context.input_budget.taken_bytes
 
     @property
     def waiting_count(self) -> int:
         """Number of connections that are not read until others have finished their messages."""
-        return len(self._shared.input_budget.waiting)
+        return len(self._context.input_budget.waiting)
 
     @property
     def budget_bytes_max(self) -> int:
         """The share of the node's memory that is for what clients have begun to send."""
-        return self._shared.options.budget_bytes_max
+        return self._context.options.budget_bytes_max
 
     @property
     def is_low_on_memory(self) -> bool:
         """Whether some node of the cluster has a memory alarm."""
-        return self._shared.pressure.is_low_on_memory
+        return self._context.pressure.is_low_on_memory
 
     @property
     def unread_bytes(self) -> int:
         """Bytes that were sent to clients and that they have not read yet."""
-        return self._shared.output_budget.size_bytes
+        return self._context.output_budget.size_bytes
 
     @property
     def open_requests(self) -> int:
         """Number of questions to groups that are not answered yet."""
-        return len(self._shared.requests)
+        return len(self._context.requests)
 
     # The node's side: what the groups have applied
 
     def on_effects(self, group: int, effects: "Iterable[object]") -> None:
         """Tell clients the effects of `group`, in order."""
-        answer = self._shared.requests.answer
-        consumers = self._shared.consumers.by_id
+        answer = self._context.requests.answer
+        consumers = self._context.consumers.by_id
         for effect in effects:
             kind = type(effect)
             if kind is Reply:
@@ -303,7 +311,7 @@ class Frontend:
                 if consumer is not None:
                     consumer.deliver(effect.slices, is_late=effect.is_late)  # type: ignore[attr-defined]
             elif kind is Recall:
-                self._shared.consumers.recall(group, effect)  # type: ignore[arg-type]
+                self._context.consumers.recall(group, effect)  # type: ignore[arg-type]
             elif kind is Rewound:
                 consumer = consumers.get(effect.consumer)  # type: ignore[attr-defined]
                 if consumer is not None:
@@ -320,16 +328,16 @@ class Frontend:
 
     def on_barrier(self, request_id: int) -> None:
         """Go on with what waited for `NodePort.barrier`: the metadata is current."""
-        if not self._shared.metadata_sync.passed(request_id):
-            self._shared.requests.answer(request_id, None)
+        if not self._context.metadata_sync.passed(request_id):
+            self._context.requests.answer(request_id, None)
 
     def on_group_reset(self, group: int) -> None:
         """Close the connections that have something in `group`: this node's epoch there has ended, and its sessions."""
         if group == METADATA_GROUP:
-            self._shared.metadata_sync.restart()
-        self._shared.evict_creations()
+            self._context.metadata_sync.restart()
+        self._context.evict_creations()
         found: dict[int, ClientSession] = {}
-        for waiter in self._shared.requests.take_group(group):
+        for waiter in self._context.requests.take_group(group):
             waiter.abandoned()
             if waiter.session is not None:
                 found[waiter.session.id] = waiter.session
@@ -340,31 +348,31 @@ class Frontend:
 
     def on_group_lost(self, group: int) -> None:
         """Drop all questions to a memory group: its node has ended, and its queues are gone."""
-        for waiter in self._shared.requests.take_group(group):
+        for waiter in self._context.requests.take_group(group):
             waiter.answered(0)
 
     def on_group_unreachable(self, group: int) -> None:
         """Give up all commands for a memory group that may still have its queues: no message counts as stored."""
-        for waiter in self._shared.requests.take_group(group):
+        for waiter in self._context.requests.take_group(group):
             waiter.answered(_ALL_REFUSED)
 
     # Output
 
     def take_output(self) -> list[Output]:
         """Return everything that the shell has to do, in order. There is at most one Write for each connection."""
-        shared = self._shared
-        if shared.stalled:
+        context = self._context
+        if context.stalled:
             self._flush_stalled()
         outputs: list[Output] = []
-        if shared.outputs:
-            outputs += shared.outputs
-            shared.outputs.clear()
-        dirty = shared.dirty
+        if context.outputs:
+            outputs += context.outputs
+            context.outputs.clear()
+        dirty = context.dirty
         if not dirty:
             return outputs
-        budget_bytes = shared.options.output_bytes_max
-        shared.output_budget.sent()
-        shared.dirty = {}
+        budget_bytes = context.options.output_bytes_max
+        context.output_budget.sent()
+        context.dirty = {}
         for conn, session in dirty.items():
             core = session.core
             chunks = core.data_to_send()
@@ -377,35 +385,35 @@ class Frontend:
                     session.sent_unread(chunks)
             if core.closing:
                 del self._sessions[conn]
-                shared.stalled.pop(conn, None)
+                context.stalled.pop(conn, None)
                 session.lose()
                 outputs.append(Close(conn, core.client_closes_first))
         return outputs
 
     def _flush_stalled(self) -> None:
-        stalled = list(self._shared.stalled.values())
-        self._shared.stalled.clear()
+        stalled = list(self._context.stalled.values())
+        self._context.stalled.clear()
         for session in stalled:
             for consumer in list(session.stalled.values()):
                 consumer.flush()
 
     def _on_topology(self, effect: object) -> None:
         if isinstance(effect, QueueDeleted):
-            self._shared.ensured.pop(effect.record.uid, None)
+            self._context.queue_creator.created.pop(effect.record.uid, None)
         elif isinstance(effect, RowsChanged):
-            self._shared.events.on_rows_changed(effect)
+            self._context.events.on_rows_changed(effect)
         elif isinstance(effect, VhostDeleted):
             gone = [session for session in self._sessions.values() if session.vhost == effect.name]
             self._force(gone, f"vhost '{effect.name}' is deleted")
-            self._shared.throttles.changed(Scope.VHOST, effect.name)
+            self._context.throttles.changed(Scope.VHOST, effect.name)
         elif isinstance(effect, UserChanged) and effect.deleted:
             users = [session for session in self._sessions.values() if session.grant is None]
             gone = [session for session in users if session.user == effect.name]
             self._force(gone, f"user '{effect.name}' is deleted")
-            self._shared.throttles.changed(Scope.USER, effect.name)
+            self._context.throttles.changed(Scope.USER, effect.name)
         elif isinstance(effect, LimitsChanged):
             count_open(session for session in self._sessions.values() if session.vhost)
-            self._shared.throttles.changed(effect.scope, effect.name)
+            self._context.throttles.changed(effect.scope, effect.name)
 
     def _force(self, sessions: "Iterable[ClientSession]", text: str) -> None:
         for session in list(sessions):

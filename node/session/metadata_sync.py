@@ -43,7 +43,7 @@ class MetadataSync:
         self._waiting: dict[Hashable, Callable[[], None]] = {}
 
     def wait(self, who: "Hashable", action: "Callable[[], None]") -> None:
-        """Call `action` now or as soon as the metadata is current, unless `forget(who)` is called before."""
+        """Call `action` now or as soon as the metadata is current, unless `cancel(who)` is called before."""
         if self.need():
             action()
         else:
@@ -66,7 +66,7 @@ class MetadataSync:
             self._is_current = False
             self._node.subscribe_metadata(is_needed=False)
 
-    def forget(self, who: "Hashable") -> None:
+    def cancel(self, who: "Hashable") -> None:
         """Forget a client whose connection has ended, or whoever else waits no longer."""
         self._waiting.pop(who, None)
         self._needed_ms = self._node.now_ms()

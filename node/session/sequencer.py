@@ -67,7 +67,7 @@ class Sequencer(ABC, Generic[Kept]):
 
         The group first hears all acks that wait here, because the answer may depend on them.
         """
-        self.session.shared.consumers.submit_settlements(group)
+        self.session.context.consumers.submit_settlements(group)
         self._ticket = self.session.requests.issue(self, group, has_deadline=has_deadline)
         return self._ticket
 
@@ -91,11 +91,11 @@ class Sequencer(ABC, Generic[Kept]):
         try:
             script.send(value)
         except StopIteration:
-            self._forget_script()
+            self._drop_script()
         except AmqpError as error:
-            self._forget_script()
+            self._drop_script()
             self.fail(error)
 
-    def _forget_script(self) -> None:
+    def _drop_script(self) -> None:
         self.session.requests.drop(self._ticket)
         self._script = None

@@ -173,7 +173,7 @@ class Asker:
 
     def ask(self, group: int, uid: int) -> None:
         """Ask for a queue."""
-        tickets = self._core.frontend._shared.requests
+        tickets = self._core.frontend._context.requests
         self._core.query_queue(group, uid, tickets.issue(self, group, has_deadline=False))
 
     def answered(self, value: object) -> None:

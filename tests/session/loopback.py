@@ -187,7 +187,7 @@ class Loopback:
         self._now_ms += time_ms
         self.frontend.tick()
         self._tell_flows()
-        self.frontend.lags.tick(self._now_ms)
+        self.frontend.lag_control.tick(self._now_ms)
         for group, machine in self.machines.items():
             if 0 < machine.due_ts <= self._now_ms:
                 self.submit(group, commands.tick())
@@ -243,13 +243,13 @@ class Loopback:
                     del self.entries[group, dead]
                 if index not in machine.live():
                     self.entries.pop((group, index), None)
-        if self.frontend.lags.levelled:
+        if self.frontend.lag_control.controlled_uids:
             self._tell_flows()
         return bool(groups)
 
     def _tell_flows(self) -> None:
         for machine in self.machines.values():
-            self.frontend.lags.learn(machine.take_flows())
+            self.frontend.lag_control.observe(machine.take_flows())
 
     def _tell(self, group: int, effects: Sequence[object]) -> None:
         self.frontend.on_effects(group, effects)

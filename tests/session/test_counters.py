@@ -33,13 +33,13 @@ def test_publishes_are_counted_for_all_that_they_concern() -> None:
     client.publish("q", b"c")
     client.publish("q", b"d", exchange="amq.fanout")
     client.publish("q", b"e", exchange="amq.fanout", mandatory=True)
-    ledger = broker.frontend.ledger
-    assert _told(ledger.queues[_uid(broker)]) == {"publish": 3}
-    assert _told(ledger.exchanges["/", ""]) == {"publish": 3, "publish_out": 3}
-    assert _told(ledger.exchanges["/", "amq.fanout"]) == {"publish": 2}
+    counters = broker.frontend.counters
+    assert _told(counters.queues[_uid(broker)]) == {"publish": 3}
+    assert _told(counters.exchanges["/", ""]) == {"publish": 3, "publish_out": 3}
+    assert _told(counters.exchanges["/", "amq.fanout"]) == {"publish": 2}
     unroutable = {"drop_unroutable": 1, "return_unroutable": 1}
     published = {"publish": 5, "publish_out": 3, "publish_confirm": 5, "confirm": 5}
-    assert _told(ledger.vhosts["/"]) == {**published, **unroutable}
+    assert _told(counters.vhosts["/"]) == {**published, **unroutable}
     (row,) = broker.frontend.sessions()[0].rows("channels")
     assert {kind: count for kind, (count, _) in row["traffic"].items()} == {
         "publish": 5,
@@ -56,7 +56,7 @@ def test_deliveries_are_counted_by_their_kind() -> None:
     client.send(1, m.BasicConsume(queue="q", consumer_tag="t"))
     client.send(1, m.BasicAck(delivery_tag=2, multiple=True), m.BasicNack(delivery_tag=3, requeue=True))
     client.send(1, m.BasicReject(delivery_tag=4, requeue=False))
-    traffic = broker.frontend.ledger.queues[_uid(broker)]
+    traffic = broker.frontend.counters.queues[_uid(broker)]
     assert _told(traffic) == {"publish": 4, "deliver": 5, "redeliver": 1, "ack": 2}
 
 
@@ -67,7 +67,7 @@ def test_single_messages_are_counted_and_so_are_their_acks() -> None:
     client.send(1, m.BasicGet(queue="q"), m.BasicGet(queue="q", no_ack=True), m.BasicGet(queue="q"))
     client.send(1, m.BasicAck(delivery_tag=1))
     counted = {"publish": 2, "get": 1, "get_no_ack": 1, "get_empty": 1, "ack": 1}
-    assert _told(broker.frontend.ledger.queues[_uid(broker)]) == counted
+    assert _told(broker.frontend.counters.queues[_uid(broker)]) == counted
 
 
 def test_rate_is_that_of_the_last_seconds() -> None:
@@ -80,8 +80,8 @@ def test_rate_is_that_of_the_last_seconds() -> None:
             client.publish("q", *[b"x"] * 100)
         for _ in range(20):
             broker.tick(50)
-        ledger = broker.frontend.ledger
-        rates.append(round(ledger.vhosts["/"].counted(broker.now_ms())["publish"][1]))
+        counters = broker.frontend.counters
+        rates.append(round(counters.vhosts["/"].counted(broker.now_ms())["publish"][1]))
     assert 90 <= rates[14] <= 110
     assert rates[29] == 0
 
@@ -92,9 +92,9 @@ def test_counters_of_what_is_gone_are_forgotten() -> None:
     client = ready(broker)
     client.publish("q", b"a")
     uid = _uid(broker)
-    assert uid in broker.frontend.ledger.queues
+    assert uid in broker.frontend.counters.queues
     client.call(m.QueueDelete(queue="q"), m.QueueDeleteOk)
     for _ in range(3):
         broker.tick(MARK_MS)
-    ledger = broker.frontend.ledger
-    assert (uid in ledger.queues, ledger.vhosts["/"].publish) == (False, 1)
+    counters = broker.frontend.counters
+    assert (uid in counters.queues, counters.vhosts["/"].publish) == (False, 1)

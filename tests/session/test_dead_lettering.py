@@ -10,7 +10,7 @@ from node.broker.version import Behaviour
 from node.message.field_types import LongstrBytes
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods as m
-from node.session.rules import follow
+from node.session.queue_creation import arguments_command
 from tests.session.client import Client, Received
 from tests.session.loopback import Loopback
 
@@ -319,14 +319,14 @@ def test_letters_wait_while_the_metadata_knows_no_exchange_for_them() -> None:
         record = broker.metadata.queue("/", SOURCE)
         assert record is not None
         if exchange:
-            broker.submit_elsewhere(record.group, follow(broker.metadata, record.uid, 0))
+            broker.submit_elsewhere(record.group, arguments_command(broker.metadata, record.uid, 0))
             broker.run()
     _reject(client)
     broker.tick(1000)
     assert _get(client, TARGET) is None
     machine = broker.machines[record.group]
     assert machine.waiting(record.uid) == (0, 1)
-    broker.submit_elsewhere(record.group, follow(broker.metadata, record.uid, 0))
+    broker.submit_elsewhere(record.group, arguments_command(broker.metadata, record.uid, 0))
     broker.run()
     assert machine.waiting(record.uid) == (0, 0)
 

@@ -261,7 +261,7 @@ def test_shortage_of_one_node_blocks_the_publishers_of_all(shortage, reason, ala
     cluster.cores[2].host.shortage = shortage
     wait(cluster, 200)
     publish(cluster, client, "q")
-    assert cluster.cores[1].frontend._shared.pressure.shortage == f"{reason} on node 2"
+    assert cluster.cores[1].frontend._context.pressure.shortage == f"{reason} on node 2"
     assert alarm in alarms(cluster, 1)
     assert publish(cluster, client, "q") == []
     cluster.cores[2].host.shortage = Health(0)
@@ -366,7 +366,7 @@ def test_ack_that_is_read_first_after_a_pause_lets_no_message_ahead_go_out():
     slow.amqp.qos(1, 1)
     slow.amqp.consume(1, "q")
     step(cluster, slow, 50)
-    (consumer,) = cluster.cores[3].frontend._shared.consumers.by_id.values()
+    (consumer,) = cluster.cores[3].frontend._context.consumers.by_id.values()
     while not consumer.read_ahead.count:
         slow.amqp.ack(1, len(flags(slow)))
         step(cluster, slow, 30)

@@ -42,7 +42,7 @@ def test_stock_is_used_up_before_it_is_stale_even_after_a_very_long_round() -> N
 
 def test_stock_shrinks_when_the_network_is_fast_again() -> None:
     cluster, worker = _working(2, 40)
-    (consumer,) = cluster.cores[2].frontend._shared.consumers.by_id.values()
+    (consumer,) = cluster.cores[2].frontend._context.consumers.by_id.values()
     usual_count = read_ahead.READ_AHEAD_MS_MIN // JOB_MS + 2 * read_ahead.SPARE
     assert consumer._ahead > usual_count
     set_delay(cluster, 1)

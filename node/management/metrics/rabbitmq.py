@@ -102,7 +102,7 @@ def node_families(managed: ManagedNode, queues: dict[str, int], *, is_aggregated
     yield _gauge("channel_consumers", "Consumers of clients of this node.", frontend.consumer_count)
     yield _gauge("global_consumers", "Consumers of clients of this node.", frontend.consumer_count, _PROTOCOL)
     yield _gauge(
-        "global_publishers", "Open channels that have published.", frontend.ledger.publishers, _PROTOCOL
+        "global_publishers", "Open channels that have published.", frontend.counters.publishers, _PROTOCOL
     )
     yield _gauge("queues", "Queues that this node leads.", queues["queues"])
     if is_aggregated:
@@ -150,18 +150,18 @@ def _peers(managed: ManagedNode) -> Iterator[Family]:
 
 
 def _messages(core: NodeCore) -> Iterator[Family]:
-    ledger, now_ms = core.frontend.ledger, core.now_ms()
-    counted = add([traffic.counted(now_ms) for traffic in ledger.vhosts.values()])
+    counters, now_ms = core.frontend.counters, core.now_ms()
+    counted = add([traffic.counted(now_ms) for traffic in counters.vhosts.values()])
     for name, text, labels, kinds in _GLOBAL:
         total = sum([_count(counted, kind) for kind in kinds])
         yield _counter(f"global_messages_{name}", text, total, labels)
     for name, kind in _OF_CHANNELS:
         yield _counter(f"channel_{name}", "Of all channels since the start.", _count(counted, kind))
     yield _counter("queue_messages_published", "Messages routed to queues.", _count(counted, "publish_out"))
-    churn = ledger.churn.counted(now_ms)
+    churn = counters.churn.counted(now_ms)
     for name, kind in _CHURN:
         yield _counter(name, "Since the start of the node.", _count(churn, kind))
-    yield histogram(f"{PREFIX}message_size_bytes", "Length of published messages.", ledger.sizes)
+    yield histogram(f"{PREFIX}message_size_bytes", "Length of published messages.", counters.sizes)
 
 
 def _raft(core: NodeCore) -> Iterator[Family]:

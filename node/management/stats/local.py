@@ -97,7 +97,7 @@ class LocalStats:
     def _node(self) -> Row:
         rates = self.samples.rates(("node", self._name))
         details = {f"{name}_details": {"rate": round(rates.get(name, 0.0), 2)} for name in PROCESS}
-        churn = self._core.frontend.ledger.churn.counted(self._core.now_ms())
+        churn = self._core.frontend.counters.churn.counted(self._core.now_ms())
         return self.describe() | details | churn_rates(churn)
 
     def _changes(self, keys: list[Any], times_s: list[int]) -> Iterator[Any]:
@@ -142,15 +142,15 @@ class LocalStats:
 
     def _traffic(self, uids: list[int] | None) -> Iterator[Any]:
         """All counters that have counted something, each with what it belongs to. Args: uids: only of these queues."""
-        ledger, now_ms = self._core.frontend.ledger, self._core.now_ms()
-        yield ["churn", "", ledger.churn.counted(now_ms)]
+        counters, now_ms = self._core.frontend.counters, self._core.now_ms()
+        yield ["churn", "", counters.churn.counted(now_ms)]
         frontend = self._core.frontend
         yield ["open", "connections", frontend.connection_count]
         yield ["open", "channels", frontend.channel_count]
-        queues = ledger.queues
+        queues = counters.queues
         if uids is not None:
             queues = {uid: queues[uid] for uid in uids if uid in queues}
-        for kind, known in (("vhost", ledger.vhosts), ("exchange", ledger.exchanges), ("queue", queues)):
+        for kind, known in (("vhost", counters.vhosts), ("exchange", counters.exchanges), ("queue", queues)):
             for key, traffic in list(known.items()):
                 counted = traffic.counted(now_ms)
                 yield [kind, key, counted] if counted else None

@@ -26,17 +26,21 @@ async def sample_forever(core: NodeCore, here: LocalStats) -> None:
 
 async def sample(core: NodeCore, here: LocalStats, now_s: int) -> None:
     """One round, in pieces."""
-    samples, ledger = here.samples, core.frontend.ledger
+    samples, counters = here.samples, core.frontend.counters
     samples.begin(now_s)
     with suppress(OSError):  # no descriptor is left to read /proc with; the series of the node begins anew
-        process, churn = here.describe(), ledger.churn.read(ledger.churn)
+        process, churn = here.describe(), counters.churn.read(counters.churn)
         samples.note(("node", process["name"]), (*[process[name] for name in PROCESS], *churn))
-    ledger.collect()
+    counters.collect()
 
     def note(counters: tuple[Key, Traffic]) -> None:
         samples.note(counters[0], Traffic.read(counters[1]))
 
-    for kind, counted in (("vhost", ledger.vhosts), ("exchange", ledger.exchanges), ("queue", ledger.queues)):
+    for kind, counted in (
+        ("vhost", counters.vhosts),
+        ("exchange", counters.exchanges),
+        ("queue", counters.queues),
+    ):
         await map_cooperatively(note, (((kind, name), traffic) for name, traffic in counted.copy().items()))
     await _sample_lengths(core, samples, "replicated", queues_in(core, core.shards))
     await _sample_lengths(core, samples, "exclusive", queues_in(core, [transient_group_of(core.node_id)]))

@@ -55,6 +55,8 @@ def total(counted: Sequence[tuple[int, int, int]]) -> Totals:
 async def own_totals(core: NodeCore) -> list[float]:
     """`COLUMNS` of what only this node knows: of its clients, and of the queues in its memory."""
     now_ms = core.now_ms()
-    stats = message_stats(add([traffic.counted(now_ms) for traffic in core.frontend.ledger.vhosts.values()]))
+    stats = message_stats(
+        add([traffic.counted(now_ms) for traffic in core.frontend.counters.vhosts.values()])
+    )
     held = await count(queues_in(core, [transient_group_of(core.node_id)]))
     return [*[stats[f"{name}_details"]["rate"] for name in RATES], held.ready, held.unacked]

@@ -81,18 +81,18 @@ class Consumers:
 
     Attributes:
         by_id: all consumers, by their ids.
-        settling: acks that the groups were not told yet.
+        ack_batcher: acks that the groups were not told yet.
         awaiting: consumers whose next message must come from another node.
         getters: getters with messages ahead, by their ids.
         waiting: consumers that may have messages ahead.
     """
 
-    __slots__ = ("awaiting", "by_id", "getters", "node", "settling", "waiting")
+    __slots__ = ("ack_batcher", "awaiting", "by_id", "getters", "node", "waiting")
 
     def __init__(self, node: "NodePort") -> None:
         self.node = node
         self.by_id: dict[int, ClientConsumer] = {}
-        self.settling = AckBatcher()
+        self.ack_batcher = AckBatcher()
         self.awaiting: dict[int, ClientConsumer] = {}
         self.getters: dict[int, Getter] = {}
         self.waiting: dict[ClientConsumer, None] = {}
@@ -105,7 +105,7 @@ class Consumers:
                 consumer.return_read_ahead()
         for getter in list(self.getters.values()):
             getter.tick(now_ms)
-        for group in self.settling.groups():
+        for group in self.ack_batcher.groups():
             self.submit_settlements(group, is_deferred=False)
         awaiting, self.awaiting = self.awaiting, {}
         for consumer in awaiting.values():
@@ -113,7 +113,7 @@ class Consumers:
 
     def submit_settlements(self, group: int, *, is_deferred: bool = True) -> None:
         """Tell a group which messages clients have settled. Do this before a command whose answer depends on it."""
-        if settled := self.settling.take(group):
+        if settled := self.ack_batcher.take(group):
             self.node.submit(group, settled, is_deferred=is_deferred)
 
     def recall(self, group: int, effect: "Recall") -> None:
@@ -216,7 +216,7 @@ class ClientConsumer:
         if writer is None:
             return False
         session = writer.session
-        if not session.shared.output_budget.may_send(session):
+        if not session.context.output_budget.may_send(session):
             session.stalled[self.id] = self
             return False
         stock, limit = self.read_ahead, writer.limit
@@ -248,7 +248,7 @@ class ClientConsumer:
         if room > 0 and stock.count:
             session.stalled[self.id] = self
             if session.writable:
-                session.shared.stalled[session.conn] = session
+                session.context.stalled[session.conn] = session
         elif session.stalled:
             session.stalled.pop(self.id, None)
         return has_sent
@@ -268,7 +268,7 @@ class ClientConsumer:
             is_full
             or session.budget_bytes <= 0
             or not session.writable
-            or not session.shared.output_budget.may_send(session)
+            or not session.context.output_budget.may_send(session)
         ):
             return False
         writer.write_packed(self, count, packed)
@@ -283,7 +283,7 @@ class ClientConsumer:
         as many messages again without these acks.
         """
         count = last_id - first_id + 1
-        self._consumers.settling.add(self.group, self.id, first_id, last_id)
+        self._consumers.ack_batcher.add(self.group, self.id, first_id, last_id)
         self.unacked -= count
         self._settled_count += count
         self._owed += count
@@ -379,13 +379,13 @@ class ClientConsumer:
 
     # The end
 
-    def forget(self) -> None:
+    def end(self) -> None:
         """Send no more messages to this consumer. The group still knows which messages it holds."""
         self._consumers.by_id.pop(self.id, None)
         self._consumers.waiting.pop(self, None)
-        self.pause()
+        self.suspend()
 
-    def pause(self) -> None:
+    def suspend(self) -> None:
         """Take the writer away. Assigned messages wait for a new writer, or for the end."""
         if self.writer is not None:
             self.writer.session.stalled.pop(self.id, None)

@@ -74,7 +74,7 @@ class Getter:
         """Note that a message was written to the client."""
         self._sent_id = got.slice.first_id
         if no_ack:
-            self._consumers.settling.add(self.group, self.id, *got.slice.ids)
+            self._consumers.ack_batcher.add(self.group, self.id, *got.slice.ids)
         else:
             self.unacked += 1
 

@@ -144,7 +144,7 @@ class BackPressure:
         """Forget a connection that has ended. If its socket is still open, read on: the client says goodbye."""
         was_paused = self.paused.pop(session.conn, None) is not None
         self._told.pop(session.conn, None)
-        if was_paused and session.conn in session.shared.sessions:
+        if was_paused and session.conn in session.context.sessions:
             session.core.reading_paused = False
             self._outputs.append(ResumeReading(session.conn))
 
@@ -179,7 +179,7 @@ class BackPressure:
 
     def resume(self, session: "ClientSession") -> None:
         """Read the socket of a client again, unless there is another reason not to."""
-        if self.is_over(session) or session.conn in session.shared.input_budget.waiting:
+        if self.is_over(session) or session.conn in session.context.input_budget.waiting:
             return
         if self._told.pop(session.conn, None) is not None:
             session.notify_blocked(None)

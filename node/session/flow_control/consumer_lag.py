@@ -238,18 +238,18 @@ class LagControl:
     """See the module. A node has one object of this class.
 
     Attributes:
-        levelled: uids of the queues that have a level. Their publishers wait for acks, so call `learn` in each turn.
+        controlled_uids: uids of the queues that have a level. Call `observe` in each turn while there are any.
     """
 
-    __slots__ = ("_by_uid", "_flows", "_tick_ms", "levelled")
+    __slots__ = ("_by_uid", "_flows", "_tick_ms", "controlled_uids")
 
     def __init__(self, now_ms: int) -> None:
-        self.levelled: list[int] = []
+        self.controlled_uids: list[int] = []
         self._by_uid: dict[int, Lag] = {}
         self._flows: dict[int, QueueFlow] = {}  # by uid, since the last tick
         self._tick_ms = now_ms
 
-    def learn(self, flows: Mapping[int, QueueFlow]) -> None:
+    def observe(self, flows: Mapping[int, QueueFlow]) -> None:
         """Take the news of queues whose consumers have settled messages since the last call, by uid."""
         for uid, flow in flows.items():
             self._flows[uid] = flow._replace(settled=self._flows.get(uid, _NO_FLOW).settled + flow.settled)
@@ -257,7 +257,7 @@ class LagControl:
                 lag.learn(flow)
 
     def tick(self, now_ms: int) -> None:
-        """Decide which queues have a level, and let publishers go on that are due. Call `learn` first."""
+        """Decide which queues have a level, and let publishers go on that are due. Call `observe` first."""
         passed_ms, self._tick_ms = max(now_ms - self._tick_ms, 1), now_ms
         flows, self._flows = self._flows, {}
         for uid, lag in list(self._by_uid.items()):
@@ -269,7 +269,7 @@ class LagControl:
         for uid, flow in flows.items():
             if flow.waiting * WATCHED_RATIO > flow.settled and uid not in self._by_uid:
                 self._by_uid[uid] = Lag(flow.waiting, now_ms)
-        self.levelled = [uid for uid, lag in self._by_uid.items() if lag.target_depth]
+        self.controlled_uids = [uid for uid, lag in self._by_uid.items() if lag.target_depth]
 
     def confirm_in_time(
         self, publisher: "Publisher", uid: int, count: int, confirm: Callable[[], None]
@@ -293,13 +293,13 @@ class LagControl:
         due_ms = lag.due_ms(publisher, count, FLOOD_PER_S)
         if due_ms and not session.consumes:  # acks on the same socket would have to wait, too
             session.slowed_until_ms = due_ms + SHOWN_MS
-            lag.hold(due_ms, count, session.shared.pressure.pause_for_a_while(session))
+            lag.hold(due_ms, count, session.context.pressure.pause_for_a_while(session))
             return False
         if session.pending_bytes > PATIENT_BYTES_MAX:
             return False
         # The consumers must not run out of messages before the next tick.
         if is_steady and lag.wait_ms > LONG_MS and not session.consumes:
-            lag.hold(session.node.now_ms(), count, session.shared.pressure.pause_for_a_while(session))
+            lag.hold(session.node.now_ms(), count, session.context.pressure.pause_for_a_while(session))
         return lag.wait_ms > PATIENT_MS
 
     def release_all(self) -> None:

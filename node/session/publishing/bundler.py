@@ -29,14 +29,16 @@ class Bundler:
         first_seq: confirm number of its first message, 0 without confirms.
     """
 
-    __slots__ = ("_bundles", "_lanes", "_next_seq", "_publisher", "_receipts", "_shared", "_uids")
+    __slots__ = ("_bundles", "_lanes", "_next_seq", "_publisher", "_receipt_by_groups", "_receipts", "_uids")
 
     def __init__(self, publisher: "Publisher", first_seq: int) -> None:
         self._publisher = publisher
         self._next_seq = first_seq
         self._bundles: dict[RoutePlan, Bundle] = {}
         self._receipts: list[Receipt] = []
-        self._shared: dict[tuple[int, ...], Receipt] = {}  # by groups, those that any bundle may join
+        self._receipt_by_groups: dict[
+            tuple[int, ...], Receipt
+        ] = {}  # by groups, those that any bundle may join
         self._uids: set[int] = set()  # of all bundles, once there are two
         self._lanes: dict[object, None] = {}  # of the plans between which no order need be kept
 
@@ -93,14 +95,14 @@ class Bundler:
     def _passes(self, plan: "RoutePlan", count: int, packed: bytes) -> bool:
         """Write messages straight to their consumer, if their queue would do nothing else. Returns whether it did."""
         publisher = self._publisher
-        shared = publisher.session.shared
-        if plan.groups != shared.own_memory or publisher.transaction is not None:
+        context = publisher.session.context
+        if plan.groups != context.local_transient or publisher.transaction is not None:
             return False
-        idle = shared.node.idle_consumer(plan.only)
+        idle = context.node.idle_consumer(plan.only)
         if idle is None:
             return False
         consumer_id, next_id = idle
-        consumer = shared.consumers.by_id.get(consumer_id)
+        consumer = context.consumers.by_id.get(consumer_id)
         return consumer is not None and consumer.deliver_directly(next_id, count, packed)
 
     def _done(self, count: int, size_bytes: int) -> None:
@@ -125,10 +127,10 @@ class Bundler:
         """The receipt of all that go to the same groups; a new one where an answer counts the messages of a bundle."""
         if plan.may_refuse and self._next_seq:
             receipt: Receipt = RefusableReceipt(self._publisher, plan)
-        elif plan.groups in self._shared:
-            return self._shared[plan.groups]
+        elif plan.groups in self._receipt_by_groups:
+            return self._receipt_by_groups[plan.groups]
         else:
-            receipt = self._shared[plan.groups] = Receipt(self._publisher, plan)
+            receipt = self._receipt_by_groups[plan.groups] = Receipt(self._publisher, plan)
         self._receipts.append(receipt)
         return receipt
 
@@ -138,7 +140,13 @@ class Bundler:
             self._uids.update(*[known.plan.uids for known in self._bundles.values()])
         if not self._uids.isdisjoint(plan.uids):
             self.submit()
-            self._bundles, self._receipts, self._shared, self._uids, self._lanes = {}, [], {}, set(), {}
+            self._bundles, self._receipts, self._receipt_by_groups, self._uids, self._lanes = (
+                {},
+                [],
+                {},
+                set(),
+                {},
+            )
         self._uids.update(plan.uids)
 
 

@@ -27,7 +27,7 @@ from node.message.field_types import (
 )
 from node.message.properties import DirectiveProperties, decode_directives, decode_header, encode_header
 from node.session import direct_reply
-from node.session.rules import has_tag
+from node.session.access_control import has_tag
 
 if TYPE_CHECKING:
     from node.message.field_types import FieldValue, Table

@@ -38,7 +38,7 @@ def publish(
     session = publisher.session
     known = session.plans.known(session.node.metadata.routes_version)
     sorter = Bundler(publisher, first_seq)
-    add_size = session.shared.ledger.sizes.add
+    add_size = session.context.counters.sizes.add
     done = partial_bytes = published = 0
     try:
         for run in runs:
@@ -76,7 +76,7 @@ def publish(
 def _count(publisher: "Publisher", published: int, first_seq: int) -> None:
     traffic = publisher.traffic
     if not traffic.publish:
-        publisher.session.shared.ledger.publishers += 1
+        publisher.session.context.counters.publishers += 1
     traffic.publish += published
     session = publisher.session
     if first_seq:

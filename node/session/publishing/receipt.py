@@ -60,7 +60,7 @@ class Receipt:
             self._count += bundle.count
             if bundle.plan.only != self._only:
                 self._only = 0
-        is_deferred = not self.ranges and session.shared.lags.apply_backpressure(
+        is_deferred = not self.ranges and session.context.lag_control.apply_backpressure(
             publisher, self._only, self._count, self.size_bytes
         )
         submit, last = session.node.submit, bundles[-1]
@@ -82,7 +82,7 @@ class Receipt:
         if self._awaited == 0:
             self.session.release(self.size_bytes)
             if self.ranges:
-                self.session.shared.lags.confirm_in_time(
+                self.session.context.lag_control.confirm_in_time(
                     self.publisher, self._only, self._count, self._finish
                 )
             else:

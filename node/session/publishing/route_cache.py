@@ -9,11 +9,13 @@ from copy import copy
 from typing import TYPE_CHECKING
 
 from node.broker.queues import commands
+from node.broker.version import Behaviour
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from node.broker.metadata.records import QueueRecord
+    from node.session.ports import NodePort
 
 Way = tuple[tuple[int, tuple[int, ...]], ...]
 """(group, uids), with each group once."""
@@ -204,3 +206,12 @@ class ExpiringPlanCache(PlanCache):
         if self._now_ms() >= self._ends_ms:
             self.clear()
         return super().known(version)
+
+
+def options_for(
+    node: "NodePort", groups: tuple[int, ...], options: commands.MessageOptions
+) -> commands.MessageOptions:
+    """The options of messages, without what one of their groups does not know yet during an upgrade."""
+    if options.bcc and not all(node.has_version(group, Behaviour.RABBITMQ_4) for group in groups):
+        return options._replace(bcc=b"")
+    return options

@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, NamedTuple
 from node.broker.metadata.accounts.permissions import resource_name
 from node.errors import AccessRefused, AmqpError, NotFound, PreconditionFailed
 from node.session import direct_reply
+from node.session.access_control import check_access, check_topic, topic_error
 from node.session.flow_control.accounting import RUN_BYTES
 from node.session.publishing.directives import directives_of, kept_header, with_negated_delay
 from node.session.publishing.messages import Messages
-from node.session.publishing.route_cache import BACK, ReplyPlan
-from node.session.rules import check_access, check_topic, ensure, options_for, topic_error
+from node.session.publishing.route_cache import BACK, ReplyPlan, options_for
 
 if TYPE_CHECKING:
     from node.message.published_run import PublishedRun
@@ -161,5 +161,5 @@ def _find(session: "ClientSession", messages: Messages, more_keys: tuple[str, ..
     else:
         records = topology.route(session.vhost, exchange, routing_key, messages) or ()
     for record in records:
-        ensure(session.shared, record)
+        session.context.queue_creator.ensure(record)
     return BACK if is_mandatory and not records else session.plans.to(records)

@@ -38,7 +38,7 @@ def _subscribed(broker: Loopback, writer: Notes) -> ClientConsumer:
     """A consumer of q that belongs to no channel."""
     record = broker.metadata.queue("/", "q")
     assert record is not None
-    consumers = broker.frontend._shared.consumers
+    consumers = broker.frontend._context.consumers
     consumer = ClientConsumer(
         consumers,
         broker.next_id(),
@@ -66,7 +66,7 @@ def test_consumer_goes_on_with_the_next_writer_where_the_last_one_ended() -> Non
     client.publish("q", b"1")
     consumer = _subscribed(broker, first)
     client.publish("q", b"2")
-    consumer.pause()
+    consumer.suspend()
     client.publish("q", b"3", b"4")
     consumer.writer = second
     consumer.flush()

@@ -166,11 +166,11 @@ def test_queue_has_no_level_any_more_when_its_consumer_keeps_up() -> None:
     scene = Scene(100_000)  # with a prefetch of 1,001
     scene.consumed_per_s = 1500
     scene.second()
-    assert scene.broker.frontend.lags.levelled
+    assert scene.broker.frontend.lag_control.controlled_uids
     scene.consumed_per_s = 100_000
     scene.second()
     scene.second()
-    assert not scene.broker.frontend.lags.levelled
+    assert not scene.broker.frontend.lag_control.controlled_uids
 
 
 def test_consumer_that_is_slow_only_beside_the_publisher_gets_room() -> None:

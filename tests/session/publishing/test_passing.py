@@ -35,7 +35,7 @@ def test_reply_is_delivered_confirmed_and_counted_without_a_command() -> None:
     assert [(item.method.delivery_tag, item.body) for item in owner.take()] == [(1, b"1"), (2, b"2")]
     assert sender.take_methods() == [m.BasicAck(2, multiple=True)]
     assert (broker.commands, broker.frontend.pending_bytes) == ([], 0)
-    (traffic,) = broker.frontend.ledger.queues.values()
+    (traffic,) = broker.frontend.counters.queues.values()
     assert (traffic.publish, traffic.deliver_no_ack) == (2, 2)
 
 

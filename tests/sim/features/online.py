@@ -14,7 +14,7 @@ from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands_read, packed, reconfigure
 from node.core import NodeCore
 from node.errors import AmqpError
-from node.session.rules import follow
+from node.session.queue_creation import arguments_command
 from tests.sim.actors import Actor, Consumer
 from tests.sim.features.base import FeaturePublisher, Plain
 
@@ -139,7 +139,7 @@ class Asked:
             record = self.core.metadata.queue("/", self.actor.feature.name)
             if record is not None and self.actor.rng.random() < 0.8:  # else who asked has died in between
                 Asked(self.actor, self.core, record.group).ask(
-                    lambda request_id: follow(self.core.metadata, record.uid, request_id)
+                    lambda request_id: arguments_command(self.core.metadata, record.uid, request_id)
                 )
 
     def expired(self) -> None:

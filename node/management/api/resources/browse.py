@@ -17,7 +17,7 @@ from node.management.api.resources.connections import consumers_seen
 from node.management.api.schemas import COUNT, TEXT, one_of, takes
 from node.management.api.values import non_negative_int, shown_properties
 from node.protocols.amqp091.session.stats import shown
-from node.session.rules import access_error
+from node.session.access_control import access_error
 from node.session.token_scopes import Identity
 
 COUNT_USUAL = 50

@@ -7,7 +7,7 @@ from node.management.api.pagination import Listing
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Resource
 from node.management.api.schemas import TEXTS, takes
-from node.session.rules import access_error
+from node.session.access_control import access_error
 from node.session.token_scopes import ACTIONS, Identity
 from node.system.cooperative import map_cooperatively
 

@@ -8,7 +8,7 @@ from node.management.api import errors
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.api.resources.queues import find_queue
-from node.session.rules import creation
+from node.session.queue_creation import create_command
 
 
 class QueuePause(Resource, path="queues/{vhost}/{queue}/pause", changes=Tag.ADMINISTRATOR):
@@ -30,7 +30,7 @@ async def _set(call: ApiRequest, *, is_paused: bool) -> None:
         raise ResourceLocked(f"queue '{record.name}' is exclusive: only its own connection can use it")
     await call.require(Behaviour.RELEASE_0_3)
     # Nobody has used the queue yet if its group does not know it.
-    before = () if core.knows_queue(record.group, record.uid) else creation(core.metadata, record)
+    before = () if core.knows_queue(record.group, record.uid) else create_command(core.metadata, record)
     text = f"queue {record.name!r} in vhost {vhost!r}: its consumers {'pause' if is_paused else 'go on'}"
     reply = await call.node.changes.submit(
         call.caller,

@@ -173,12 +173,12 @@ class ChannelSession(Sequencer[ChannelEvent]):
         self.gone = True
         self.amqp.session = None  # otherwise both objects keep each other in memory for a while
         for consumer in self.consumers.values():
-            consumer.pause()
+            consumer.suspend()
 
     def end(self) -> None:
         """Free everything: waiting events, tickets, consumers, and what the groups hold for this session."""
         self.silence()
-        self._forget_script()
+        self._drop_script()
         for event in self._waiting:
             burst_bytes = charged_bytes(event.runs) if type(event) is Publish else 0
             self.session.release(EVENT_BYTES + burst_bytes)
@@ -194,11 +194,11 @@ class ChannelSession(Sequencer[ChannelEvent]):
         """Release what the channel holds, here and in the groups. If `is_awaited`, their replies count as in flight."""
         session = self.session
         if self.limit is not None:
-            session.shared.timers.drop(self.limit)
+            session.context.timers.drop(self.limit)
             self.limit = None
         leaving: dict[int, list[bytes]] = {}  # by group
         for consumer in self.consumers.values():
-            consumer.forget()
+            consumer.end()
             consumer_deleted(session, self.id, consumer, self.holders)
             leaving.setdefault(consumer.group, []).extend(consumer.leaving())
         self.consumers.clear()
@@ -207,7 +207,7 @@ class ChannelSession(Sequencer[ChannelEvent]):
             if taker is not None:
                 leaving.setdefault(taker.group, []).extend(taker.leaving())
         for group in self.groups:
-            session.shared.consumers.submit_settlements(group)
+            session.context.consumers.submit_settlements(group)
             request_id = 0
             if is_awaited:
                 self.in_flight += 1
@@ -314,7 +314,7 @@ class ChannelSession(Sequencer[ChannelEvent]):
 
     def forget(self, consumer: "ClientConsumer") -> None:
         """Send no more deliveries to a consumer."""
-        consumer.forget()
+        consumer.end()
         if self.consumers.get(consumer.tag) is consumer:
             del self.consumers[consumer.tag]
             consumer_deleted(self.session, self.id, consumer, self.holders)
@@ -326,7 +326,7 @@ class ChannelSession(Sequencer[ChannelEvent]):
         session, amqp = self.session, self.amqp
         unacked = amqp.unacked
         try:
-            data, offset = session.shared.locator.locate(group, piece)
+            data, offset = session.context.locator.locate(group, piece)
         except LostEntry:
             raise
         except KeyError as missing:
@@ -353,8 +353,8 @@ class ChannelSession(Sequencer[ChannelEvent]):
         self.amqp.send_content(frames)
         session = self.session
         session.budget_bytes -= len(frames)
-        session.shared.output_budget.built_bytes += len(frames)
-        session.shared.dirty[session.conn] = session
+        session.context.output_budget.built_bytes += len(frames)
+        session.context.dirty[session.conn] = session
 
     # Answers
 
@@ -461,8 +461,8 @@ class ChannelSession(Sequencer[ChannelEvent]):
         if successor is not None and not successor.gone:
             self._hooks.begin(successor)
 
-    def _forget_script(self) -> None:
-        super()._forget_script()
+    def _drop_script(self) -> None:
+        super()._drop_script()
         if self._notices:
             notices, self._notices = self._notices, []
             for notice in notices:

@@ -16,12 +16,12 @@ from node.protocols.amqp091.session.holder import Holder
 from node.protocols.amqp091.session.lookup import find_queue, generate_name, queue_name, rejection_error
 from node.protocols.amqp091.session.settle import by_consumer, release, resume_deliveries
 from node.protocols.amqp091.wire import methods
+from node.session.access_control import check_access
 from node.session.counters import Traffic
 from node.session.delivery.consumer import ClientConsumer, window_of
 from node.session.delivery.getter import Getter
 from node.session.delivery.shared_prefetch import SharedPrefetch
 from node.session.direct_reply import QUEUE as REPLY_QUEUE
-from node.session.rules import check_access, ensure
 from node.session.sequencer import Script
 
 if TYPE_CHECKING:
@@ -46,7 +46,7 @@ def qos(channel: "ChannelSession", method: methods.BasicQos) -> None:
         channel.prefetch = prefetch
         prefetch = 0
     if channel.limit is None and prefetch:
-        channel.limit = SharedPrefetch(channel.consumers, channel.session.shared.timers)
+        channel.limit = SharedPrefetch(channel.consumers, channel.session.context.timers)
     if channel.limit is not None and channel.limit.prefetch != prefetch:
         channel.limit.set(prefetch)
 
@@ -108,13 +108,13 @@ def consume(channel: "ChannelSession", method: methods.BasicConsume) -> Script:
         raise rejection_error(session, value, name)
     # The first delivery comes after the reply of the group. So none of them was missed.
     channel.consumers[tag] = consumer
-    of_queue = Traffic(session.node.now_ms()) if name == REPLY_QUEUE else session.shared.ledger.queue(uid)
+    of_queue = Traffic(session.node.now_ms()) if name == REPLY_QUEUE else session.context.counters.queue(uid)
     traffic = (channel.traffic, of_queue, session.traffic)
     channel.holders[consumer.id] = Holder(group, name, traffic, method, is_single_active=is_single_active)
-    session.shared.consumers.by_id[consumer.id] = consumer
+    session.context.consumers.by_id[consumer.id] = consumer
     consumer_created(session, channel.id, consumer, channel.holders)
     if channel.gone:  # without acks, messages that are written to nobody would be lost
-        consumer.pause()
+        consumer.suspend()
     if not method.no_wait:
         channel.send(methods.BasicConsumeOk(consumer_tag=tag))
 
@@ -149,12 +149,12 @@ def get(channel: "ChannelSession", method: methods.BasicGet) -> Script:
             f"cannot obtain access to locked {resource_name('queue', name, session.vhost)}. basic.get operations "
             f"are not supported by {record.settings.type} queues with single active consumer"
         )
-    ensure(session.shared, record)
+    session.context.queue_creator.ensure(record)
     getter = channel.getters.get(record.uid)
     if getter is None:
-        getter = Getter(session.shared.consumers, record.group, record.uid, channel.id)
+        getter = Getter(session.context.consumers, record.group, record.uid, channel.id)
         channel.getters[record.uid] = getter
-        traffic = (channel.traffic, session.shared.ledger.queue(record.uid), session.traffic)
+        traffic = (channel.traffic, session.context.counters.queue(record.uid), session.traffic)
         channel.holders[getter.id] = Holder(record.group, name, traffic, getter=getter)
     channel.groups[record.group] = None
     while True:
@@ -184,7 +184,7 @@ def _write_got(channel: "ChannelSession", getter: Getter, got: GetResult, *, no_
         try:
             channel.write_got(getter.group, getter.id, got, no_ack=no_ack)
         except RepairPending:
-            channel.session.shared.getting.append(channel.request(getter.group, has_deadline=False))
+            channel.session.context.repair_waits.append(channel.request(getter.group, has_deadline=False))
             yield
         else:
             if not channel.gone:  # a write that fails ends the connection
@@ -198,7 +198,7 @@ def _consumer(
     name = tag.encode()
     limit = channel.limit.prefetch if channel.limit is not None else 0
     return ClientConsumer(
-        channel.session.shared.consumers,
+        channel.session.context.consumers,
         channel.session.node.next_id(),
         group,
         channel,

@@ -32,8 +32,8 @@ from node.protocols.amqp091.session.lookup import (
     state_of,
 )
 from node.protocols.amqp091.wire import methods
+from node.session.access_control import check_access, check_events, check_topic
 from node.session.direct_reply import QUEUE as REPLY_QUEUE
-from node.session.rules import check_access, check_events, check_topic, create, ensure
 from node.session.sequencer import Script
 
 if TYPE_CHECKING:
@@ -133,7 +133,7 @@ def queue_declare(channel: "ChannelSession", method: methods.QueueDeclare) -> Sc
         _check_dead_letters(session, name, method.arguments)
         yield from _check_memory(channel, "queue", lambda: session.node.metadata.queue(session.vhost, name))
         record, state = yield from _declare(channel, method, name, is_server_named=is_server_named)
-        session.shared.ledger.churn.queue_declared += 1
+        session.context.counters.churn.queue_declared += 1
     channel.last_queue = record.name
     if not method.no_wait:
         channel.send(methods.QueueDeclareOk(record.name, state.ready, state.consumers))
@@ -151,7 +151,7 @@ def queue_delete(channel: "ChannelSession", method: methods.QueueDelete) -> Scri
         error.drop_traceback()
         record = None
     if record is not None:
-        ensure(session.shared, record)
+        session.context.queue_creator.ensure(record)
         session.node.submit(
             record.group,
             commands.delete_queue(
@@ -177,7 +177,7 @@ def queue_purge(channel: "ChannelSession", method: methods.QueuePurge) -> Script
     name = queue_name(channel, method.queue)
     check_access(session, "read", "queue", name)
     record = yield from find_queue(channel, name)
-    ensure(session.shared, record)
+    session.context.queue_creator.ensure(record)
     session.node.submit(record.group, commands.purge(channel.request(record.group), record.uid))
     value = yield
     if isinstance(value, Rejection):
@@ -211,7 +211,7 @@ def _check_memory(
     channel: "ChannelSession", kind: str, find: Callable[[], object]
 ) -> Generator[None, Any, None]:
     """Raise 506 if a node is low on memory and `find` finds nothing. Consumers declare again what exists."""
-    if not channel.session.shared.pressure.is_low_on_memory or find():
+    if not channel.session.context.pressure.is_low_on_memory or find():
         return
     yield from await_metadata(channel)  # another node may have made it a moment ago
     if not find():
@@ -244,18 +244,18 @@ def _declare(
         declared: QueueDeclared = yield from _change(channel, command)
         record = declared.record
         if declared.created:
-            session.shared.ledger.churn.queue_created += 1
+            session.context.counters.churn.queue_created += 1
             if record.exclusive or record.settings.expires_ms:
                 # The queue must be there at once: other nodes cannot see whether this node's memory has it, and
                 # x-expires counts from the moment at which the group creates it.
-                create(session.shared, record)
+                session.context.queue_creator.create(record)
             # The shard hears of the queue from the first node that uses it, or from its leader. Until then the queue is
             # empty, which is true for a new queue.
             return record, QueueState(0, 0)
         if record.settings.expires_ms:
-            create(session.shared, record)  # for x-expires, a declaration counts as use
+            session.context.queue_creator.create(record)  # for x-expires, a declaration counts as use
         else:
-            ensure(session.shared, record)
+            session.context.queue_creator.ensure(record)
         state = yield from state_of(channel, record.group, record.uid)
         if state is not None:
             return record, state

@@ -32,7 +32,7 @@ def login_checked(session: "ClientSession", amqp: "Connection", refusal: str | N
         error = f"user '{user}' - {'invalid credentials' if refusal == WRONG else refusal}"
         headers["error"] = [ord(character) for character in error]  # an Erlang string is a list of numbers
     key = "user.authentication.success" if refusal is None else "user.authentication.failure"
-    session.shared.events.publish(Event(key, headers))
+    session.context.events.publish(Event(key, headers))
 
 
 def connection_created(session: "ClientSession", amqp: "Connection") -> None:
@@ -103,7 +103,7 @@ def _is_wanted(session: "ClientSession") -> bool:
 
 
 def _publish(session: "ClientSession", routing_key: str, headers: dict[str, Any]) -> None:
-    session.shared.events.publish(
+    session.context.events.publish(
         Event(routing_key, {**headers, "vhost": session.vhost, ACTOR: session.user})
     )
 

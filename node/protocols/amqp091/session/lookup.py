@@ -10,7 +10,6 @@ from node.broker.metadata.accounts.permissions import resource_name
 from node.broker.metadata.changes import strip_name
 from node.broker.metadata.records import Owner, QueueRecord
 from node.errors import AccessRefused, AmqpError, InternalError, NotFound, PreconditionFailed
-from node.session.rules import ensure
 
 if TYPE_CHECKING:
     from node.protocols.amqp091.session.channel import ChannelSession
@@ -70,7 +69,7 @@ def find_queue(channel: "ChannelSession", name: str) -> Generator[None, Any, Que
         found = session.node.metadata.find_queue(session.vhost, name, owner)
         if isinstance(found, AmqpError):
             raise found
-    ensure(session.shared, found)
+    session.context.queue_creator.ensure(found)
     return found
 
 

@@ -43,10 +43,10 @@ from node.protocols.amqp091.wire.methods import (
     ConnectionUpdateSecretOk,
 )
 from node.session import connection_limits
+from node.session.access_control import vhost_error
 from node.session.client import ClientSession
 from node.session.flow_control.accounting import charged_bytes
 from node.session.ports import NOT_LOOPBACK, CheckLogin, Fault, LoginRefused
-from node.session.rules import vhost_error
 from node.session.token_scopes import Identity, is_token
 
 if TYPE_CHECKING:
@@ -65,7 +65,7 @@ class AmqpSession(ClientSession):
 
     def __init__(
         self,
-        shared: "SessionContext",
+        context: "SessionContext",
         conn: int,
         *,
         peer: str,
@@ -74,7 +74,7 @@ class AmqpSession(ClientSession):
         options: AmqpOptions | None = None,
     ) -> None:
         self.amqp = Connection(options or AmqpOptions(), certified_user)
-        super().__init__(shared, conn, peer=peer, is_loopback=is_loopback, core=self.amqp)
+        super().__init__(context, conn, peer=peer, is_loopback=is_loopback, core=self.amqp)
         self.channels: dict[int, ChannelSession] = {}
         self._closing: ConnectionClosing | None = None
         self._beginning: deque[ChannelSession] = deque()
@@ -93,7 +93,7 @@ class AmqpSession(ClientSession):
         events = self.amqp.receive_data(data, self.node.now_ms())
         partial_bytes = self.amqp.partial_bytes
         if partial_bytes != self.partial_bytes and not self.ended:
-            self.shared.input_budget.reserve(self, partial_bytes)
+            self.context.input_budget.reserve(self, partial_bytes)
         self.handle(events)
 
     def handle(self, events: list[Event]) -> None:
@@ -107,14 +107,14 @@ class AmqpSession(ClientSession):
                 if channel is None:
                     continue
                 if kind is Publish:
-                    self.shared.pressure.charge(self, charged_bytes(event.runs))  # type: ignore[union-attr]
+                    self.context.pressure.charge(self, charged_bytes(event.runs))  # type: ignore[union-attr]
                 else:
                     self.streak = None
                 channel.handle(event)  # type: ignore[arg-type]
             else:
                 self.streak = None
                 self._control(event)
-        if self.conn not in self.shared.dirty and self.amqp.has_output:
+        if self.conn not in self.context.dirty and self.amqp.has_output:
             self.touch()
 
     def on_timer(self, now_ms: int) -> None:
@@ -145,7 +145,7 @@ class AmqpSession(ClientSession):
         if not self.ended:
             if isinstance(error, InternalError):
                 error.add_note(f"client {self.peer}, user '{self.user}', vhost '{self.vhost}'")
-                self.shared.outputs.append(Fault(self.conn, error))
+                self.context.outputs.append(Fault(self.conn, error))
             self.amqp.fail(error)
             self.touch()
             self._set_timer()
@@ -159,7 +159,7 @@ class AmqpSession(ClientSession):
 
     def lose(self) -> None:
         """The client has gone. Do what it asked for before, answer nothing, and free everything."""
-        self.shared.timers.drop(self)
+        self.context.timers.drop(self)
         if self.ended:
             return
         self.end()
@@ -178,9 +178,9 @@ class AmqpSession(ClientSession):
         """Forget a channel that has ended, and free what the groups hold for it."""
         if self.channels.pop(channel.id, None) is None:
             return
-        self.shared.count_channel(self.user, -1)
-        self.shared.ledger.churn.channel_closed += 1
-        self.shared.ledger.publishers -= channel.traffic.publish > 0
+        self.context.count_channel(self.user, -1)
+        self.context.counters.churn.channel_closed += 1
+        self.context.counters.publishers -= channel.traffic.publish > 0
         channel.free(is_awaited=False)
         client_events.channel_closed(self, channel.id, channel.amqp.number)
         self._finish_when_done()
@@ -243,7 +243,7 @@ class AmqpSession(ClientSession):
                 self._leave(event)
             case ConnectionClosed(reason):
                 if not self.user:
-                    self.shared.outputs.append(LoginRefused(self.conn, "", reason))
+                    self.context.outputs.append(LoginRefused(self.conn, "", reason))
                 self.lose()
             case _:
                 msg = f"unexpected event {event!r}"
@@ -252,7 +252,7 @@ class AmqpSession(ClientSession):
 
     def _open_channel(self, event: ChannelOpened) -> None:
         limits = self.node.metadata.limits(Scope.USER, self.user)
-        if is_reached(limits, CHANNELS, self.shared.channel_counts.get(self.user, 0)):
+        if is_reached(limits, CHANNELS, self.context.channel_counts.get(self.user, 0)):
             error = too_many_channels(self.user, limits[CHANNELS])
             error.class_id, error.method_id = ChannelOpen.class_id, ChannelOpen.method_id
             self.fail(error)
@@ -261,22 +261,22 @@ class AmqpSession(ClientSession):
         opened = ChannelSession(self, self.amqp, event.channel, hooks)
         event.channel.session = opened
         self.channels[opened.id] = opened
-        self.shared.count_channel(self.user, 1)
-        self.shared.ledger.churn.channel_created += 1
+        self.context.count_channel(self.user, 1)
+        self.context.counters.churn.channel_created += 1
         client_events.channel_created(self, opened.id, opened.amqp.number)
         opened.open(event.before.session if event.before is not None else None)
 
     def _set_timer(self) -> None:
         """Set the timer for the next look at the clock. Call this after events that can make it earlier."""
-        self.shared.timers.at(self.amqp.due_ms, self)
+        self.context.timers.at(self.amqp.due_ms, self)
 
     def _login(self, mechanism: str, user: str, password: str) -> None:
         self.user = user
-        if self._is_from_afar() and not (self.shared.options.takes_tokens and is_token(password)):
+        if self._is_from_afar() and not (self.context.options.takes_tokens and is_token(password)):
             self._refuse(NOT_LOOPBACK)
             return
         check = CheckLogin(self.conn, mechanism, user, password, self.host)
-        self.shared.metadata_sync.wait(self, lambda: self.shared.outputs.append(check))
+        self.context.metadata_sync.wait(self, lambda: self.context.outputs.append(check))
 
     def _update_secret(self, secret: bytes) -> None:
         """Have a new token checked. If the client logged in with a password, nothing changes, as in RabbitMQ."""
@@ -291,7 +291,7 @@ class AmqpSession(ClientSession):
             self._secret_checked("the new secret is no token")
             return
         self.is_renewing = True
-        self.shared.outputs.append(CheckLogin(self.conn, self.amqp.mechanism, self.user, token, self.host))
+        self.context.outputs.append(CheckLogin(self.conn, self.amqp.mechanism, self.user, token, self.host))
 
     def _secret_checked(self, answer: Identity | str) -> None:
         """Go on with what the new token allows, or end the connection. Args: answer: a text says why it was refused."""
@@ -299,26 +299,26 @@ class AmqpSession(ClientSession):
         if isinstance(answer, Identity) and _person(answer) != _person(Identity(self.user, self.grant)):
             answer = "the new token is another user's"
         if isinstance(answer, str):
-            self.shared.outputs.append(LoginRefused(self.conn, self.user, answer))
+            self.context.outputs.append(LoginRefused(self.conn, self.user, answer))
             self.fail(NotAllowed("New secret was refused by one of the backends", *_UPDATE_SECRET_IDS))
             return
         self.grant = answer.grant
-        self.plans = self.shared.plans_of(self)
+        self.plans = self.context.plans_of(self)
         self.amqp.send(0, ConnectionUpdateSecretOk())
         self.touch()
 
     def _is_from_afar(self) -> bool:
-        return self.user in self.shared.options.loopback_users and not self.is_loopback
+        return self.user in self.context.options.loopback_users and not self.is_loopback
 
     def _refuse(self, reason: str) -> None:
-        self.shared.outputs.append(LoginRefused(self.conn, self.user, reason))
+        self.context.outputs.append(LoginRefused(self.conn, self.user, reason))
         client_events.login_checked(self, self.amqp, reason)
         self.amqp.login_refused()
         self.touch()
         self._set_timer()
 
     def _open(self, vhost: str) -> None:
-        self.shared.metadata_sync.wait(self, lambda: self.enter(vhost))
+        self.context.metadata_sync.wait(self, lambda: self.enter(vhost))
 
     def enter(self, vhost: str) -> None:
         """Let the client into a vhost, or close the connection."""
@@ -340,11 +340,11 @@ class AmqpSession(ClientSession):
             self.fail(refusal)
             return
         self.vhost = vhost
-        self.plans = self.shared.plans_of(self)
-        self.traffic = self.shared.ledger.vhost(vhost)
-        self.shared.ledger.churn.connection_created += 1
+        self.plans = self.context.plans_of(self)
+        self.traffic = self.context.counters.vhost(vhost)
+        self.context.counters.churn.connection_created += 1
         client_events.connection_created(self, self.amqp)
-        self.shared.throttles.follow(self)
+        self.context.throttles.follow(self)
         self.amqp.open_accepted()
         self.receive(b"")
         self.touch()

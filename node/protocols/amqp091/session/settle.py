@@ -29,7 +29,7 @@ def settle(channel: "ChannelSession", event: "Settle") -> None:
 
 def _ack(channel: "ChannelSession", deliveries: list[Delivered]) -> None:
     """Let the next messages go out at once. The groups hear of the acks later, together with others."""
-    consumers, limit = channel.session.shared.consumers, channel.limit
+    consumers, limit = channel.session.context.consumers, channel.limit
     for consumer_id, first_id, last_id in deliveries:
         holder = channel.holders.get(consumer_id)
         if holder is None:
@@ -39,7 +39,7 @@ def _ack(channel: "ChannelSession", deliveries: list[Delivered]) -> None:
             traffic.ack += count
         consumer = consumers.by_id.get(consumer_id)
         if consumer is None:
-            consumers.settling.add(holder.group, consumer_id, first_id, last_id)
+            consumers.ack_batcher.add(holder.group, consumer_id, first_id, last_id)
             if holder.getter is not None:
                 holder.getter.unacked -= count
         else:
@@ -65,7 +65,7 @@ def release(channel: "ChannelSession", deliveries: list[Delivered], outcome: Dis
     """Note that the client no longer holds some messages, and that their groups were told so. Call
     `resume_deliveries` next.
     """
-    consumers = channel.session.shared.consumers
+    consumers = channel.session.context.consumers
     for consumer_id, first_id, last_id in deliveries:
         count = last_id - first_id + 1
         holder = channel.holders.get(consumer_id)
@@ -88,7 +88,7 @@ def resume_deliveries(channel: "ChannelSession", deliveries: list[Delivered]) ->
         channel.limit.flush()
         return
     for consumer_id, _, _ in deliveries:
-        consumer = channel.session.shared.consumers.by_id.get(consumer_id)
+        consumer = channel.session.context.consumers.by_id.get(consumer_id)
         if consumer is not None and consumer.read_ahead.count:
             consumer.flush()
 

@@ -26,7 +26,7 @@ UNACKED_RUNS_SCANNED_MAX = 1000
 def _state(session: "ClientSession", amqp: "Connection") -> str:
     if amqp.state is not ConnectionState.RUNNING:
         return "closing"
-    if session.shared.pressure.is_blocked(session):
+    if session.context.pressure.is_blocked(session):
         return "blocked"
     return "flow" if session.node.now_ms() < session.slowed_until_ms else "running"
 

@@ -59,7 +59,7 @@ class Transaction:
     def check(self) -> None:
         """Raise 311 if the transaction has become too large."""
         if self._is_too_large:
-            bytes_max = self._session.shared.options.connection_bytes_max
+            bytes_max = self._session.context.options.connection_bytes_max
             raise ContentTooLarge(f"the transactions of this connection hold more than {bytes_max} bytes")
 
     def forget(self) -> None:

@@ -1,25 +1,17 @@
-"""Rules for publishes, dead letters and requests: check permissions, and tell a group of a queue before you use it."""
+"""Permission checks for a client: by its token if it has one, else by the metadata."""
 
 from typing import TYPE_CHECKING
 
 from node.broker.events import EVENT_EXCHANGE, is_event_exchange
-from node.broker.metadata.records import QueueRecord
-from node.broker.queues import commands
-from node.broker.version import Behaviour
 from node.errors import AccessRefused
 from node.session.token_scopes import Identity
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from node.broker.metadata.machine import MetadataMachine
     from node.errors import NotAllowed
     from node.session.client import ClientSession
-    from node.session.context import SessionContext
     from node.session.ports import NodePort
-
-ENSURED_MAX = 65536
-"""A node remembers for so many queues that it has told their groups of them. If there are more, it forgets all."""
 
 
 def check_access(session: "ClientSession", action: str, kind: str, name: str) -> None:
@@ -82,58 +74,10 @@ def check_events(session: "ClientSession", source: str) -> None:
 
     The permission to read is not enough: `.*` gives it, also where it was set before there were events.
     """
-    if not is_event_exchange(session.vhost, source) or not session.shared.options.events_need_tag:
+    if not is_event_exchange(session.vhost, source) or not session.context.options.events_need_tag:
         return
     if not has_tag(session, "monitoring") and not has_tag(session, "administrator"):
         raise AccessRefused(
             f"exchange '{EVENT_EXCHANGE}' shows all vhosts: to bind to it, give the user the tag monitoring, "
             "or set events_need_tag to false on the nodes"
         )
-
-
-def ensure(shared: "SessionContext", record: QueueRecord) -> None:
-    """Make sure that the group of a queue knows the queue. Call this before a command that names the queue.
-
-    A declaration writes only to the metadata, so the group may not have heard of the queue. Each node tells the group
-    once. If the group does not have the queue later, the queue was deleted, and must not be created again.
-    """
-    ensured = shared.ensured
-    if record.uid in ensured or shared.node.knows_queue(record.group, record.uid):
-        return
-    if len(ensured) >= ENSURED_MAX:
-        ensured.clear()
-    create(shared, record)
-
-
-def create(shared: "SessionContext", record: QueueRecord) -> None:
-    """Create the queue in its group. If the group has it already, this counts as use of the queue (x-expires)."""
-    shared.ensured[record.uid] = None
-    shared.node.submit(record.group, creation(shared.node.metadata, record))
-
-
-def options_for(
-    node: "NodePort", groups: tuple[int, ...], options: commands.MessageOptions
-) -> commands.MessageOptions:
-    """The options of messages, without what one of their groups does not know yet during an upgrade."""
-    if options.bcc and not all(node.has_version(group, Behaviour.RABBITMQ_4) for group in groups):
-        return options._replace(bcc=b"")
-    return options
-
-
-def creation(topology: "MetadataMachine", record: QueueRecord) -> commands.Parts:
-    """The commands that create a queue in its group, with the arguments that are in force."""
-    config = commands.QueueConfig(record.durable, record.exclusive, record.auto_delete, record.table)
-    created = commands.create_queue(0, record.uid, config.encode())
-    current = topology.queue_by_uid(record.uid)
-    is_changed = current is not None and current.effective_arguments != current.table
-    return created + follow(topology, record.uid, 0) if is_changed else created
-
-
-def follow(topology: "MetadataMachine", uid: int, request_id: int) -> commands.Parts:
-    """The command that tells the group of a queue which arguments are in force. The queue must be in the metadata.
-
-    A group may hear of it from several nodes, and follows the one that knows the newest metadata.
-    """
-    record = topology.queue_by_uid(uid)
-    assert record is not None, "who asks has just looked"
-    return commands.change_queue(request_id, uid, topology.revision, record.effective_arguments)
