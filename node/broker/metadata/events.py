@@ -101,8 +101,12 @@ def _vhost(old: str, new: str | None) -> Iterator[Event]:
 
 
 def _vhost_notes(old: VhostMetadataRow | None, new: VhostMetadataRow | None) -> Iterator[Event]:
-    if new is not None and (any(new.notes) if old is None else new != old):
-        headers = {"name": new.vhost, "description": new.notes.description, "tags": list(new.notes.tags)}
+    if new is not None and (any(new.metadata) if old is None else new != old):
+        headers = {
+            "name": new.vhost,
+            "description": new.metadata.description,
+            "tags": list(new.metadata.tags),
+        }
         yield Event("vhost.updated", headers)
 
 
@@ -204,7 +208,7 @@ _TRANSLATORS: dict[RowKind, Callable[[Any, Any], Iterator[Event]]] = {
     RowKind.EXCHANGE: _exchange,
     RowKind.BINDING: _binding,
     RowKind.VHOST: _vhost,
-    RowKind.VHOST_NOTES: _vhost_notes,
+    RowKind.VHOST_METADATA: _vhost_notes,
     RowKind.USER: _user,
     RowKind.PERMISSION: _permission,
     RowKind.TOPIC_PERMISSION: _topic_permission,

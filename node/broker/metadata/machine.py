@@ -1,49 +1,32 @@
-"""TopologyMachine, the state machine of the metadata group: all but the messages.
+"""The state machine of the metadata group: everything but the messages.
 
-Group 0 is applied on every node, so that every node knows the way of every message. A declaration is answered
-when the node that the client is connected to has applied it. Handlers check first and change then; what a
-client did wrong is raised as the spec's exception, caught in one place, and becomes the value of its Reply.
+Every node applies group 0, so every node can route. A command is answered once the node that submitted it has applied
+it. A handler raises a client's mistake as an AMQP error, which becomes the value of the reply.
 
-The state at formation: vhost `/` and user guest with password guest and all permissions.
+A new cluster starts with the vhost `/` and the user guest (password guest, all permissions).
 """
 
-# ruff: noqa: PLR0917, ARG002 - handlers are called alike, with the fields of their command in its order
-
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import replace
 from typing import Any
 
 from cluster.replication.state_machine import Meta, Row
-from cluster.types import transient_group_of
-from node.broker.argument_tables import decode_table, encode_table
 from node.broker.effects import Reply
-from node.broker.events import EVENT_EXCHANGE, EVENT_VHOST, NO_DESTINATION, is_event_exchange
-from node.broker.exchanges.exchange_type import ExchangeType
-from node.broker.metadata.accounts.limits import QUEUES, is_reached, too_many_queues
+from node.broker.errors import UnknownCommand
 from node.broker.metadata.accounts.passwords import GUEST_HASH, GUEST_SALT
 from node.broker.metadata.changes import ChangeKind, are_valid, decode_commands
-from node.broker.metadata.declare_checks import (
-    changed_online,
-    check_alternate,
-    check_name_prefix,
-    check_queue_arguments,
-    check_same_exchange,
-    check_same_queue,
-    exchange_title,
-    locked,
-    queue_title,
-)
-from node.broker.metadata.effects import ExchangeDeclared, QueueDeclared, QueueEnd, RowsChanged
-from node.broker.metadata.graph import ExchangeNode, QueueNode
-from node.broker.metadata.policies.lookup import PolicyLookup
-from node.broker.metadata.policies.machine import PoliciesMachine
-from node.broker.metadata.records import ExchangeRecord, Owner, QueueRecord, Scope
-from node.broker.metadata.vhost import Vhost
-from node.broker.queue_arguments import settings_of
-from node.broker.version import NEWEST, Behaviour
-from node.errors import AccessRefused, AmqpError, NotFound, PreconditionFailed
-
-RESERVED_PREFIX = "amq."
+from node.broker.metadata.effects import QueueEnd, RowsChanged, UserChanged, VhostDeleted
+from node.broker.metadata.records import Owner, Scope
+from node.broker.metadata.rows import FORMAT_VERSION, HeaderRow, RowKind, decode_rows
+from node.broker.metadata.state.accounts import Accounts
+from node.broker.metadata.state.context import MetadataContext
+from node.broker.metadata.state.limits import ResourceLimits
+from node.broker.metadata.state.parameters import Parameters
+from node.broker.metadata.state.policies import Policies
+from node.broker.metadata.state.topology import Topology
+from node.broker.metadata.state.topology_commands import TopologyCommands
+from node.broker.metadata.state.vhosts import Vhosts
+from node.broker.version import NEWEST
+from node.errors import AmqpError
 
 METHODS: dict[int, tuple[int, int]] = {
     ChangeKind.ENTER: (10, 40),
@@ -56,96 +39,114 @@ METHODS: dict[int, tuple[int, int]] = {
     ChangeKind.DELETE_QUEUE: (50, 40),
     ChangeKind.UNBIND_QUEUE: (50, 50),
 }
-"""Class and method that an error names, for the commands that a client's method asks for."""
+"""The class id and method id that an error names, for commands that stem from an AMQP method."""
 _BINDS = (ChangeKind.BIND_QUEUE, ChangeKind.BIND_EXCHANGE)
-"""These may make the first binding of the event exchange, which is an event itself."""
+"""These may create the first binding of the event exchange, which is itself an event."""
 
 
-class MetadataMachine(PoliciesMachine):
-    """Group 0 on one node.
+class MetadataMachine:
+    """One node's replica of the metadata. Dispatches commands to its parts, and handles those that span several.
+
+    Readers query the parts: `vhosts`, `topology`, `accounts`, `limits`, `policies`, `parameters`. A part keeps its
+    identity across a restore.
 
     Args:
         local_node: whose sessions get replies. It has no influence on the state.
     """
 
     version: int = NEWEST
-    is_save_due = False  # only commands change it
+    is_save_due = False  # only commands change the state
 
     def __init__(self, local_node: int) -> None:
-        super().__init__()
         self._local_node = local_node
         self.is_needed = False
-        """Whether a session of this node routes by this replica; no part of the state."""
+        """Whether a local session routes by this replica. Not replicated."""
+        self._context = context = MetadataContext()
+        self.vhosts = Vhosts(context)
+        self.topology = Topology(context)
+        self.accounts = Accounts(context)
+        self.limits = ResourceLimits(context, self.accounts)
+        self.policies = Policies(context)
+        self.parameters = Parameters(context)
+        topology = TopologyCommands(context, self.topology, self.limits)
         self._handlers: dict[int, Callable[..., Any]] = {
-            ChangeKind.DECLARE_EXCHANGE: self._declare_exchange,
-            ChangeKind.DELETE_EXCHANGE: self._delete_exchange,
-            ChangeKind.BIND_QUEUE: self._bind_queue,
-            ChangeKind.UNBIND_QUEUE: self._unbind_queue,
-            ChangeKind.BIND_EXCHANGE: self._bind_exchange,
-            ChangeKind.UNBIND_EXCHANGE: self._unbind_exchange,
-            ChangeKind.DECLARE_QUEUE: self._declare_queue,
-            ChangeKind.DELETE_QUEUE: self._delete_queue,
+            ChangeKind.DECLARE_EXCHANGE: topology.apply_declare_exchange,
+            ChangeKind.DELETE_EXCHANGE: topology.apply_delete_exchange,
+            ChangeKind.BIND_QUEUE: topology.apply_bind_queue,
+            ChangeKind.UNBIND_QUEUE: topology.apply_unbind_queue,
+            ChangeKind.BIND_EXCHANGE: topology.apply_bind_exchange,
+            ChangeKind.UNBIND_EXCHANGE: topology.apply_unbind_exchange,
+            ChangeKind.DECLARE_QUEUE: topology.apply_declare_queue,
+            ChangeKind.CHANGE_QUEUE: topology.apply_change_queue,
+            ChangeKind.DELETE_QUEUE: topology.apply_delete_queue,
             ChangeKind.CLOSE_SESSION: self._close_session,
-            ChangeKind.ADD_VHOST: self._add_vhost,
+            ChangeKind.ADD_VHOST: self.vhosts.apply_add,
+            ChangeKind.NOTE_VHOST: self.vhosts.apply_set_metadata,
             ChangeKind.DELETE_VHOST: self._delete_vhost,
-            ChangeKind.ADD_USER: self._add_user,
+            ChangeKind.ADD_USER: self.accounts.apply_add_user,
             ChangeKind.DELETE_USER: self._delete_user,
-            ChangeKind.SET_PERMISSIONS: self._set_permissions,
-            ChangeKind.CLEAR_PERMISSIONS: self._clear_permissions,
-            ChangeKind.CHANGE_QUEUE: self._change_queue,
-            ChangeKind.SET_TOPIC_PERMISSION: self._set_topic_permission,
-            ChangeKind.CLEAR_TOPIC_PERMISSIONS: self._clear_topic_permissions,
-            ChangeKind.SET_LIMITS: self._set_limits,
-            ChangeKind.NOTE_VHOST: self._note_vhost,
-            ChangeKind.ENTER: self._enter,
-            ChangeKind.SET_POLICY: self._set_policy,
-            ChangeKind.CLEAR_POLICY: self._clear_policy,
-            ChangeKind.SET_PARAMETER: self._set_parameter,
-            ChangeKind.CLEAR_PARAMETER: self._clear_parameter,
+            ChangeKind.SET_PERMISSIONS: self.accounts.apply_set_permissions,
+            ChangeKind.CLEAR_PERMISSIONS: self.accounts.apply_clear_permissions,
+            ChangeKind.SET_TOPIC_PERMISSION: self.accounts.apply_set_topic_permission,
+            ChangeKind.CLEAR_TOPIC_PERMISSIONS: self.accounts.apply_clear_topic_permissions,
+            ChangeKind.SET_LIMITS: self.limits.apply_set,
+            ChangeKind.ENTER: self.limits.apply_count_connection,
+            ChangeKind.SET_POLICY: self.policies.apply_set,
+            ChangeKind.CLEAR_POLICY: self.policies.apply_clear,
+            ChangeKind.SET_PARAMETER: self.parameters.apply_set,
+            ChangeKind.CLEAR_PARAMETER: self.parameters.apply_clear,
         }
-        self._form()
+        self._create_defaults()
 
-    # cluster.replication.state_machine.StateMachine
+    @property
+    def routes_version(self) -> int:
+        """Rises whenever a route, an exchange or an access check may have a different result, with one exception.
+
+        A new queue or exchange need not raise it, so a miss must not be cached. Otherwise every declaration would
+        invalidate the route caches of all publishers on the node.
+        """
+        return self._context.routes_version.value
+
+    @property
+    def revision(self) -> int:
+        """Rises with every change of a queue's effective arguments, whatever caused it."""
+        return self._context.last_uid
+
+    # -- cluster.replication.state_machine.StateMachine
 
     def blank(self) -> "MetadataMachine":
-        """A new machine with the state at formation."""
         return MetadataMachine(self._local_node)
 
     def understands(self, data: bytes, offset: int) -> bool:
-        """Whether all commands in `data[offset:]` are of a known kind and have the fields of their kind."""
         return are_valid(data, offset)
 
     def apply(self, meta: Meta, data: bytes, offset: int) -> list[Any]:
         """Run the commands in `data[offset:]`. Raises UnknownCommand before any of them has run."""
-        is_local = meta.origin == self._local_node
-        self._effects = []
+        context, is_local = self._context, meta.origin == self._local_node
+        context.version, context.effects = self.version, []
         for kind, (request_id, *fields) in decode_commands(data, offset):
-            if is_local and (kind in _BINDS or self.has_event_bindings):
-                self._rows.journal = []
+            if is_local and (kind in _BINDS or self.topology.has_event_bindings):
+                context.rows.change_log = []
             try:
                 value = self._handlers[kind](meta, *fields)
             except AmqpError as error:
                 error.class_id, error.method_id = METHODS.get(kind, (0, 0))
                 value = error.with_traceback(None)
-            self._close_journal(meta, request_id)
+            self._emit_row_changes(meta, request_id)
             if request_id and is_local:
-                self._effects.append(Reply(request_id, value))
+                context.effects.append(Reply(request_id, value))
         return self._take_effects()
 
     def origin_gone(self, meta: Meta) -> list[Any]:
         """End all sessions of `meta.origin`."""
-        if self.has_event_bindings:
-            self._rows.journal = []
-        sessions = self._owned.get(meta.origin, {})
-        for node in [node for owned in sessions.values() for node in owned.values()]:
-            self._end_queue(node, QueueEnd.ORIGIN_GONE)
-        for session in list(self._entries.get(meta.origin, {})):
-            self._drop_entry(Owner(meta.origin, session))
-        self._close_journal(meta, 0, is_everywhere=True)
+        if self.topology.has_event_bindings:
+            self._context.rows.change_log = []
+        self.topology.drop_exclusive_queues(meta.origin)
+        self.limits.drop_connections_of(meta.origin)
+        self._emit_row_changes(meta, 0, is_everywhere=True)
         return self._take_effects()
 
     def serves(self) -> bool:
-        """Whether somebody here routes by this replica and wants it current."""
         return self.is_needed
 
     def live(self) -> Mapping[int, int]:
@@ -153,238 +154,76 @@ class MetadataMachine(PoliciesMachine):
         return {}
 
     def take_dead(self) -> list[int]:
-        """Nothing was live."""
         return []
 
     def checkpoint(self, *, full: bool) -> list[Row]:
-        """The rows that changed since the last call. A full one repeats nothing less in the next."""
-        return self._rows.all() if full else self._rows.take_changes()
+        """All rows, or those changed since the last incremental checkpoint."""
+        return self._context.rows.all() if full else self._context.rows.take_changes()
 
     def checksums(self, start: int, size: int) -> tuple[dict[int, int], int]:
-        """Sum up `size` rows, from the `start`-th on."""
-        return self._rows.checksums(start, size)
+        return self._context.rows.checksums(start, size)
 
     def restore(self, rows: Iterable[tuple[bytes, bytes]]) -> None:
-        """Become the state that the rows describe; no rows at all are the state at formation."""
-        if not self._restore(rows):
-            self._form()
+        """Replace the state by what the rows describe. No rows stand for the state of a new cluster."""
+        decoded, context = decode_rows(rows), self._context
+        parts = (self.vhosts, self.topology, self.accounts, self.limits, self.policies, self.parameters)
+        context.clear()
+        for part in parts:
+            part.clear()
+        restorers = {kind: part.restore_row for part in parts for kind in part.ROW_KINDS}
+        for kind, uid, fields in decoded:
+            if kind is RowKind.HEADER:
+                self._restore_header(HeaderRow(*fields))
+            else:
+                restorers[kind](kind, uid, fields)
+        context.rows.mark_restored()
+        if not decoded:
+            self._create_defaults()
 
-    @property
-    def has_event_bindings(self) -> bool:
-        """Whether anything is bound to the event exchange. If not, nobody makes events."""
-        host = self._vhosts.get(EVENT_VHOST)
-        return host is not None and bool(host.exchanges[EVENT_EXCHANGE].outgoing)
+    def _restore_header(self, header: HeaderRow) -> None:
+        if header.format_version > FORMAT_VERSION:
+            raise UnknownCommand(f"metadata rows of version {header.format_version}")
+        self._context.last_uid = header.last_uid
+        self._context.rows.put(RowKind.HEADER, 0, header)
 
-    def _close_journal(self, meta: Meta, request_id: int, *, is_everywhere: bool = False) -> None:
-        rows, self._rows.journal = self._rows.journal, None
-        if rows and self.has_event_bindings:
-            self._effects.append(RowsChanged(rows, request_id, meta.ts, is_everywhere))
+    def _create_defaults(self) -> None:
+        start = Meta(0, 0, 0)
+        self.vhosts.apply_add(start, "/")
+        self.accounts.apply_add_user(start, "guest", GUEST_SALT, GUEST_HASH, "administrator")
+        self.accounts.apply_set_permissions(start, "guest", "/", ".*", ".*", ".*")
+        self._context.effects = []
+
+    def _emit_row_changes(self, meta: Meta, request_id: int, *, is_everywhere: bool = False) -> None:
+        rows = self._context.rows
+        changes, rows.change_log = rows.change_log, None
+        if changes and self.topology.has_event_bindings:
+            self._context.effects.append(RowsChanged(changes, request_id, meta.ts, is_everywhere))
 
     def _take_effects(self) -> list[Any]:
-        effects, self._effects = self._effects, []
+        effects, self._context.effects = self._context.effects, []
         return effects
 
-    def _form(self) -> None:
-        start = Meta(0, 0, 0)
-        self._add_vhost(start, "/")
-        self._add_user(start, "guest", GUEST_SALT, GUEST_HASH, "administrator")
-        self._set_permissions(start, "guest", "/", ".*", ".*", ".*")
-        self._effects = []
-
-    # exchanges
-
-    def _exchange(self, host: Vhost, name: str) -> ExchangeNode | None:
-        """The exchange as commands see it. Older releases have no event exchange."""
-        if name == EVENT_EXCHANGE and self.version < Behaviour.RABBITMQ_4:
-            return None
-        return host.exchanges.get(name)
-
-    def _find_exchange(self, host: Vhost, name: str) -> ExchangeNode:
-        node = self._exchange(host, name)
-        if node is None:
-            raise NotFound(f"no {exchange_title(host.name, name)}")
-        return node
-
-    def _declare_exchange(
-        self,
-        meta: Meta,
-        vhost: str,
-        name: str,
-        exchange_type: str,
-        durable: bool,
-        auto_delete: bool,
-        internal: bool,
-        arguments: bytes,
-    ) -> ExchangeDeclared:
-        host = self._vhost(vhost)
-        kind = ExchangeType.find(exchange_type, self.version)
-        _check_not_default(name)
-        table = decode_table(arguments)
-        wanted = ExchangeRecord(0, vhost, name, exchange_type, durable, auto_delete, internal, table)
-        node = self._exchange(host, name)
-        if node is not None:
-            check_same_exchange(node.record, wanted)
-            return ExchangeDeclared(node.record, created=False)
-        _check_not_reserved("exchange", name)
-        check_alternate(vhost, name, table)
-        kind.check_arguments(table, self.version)
-        record = replace(wanted, uid=self._new_uid(meta), governed=PolicyLookup(host.rules, "exchange", name))
-        return ExchangeDeclared(host.add_exchange(record).record, created=True)
-
-    def _delete_exchange(self, meta: Meta, vhost: str, name: str, if_unused: bool) -> None:
-        host = self._vhost(vhost)
-        _check_not_default(name)
-        if name.startswith(RESERVED_PREFIX):
-            raise AccessRefused(f"deletion of system {exchange_title(vhost, name)} not allowed")
-        node = host.exchanges.get(name)
-        if node is None:
-            return
-        if if_unused and node.outgoing:
-            raise PreconditionFailed(f"{exchange_title(vhost, name)} in use")
-        host.remove_exchange(node)
-
-    # bindings
-
-    def _bind_queue(
-        self, meta: Meta, vhost: str, queue: str, exchange: str, key: str, arguments: bytes, session: int
-    ) -> None:
-        host = self._vhost(vhost)
-        _check_not_default(exchange)
-        source = self._find_exchange(host, exchange)
-        target = host.queues.get(queue)
-        if target is None:
-            raise NotFound(f"no {queue_title(vhost, queue)}")
-        _check_owner(target, Owner(meta.origin, session))
-        self._bind(meta, host, source, target, key, arguments)
-
-    def _bind_exchange(
-        self, meta: Meta, vhost: str, destination: str, source: str, key: str, arguments: bytes
-    ) -> None:
-        host = self._vhost(vhost)
-        _check_not_default(source)
-        _check_not_default(destination)
-        node = self._find_exchange(host, source)
-        target = self._find_exchange(host, destination)
-        if is_event_exchange(vhost, destination):
-            raise AccessRefused(NO_DESTINATION)
-        self._bind(meta, host, node, target, key, arguments)
-
-    def _bind(
-        self,
-        meta: Meta,
-        host: Vhost,
-        source: ExchangeNode,
-        target: QueueNode | ExchangeNode,
-        key: str,
-        arguments: bytes,
-    ) -> None:
-        source.matcher.check_binding(key, decode_table(arguments))
-        host.bind(self._new_uid(meta), source, target, key, arguments)
-
-    def _unbind_queue(
-        self, meta: Meta, vhost: str, queue: str, exchange: str, key: str, arguments: bytes, session: int
-    ) -> None:
-        host = self._vhost(vhost)
-        _check_not_default(exchange)
-        binding = (False, queue, key, arguments)
-        node, target = host.exchanges.get(exchange), host.queues.get(queue)
-        if target is not None and node is not None and binding in node.outgoing:
-            # What is not bound is unbound already, whoever asks.
-            _check_owner(target, Owner(meta.origin, session))
-        _unbind(host, exchange, binding)
-
-    def _unbind_exchange(
-        self, meta: Meta, vhost: str, destination: str, source: str, key: str, arguments: bytes
-    ) -> None:
-        host = self._vhost(vhost)
-        _check_not_default(source)
-        _check_not_default(destination)
-        _unbind(host, source, (True, destination, key, arguments))
-
-    # queues
-
-    def _declare_queue(
-        self,
-        meta: Meta,
-        vhost: str,
-        name: str,
-        durable: bool,
-        exclusive: bool,
-        auto_delete: bool,
-        server_named: bool,
-        arguments: bytes,
-        group: int,
-        session: int,
-    ) -> QueueDeclared:
-        host = self._vhost(vhost)
-        if not server_named:
-            _check_not_reserved("queue", name)
-        table = decode_table(arguments)
-        owner = Owner(meta.origin, session) if exclusive else None
-        node = host.queues.get(name)
-        if node is not None:
-            check_same_queue(
-                node.record,
-                table,
-                durable=durable,
-                auto_delete=auto_delete,
-                owner=owner,
-                version=self.version,
-            )
-            return QueueDeclared(node.record, created=False)
-        limit = self.limits(Scope.VHOST, vhost)
-        if is_reached(limit, QUEUES, len(host.queues)):
-            raise too_many_queues(vhost, name, limit[QUEUES])
-        check_name_prefix(table)
-        check_queue_arguments(vhost, name, table, durable=durable, exclusive=exclusive, version=self.version)
-        if "x-name-prefix" in table:
-            arguments = encode_table({key: table[key] for key in table if key != "x-name-prefix"})
-        place = transient_group_of(meta.origin) if exclusive else group
-        flags = (durable and not exclusive, auto_delete)
-        governed = PolicyLookup(host.rules, settings_of(arguments).type, name)
-        record = QueueRecord(self._new_uid(meta), vhost, name, place, *flags, arguments, owner, governed)
-        self._put_queue(record)
-        return QueueDeclared(record, created=True)
-
-    def _change_queue(self, meta: Meta, vhost: str, name: str, arguments: bytes) -> QueueRecord:
-        node = self._vhost(vhost).queues.get(name)
-        if node is None:
-            raise NotFound(f"no {queue_title(vhost, name)}")
-        if node.record.exclusive:
-            raise locked(node.record)
-        online = encode_table(changed_online(node.record, decode_table(arguments)))
-        if online != node.record.online:
-            self._put_online(node, replace(node.record, online=online, changed=self._new_uid(meta)))
-        return node.record
-
-    def _delete_queue(self, meta: Meta, uid: int) -> None:
-        node = self._queues.get(uid)
-        if node is not None:
-            self._end_queue(node, QueueEnd.DELETED)
+    # -- commands that span several parts; the order of the drops is the order of their events
 
     def _close_session(self, meta: Meta, session: int) -> None:
-        for node in list(self._owned.get(meta.origin, {}).get(session, {}).values()):
-            self._end_queue(node, QueueEnd.SESSION_CLOSED)
-        self._drop_entry(Owner(meta.origin, session))
+        self.topology.drop_exclusive_queues(meta.origin, session)
+        self.limits.drop_connection(Owner(meta.origin, session))
 
+    def _delete_vhost(self, _meta: Meta, name: str) -> None:
+        host = self._context.require_vhost(name)
+        for queue in self.topology.queues(name):
+            self.topology.drop_queue(queue.uid, QueueEnd.VHOST_DELETED)
+        self.policies.drop_all_in(name)
+        self.parameters.drop_all_in(name)
+        host.clear()
+        self.accounts.drop_permissions_in(name)
+        self.limits.drop_limits(Scope.VHOST, name)
+        self.vhosts.drop_vhost(host)
+        self._context.effects.append(VhostDeleted(name))
 
-def _unbind(host: Vhost, source: str, key: tuple[bool, str, str, bytes]) -> None:
-    node = host.exchanges.get(source)
-    binding = node.outgoing.get(key) if node is not None else None
-    if binding is not None:
-        host.unbind(binding)
-
-
-def _check_owner(queue: QueueNode, owner: Owner) -> None:
-    if queue.record.owner is not None and queue.record.owner != owner:
-        raise locked(queue.record)
-
-
-def _check_not_default(exchange: str) -> None:
-    if not exchange:
-        raise AccessRefused("operation not permitted on the default exchange")
-
-
-def _check_not_reserved(kind: str, name: str) -> None:
-    if name.startswith(RESERVED_PREFIX):
-        raise AccessRefused(f"{kind} name '{name}' contains reserved prefix 'amq.*'")
+    def _delete_user(self, _meta: Meta, name: str) -> None:
+        record = self.accounts.require_user(name)
+        self.accounts.drop_permissions_of(name)
+        self.limits.drop_limits(Scope.USER, name)
+        self.accounts.drop_user(record)
+        self._context.effects.append(UserChanged(name, deleted=True))

@@ -42,8 +42,8 @@ class RowKind(IntEnum):
     ONLINE = 8
     TOPIC_PERMISSION = 9
     LIMITS = 10
-    VHOST_NOTES = 11
-    ENTRY = 12
+    VHOST_METADATA = 11
+    CONNECTION = 12
     POLICY = 32
     PARAMETER = 33
 
@@ -88,7 +88,7 @@ class VhostMetadataRow(NamedTuple):
 
     uid: int
     vhost: str
-    notes: VhostMetadata
+    metadata: VhostMetadata
 
 
 class ConnectionRow(NamedTuple):
@@ -129,8 +129,8 @@ FIELDS: dict[int, str] = {
     RowKind.ONLINE: "Qx",
     RowKind.TOPIC_PERMISSION: "sssss",
     RowKind.LIMITS: "Bsx",
-    RowKind.VHOST_NOTES: "sss",
-    RowKind.ENTRY: "QQss",
+    RowKind.VHOST_METADATA: "sss",
+    RowKind.CONNECTION: "QQss",
     RowKind.POLICY: "BsssxsQx",
     RowKind.PARAMETER: "ssss",
 }
@@ -187,8 +187,8 @@ _VALUES: dict[int, Callable[[Any], tuple[Any, ...]]] = {
     RowKind.ONLINE: tuple,
     RowKind.TOPIC_PERMISSION: lambda row: (row.user, row.vhost, row.exchange, *row.permission),
     RowKind.LIMITS: lambda row: (row.scope is Scope.USER, row.name, encode_table(row.limits)),
-    RowKind.VHOST_NOTES: lambda row: (row.vhost, row.notes.description, ",".join(row.notes.tags)),
-    RowKind.ENTRY: lambda row: (*row.owner, row.user, row.vhost),
+    RowKind.VHOST_METADATA: lambda row: (row.vhost, row.metadata.description, ",".join(row.metadata.tags)),
+    RowKind.CONNECTION: lambda row: (*row.owner, row.user, row.vhost),
     RowKind.POLICY: _policy,
     RowKind.PARAMETER: lambda parameter: parameter[1:],
 }
@@ -202,21 +202,21 @@ class MetadataRows:
     not in it, because it may take hours until the next checkpoint.
 
     Attributes:
-        journal: gets each change, for the events (events.py). None: nobody wants them.
+        change_log: gets each change, for the events (events.py). None: nobody wants them.
     """
 
-    __slots__ = ("_changed", "_things", "journal")
+    __slots__ = ("_changed", "_things", "change_log")
 
     def __init__(self) -> None:
         self._things: dict[int, Any] = {}
         self._changed: dict[int, bool] = {}
-        self.journal: list[RowChange] | None = None
+        self.change_log: list[RowChange] | None = None
 
     def put(self, table: RowKind, uid: int, thing: Any) -> None:
         """Save an object, or its new value."""
         key = table << 64 | uid
-        if self.journal is not None:
-            self.journal.append(RowChange(table, self._things.get(key), thing))
+        if self.change_log is not None:
+            self.change_log.append(RowChange(table, self._things.get(key), thing))
         self._changed.setdefault(key, key in self._things)
         self._things[key] = thing
 
@@ -224,8 +224,8 @@ class MetadataRows:
         """Remove an object."""
         key = table << 64 | uid
         thing = self._things.pop(key)
-        if self.journal is not None:
-            self.journal.append(RowChange(table, thing, None))
+        if self.change_log is not None:
+            self.change_log.append(RowChange(table, thing, None))
         if self._changed.get(key, True):
             self._changed[key] = True
         else:
@@ -244,7 +244,7 @@ class MetadataRows:
         self._changed.clear()
         return changes
 
-    def settle(self) -> None:
+    def mark_restored(self) -> None:
         """Note that all objects were restored from the store, kind by kind. So none of them has changed."""
         self._things = dict(sorted(self._things.items(), key=lambda item: item[0] & _UID_MASK))
         self._changed.clear()

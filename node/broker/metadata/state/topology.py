@@ -1,40 +1,44 @@
-"""What the topology says: the read side of the metadata group, for sessions and administration.
+"""`metadata.topology`: exchanges, queues and bindings of all vhosts, and the routing of messages through them.
 
-Reading changes nothing but caches. It needs no majority: it is as current as what this node has applied. The topology
-may change while a caller takes one thing after the other out of a list.
+Iterators copy what they walk, so the topology may change while a caller consumes one.
 """
 
 from collections.abc import Iterator, KeysView, Sequence
+from dataclasses import replace
 from itertools import chain, islice
+from typing import Any
 
 from node.broker.argument_tables import decode_table
+from node.broker.events import EVENT_EXCHANGE, EVENT_VHOST
 from node.broker.exchanges.routable import RoutableMessage
 from node.broker.metadata.declare_checks import exchange_title, locked, queue_title
+from node.broker.metadata.effects import QueueDeleted, QueueEnd
 from node.broker.metadata.graph import IMPLIED, Binding, BindingKey, ExchangeNode, QueueNode
-from node.broker.metadata.policies.view import PoliciesView
+from node.broker.metadata.policies.lookup import PolicyLookup
 from node.broker.metadata.records import BindingRecord, ExchangeRecord, Owner, QueueRecord, RouteTrace
+from node.broker.metadata.rows import OnlineRow, RowKind
+from node.broker.metadata.state.context import MetadataContext
+from node.broker.queue_arguments import settings_of
 from node.errors import NotFound, SoftError
 
 
-class MetadataView(PoliciesView):
-    """The state of the topology, and how to read it. Only state.py changes it."""
+class Topology:
+    """Indexes the queues across vhosts; each `Vhost` holds its own graph. `TopologyCommands` validates changes."""
 
-    def __init__(self) -> None:
-        super().__init__()
+    ROW_KINDS = (RowKind.EXCHANGE, RowKind.QUEUE, RowKind.BINDING, RowKind.ONLINE)
+
+    def __init__(self, context: MetadataContext) -> None:
+        self._context = context
+        self._vhosts = context.vhosts
         self._queues: dict[int, QueueNode] = {}
-        self._by_group: dict[int, dict[int, None]] = {}  # group, uid
-        self._owned: dict[int, dict[int, dict[int, QueueNode]]] = {}  # node, session, uid
-
-    # exchanges, queues, bindings
+        self._by_group: dict[int, dict[int, None]] = {}  # by group, uid
+        self._owned: dict[int, dict[int, dict[int, QueueNode]]] = {}  # exclusive queues by node, session, uid
 
     @property
-    def routes_version(self) -> int:
-        """Rises with every change of what `route`, `exchange` or `check_access` answer, with one exception.
-
-        It may stay where they named nothing before: who was told that there is no queue, or no exchange, asks anew.
-        Otherwise each declaration would have every publisher of the node look for its routes again.
-        """
-        return self._version.value
+    def has_event_bindings(self) -> bool:
+        """Whether anything is bound to the event exchange. If not, nobody makes events."""
+        host = self._vhosts.get(EVENT_VHOST)
+        return host is not None and bool(host.exchanges[EVENT_EXCHANGE].outgoing)
 
     def exchange(self, vhost: str, name: str) -> ExchangeRecord | None:
         """The exchange of this name; '' is the default exchange."""
@@ -61,11 +65,6 @@ class MetadataView(PoliciesView):
     def uids_in(self, group: int) -> KeysView[int]:
         """The uids of the queues that live in a group, in no order. A live view, for comparisons and counts."""
         return self._by_group.get(group, {}).keys()
-
-    @property
-    def revision(self) -> int:
-        """Rises with each change of the arguments that are in force for a queue, whatever brought it."""
-        return self._last_uid
 
     @property
     def queue_count(self) -> int:
@@ -181,8 +180,6 @@ class MetadataView(PoliciesView):
             tuple([(binding.source.record.name, binding.destination.record.name) for binding in alternates]),
         )
 
-    # the checks that apply makes, for answers that need no command
-
     def find_queue(self, vhost: str, name: str, owner: Owner) -> QueueRecord | SoftError:
         """The queue, if there is one and `owner` may use it (passive declare, consume, get, purge, delete);
         404, 405.
@@ -197,6 +194,86 @@ class MetadataView(PoliciesView):
     def find_exchange(self, vhost: str, name: str) -> ExchangeRecord | SoftError:
         """The exchange, if there is one (passive declare, publish); 404."""
         return self.exchange(vhost, name) or NotFound(f"no {exchange_title(vhost, name)}")
+
+    # -- for the machine
+
+    def put_queue(self, record: QueueRecord) -> QueueNode:
+        node = self._vhosts[record.vhost].add_queue(record)
+        self._queues[record.uid] = node
+        self._by_group.setdefault(record.group, {})[record.uid] = None
+        if record.owner is not None:
+            sessions = self._owned.setdefault(record.owner.node, {})
+            sessions.setdefault(record.owner.session, {})[record.uid] = node
+        return node
+
+    def put_online(self, node: QueueNode, record: QueueRecord) -> None:
+        """Somebody has changed arguments of a queue while it runs."""
+        self._drop_online(node.record)
+        self._context.rows.put(RowKind.ONLINE, record.changed, OnlineRow(record.uid, record.online))
+        self._vhosts[record.vhost].change_queue(node, record)
+
+    def _drop_online(self, record: QueueRecord) -> None:
+        if record.changed:
+            self._context.rows.drop(RowKind.ONLINE, record.changed)
+
+    def drop_queue(self, uid: int, reason: QueueEnd) -> None:
+        node = self._queues[uid]
+        record = node.record
+        self._drop_online(record)
+        self._vhosts[record.vhost].remove_queue(node)
+        del self._queues[record.uid]
+        uids = self._by_group[record.group]
+        del uids[record.uid]
+        if not uids:
+            del self._by_group[record.group]
+        if record.owner is not None:
+            sessions = self._owned[record.owner.node]
+            del sessions[record.owner.session][record.uid]
+            if not sessions[record.owner.session]:
+                del sessions[record.owner.session]
+            if not sessions:
+                del self._owned[record.owner.node]
+        self._context.effects.append(QueueDeleted(record, reason))
+
+    def drop_exclusive_queues(self, node: int, session: int | None = None) -> None:
+        """Delete the exclusive queues of one session, or of all sessions of a node."""
+        sessions = self._owned.get(node, {})
+        if session is None:
+            uids, reason = [uid for owned in sessions.values() for uid in owned], QueueEnd.ORIGIN_GONE
+        else:
+            uids, reason = list(sessions.get(session, ())), QueueEnd.SESSION_CLOSED
+        for uid in uids:
+            self.drop_queue(uid, reason)
+
+    def restore_row(self, kind: RowKind, uid: int, fields: list[Any]) -> None:
+        match kind:
+            case RowKind.EXCHANGE:
+                vhost, name, type_, durable, auto_delete, internal, raw = fields
+                host, table = self._vhosts[vhost], decode_table(raw)
+                governed = PolicyLookup(host.rules, "exchange", name)
+                host.add_exchange(
+                    ExchangeRecord(uid, vhost, name, type_, durable, auto_delete, internal, table, governed)
+                )
+            case RowKind.QUEUE:
+                vhost, name, group, durable, auto_delete, arguments, exclusive, node, session = fields
+                owner = Owner(node, session) if exclusive else None
+                governed = PolicyLookup(self._vhosts[vhost].rules, settings_of(arguments).type, name)
+                self.put_queue(
+                    QueueRecord(uid, vhost, name, group, durable, auto_delete, arguments, owner, governed)
+                )
+            case RowKind.BINDING:
+                vhost, source, to_exchange, destination, key, arguments = fields
+                host = self._vhosts[vhost]
+                target = (host.exchanges if to_exchange else host.queues)[destination]
+                host.bind(uid, host.exchanges[source], target, key, arguments)
+            case RowKind.ONLINE:
+                node = self._queues[fields[0]]
+                self.put_online(node, replace(node.record, online=fields[1], changed=uid))
+
+    def clear(self) -> None:
+        self._queues.clear()
+        self._by_group.clear()
+        self._owned.clear()
 
 
 def _record(binding: Binding) -> BindingRecord:

@@ -1,0 +1,215 @@
+"""`metadata.accounts`: users, their permissions, and the access checks that follow from them."""
+
+# ruff: noqa: PLR0917, ARG002 - every handler takes `meta` and the fields of its command, in order
+
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+from cluster.replication.state_machine import Meta
+from node.broker.metadata.accounts.permissions import (
+    allows,
+    check_sizes,
+    expand_variables,
+    resource_access_error,
+    topic_access_error,
+    vhost_access_error,
+)
+from node.broker.metadata.effects import UserChanged
+from node.broker.metadata.records import Permission, TopicPermission, UserRecord
+from node.broker.metadata.rows import PermissionRow, RowKind, TopicRow
+from node.broker.metadata.state.context import MetadataContext, check_name_size, split_tags
+from node.errors import AccessRefused, NotAllowed, NotFound
+
+
+class Accounts:
+    ROW_KINDS = (RowKind.USER, RowKind.PERMISSION, RowKind.TOPIC_PERMISSION)
+
+    def __init__(self, context: MetadataContext) -> None:
+        self._context = context
+        self._users: dict[str, UserRecord] = {}
+        self._permissions: dict[str, dict[str, PermissionRow]] = {}  # by user, vhost
+        self._topic_permissions: dict[tuple[str, str], dict[str, TopicRow]] = {}  # by (user, vhost), exchange
+
+    def user(self, name: str) -> UserRecord | None:
+        """The user of this name. Check the password with passwords.verify_password."""
+        return self._users.get(name)
+
+    def users(self) -> Iterator[UserRecord]:
+        """All users, in order of creation."""
+        return iter(list(self._users.values()))
+
+    def permission(self, user: str, vhost: str) -> Permission | None:
+        """What the user may do in the vhost; None: not even enter."""
+        row = self._permissions.get(user, {}).get(vhost)
+        return row.permission if row is not None else None
+
+    def check_vhost_access(self, user: str, vhost: str) -> NotAllowed | None:
+        """530 where connection.open must be refused."""
+        if vhost not in self._context.vhosts:
+            return NotAllowed(f"vhost {vhost} not found")
+        if self.permission(user, vhost) is None:
+            return vhost_access_error(vhost, user)
+        return None
+
+    def vhosts_of(self, user: str) -> list[str]:
+        """The vhosts that a user may enter."""
+        return list(self._permissions.get(user, {}))
+
+    def permissions(self) -> Iterator[tuple[str, str, Permission]]:
+        """All permissions, as (user, vhost, permission)."""
+        return iter(
+            [
+                (row.user, row.vhost, row.permission)
+                for rows in self._permissions.values()
+                for row in rows.values()
+            ]
+        )
+
+    def topic_permissions(self) -> Iterator[tuple[str, str, str, TopicPermission]]:
+        """All topic permissions, as (user, vhost, exchange, permission)."""
+        return iter(
+            [
+                (row.user, row.vhost, row.exchange, row.permission)
+                for rows in self._topic_permissions.values()
+                for row in rows.values()
+            ]
+        )
+
+    def check_access(self, user: str, vhost: str, action: str, kind: str, name: str) -> AccessRefused | None:
+        """403 where the user may not do that.
+
+        Args:
+            action: configure, write or read.
+            kind: queue or exchange.
+            name: '' is the default exchange, which patterns know as amq.default.
+        """
+        permission = self.permission(user, vhost)
+        pattern = getattr(permission, action) if permission is not None else ""
+        is_allowed = allows(pattern, name or "amq.default")
+        return None if is_allowed else resource_access_error(kind, name, vhost, user)
+
+    def check_topic(
+        self, user: str, vhost: str, action: str, exchange: str, routing_keys: Iterable[str]
+    ) -> AccessRefused | None:
+        """403 where the user may not use one of the routing keys at a topic exchange; others know no such bounds.
+
+        Args:
+            action: write or read.
+        """
+        row = self._topic_permissions.get((user, vhost), {}).get(exchange)
+        if row is None:
+            return None
+        node = self._context.vhosts[vhost].exchanges.get(exchange)
+        if node is None or node.record.type != "topic":
+            return None
+        pattern = expand_variables(getattr(row.permission, action), user, vhost)
+        refused = [key for key in routing_keys if not allows(pattern, key)]
+        return topic_access_error(refused[0], exchange, vhost, user) if refused else None
+
+    def require_user(self, name: str) -> UserRecord:
+        record = self._users.get(name)
+        if record is None:
+            raise NotFound(f"no user '{name}'")
+        return record
+
+    # -- for the machine
+
+    def apply_add_user(self, meta: Meta, name: str, salt: bytes, password_hash: bytes, tags: str) -> None:
+        check_name_size("user", name)
+        current = self._users.get(name)
+        uid = current.uid if current is not None else self._context.new_uid(meta)
+        self._put_user(uid, name, salt, password_hash, tags)
+        self._context.effects.append(UserChanged(name, deleted=False))
+
+    def apply_set_permissions(self, meta: Meta, user: str, vhost: str, *patterns: str) -> None:
+        self.require_user(user)
+        self._context.require_vhost(vhost)
+        # The submitter has checked that they compile: releases may differ on that, and replicas must not.
+        check_sizes(*patterns, version=self._context.version)
+        current = self._permissions[user].get(vhost)
+        uid = current.uid if current is not None else self._context.new_uid(meta)
+        self._put_permission(uid, user, vhost, *patterns)
+        self._context.effects.append(UserChanged(user, deleted=False))
+
+    def apply_clear_permissions(self, meta: Meta, user: str, vhost: str) -> None:
+        self.require_user(user)
+        if self._drop_permission(user, vhost):
+            self._context.effects.append(UserChanged(user, deleted=False))
+
+    def apply_set_topic_permission(
+        self, meta: Meta, user: str, vhost: str, exchange: str, *patterns: str
+    ) -> None:
+        self.require_user(user)
+        self._context.require_vhost(vhost)
+        check_sizes(*patterns, version=self._context.version)
+        current = self._topic_permissions.get((user, vhost), {}).get(exchange)
+        uid = current.uid if current is not None else self._context.new_uid(meta)
+        self._put_topic_permission(uid, user, vhost, exchange, *patterns)
+
+    def apply_clear_topic_permissions(self, meta: Meta, user: str, vhost: str, exchange: str) -> None:
+        self.require_user(user)
+        self._context.require_vhost(vhost)
+        self._drop_topic_permissions(user, vhost, exchange)
+
+    def drop_permissions_in(self, vhost: str) -> None:
+        for user in self._permissions:
+            self._drop_permission(user, vhost)
+            self._drop_topic_permissions(user, vhost)
+
+    def drop_permissions_of(self, user: str) -> None:
+        for vhost in self._context.vhosts:
+            self._drop_permission(user, vhost)
+            self._drop_topic_permissions(user, vhost)
+
+    def drop_user(self, record: UserRecord) -> None:
+        """Remove a user who has no permissions left."""
+        del self._permissions[record.name]
+        del self._users[record.name]
+        self._context.rows.drop(RowKind.USER, record.uid)
+
+    def restore_row(self, kind: RowKind, uid: int, fields: list[Any]) -> None:
+        if kind is RowKind.USER:
+            self._put_user(uid, *fields)
+        elif kind is RowKind.PERMISSION:
+            self._put_permission(uid, *fields)
+        else:
+            self._put_topic_permission(uid, *fields)
+
+    def clear(self) -> None:
+        self._users.clear()
+        self._permissions.clear()
+        self._topic_permissions.clear()
+
+    def _put_user(self, uid: int, name: str, salt: bytes, password_hash: bytes, tags: str) -> None:
+        record = self._users[name] = UserRecord(uid, name, salt, password_hash, split_tags(tags))
+        self._permissions.setdefault(name, {})
+        self._context.rows.put(RowKind.USER, uid, record)
+
+    def _put_permission(self, uid: int, user: str, vhost: str, *patterns: str) -> None:
+        row = self._permissions[user][vhost] = PermissionRow(uid, user, vhost, Permission(*patterns))
+        self._context.routes_version.increment()
+        self._context.rows.put(RowKind.PERMISSION, uid, row)
+
+    def _drop_permission(self, user: str, vhost: str) -> bool:
+        row = self._permissions[user].pop(vhost, None)
+        if row is None:
+            return False
+        self._context.routes_version.increment()
+        self._context.rows.drop(RowKind.PERMISSION, row.uid)
+        return True
+
+    def _put_topic_permission(self, uid: int, user: str, vhost: str, exchange: str, *patterns: str) -> None:
+        row = TopicRow(uid, user, vhost, exchange, TopicPermission(*patterns))
+        self._topic_permissions.setdefault((user, vhost), {})[exchange] = row
+        self._context.routes_version.increment()
+        self._context.rows.put(RowKind.TOPIC_PERMISSION, uid, row)
+
+    def _drop_topic_permissions(self, user: str, vhost: str, exchange: str = "") -> None:
+        """An empty `exchange` stands for all exchanges of the vhost."""
+        rows = self._topic_permissions.get((user, vhost), {})
+        for row in [row for row in rows.values() if exchange in {"", row.exchange}]:
+            del rows[row.exchange]
+            self._context.routes_version.increment()
+            self._context.rows.drop(RowKind.TOPIC_PERMISSION, row.uid)
+        if not rows:
+            self._topic_permissions.pop((user, vhost), None)

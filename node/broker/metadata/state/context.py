@@ -1,0 +1,55 @@
+"""What all parts of the metadata share."""
+
+from typing import Any
+
+from cluster.replication.state_machine import Meta
+from node.broker.metadata.records import NAME_SIZE_MAX, UID_INDEX_SHIFT
+from node.broker.metadata.rows import FORMAT_VERSION, HeaderRow, MetadataRows, RowKind
+from node.broker.metadata.vhost import Version, Vhost
+from node.broker.version import NEWEST
+from node.errors import NotFound, PreconditionFailed
+
+
+class MetadataContext:
+    """The rows, the uid allocator and the vhosts.
+
+    Attributes:
+        version: the behaviour version under which the current entry is applied.
+        effects: of the current entry.
+    """
+
+    def __init__(self) -> None:
+        self.rows = MetadataRows()
+        self.routes_version = Version()
+        self.last_uid = 0
+        self.vhosts: dict[str, Vhost] = {}
+        self.version: int = NEWEST
+        self.effects: list[Any] = []
+
+    def clear(self) -> None:
+        self.rows = MetadataRows()
+        self.routes_version.increment()  # never reset: route caches compare it across a restore
+        self.last_uid = 0
+        self.vhosts.clear()
+
+    def new_uid(self, meta: Meta) -> int:
+        """Allocate `entry index << 16 | ordinal`. An entry that needs over 65,536 uids borrows from the next index."""
+        self.last_uid = max(self.last_uid + 1, meta.index << UID_INDEX_SHIFT)
+        self.rows.put(RowKind.HEADER, 0, HeaderRow(FORMAT_VERSION, self.last_uid))
+        return self.last_uid
+
+    def require_vhost(self, name: str) -> Vhost:
+        host = self.vhosts.get(name)
+        if host is None:
+            raise NotFound(f"no vhost '{name}'")
+        return host
+
+
+def check_name_size(kind: str, name: str) -> None:
+    if not 0 < len(name) <= NAME_SIZE_MAX:
+        raise PreconditionFailed(f"{kind} name must have 1 to {NAME_SIZE_MAX} characters")
+
+
+def split_tags(tags: str) -> tuple[str, ...]:
+    """Split the comma-separated tags of a command or row."""
+    return tuple(tag for tag in tags.split(",") if tag)

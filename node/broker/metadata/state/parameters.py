@@ -1,0 +1,64 @@
+"""`metadata.parameters`: runtime parameters. Global parameters have the vhost '' and the component ''."""
+
+# ruff: noqa: ARG002 - every handler takes `meta` and the fields of its command, in order
+
+from typing import Any
+
+from cluster.replication.state_machine import Meta
+from node.broker.metadata.policies.parameter import Parameter
+from node.broker.metadata.rows import RowKind
+from node.broker.metadata.state.context import MetadataContext, check_name_size
+from node.errors import NotFound, PreconditionFailed
+
+PARAMETERS_MAX = 10_000
+
+
+class Parameters:
+    ROW_KINDS = (RowKind.PARAMETER,)
+
+    def __init__(self, context: MetadataContext) -> None:
+        self._context = context
+        self._parameters: dict[tuple[str, str, str], Parameter] = {}  # by vhost, component, name
+
+    def in_vhost(self, vhost: str) -> list[Parameter]:
+        return [parameter for parameter in self._parameters.values() if parameter.vhost == vhost]
+
+    def get(self, vhost: str, component: str, name: str) -> Parameter | None:
+        return self._parameters.get((vhost, component, name))
+
+    # -- for the machine
+
+    def apply_set(self, meta: Meta, vhost: str, component: str, name: str, text: str) -> bool:
+        if vhost:
+            self._context.require_vhost(vhost)
+        check_name_size("parameter", name)
+        current = self.get(vhost, component, name)
+        if current is None and len(self._parameters) >= PARAMETERS_MAX:
+            raise PreconditionFailed(f"there are {PARAMETERS_MAX} parameters, and no more are possible")
+        uid = current.uid if current is not None else self._context.new_uid(meta)
+        self._put(Parameter(uid, vhost, component, name, text))
+        return current is None
+
+    def apply_clear(self, meta: Meta, vhost: str, component: str, name: str) -> None:
+        parameter = self.get(vhost, component, name)
+        if parameter is None:
+            raise NotFound(f"no parameter '{name}' of component '{component}' in vhost '{vhost}'")
+        self._drop(parameter)
+
+    def drop_all_in(self, vhost: str) -> None:
+        for parameter in self.in_vhost(vhost):
+            self._drop(parameter)
+
+    def restore_row(self, kind: RowKind, uid: int, fields: list[Any]) -> None:
+        self._put(Parameter(uid, *fields))
+
+    def clear(self) -> None:
+        self._parameters.clear()
+
+    def _put(self, parameter: Parameter) -> None:
+        self._parameters[parameter[1:4]] = parameter
+        self._context.rows.put(RowKind.PARAMETER, parameter.uid, parameter)
+
+    def _drop(self, parameter: Parameter) -> None:
+        del self._parameters[parameter[1:4]]
+        self._context.rows.drop(RowKind.PARAMETER, parameter.uid)

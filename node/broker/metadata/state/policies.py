@@ -1,0 +1,104 @@
+"""`metadata.policies`: the policies and operator policies of all vhosts.
+
+A policy change touches no queue, because there may be very many; records resolve their policy lazily (`PolicyLookup`).
+The shards get the new arguments from the node that requested the change (`node.management.administration`), or
+failing that from the reconciler of their leader.
+"""
+
+# ruff: noqa: PLR0917, ARG002 - every handler takes `meta` and the fields of its command, in order
+
+from typing import Any
+
+from cluster.replication.state_machine import Meta
+from node.broker.metadata.changes import PRIORITY_BIAS
+from node.broker.metadata.effects import PolicyChanged
+from node.broker.metadata.policies.policy import Policy
+from node.broker.metadata.rows import RowKind
+from node.broker.metadata.state.context import MetadataContext, check_name_size
+from node.broker.regex.automaton import decode_automaton
+from node.errors import NotFound, PreconditionFailed
+
+POLICIES_MAX = 1000
+"""Per vhost, and as many operator policies. Every new queue is matched against all of them."""
+
+
+class Policies:
+    ROW_KINDS = (RowKind.POLICY,)
+
+    def __init__(self, context: MetadataContext) -> None:
+        self._context = context
+        self._policies: dict[str, dict[tuple[bool, str], Policy]] = {}  # by vhost, (is_operator, name)
+
+    def in_vhost(self, vhost: str, *, is_operator: bool) -> list[Policy]:
+        """The policies, or the operator policies, of a vhost in order of creation."""
+        policies = self._policies.get(vhost, {}).values()
+        return [policy for policy in policies if policy.is_operator == is_operator]
+
+    def get(self, vhost: str, name: str, *, is_operator: bool) -> Policy | None:
+        return self._policies.get(vhost, {}).get((is_operator, name))
+
+    # -- for the machine
+
+    def apply_set(
+        self,
+        meta: Meta,
+        is_operator: bool,
+        vhost: str,
+        name: str,
+        pattern: str,
+        automaton: bytes,
+        apply_to: str,
+        priority: int,
+        table: bytes,
+    ) -> PolicyChanged:
+        self._context.require_vhost(vhost)
+        check_name_size("policy", name)
+        decode_automaton(automaton)  # a corrupt table raises 406 now, and not in some later lookup
+        current = self.get(vhost, name, is_operator=is_operator)
+        if current is None and len(self.in_vhost(vhost, is_operator=is_operator)) >= POLICIES_MAX:
+            raise PreconditionFailed(f"vhost '{vhost}' has {POLICIES_MAX} policies, and no more are possible")
+        revision = self._context.new_uid(meta)
+        uid = current.uid if current is not None else revision
+        policy = Policy(
+            uid, is_operator, vhost, name, pattern, automaton, apply_to, priority - PRIORITY_BIAS, table
+        )
+        self._put(policy)
+        return PolicyChanged(current is None, (policy,) if current is None else (current, policy))
+
+    def apply_clear(self, meta: Meta, is_operator: bool, vhost: str, name: str) -> PolicyChanged:
+        self._context.require_vhost(vhost)
+        policy = self.get(vhost, name, is_operator=is_operator)
+        if policy is None:
+            raise NotFound(f"no policy '{name}' in vhost '{vhost}'")
+        self._context.new_uid(meta)  # raises the revision
+        self._drop(policy)
+        return PolicyChanged(created=False, policies=(policy,))
+
+    def drop_all_in(self, vhost: str) -> None:
+        for policy in list(self._policies.get(vhost, {}).values()):
+            self._drop(policy)
+
+    def restore_row(self, kind: RowKind, uid: int, fields: list[Any]) -> None:
+        fields[6] -= PRIORITY_BIAS
+        self._put(Policy(uid, *fields))
+
+    def clear(self) -> None:
+        self._policies.clear()
+
+    def _put(self, policy: Policy) -> None:
+        self._policies.setdefault(policy.vhost, {})[policy.is_operator, policy.name] = policy
+        self._update_vhost(policy.vhost)
+        self._context.rows.put(RowKind.POLICY, policy.uid, policy)
+
+    def _drop(self, policy: Policy) -> None:
+        policies = self._policies[policy.vhost]
+        del policies[policy.is_operator, policy.name]
+        self._update_vhost(policy.vhost)
+        if not policies:
+            del self._policies[policy.vhost]
+        self._context.rows.drop(RowKind.POLICY, policy.uid)
+
+    def _update_vhost(self, vhost: str) -> None:
+        host = self._context.vhosts[vhost]
+        host.rules.use(self._policies[vhost].values())
+        host.changed()

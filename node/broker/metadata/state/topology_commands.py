@@ -1,0 +1,245 @@
+"""The commands that declare, bind and delete exchanges and queues."""
+
+# ruff: noqa: PLR0917, ARG002 - every handler takes `meta` and the fields of its command, in order
+
+from dataclasses import replace
+
+from cluster.replication.state_machine import Meta
+from cluster.types import transient_group_of
+from node.broker.argument_tables import decode_table, encode_table
+from node.broker.events import EVENT_EXCHANGE, NO_DESTINATION, is_event_exchange
+from node.broker.exchanges.exchange_type import ExchangeType
+from node.broker.metadata.accounts.limits import QUEUES, is_reached, too_many_queues
+from node.broker.metadata.declare_checks import (
+    changed_online,
+    check_alternate,
+    check_name_prefix,
+    check_queue_arguments,
+    check_same_exchange,
+    check_same_queue,
+    exchange_title,
+    locked,
+    queue_title,
+)
+from node.broker.metadata.effects import ExchangeDeclared, QueueDeclared, QueueEnd
+from node.broker.metadata.graph import ExchangeNode, QueueNode
+from node.broker.metadata.policies.lookup import PolicyLookup
+from node.broker.metadata.records import ExchangeRecord, Owner, QueueRecord, Scope
+from node.broker.metadata.state.context import MetadataContext
+from node.broker.metadata.state.limits import ResourceLimits
+from node.broker.metadata.state.topology import Topology
+from node.broker.metadata.vhost import Vhost
+from node.broker.queue_arguments import settings_of
+from node.broker.version import Behaviour
+from node.errors import AccessRefused, NotFound, PreconditionFailed
+
+RESERVED_PREFIX = "amq."
+
+
+class TopologyCommands:
+    """Validates each command by AMQP's rules, with RabbitMQ's error texts, and then changes the `Topology`."""
+
+    def __init__(self, context: MetadataContext, topology: Topology, limits: ResourceLimits) -> None:
+        self._context = context
+        self._topology = topology
+        self._limits = limits
+
+    # exchanges
+
+    def _exchange(self, host: Vhost, name: str) -> ExchangeNode | None:
+        """The exchange as commands see it. Older releases have no event exchange."""
+        if name == EVENT_EXCHANGE and self._context.version < Behaviour.RABBITMQ_4:
+            return None
+        return host.exchanges.get(name)
+
+    def _find_exchange(self, host: Vhost, name: str) -> ExchangeNode:
+        node = self._exchange(host, name)
+        if node is None:
+            raise NotFound(f"no {exchange_title(host.name, name)}")
+        return node
+
+    def apply_declare_exchange(
+        self,
+        meta: Meta,
+        vhost: str,
+        name: str,
+        exchange_type: str,
+        durable: bool,
+        auto_delete: bool,
+        internal: bool,
+        arguments: bytes,
+    ) -> ExchangeDeclared:
+        host = self._context.require_vhost(vhost)
+        kind = ExchangeType.find(exchange_type, self._context.version)
+        _check_not_default(name)
+        table = decode_table(arguments)
+        wanted = ExchangeRecord(0, vhost, name, exchange_type, durable, auto_delete, internal, table)
+        node = self._exchange(host, name)
+        if node is not None:
+            check_same_exchange(node.record, wanted)
+            return ExchangeDeclared(node.record, created=False)
+        _check_not_reserved("exchange", name)
+        check_alternate(vhost, name, table)
+        kind.check_arguments(table, self._context.version)
+        record = replace(
+            wanted, uid=self._context.new_uid(meta), governed=PolicyLookup(host.rules, "exchange", name)
+        )
+        return ExchangeDeclared(host.add_exchange(record).record, created=True)
+
+    def apply_delete_exchange(self, meta: Meta, vhost: str, name: str, if_unused: bool) -> None:
+        host = self._context.require_vhost(vhost)
+        _check_not_default(name)
+        if name.startswith(RESERVED_PREFIX):
+            raise AccessRefused(f"deletion of system {exchange_title(vhost, name)} not allowed")
+        node = host.exchanges.get(name)
+        if node is None:
+            return
+        if if_unused and node.outgoing:
+            raise PreconditionFailed(f"{exchange_title(vhost, name)} in use")
+        host.remove_exchange(node)
+
+    # bindings
+
+    def apply_bind_queue(
+        self, meta: Meta, vhost: str, queue: str, exchange: str, key: str, arguments: bytes, session: int
+    ) -> None:
+        host = self._context.require_vhost(vhost)
+        _check_not_default(exchange)
+        source = self._find_exchange(host, exchange)
+        target = host.queues.get(queue)
+        if target is None:
+            raise NotFound(f"no {queue_title(vhost, queue)}")
+        _check_owner(target, Owner(meta.origin, session))
+        self._bind(meta, host, source, target, key, arguments)
+
+    def apply_bind_exchange(
+        self, meta: Meta, vhost: str, destination: str, source: str, key: str, arguments: bytes
+    ) -> None:
+        host = self._context.require_vhost(vhost)
+        _check_not_default(source)
+        _check_not_default(destination)
+        node = self._find_exchange(host, source)
+        target = self._find_exchange(host, destination)
+        if is_event_exchange(vhost, destination):
+            raise AccessRefused(NO_DESTINATION)
+        self._bind(meta, host, node, target, key, arguments)
+
+    def _bind(
+        self,
+        meta: Meta,
+        host: Vhost,
+        source: ExchangeNode,
+        target: QueueNode | ExchangeNode,
+        key: str,
+        arguments: bytes,
+    ) -> None:
+        source.matcher.check_binding(key, decode_table(arguments))
+        host.bind(self._context.new_uid(meta), source, target, key, arguments)
+
+    def apply_unbind_queue(
+        self, meta: Meta, vhost: str, queue: str, exchange: str, key: str, arguments: bytes, session: int
+    ) -> None:
+        host = self._context.require_vhost(vhost)
+        _check_not_default(exchange)
+        binding = (False, queue, key, arguments)
+        node, target = host.exchanges.get(exchange), host.queues.get(queue)
+        if target is not None and node is not None and binding in node.outgoing:
+            # What is not bound is unbound already, whoever asks.
+            _check_owner(target, Owner(meta.origin, session))
+        _unbind(host, exchange, binding)
+
+    def apply_unbind_exchange(
+        self, meta: Meta, vhost: str, destination: str, source: str, key: str, arguments: bytes
+    ) -> None:
+        host = self._context.require_vhost(vhost)
+        _check_not_default(source)
+        _check_not_default(destination)
+        _unbind(host, source, (True, destination, key, arguments))
+
+    # queues
+
+    def apply_declare_queue(
+        self,
+        meta: Meta,
+        vhost: str,
+        name: str,
+        durable: bool,
+        exclusive: bool,
+        auto_delete: bool,
+        server_named: bool,
+        arguments: bytes,
+        group: int,
+        session: int,
+    ) -> QueueDeclared:
+        host = self._context.require_vhost(vhost)
+        if not server_named:
+            _check_not_reserved("queue", name)
+        table = decode_table(arguments)
+        owner = Owner(meta.origin, session) if exclusive else None
+        node = host.queues.get(name)
+        if node is not None:
+            check_same_queue(
+                node.record,
+                table,
+                durable=durable,
+                auto_delete=auto_delete,
+                owner=owner,
+                version=self._context.version,
+            )
+            return QueueDeclared(node.record, created=False)
+        limit = self._limits.of(Scope.VHOST, vhost)
+        if is_reached(limit, QUEUES, len(host.queues)):
+            raise too_many_queues(vhost, name, limit[QUEUES])
+        check_name_prefix(table)
+        check_queue_arguments(
+            vhost, name, table, durable=durable, exclusive=exclusive, version=self._context.version
+        )
+        if "x-name-prefix" in table:
+            arguments = encode_table({key: table[key] for key in table if key != "x-name-prefix"})
+        place = transient_group_of(meta.origin) if exclusive else group
+        flags = (durable and not exclusive, auto_delete)
+        governed = PolicyLookup(host.rules, settings_of(arguments).type, name)
+        record = QueueRecord(
+            self._context.new_uid(meta), vhost, name, place, *flags, arguments, owner, governed
+        )
+        self._topology.put_queue(record)
+        return QueueDeclared(record, created=True)
+
+    def apply_change_queue(self, meta: Meta, vhost: str, name: str, arguments: bytes) -> QueueRecord:
+        node = self._context.require_vhost(vhost).queues.get(name)
+        if node is None:
+            raise NotFound(f"no {queue_title(vhost, name)}")
+        if node.record.exclusive:
+            raise locked(node.record)
+        online = encode_table(changed_online(node.record, decode_table(arguments)))
+        if online != node.record.online:
+            self._topology.put_online(
+                node, replace(node.record, online=online, changed=self._context.new_uid(meta))
+            )
+        return node.record
+
+    def apply_delete_queue(self, meta: Meta, uid: int) -> None:
+        if self._topology.queue_by_uid(uid) is not None:
+            self._topology.drop_queue(uid, QueueEnd.DELETED)
+
+
+def _unbind(host: Vhost, source: str, key: tuple[bool, str, str, bytes]) -> None:
+    node = host.exchanges.get(source)
+    binding = node.outgoing.get(key) if node is not None else None
+    if binding is not None:
+        host.unbind(binding)
+
+
+def _check_owner(queue: QueueNode, owner: Owner) -> None:
+    if queue.record.owner is not None and queue.record.owner != owner:
+        raise locked(queue.record)
+
+
+def _check_not_default(exchange: str) -> None:
+    if not exchange:
+        raise AccessRefused("operation not permitted on the default exchange")
+
+
+def _check_not_reserved(kind: str, name: str) -> None:
+    if name.startswith(RESERVED_PREFIX):
+        raise AccessRefused(f"{kind} name '{name}' contains reserved prefix 'amq.*'")

@@ -1,0 +1,69 @@
+"""`metadata.vhosts`: the virtual hosts, with their descriptions and tags."""
+
+from typing import Any
+
+from cluster.replication.state_machine import Meta
+from node.broker.metadata.records import VhostMetadata
+from node.broker.metadata.rows import RowKind, VhostMetadataRow
+from node.broker.metadata.state.context import MetadataContext, check_name_size, split_tags
+from node.broker.metadata.vhost import Vhost
+
+_NO_METADATA = VhostMetadata()
+
+
+class Vhosts:
+    ROW_KINDS = (RowKind.VHOST, RowKind.VHOST_METADATA)
+
+    def __init__(self, context: MetadataContext) -> None:
+        self._context = context
+        self._metadata: dict[str, VhostMetadataRow] = {}  # by vhost
+
+    def names(self) -> list[str]:
+        """All vhosts, in order of creation."""
+        return list(self._context.vhosts)
+
+    def metadata(self, name: str) -> VhostMetadata:
+        row = self._metadata.get(name)
+        return row.metadata if row is not None else _NO_METADATA
+
+    # -- for the machine
+
+    def apply_add(self, meta: Meta, name: str) -> None:
+        check_name_size("vhost", name)
+        if name not in self._context.vhosts:
+            self._put(self._context.new_uid(meta), name)
+
+    def apply_set_metadata(self, meta: Meta, name: str, description: str, tags: str) -> None:
+        self._context.require_vhost(name)
+        current = self._metadata.get(name)
+        uid = current.uid if current is not None else self._context.new_uid(meta)
+        self._put_metadata(uid, name, description, tags)
+
+    def drop_vhost(self, host: Vhost) -> None:
+        """Remove a vhost that the other parts have emptied."""
+        context = self._context
+        row = self._metadata.pop(host.name, None)
+        if row is not None:
+            context.rows.drop(RowKind.VHOST_METADATA, row.uid)
+        del context.vhosts[host.name]
+        context.routes_version.increment()
+        context.rows.drop(RowKind.VHOST, host.uid)
+
+    def restore_row(self, kind: RowKind, uid: int, fields: list[Any]) -> None:
+        if kind is RowKind.VHOST:
+            self._put(uid, *fields)
+        else:
+            self._put_metadata(uid, *fields)
+
+    def clear(self) -> None:
+        self._metadata.clear()
+
+    def _put(self, uid: int, name: str) -> None:
+        context = self._context
+        context.vhosts[name] = Vhost(uid, name, context.rows, context.routes_version)
+        context.routes_version.increment()
+        context.rows.put(RowKind.VHOST, uid, name)
+
+    def _put_metadata(self, uid: int, name: str, description: str, tags: str) -> None:
+        row = self._metadata[name] = VhostMetadataRow(uid, name, VhostMetadata(description, split_tags(tags)))
+        self._context.rows.put(RowKind.VHOST_METADATA, uid, row)
