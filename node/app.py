@@ -218,7 +218,7 @@ class Node:
         marks = {node: peer.mark for node, peer in bootstrap.known.items()}
         core = self._core = make_core(config, store, environment.boot, marks, self._clock.now_ms())
         self._healing = bootstrap.attach(core.host)
-        self._claimed.tls.has_user = lambda name: core.metadata.user(name) is not None
+        self._claimed.tls.has_user = lambda name: core.metadata.accounts.user(name) is not None
         self._logins = Authenticator(lambda: core.metadata, self._claimed.tokens)
         self._watch = ClusterMonitor(core.host.groups, core.names)
         self._driver = driver = Driver(
@@ -420,7 +420,7 @@ class Node:
         self._driver.wake()
         self._healing.poll()
         self._claimed.tls.reload()
-        levels = self._core.metadata.parameter("", "", logs.PARAMETER)
+        levels = self._core.metadata.parameters.get("", "", logs.PARAMETER)
         self._claimed.levels.follow(levels.value if levels is not None else {})
         self._listener.poll()
         frontend = self._core.frontend

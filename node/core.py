@@ -375,7 +375,7 @@ class NodeCore:
         """Hold back the publishers of the vhosts that store too much. Each node finds that in its own replicas."""
         full = {
             vhost: limits[STORED_BYTES]
-            for vhost, limits in self.metadata.all_limits(Scope.VHOST).items()
+            for vhost, limits in self.metadata.limits.all(Scope.VHOST).items()
             if STORED_BYTES in limits and is_reached(limits, STORED_BYTES, self._stored_bytes(vhost))
         }
         self.frontend.set_full(full)
@@ -385,7 +385,7 @@ class NodeCore:
         return sum(
             [
                 queues[record.group].stored_bytes(record.uid)
-                for record in self.metadata.queues(vhost)
+                for record in self.metadata.topology.queues(vhost)
                 if record.group in queues
             ]
         )
@@ -414,7 +414,7 @@ class NodeCore:
             if uid in self._leaving or is_new:
                 continue
             self._leaving[uid] = None
-            if self.metadata.queue_by_uid(uid) is not None:
+            if self.metadata.topology.queue_by_uid(uid) is not None:
                 self.host.submit(METADATA_GROUP, changes.delete_queue(0, uid))
             else:
                 self._forget(group, uid)
@@ -425,7 +425,7 @@ class NodeCore:
         The end of this node's own epoch takes its exclusive queues out of the metadata without a word to the node.
         """
         self._leaving.clear()
-        self._load = {gid: len(self.metadata.uids_in(gid)) for gid in self.shards}
+        self._load = {gid: len(self.metadata.topology.uids_in(gid)) for gid in self.shards}
         left = REPAIRS_MAX
         is_compared = not self._to_compare
         for gid, machine in self.queues.items():
@@ -433,7 +433,7 @@ class NodeCore:
                 self._forget_sources(gid, machine)
                 if self._is_told(gid):
                     left -= self._clear_group(gid, machine, left)
-                    self._to_compare.extend(self.metadata.uids_in(gid) if is_compared else ())
+                    self._to_compare.extend(self.metadata.topology.uids_in(gid) if is_compared else ())
 
     def _is_told(self, group: int) -> bool:
         """Whether a group has carried out what the last repairs have asked of it."""
@@ -454,7 +454,7 @@ class NodeCore:
         some = self._to_compare[-COMPARED_MAX:]
         del self._to_compare[-COMPARED_MAX:]
         for uid in some:
-            record = self.metadata.queue_by_uid(uid)
+            record = self.metadata.topology.queue_by_uid(uid)
             if record is None or not self.host.all[record.group].leads:
                 continue
             machine = self.queues[record.group]
@@ -469,7 +469,7 @@ class NodeCore:
         """Queues that are deleted send no more dead letters: which ones came need not be known any longer."""
         known_index = self.host.groups[METADATA_GROUP].applied
         for uid in machine.source_uids()[:REPAIRS_MAX]:
-            if uid >> 16 <= known_index and self.metadata.queue_by_uid(uid) is None:
+            if uid >> 16 <= known_index and self.metadata.topology.queue_by_uid(uid) is None:
                 self.host.submit(group, commands.forget_source(uid))
 
     def _clear_group(self, group: int, machine: QueueMachine, most: int) -> int:
@@ -477,7 +477,7 @@ class NodeCore:
 
         Where both have the same queues it costs one look-up each: an idle node may have very many.
         """
-        wanted, present = self.metadata.uids_in(group), machine.queue_uids()
+        wanted, present = self.metadata.topology.uids_in(group), machine.queue_uids()
         if wanted == present:
             return 0
         known_index = self.host.groups[METADATA_GROUP].applied

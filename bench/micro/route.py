@@ -87,8 +87,8 @@ def main() -> None:
         ("topic, 1,000 `#.N`", Topology("topic", KEYS, "#.{}"), "e", "a.b.{1}.{0}"),
     )
     print(f"{'route':<28} {'first':>9} {'again':>9}  queues   (us a call)")
-    for name, topology, exchange, key in rows:
-        first, again, queues = topology.cost_us(exchange, key)
+    for name, metadata, exchange, key in rows:
+        first, again, queues = metadata.cost_us(exchange, key)
         print(f"{name:<28} {first:>9.2f} {again:>9.2f}  {queues:>6}")
     plans, args = PlanCache(), b"\x00\x02q1\x00"
     plans.known(1)

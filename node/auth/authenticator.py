@@ -41,8 +41,8 @@ THREADS_MAX = 4
 class Authenticator:
     """Checks passwords against the users of the metadata. Args: tokens: None: nobody logs in with a token."""
 
-    def __init__(self, topology: Callable[[], MetadataMachine], tokens: TokenVerifier | None = None) -> None:
-        self._topology = topology
+    def __init__(self, metadata: Callable[[], MetadataMachine], tokens: TokenVerifier | None = None) -> None:
+        self._metadata = metadata
         self._tokens = tokens
         self._key = secrets.token_bytes(32)
         self._right: dict[bytes, None] = {}  # digests of logins
@@ -68,7 +68,7 @@ class Authenticator:
 
     async def check(self, user: str, password: str, address: str) -> bool:
         """Whether the password is right. Args: address: of who sends it; wrong passwords make this take longer."""
-        digest = self._digest(self._topology().user(user), user, password)
+        digest = self._digest(self._metadata().accounts.user(user), user, password)
         if digest in self._right:
             return True
         address = network_of(address)
@@ -83,7 +83,7 @@ class Authenticator:
     def answer(self, request: CheckLogin, result: Callable[[int, Identity | str], None]) -> None:
         """Check a client's login and call `result` in the loop, now or later. It gets what `identify` returns."""
         if request.mechanism in UNCHECKED:
-            is_known = bool(request.user) and self._topology().user(request.user) is not None
+            is_known = bool(request.user) and self._metadata().accounts.user(request.user) is not None
             refusal = describe_login_failure(request.mechanism, request.user)
             _tell(request, Identity(request.user) if is_known else refusal, result)
             return
@@ -118,7 +118,7 @@ class Authenticator:
         async with turn:
             is_right = self._remembered(user, password)
             if is_right is None:
-                is_scrypt_used = uses_scrypt(self._topology().users())
+                is_scrypt_used = uses_scrypt(self._metadata().accounts.users())
                 is_right = await loop.run_in_executor(
                     self._threads, self._verify, user, password, is_scrypt_used
                 )
@@ -130,7 +130,7 @@ class Authenticator:
         known = self._remembered(user, password)  # programs on many machines come together, too
         if known is not None:
             return known
-        record = self._topology().user(user)
+        record = self._metadata().accounts.user(user)
         is_right = verify_password(record, password, is_scrypt_used=is_scrypt_used)
         remembered, most = (self._right, RIGHT_MAX) if is_right else (self._wrong, WRONG_MAX)
         if len(remembered) >= most:
@@ -140,7 +140,7 @@ class Authenticator:
 
     def _remembered(self, user: str, password: str) -> bool | None:
         """The answer, if it is known."""
-        digest = self._digest(self._topology().user(user), user, password)
+        digest = self._digest(self._metadata().accounts.user(user), user, password)
         if digest in self._right:
             return True
         return False if digest in self._wrong else None

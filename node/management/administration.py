@@ -59,7 +59,7 @@ class Administration:
         user, grant = identity
         if grant is not None:
             return Caller(user, grant.tags, grant)
-        record = self._core.metadata.user(user)
+        record = self._core.metadata.accounts.user(user)
         return Caller(user, record.tags if record is not None else ())
 
     async def require(self, version: Behaviour) -> None:
@@ -138,7 +138,7 @@ class Administration:
         for vhost, policies in by_vhost.items():
             at_once = max(1, MATCHED_MAX // len(policies))
             behind: list[QueueRecord] = []
-            for number, record in enumerate(list(self._core.metadata.queues(vhost)), 1):
+            for number, record in enumerate(list(self._core.metadata.topology.queues(vhost)), 1):
                 if any(policy.applies_to(record.type, record.name) for policy in policies):
                     behind.append(record)
                 if len(behind) >= FOLLOWING_MAX:
@@ -159,14 +159,14 @@ class Administration:
         await asyncio.gather(*[self._bring_to(group, uids) for group, uids in by_group.items()])
 
     async def _bring_to(self, group: int, uids: Sequence[int]) -> None:
-        topology = self._core.metadata
-        there = [uid for uid in uids if topology.queue_by_uid(uid) is not None]
+        metadata = self._core.metadata
+        there = [uid for uid in uids if metadata.topology.queue_by_uid(uid) is not None]
         if there:
             *others, last = there
-            parts = [part for uid in others for part in arguments_command(topology, uid, 0)]
+            parts = [part for uid in others for part in arguments_command(metadata, uid, 0)]
             # One answer is enough: a group carries out its commands in their order.
             await self._ask(
-                group, lambda request_id: (*parts, *arguments_command(topology, last, request_id))
+                group, lambda request_id: (*parts, *arguments_command(metadata, last, request_id))
             )
 
     async def submit(

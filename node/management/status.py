@@ -107,10 +107,11 @@ class CoreStatus:
             is_ready=self.unready_reason() is None,
             members=list(self._members()),
             shards=[
-                self._shard(group, len(core.metadata.uids_in(gid))) for gid, group in core.host.groups.items()
+                self._shard(group, len(core.metadata.topology.uids_in(gid)))
+                for gid, group in core.host.groups.items()
             ],
             alarms=self.alarms(),
-            queue_count=core.metadata.queue_count,
+            queue_count=core.metadata.topology.queue_count,
             connections=core.frontend.connection_count,
             channels=core.frontend.channel_count,
             uptime_s=int(time.monotonic() - self._started_s),
@@ -269,7 +270,7 @@ class CoreStatus:
             counts.update(self._held[entry])
         told = []
         for uid, count in counts.items():
-            record = self._core.metadata.queue_by_uid(uid)
+            record = self._core.metadata.topology.queue_by_uid(uid)
             name = f"'{record.name}' of vhost '{record.vhost}'" if record is not None else str(uid)
             told.append(f"{count} of queue {name}")
         others = len(told) - QUEUES_NAMED_MAX
@@ -287,7 +288,7 @@ class CoreStatus:
 
     def _things(self, found: Divergence) -> str:
         """Name the queues that differ, as far as this node knows them."""
-        records = [self._core.metadata.queue_by_uid(uid) for uid in found.entities]
+        records = [self._core.metadata.topology.queue_by_uid(uid) for uid in found.entities]
         names = [f"'{record.name}' of vhost '{record.vhost}'" for record in records if record is not None]
         named = names[:QUEUES_NAMED_MAX]
         others = len(found.entities) - len(named)
@@ -313,7 +314,7 @@ class CoreStatus:
 
     async def queues(self, start: int, count: int) -> list[QueueStatus]:
         """At most `count` queues from the `start`-th in the order of vhost and name."""
-        all_queues = list(self._core.metadata.queues())
+        all_queues = list(self._core.metadata.topology.queues())
         wanted = slice(start, start + count)
         records = await sorted_cooperatively(all_queues, lambda record: (record.vhost, record.name), wanted)
         return await map_cooperatively(self._queue, records)

@@ -90,7 +90,7 @@ class DefaultUser:
         """Warn if everybody who reaches a single node can log in as guest, with the password that all know."""
         if self._is_open_to_guest:
             await self._catch_up()
-            if await asyncio.to_thread(verify_password, self._core.metadata.user("guest"), "guest"):
+            if await asyncio.to_thread(verify_password, self._core.metadata.accounts.user("guest"), "guest"):
                 logger.warning(
                     "user 'guest' with the password 'guest' may log in from other machines: "
                     "unless this node is for development, change that password, or set WARREN_LOOPBACK_USERS=guest"
@@ -110,11 +110,11 @@ class DefaultUser:
             return
 
     async def _compare(self) -> None:
-        name, topology = self._config.default_user, self._core.metadata
-        user = topology.user(name)
+        name, metadata = self._config.default_user, self._core.metadata
+        user = metadata.accounts.user(name)
         is_right = await asyncio.to_thread(verify_password, user, self._config.default_password)
         if self._config.reset_default_user:
-            may_all = topology.permission(name, "/") == ALL
+            may_all = metadata.accounts.permission(name, "/") == ALL
             if user is None or not is_right or not may_all or ADMINISTRATOR not in user.tags:
                 await self._store(secrets.token_bytes(SALT_SIZE_BYTES))
                 logger.warning(

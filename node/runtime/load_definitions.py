@@ -136,7 +136,7 @@ async def load(
 
 
 def _is_imported(core: NodeCore, file: DefinitionsFile) -> bool:
-    loaded = core.metadata.parameter("", "", LOADED)
+    loaded = core.metadata.parameters.get("", "", LOADED)
     return loaded is not None and loaded.value == file.checksum
 
 

@@ -27,7 +27,7 @@ def access_error(
 ) -> "AccessRefused | None":
     """403 where somebody may not do that. Args: as `check_access` has them."""
     if who.grant is None:
-        return node.metadata.check_access(who.user, vhost, action, kind, name)
+        return node.metadata.accounts.check_access(who.user, vhost, action, kind, name)
     return who.grant.check_access(who.user, vhost, action, kind, name, now_ms=node.now_ms())
 
 
@@ -44,8 +44,8 @@ def topic_error(
     """403 where the user may not `write` or `read` with one of these routing keys at the exchange."""
     node, grant = session.node, session.grant
     if grant is None:
-        return node.metadata.check_topic(session.user, session.vhost, action, exchange, routing_keys)
-    record = node.metadata.exchange(session.vhost, exchange)
+        return node.metadata.accounts.check_topic(session.user, session.vhost, action, exchange, routing_keys)
+    record = node.metadata.topology.exchange(session.vhost, exchange)
     if record is None or record.type != "topic":
         return None
     return grant.check_topic(
@@ -56,8 +56,8 @@ def topic_error(
 def vhost_error(session: "ClientSession", vhost: str) -> "NotAllowed | None":
     """530 where the user may not enter the vhost."""
     node, grant = session.node, session.grant
-    if grant is None or node.metadata.exchange(vhost, "") is None:
-        return node.metadata.check_vhost_access(session.user, vhost)
+    if grant is None or node.metadata.topology.exchange(vhost, "") is None:
+        return node.metadata.accounts.check_vhost_access(session.user, vhost)
     return grant.check_vhost(session.user, vhost, node.now_ms())
 
 
@@ -65,7 +65,7 @@ def has_tag(session: "ClientSession", tag: str) -> bool:
     """Whether the user has a tag."""
     if session.grant is not None:
         return tag in session.grant.tags
-    user = session.node.metadata.user(session.user)
+    user = session.node.metadata.accounts.user(session.user)
     return user is not None and tag in user.tags
 
 

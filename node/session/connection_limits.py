@@ -47,9 +47,9 @@ def count(session: "ClientSession", vhost: str) -> None:
 def count_open(sessions: "Iterable[ClientSession]") -> None:
     """A limit has changed: count also those connections that were open before there was one."""
     for session in sessions:
-        topology, owner = session.node.metadata, Owner(session.node.node_id, session.id)
-        is_settled = session.ended or session.is_internal or topology.is_connection_counted(owner)
-        if not is_settled and topology.counts_connections(session.user, session.vhost):
+        metadata, owner = session.node.metadata, Owner(session.node.node_id, session.id)
+        is_settled = session.ended or session.is_internal or metadata.limits.is_connection_counted(owner)
+        if not is_settled and metadata.limits.counts_connections(session.user, session.vhost):
             _submit(session, 0, session.vhost, is_in=True)
 
 

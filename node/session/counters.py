@@ -143,13 +143,13 @@ class NodeCounters:
         for uid in uids:
             self.queue(uid).publish += count
 
-    def tick(self, now_ms: int, topology: "MetadataMachine") -> None:
+    def tick(self, now_ms: int, metadata: "MetadataMachine") -> None:
         """Set some marks; from time to time begin anew, and forget queues and exchanges that are gone."""
         self._now_ms = now_ms
         if now_ms >= self._next_ms:
             self._next_ms = now_ms + MARK_MS
             self.collect()
-            self._forget(topology)
+            self._forget(metadata)
             self.churn.mark(now_ms)
             self._unmarked = [*self.vhosts.values(), *self.exchanges.values(), *self.queues.values()]
             self._at_once = max(MARKED_MIN, -(-len(self._unmarked) // TICKS))
@@ -158,10 +158,10 @@ class NodeCounters:
                 traffic.mark(now_ms)
             del self._unmarked[-self._at_once :]
 
-    def _forget(self, topology: "MetadataMachine") -> None:
-        for uid in [uid for uid in self.queues if topology.queue_by_uid(uid) is None]:
+    def _forget(self, metadata: "MetadataMachine") -> None:
+        for uid in [uid for uid in self.queues if metadata.topology.queue_by_uid(uid) is None]:
             del self.queues[uid]
-        for key in [key for key in self.exchanges if topology.exchange(*key) is None]:
+        for key in [key for key in self.exchanges if metadata.topology.exchange(*key) is None]:
             del self.exchanges[key]
 
     def _of(self, known: "dict[_Key, Traffic]", key: _Key) -> Traffic:

@@ -192,7 +192,7 @@ class DeadLetterForwarder:
         node = self._context.node
         if node.now_ms() < self._retry_ms:
             return
-        record = node.metadata.queue_by_uid(self._uid)
+        record = node.metadata.topology.queue_by_uid(self._uid)
         low = 0
         for first, letter in letters:
             low = low or first
@@ -311,9 +311,11 @@ class DeadLetterForwarder:
         if is_event_exchange(record.vhost, exchange):
             reached = None
         elif len(keys) == 1:
-            reached = node.metadata.route(record.vhost, exchange, keys[0], view)
+            reached = node.metadata.topology.route(record.vhost, exchange, keys[0], view)
         else:  # one walk for all keys, as for a publish: CC may have thousands
-            reached = node.metadata.route_all(record.vhost, exchange, list(dict.fromkeys(keys)), view)
+            reached = node.metadata.topology.route_all(
+                record.vhost, exchange, list(dict.fromkeys(keys)), view
+            )
         found = [target for target in reached or () if not is_cycle(target.name, properties)]
         for target in found:
             self._context.queue_creator.ensure(target)
@@ -333,7 +335,7 @@ class DeadLetterForwarder:
             way=(message.exchange, message.routing_key),
             is_redriven=letter.reason == DeathReason.REDRIVEN,
         )
-        target = self._context.node.metadata.queue_by_uid(letter.target)
+        target = self._context.node.metadata.topology.queue_by_uid(letter.target)
         if target is not None:
             self._context.queue_creator.ensure(target)
         head, encoded, _, _ = parts_of(pack_record(exchange, key, properties, b""), 0)
@@ -381,7 +383,7 @@ class DeadLetterForwarder:
             self._context.node.submit(self._group, commands.dead_letters_done(self._uid, last))
 
     def _keeps_letters(self) -> bool:
-        record = self._context.node.metadata.queue_by_uid(self._uid)
+        record = self._context.node.metadata.topology.queue_by_uid(self._uid)
         return record is not None and record.settings.keeps_dead_letters
 
 

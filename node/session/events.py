@@ -115,7 +115,7 @@ class EventPublisher:
         """Route an event and submit it to its queues. Args: time_ms: when it happened; None: now."""
         node = self._node
         properties = event_properties(event, node.now_ms() if time_ms is None else time_ms)
-        queues = node.metadata.route(
+        queues = node.metadata.topology.route(
             EVENT_VHOST, EVENT_EXCHANGE, event.routing_key, DecodedMessage(properties, node.random_bytes)
         )
         if not queues:
@@ -156,7 +156,7 @@ class EventPublisher:
 
     def _publish_when_current(self, event: Event) -> None:
         """A node without clients may not know of the newest bindings, or of deleted queues."""
-        if self._node.metadata.has_event_bindings:
+        if self._node.metadata.topology.has_event_bindings:
             time_ms = self._node.now_ms()
             self._context.metadata_sync.wait(object(), lambda: self.publish(event, time_ms))
 
@@ -173,7 +173,7 @@ class EventPublisher:
     def _drain(self) -> None:
         while self._backlog and not self._is_busy():
             change = self._backlog[0]
-            for event in change.events if self._node.metadata.has_event_bindings else ():
+            for event in change.events if self._node.metadata.topology.has_event_bindings else ():
                 self._steps_left -= 1
                 if event is not None:
                     self.publish(

@@ -44,7 +44,7 @@ def create_command(metadata: "MetadataMachine", record: "QueueRecord") -> comman
     """The commands that create a queue in its group, with its effective arguments."""
     config = commands.QueueConfig(record.durable, record.exclusive, record.auto_delete, record.table)
     created = commands.create_queue(0, record.uid, config.encode())
-    current = metadata.queue_by_uid(record.uid)
+    current = metadata.topology.queue_by_uid(record.uid)
     is_changed = current is not None and current.effective_arguments != current.table
     return created + arguments_command(metadata, record.uid, 0) if is_changed else created
 
@@ -54,6 +54,6 @@ def arguments_command(metadata: "MetadataMachine", uid: int, request_id: int) ->
 
     Several nodes may submit it. The group keeps the arguments of the newest metadata revision.
     """
-    record = metadata.queue_by_uid(uid)
+    record = metadata.topology.queue_by_uid(uid)
     assert record is not None, "the caller has checked that"
     return commands.change_queue(request_id, uid, metadata.revision, record.effective_arguments)

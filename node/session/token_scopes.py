@@ -81,7 +81,7 @@ class Grant:
     def check_access(
         self, user: str, vhost: str, action: str, kind: str, name: str, *, now_ms: int
     ) -> AccessRefused | None:
-        """403 where the user may not do that. Args: as `AccountsView.check_access` has them."""
+        """403 where the user may not do that. Args: as `Accounts.check_access` has them."""
         expiry = self._expiry(now_ms)
         if self._find(action, vhost, name or "amq.default") and not expiry:
             return None

@@ -36,7 +36,7 @@ def test_change_is_answered_when_it_is_applied(caplog: pytest.LogCaptureFixture)
             )
 
     asyncio.run(change())
-    assert alone.core.metadata.user("guest") is None
+    assert alone.core.metadata.accounts.user("guest") is None
     assert "user 'admin' asks for a change: the users" in caplog.text
 
 
@@ -106,7 +106,7 @@ def test_request_waits_until_the_nodes_of_a_new_cluster_have_met() -> None:
         await changing
 
     asyncio.run(change())
-    record = alone.core.metadata.queue("/", "jobs")
+    record = alone.core.metadata.topology.queue("/", "jobs")
     assert record is not None
     assert record.settings.length_max == 5
 
@@ -116,7 +116,7 @@ def test_arguments_of_a_queue_change_while_it_runs() -> None:
     alone = Alone(NEWEST)
     alone.declare("jobs")
     alone.wait(40)
-    record = alone.core.metadata.queue("/", "jobs")
+    record = alone.core.metadata.topology.queue("/", "jobs")
     assert record is not None
     packed = pack_record("", "jobs", BasicProperties(), b"ten bytes.")
     for _ in range(3):
@@ -155,7 +155,7 @@ def test_policy_alters_the_messages_that_are_there() -> None:
     for name in ("jobs", "other"):
         alone.declare(name)
     alone.wait(40)
-    uids = [record.uid for record in alone.core.metadata.queues("/")]
+    uids = [record.uid for record in alone.core.metadata.topology.queues("/")]
     packed = pack_record("", "jobs", BasicProperties(), b"x")
     four = commands.enqueue(0, commands.targets(uids), 4, [packed] * 4)
     alone.core.submit(SHARD, four)
@@ -182,7 +182,7 @@ def test_shard_hears_of_a_policy_though_nobody_tells_it() -> None:
     alone.core.submit(METADATA_GROUP, made)
     alone.wait(40)
     machine = alone.core.shards[SHARD]
-    for record in alone.core.metadata.queues("/"):
+    for record in alone.core.metadata.topology.queues("/"):
         followed = machine.followed(record.uid)
         assert followed is not None
         assert followed[0] == record.effective_arguments != record.table

@@ -86,7 +86,7 @@ def test_shard_gets_the_queues_that_nobody_has_used() -> None:
     machine = node.core.shards[SHARD]
     assert list(machine.queue_uids()) == []
     node.wait(20)
-    assert list(machine.queue_uids()) == sorted(record.uid for record in node.core.metadata.queues())
+    assert list(machine.queue_uids()) == sorted(record.uid for record in node.core.metadata.topology.queues())
     assert len(machine.queue_uids()) == 2
 
 
@@ -134,7 +134,7 @@ def test_deletion_is_not_repeated_in_a_shard_that_has_done_it() -> None:
     submitted = node.core.host.stream(SHARD).submitted
     node.core.submit(METADATA_GROUP, changes.delete_queue(0, uid))
     node.turn()
-    assert node.core.metadata.queue_by_uid(uid) is None
+    assert node.core.metadata.topology.queue_by_uid(uid) is None
     assert node.core.host.stream(SHARD).submitted == submitted
 
 
@@ -158,7 +158,7 @@ def test_auto_delete_queue_that_is_done_leaves_both_groups_at_once() -> None:
     node.core.submit(SHARD, attach)
     node.core.submit(SHARD, commands.detach(0, 2))
     node.turn()
-    assert node.core.metadata.queue_by_uid(uid) is None
+    assert node.core.metadata.topology.queue_by_uid(uid) is None
     assert not node.core.shards[SHARD].has_leader_tasks
 
 
@@ -256,7 +256,7 @@ def test_shard_hears_of_changed_arguments_though_nobody_tells_it() -> None:
     assert before is not None
     assert before[1] == 0
     node.wait(20)
-    record = node.core.metadata.queue_by_uid(uid)
+    record = node.core.metadata.topology.queue_by_uid(uid)
     assert record is not None
     followed = machine.followed(uid)
     assert followed is not None

@@ -28,13 +28,15 @@ def new_cluster() -> Alone:
 
 
 def knows(alone: Alone, password: str) -> bool:
-    return verify_password(alone.core.metadata.user("shop"), password)
+    return verify_password(alone.core.metadata.accounts.user("shop"), password)
 
 
 def test_new_cluster_has_the_configured_user_and_not_guest() -> None:
     alone = new_cluster()
-    assert [(user.name, user.tags) for user in alone.core.metadata.users()] == [("shop", ("administrator",))]
-    assert alone.core.metadata.permission("shop", "/") == (".*", ".*", ".*")
+    assert [(user.name, user.tags) for user in alone.core.metadata.accounts.users()] == [
+        ("shop", ("administrator",))
+    ]
+    assert alone.core.metadata.accounts.permission("shop", "/") == (".*", ".*", ".*")
     assert knows(alone, "first")
 
 
@@ -45,14 +47,14 @@ def test_all_nodes_of_a_new_cluster_make_the_same_hash() -> None:
         alone = Alone()
         settings = {"default_user": "shop", "default_password": "first", "cluster_secret": "s" * 16}
         start(alone, settings, is_new=True)
-        users.append(alone.core.metadata.user("shop"))
+        users.append(alone.core.metadata.accounts.user("shop"))
     assert users[0] == users[1]
 
 
 def test_guest_stays_where_nothing_is_configured() -> None:
     alone = Alone()
     start(alone, {}, is_new=True)
-    assert verify_password(alone.core.metadata.user("guest"), "guest")
+    assert verify_password(alone.core.metadata.accounts.user("guest"), "guest")
 
 
 @pytest.mark.parametrize(
@@ -94,10 +96,10 @@ def test_reset_gives_back_what_was_lost(harm: changes.Parts, caplog: pytest.LogC
         start(alone, {"default_user": "shop", "default_password": "second", "reset_default_user": "true"})
     assert len(caplog.records) == 1
     assert knows(alone, "second")
-    user = alone.core.metadata.user("shop")
+    user = alone.core.metadata.accounts.user("shop")
     assert user is not None
     assert user.tags == ("administrator",)
-    assert alone.core.metadata.permission("shop", "/") == (".*", ".*", ".*")
+    assert alone.core.metadata.accounts.permission("shop", "/") == (".*", ".*", ".*")
 
 
 def default_user(alone: Alone, settings: dict[str, str]) -> DefaultUser:
@@ -110,7 +112,7 @@ def default_user(alone: Alone, settings: dict[str, str]) -> DefaultUser:
 def test_default_vhost_is_made_for_the_default_user(user: str) -> None:
     alone = Alone()
     start(alone, {"default_user": user, "default_vhost": "orders"}, is_new=True)
-    assert alone.core.metadata.permission(user, "orders") == (".*", ".*", ".*")
+    assert alone.core.metadata.accounts.permission(user, "orders") == (".*", ".*", ".*")
 
 
 @pytest.mark.parametrize(
@@ -130,7 +132,7 @@ def test_definitions_with_users_replace_guest(
     """A default user that is set by name is made all the same. In a cluster, guest may be the imported one already."""
     alone = Alone()
     asyncio.run(default_user(alone, {"definitions_replace_guest": "true"} | settings).create(imported))
-    assert [user.name for user in alone.core.metadata.users()] == users
+    assert [user.name for user in alone.core.metadata.accounts.users()] == users
 
 
 def test_data_remember_that_they_are_open_to_guest_until_they_are_closed_once(tmp_path: Path) -> None:

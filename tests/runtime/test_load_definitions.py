@@ -28,7 +28,7 @@ def start(alone: Alone, path: Path) -> None:
 
 
 def length(alone: Alone) -> int | None:
-    policy = alone.core.metadata.policy("/", "p", is_operator=False)
+    policy = alone.core.metadata.policies.get("/", "p", is_operator=False)
     return None if policy is None else policy.definition["max-length"]
 
 
@@ -128,7 +128,7 @@ def test_folder_is_imported_in_the_order_of_its_names(
     (tmp_path / "old").mkdir()
     start(alone, tmp_path)
     assert (length(alone), read_definitions(tmp_path).users) == (2, {"bo"})
-    assert alone.core.metadata.user("bo") is not None
+    assert alone.core.metadata.accounts.user("bo") is not None
     assert f"{tmp_path / 'old'} is not read" in caplog.text
     write(tmp_path / "20.json", 3)
     start(alone, tmp_path)

@@ -311,7 +311,7 @@ class Loopback:
                 case Fault():
                     self.faults.append(output)
                 case CheckLogin(conn, _, user, password, _):
-                    is_right = password == user and self.metadata.user(user) is not None
+                    is_right = password == user and self.metadata.accounts.user(user) is not None
                     answer = Identity(user) if is_right else WRONG
                     self.frontend.login_result(conn, self.tokens.get(password, answer))
         return bool(outputs) or self.frontend.has_work

@@ -14,7 +14,7 @@ def _told(traffic: Traffic) -> dict[str, int]:
 
 
 def _uid(broker: Loopback, queue: str = "q") -> int:
-    record = broker.metadata.queue("/", queue)
+    record = broker.metadata.topology.queue("/", queue)
     assert record is not None
     return record.uid
 

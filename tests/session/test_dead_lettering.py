@@ -316,7 +316,7 @@ def test_letters_wait_while_the_metadata_knows_no_exchange_for_them() -> None:
         arguments = {"x-dead-letter-exchange": exchange}
         broker.submit_elsewhere(METADATA_GROUP, change_queue(0, "/", SOURCE, arguments))
         broker.run()
-        record = broker.metadata.queue("/", SOURCE)
+        record = broker.metadata.topology.queue("/", SOURCE)
         assert record is not None
         if exchange:
             broker.submit_elsewhere(record.group, arguments_command(broker.metadata, record.uid, 0))

@@ -254,7 +254,7 @@ def test_change_is_published_by_the_node_that_asked_for_it() -> None:
     audit = Audit("#")
     audit.broker.submit_elsewhere(0, declare("q"))
     audit.broker.run()
-    assert audit.broker.metadata.queue("/", "q") is not None
+    assert audit.broker.metadata.topology.queue("/", "q") is not None
     assert audit.keys() == []
 
 
@@ -380,7 +380,7 @@ def test_binding_needs_a_tag_that_sees_all_vhosts(
         )
     client = audit.connect().login(user="eyJh.b.c" if has_token else "u").open()
     client.send(1, bind)
-    assert audit.broker.metadata.has_event_bindings == is_bound
+    assert audit.broker.metadata.topology.has_event_bindings == is_bound
     if not is_bound:
         (closed,) = client.take_methods()
         assert closed.reply_code == 403
@@ -432,5 +432,5 @@ def test_bindings_of_the_exchange_are_restored_and_only_its_vhost_has_it() -> No
     audit.change(changes.add_vhost(0, "v"))
     restored = MetadataMachine(1)
     restored.restore([(key, value) for key, value in audit.broker.metadata.checkpoint(full=True) if value])
-    assert restored.has_event_bindings
-    assert restored.exchange("v", EVENT_EXCHANGE) is None
+    assert restored.topology.has_event_bindings
+    assert restored.topology.exchange("v", EVENT_EXCHANGE) is None

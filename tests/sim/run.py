@@ -229,7 +229,7 @@ class Run:
         known = self.model.groups[0]
         self._until(lambda: all(c.host.groups[0].applied == known.commit for c in cores.values()), "all know")
         for name, arguments in queues.items():
-            record = cores[1].metadata.queue("/", name)
+            record = cores[1].metadata.topology.queue("/", name)
             assert record is not None
             self.groups[name] = record.group
             if not arguments.get("x-single-active-consumer"):
@@ -393,7 +393,7 @@ class Run:
                     return False
             for queue, group in self.groups.items():
                 for core in self.cluster.cores.values():
-                    record = core.metadata.queue("/", queue)
+                    record = core.metadata.topology.queue("/", queue)
                     if record is None:
                         return False
                     machine = core.shards[group]
@@ -426,7 +426,7 @@ class Run:
                 return False
             if any(machine._consumers for machine in core.queues.values()):
                 return False
-            wanted = sorted(record.uid for record in core.metadata.queues())
+            wanted = sorted(record.uid for record in core.metadata.topology.queues())
             if wanted != sorted(uid for machine in core.shards.values() for uid in machine.queue_uids()):
                 return False
         return True

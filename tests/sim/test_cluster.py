@@ -70,14 +70,14 @@ def test_node_without_clients_knows_a_new_queue_when_the_first_one_comes() -> No
     one.flush()
     while not (isinstance(one.events[-1], Replied) and "Declare" in type(one.events[-1].method).__name__):
         cluster.world.run(until_ms=cluster.world.now_ms + 1)
-    knows = [cluster.cores[node].metadata.queue("/", "q") is not None for node in others]
+    knows = [cluster.cores[node].metadata.topology.queue("/", "q") is not None for node in others]
     assert not all(knows), "each node was told at once"
     behind = others[knows.index(False)]
     other = SimClient(cluster, behind)
     while not other.events:
         cluster.world.run(until_ms=cluster.world.now_ms + 1)
     assert isinstance(other.events[-1], ConnectionReady)
-    assert cluster.cores[behind].metadata.queue("/", "q") is not None
+    assert cluster.cores[behind].metadata.topology.queue("/", "q") is not None
     assert cluster.cores[behind].metadata.serves()
 
 
@@ -105,7 +105,7 @@ def test_a_replica_that_lost_a_message_gets_it_back(monkeypatch: pytest.MonkeyPa
     for _ in range(3):
         client.amqp.publish(1, "", "q", b"message")
         step(cluster, client)
-    record = cluster.cores[wrong].metadata.queue("/", "q")
+    record = cluster.cores[wrong].metadata.topology.queue("/", "q")
     assert record is not None
 
     def counts() -> list[int]:

@@ -301,7 +301,7 @@ def test_message_for_an_exclusive_queue_of_a_dead_node_is_confirmed_once_the_que
     declare(cluster, owner, "own", exclusive=True)
     cluster.world.pause(1)
     assert publish(cluster, other, "own", ms=7_000) == [True]
-    assert cluster.cores[2].metadata.queue("/", "own") is None
+    assert cluster.cores[2].metadata.topology.queue("/", "own") is None
 
 
 def test_exclusive_queue_of_a_node_that_restarts_behind_a_broken_link_gets_its_messages():
@@ -342,7 +342,7 @@ def test_returning_node_does_not_deliver_what_others_have_delivered(away, takes)
     assert publish(cluster, one, "q") == [True]
     slow.amqp.consume(1, "q") if takes == "consume" else slow.amqp.get(1, "q")
     slow.flush()
-    machine = cluster.cores[1].queues[(record := cluster.cores[1].metadata.queue("/", "q")).group]
+    machine = cluster.cores[1].queues[(record := cluster.cores[1].metadata.topology.queue("/", "q")).group]
     while not machine.counts(record.uid)[1]:
         world.run(steps=1)
     world.pause(3) if away == "paused" else cut(cluster, (1, 3), (2, 3))

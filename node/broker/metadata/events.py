@@ -26,14 +26,14 @@ _EVERY_VHOST_HAS = (("", "direct"), *PREDECLARED)
 
 
 def events_of(
-    changes: Iterable[RowChange], topology: "MetadataMachine", node_name: str
+    changes: Iterable[RowChange], metadata: "MetadataMachine", node_name: str
 ) -> Iterator[Event | None]:
     """The events of changed rows, without their actor. None stands for a step of work that has made no event."""
     for kind, old, new in changes:
         if kind is RowKind.QUEUE:
             yield _queue_deleted(old) if new is None else _queue_created(new, node_name)
         elif kind is RowKind.POLICY:
-            yield from _queue_policies(old, new, topology)
+            yield from _queue_policies(old, new, metadata)
             yield from _policy_cleared(old) if new is None else _policy_set(new)
         elif kind in _TRANSLATORS:
             yield from _TRANSLATORS[kind](old, new)
@@ -185,14 +185,14 @@ def _policy_cleared(policy: Policy) -> Iterator[Event]:
 
 
 def _queue_policies(
-    old: Policy | None, new: Policy | None, topology: "MetadataMachine"
+    old: Policy | None, new: Policy | None, metadata: "MetadataMachine"
 ) -> Iterator[Event | None]:
     """The queues that the policy governs now, or has governed until now."""
     policy = new or old
     assert policy is not None, "a row was put or dropped"
     if policy.is_operator or old == new:
         return
-    for record in topology.queues(policy.vhost):
+    for record in metadata.topology.queues(policy.vhost):
         current = record.policy
         was_first = old is not None and (current is None or old.rank <= current.rank)
         was_governed = old is not None and was_first and old.applies_to(record.type, record.name)

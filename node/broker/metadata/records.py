@@ -20,6 +20,8 @@ OUTSIDE_METADATA = 1 << 63
 """If a uid has this bit, the metadata does not know the queue. Such a queue is for direct replies to one consumer."""
 UID_INDEX_SHIFT = 16
 """A uid's bits above this are the index of the metadata entry that created it."""
+RESERVED_PREFIX = "amq."
+"""Clients cannot create queues and exchanges whose names begin with it."""
 NAME_SIZE_MAX = 255
 """Characters in the name of a vhost, user, policy or parameter: it must fit a shortstr."""
 

@@ -110,7 +110,7 @@ class ApiRequest:
         vhost = self.path["vhost"]
         if not self.may_enter(vhost):
             raise errors.not_allowed("User not authorised to access virtual host")
-        if self.node.core.metadata.exchange(vhost, "") is None:
+        if self.node.core.metadata.topology.exchange(vhost, "") is None:
             if self.method in ("PUT", "POST"):
                 raise errors.ApiError(404, "not_found", "vhost_not_found")
             raise errors.not_found()
@@ -131,11 +131,11 @@ class ApiRequest:
             return True
         if self.caller.grant is not None:
             return self.caller.grant.may_enter(vhost)
-        return self.node.core.metadata.permission(self.caller.name, vhost) is not None
+        return self.node.core.metadata.accounts.permission(self.caller.name, vhost) is not None
 
     def open_vhosts(self) -> list[str]:
         """The virtual hosts that the caller may enter."""
-        return [vhost for vhost in self.node.core.metadata.vhosts() if self.may_enter(vhost)]
+        return [vhost for vhost in self.node.core.metadata.vhosts.names() if self.may_enter(vhost)]
 
     def body(self) -> dict[str, Any]:
         """The JSON object of the body; empty if there is no body. Its Content-Type does not matter."""

@@ -34,10 +34,10 @@ class VhostSection(Section):
     identity = ("name",)
     is_in_vhost = False
 
-    def present(self, topology: MetadataMachine) -> Iterable[Entity]:
+    def present(self, metadata: MetadataMachine) -> Iterable[Entity]:
         """All of them."""
-        for name in topology.vhosts():
-            notes = topology.vhost_metadata(name)
+        for name in metadata.vhosts.names():
+            notes = metadata.vhosts.metadata(name)
             yield {"name": name, "description": notes.description, "tags": list(notes.tags)}
 
     def read(self, written: Entity) -> Entity:
@@ -79,10 +79,10 @@ class UserSection(Section):
     identity = ("name",)
     is_in_vhost = False
 
-    def present(self, topology: MetadataMachine) -> Iterable[Entity]:
+    def present(self, metadata: MetadataMachine) -> Iterable[Entity]:
         """All of them."""
-        for user in topology.users():
-            limits = topology.limits(Scope.USER, user.name)
+        for user in metadata.accounts.users():
+            limits = metadata.limits.of(Scope.USER, user.name)
             yield {"name": user.name, **hash_of(user), "tags": list(user.tags), "limits": dict(limits)}
 
     def written(self, thing: Entity) -> Entity:
@@ -132,9 +132,9 @@ class PermissionSection(Section):
     identity = ("vhost", "user")
     is_in_vhost = False
 
-    def present(self, topology: MetadataMachine) -> Iterable[Entity]:
+    def present(self, metadata: MetadataMachine) -> Iterable[Entity]:
         """All of them."""
-        for user, vhost, permission in topology.permissions():
+        for user, vhost, permission in metadata.accounts.permissions():
             yield {"user": user, "vhost": vhost, **permission._asdict()}
 
     def read(self, written: Entity) -> Entity:
@@ -164,9 +164,9 @@ class TopicPermissionSection(Section):
     identity = ("vhost", "user", "exchange")
     is_in_vhost = False
 
-    def present(self, topology: MetadataMachine) -> Iterable[Entity]:
+    def present(self, metadata: MetadataMachine) -> Iterable[Entity]:
         """All of them."""
-        for user, vhost, exchange, permission in topology.topic_permissions():
+        for user, vhost, exchange, permission in metadata.accounts.topic_permissions():
             yield {"user": user, "vhost": vhost, "exchange": exchange, **permission._asdict()}
 
     def read(self, written: Entity) -> Entity:

@@ -84,9 +84,9 @@ class Definitions:
             owner: the user who gets all permissions in new vhosts, as in RabbitMQ. An export of Warren comes back
                 exactly as it was, so it gives none.
         """
-        topology, wanted = self._core.metadata, unnest(wanted, vhost)
+        metadata, wanted = self._core.metadata, unnest(wanted, vhost)
         if vhost is None:
             if owner is not None and wanted.get("product_name") != PRODUCT:
-                wanted = with_owner(wanted, owner, set(topology.vhosts()))
-            wanted = {**wanted, UserSection.name: await with_hashes(topology, wanted.get(UserSection.name))}
-        return await make_plan(topology, self._sections, wanted, vhost)
+                wanted = with_owner(wanted, owner, set(metadata.vhosts.names()))
+            wanted = {**wanted, UserSection.name: await with_hashes(metadata, wanted.get(UserSection.name))}
+        return await make_plan(metadata, self._sections, wanted, vhost)

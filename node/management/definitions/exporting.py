@@ -12,17 +12,17 @@ _OWN_LIMITS = (PUBLISH_RATE, STORED_BYTES)
 REFUSED = "RabbitMQ 4.2 refuses this file unless you remove"
 
 
-def refused_by_rabbitmq(topology: MetadataMachine, vhost: str | None) -> Iterator[str]:
+def refused_by_rabbitmq(metadata: MetadataMachine, vhost: str | None) -> Iterator[str]:
     """A line about each policy key and limit. Args: vhost: only what is in it."""
-    for name in topology.vhosts() if vhost is None else (vhost,):
-        for policy in topology.policies(name, is_operator=False):
+    for name in metadata.vhosts.names() if vhost is None else (vhost,):
+        for policy in metadata.policies.in_vhost(name, is_operator=False):
             if keys := [key for key in policy.definition if key.startswith(_OWN_KEYS)]:
                 yield f"{REFUSED} {', '.join(keys)} from the policy {policy.name!r} in the vhost {name!r}"
-        yield from _limits(topology, Scope.VHOST, name)
-    for user in topology.users() if vhost is None else ():
-        yield from _limits(topology, Scope.USER, user.name)
+        yield from _limits(metadata, Scope.VHOST, name)
+    for user in metadata.accounts.users() if vhost is None else ():
+        yield from _limits(metadata, Scope.USER, user.name)
 
 
-def _limits(topology: MetadataMachine, scope: Scope, name: str) -> Iterator[str]:
-    if keys := [key for key in topology.limits(scope, name) if key in _OWN_LIMITS]:
+def _limits(metadata: MetadataMachine, scope: Scope, name: str) -> Iterator[str]:
+    if keys := [key for key in metadata.limits.of(scope, name) if key in _OWN_LIMITS]:
         yield f"{REFUSED} {', '.join(keys)} from the limits of the {scope.value} {name!r}"

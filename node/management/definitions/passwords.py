@@ -50,17 +50,17 @@ def portable(user: Entity) -> Entity:
     return user | {"password_hash": known, "hashing_algorithm": RABBITMQ_DEFAULT} | own
 
 
-async def with_hashes(topology: MetadataMachine, users: Any) -> Any:
+async def with_hashes(metadata: MetadataMachine, users: Any) -> Any:
     """The users of a file, each with one hash instead of a password or several hashes.
 
     What is no user, or has a password that is no text, is left for the section to refuse.
     """
     if not isinstance(users, list):
         return users
-    return [await _with_hash(topology, user) if isinstance(user, dict) else user for user in users]
+    return [await _with_hash(metadata, user) if isinstance(user, dict) else user for user in users]
 
 
-async def _with_hash(topology: MetadataMachine, written: Entity) -> Entity:
+async def _with_hash(metadata: MetadataMachine, written: Entity) -> Entity:
     user = dict(written)
     own = user.pop(OWN, None)
     if isinstance(own, str):
@@ -68,7 +68,7 @@ async def _with_hash(topology: MetadataMachine, written: Entity) -> Entity:
     password = user.get("password")
     if isinstance(password, str) and "password_hash" not in user:
         del user["password"]
-        record = topology.user(str(user.get("name")))
+        record = metadata.accounts.user(str(user.get("name")))
         user |= await asyncio.to_thread(_hash, record, password)
     if "password_hash" in user and not user["password_hash"]:
         user |= {"password_hash": "", "hashing_algorithm": ARGON2ID}  # no password is right

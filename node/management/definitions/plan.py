@@ -114,7 +114,7 @@ def _show(section: Section, thing: Entity) -> Entity:
 
 
 async def make_plan(
-    topology: MetadataMachine,
+    metadata: MetadataMachine,
     sections: Sequence[Section],
     definitions: Mapping[str, Any],
     vhost: str | None = None,
@@ -130,7 +130,7 @@ async def make_plan(
     Raises:
         InvalidDefinitions: they make no sense.
     """
-    planner = _Planner(topology, sections)
+    planner = _Planner(metadata, sections)
     planner.plan.left_out.extend(_unread(sections, definitions, vhost))
     for section in sections:
         is_wanted = vhost is None or section.is_in_vhost
@@ -175,15 +175,15 @@ def _written(section: Section, definitions: Mapping[str, Any], vhost: str | None
 
 
 class _Planner:
-    def __init__(self, topology: MetadataMachine, sections: Sequence[Section]) -> None:
+    def __init__(self, metadata: MetadataMachine, sections: Sequence[Section]) -> None:
         self.plan = ImportPlan()
         self._sections = {section.name: section for section in sections}
-        self._topology = topology
+        self._metadata = metadata
         self._there: dict[EntityKey, Entity] = {}  # now, or after the steps so far
         self._missing: set[EntityKey] = set()  # what the file has, and the cluster cannot have
 
     async def read(self, section: Section, written: list[Entity]) -> None:
-        for thing in section.present(self._topology):
+        for thing in section.present(self._metadata):
             self._there[section.named(thing)] = thing
             # A file without exact types means this binding too. A second one would outlive the client's unbind.
             plain = without_exact(thing)
@@ -236,7 +236,7 @@ class _Planner:
         return True
 
     def _find(self, name: EntityKey) -> Entity | None:
-        return self._there.get(name) or self._sections[name.section].built_in(self._topology, name)
+        return self._there.get(name) or self._sections[name.section].built_in(self._metadata, name)
 
     def _lacks(self, section: Section, thing: Entity) -> str:
         """What the thing needs and does not find. Raises InvalidDefinitions if that is a vhost or a user."""

@@ -41,10 +41,10 @@ class PolicySection(Section):
         {"vhost", "name", "pattern", "apply-to", "priority", "definition", EXACT["definition"]}
     )
 
-    def present(self, topology: MetadataMachine) -> Iterable[Entity]:
+    def present(self, metadata: MetadataMachine) -> Iterable[Entity]:
         """All policies."""
-        for vhost in topology.vhosts():
-            for policy in topology.policies(vhost, is_operator=False):
+        for vhost in metadata.vhosts.names():
+            for policy in metadata.policies.in_vhost(vhost, is_operator=False):
                 yield {"vhost": vhost, "name": policy.name, **_show(policy)}
 
     def read(self, written: Entity) -> Entity:
@@ -69,14 +69,14 @@ class ParameterSection(Section):
     members = frozenset({"vhost", "component", "name", "value", IS_TEXT})
     identity = ("vhost", "component", "name")
 
-    def present(self, topology: MetadataMachine) -> Iterable[Entity]:
+    def present(self, metadata: MetadataMachine) -> Iterable[Entity]:
         """The parameters, and what RabbitMQ counts among them."""
-        for vhost in topology.vhosts():
-            for parameter in topology.parameters(vhost):
+        for vhost in metadata.vhosts.names():
+            for parameter in metadata.parameters.in_vhost(vhost):
                 yield _parameter(vhost, parameter.component, parameter.name, parameter.value)
-            for policy in topology.policies(vhost, is_operator=True):
+            for policy in metadata.policies.in_vhost(vhost, is_operator=True):
                 yield _parameter(vhost, OPERATOR_POLICY, policy.name, _show(policy))
-            limits = topology.limits(Scope.VHOST, vhost)
+            limits = metadata.limits.of(Scope.VHOST, vhost)
             if limits:
                 yield _parameter(vhost, LIMITS, "limits", dict(limits))
 
@@ -119,9 +119,9 @@ class GlobalParameterSection(Section):
     identity = ("name",)
     is_in_vhost = False
 
-    def present(self, topology: MetadataMachine) -> Iterable[Entity]:
+    def present(self, metadata: MetadataMachine) -> Iterable[Entity]:
         """All of them."""
-        for parameter in topology.parameters(""):
+        for parameter in metadata.parameters.in_vhost(""):
             if parameter.name != LOADED:
                 yield {"name": parameter.name, **_value(parameter.value)}
 

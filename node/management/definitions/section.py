@@ -49,7 +49,7 @@ class Section:
     members: ClassVar[frozenset[str]]
     replaces: ClassVar[bool] = True
 
-    def present(self, topology: MetadataMachine) -> Iterable[Entity]:
+    def present(self, metadata: MetadataMachine) -> Iterable[Entity]:
         """All such things that there are."""
         raise NotImplementedError
 
@@ -74,7 +74,7 @@ class Section:
         """Whether what is there is already as the file has it."""
         return canonical(before) == canonical(before | thing)
 
-    def built_in(self, topology: MetadataMachine, named: EntityKey) -> Entity | None:  # noqa: ARG002  # most have none
+    def built_in(self, metadata: MetadataMachine, named: EntityKey) -> Entity | None:  # noqa: ARG002  # most have none
         """The thing of this name if it is there without a declaration, also in a vhost that is yet to be made."""
         return None
 

@@ -7,7 +7,8 @@ from node.broker.events import NO_DESTINATION, is_event_exchange
 from node.broker.exchanges.exchange_type import ExchangeType
 from node.broker.metadata import changes
 from node.broker.metadata.declare_checks import NO_TYPE, check_alternate, check_queue_arguments
-from node.broker.metadata.machine import RESERVED_PREFIX, MetadataMachine
+from node.broker.metadata.machine import MetadataMachine
+from node.broker.metadata.records import RESERVED_PREFIX
 from node.broker.queue_arguments import QUEUE_ARGUMENTS
 from node.broker.version import NEWEST, Behaviour
 from node.errors import PreconditionFailed
@@ -51,9 +52,9 @@ class QueueSection(Section):
     def __init__(self, place: Callable[[str, str], int]) -> None:
         self._place = place
 
-    def present(self, topology: MetadataMachine) -> Iterable[Entity]:
+    def present(self, metadata: MetadataMachine) -> Iterable[Entity]:
         """All but the exclusive ones."""
-        for record in topology.queues():
+        for record in metadata.topology.queues():
             if not record.exclusive:
                 changed = decode_table(record.online)
                 yield {
@@ -135,10 +136,10 @@ class ExchangeSection(Section):
     members = _DECLARED | {"internal"}
     replaces = False
 
-    def present(self, topology: MetadataMachine) -> Iterable[Entity]:
+    def present(self, metadata: MetadataMachine) -> Iterable[Entity]:
         """All but those that every vhost has."""
-        for vhost in topology.vhosts():
-            for record in topology.exchanges(vhost):
+        for vhost in metadata.vhosts.names():
+            for record in metadata.topology.exchanges(vhost):
                 if record.name and not record.name.startswith(RESERVED_PREFIX):
                     yield {
                         "name": record.name,
@@ -168,10 +169,10 @@ class ExchangeSection(Section):
         yield from idle_exchange_arguments(text(written, "type", "direct"), table(written, "arguments"))
         yield from _changes_of_name(written)
 
-    def built_in(self, topology: MetadataMachine, named: EntityKey) -> Entity | None:
+    def built_in(self, metadata: MetadataMachine, named: EntityKey) -> Entity | None:
         """The default exchange, and those with the reserved prefix."""
         vhost, name = named.key
-        record = topology.exchange(vhost, name) if name.startswith(RESERVED_PREFIX) else None
+        record = metadata.topology.exchange(vhost, name) if name.startswith(RESERVED_PREFIX) else None
         kind = record.type if record is not None else _IN_EVERY_VHOST.get(name)
         if kind is None:
             return None
@@ -210,14 +211,14 @@ class BindingSection(Section):
     )
     identity = ("vhost", "source", "destination_type", "destination", "routing_key", "arguments")
 
-    def present(self, topology: MetadataMachine) -> Iterable[Entity]:
+    def present(self, metadata: MetadataMachine) -> Iterable[Entity]:
         """All but those that every queue has, and those of exclusive queues.
 
         A queue may be deleted meanwhile. RabbitMQ takes no definitions with a binding to a queue that is not there.
         """
-        for vhost in topology.vhosts():
-            for one in topology.explicit_bindings(vhost):
-                target = None if one.to_exchange else topology.queue(vhost, one.destination)
+        for vhost in metadata.vhosts.names():
+            for one in metadata.topology.explicit_bindings(vhost):
+                target = None if one.to_exchange else metadata.topology.queue(vhost, one.destination)
                 if one.to_exchange or (target is not None and not target.exclusive):
                     yield {
                         "source": one.source,
@@ -242,7 +243,7 @@ class BindingSection(Section):
             **read_table(written, "arguments"),
         }
 
-    def built_in(self, topology: MetadataMachine, named: EntityKey) -> Entity | None:  # noqa: ARG002  # for all queues
+    def built_in(self, metadata: MetadataMachine, named: EntityKey) -> Entity | None:  # noqa: ARG002  # for all queues
         """The default exchange has a binding to each queue, with the name of the queue as its key."""
         thing = dict(zip(self.identity, named.key, strict=True)) | {"arguments": {}}
         is_default = not thing["source"] and thing["destination_type"] == "queue"

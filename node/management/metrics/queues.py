@@ -92,7 +92,7 @@ async def lines(
 
 def _labels(core: NodeCore, uid: int, vhosts: Collection[str] | None) -> str:
     """Name a queue. "": it is gone, or nobody asks for its vhost."""
-    record = core.metadata.queue_by_uid(uid)
+    record = core.metadata.topology.queue_by_uid(uid)
     if record is None or (vhosts is not None and record.vhost not in vhosts):
         return ""
     return f'{{vhost="{record.vhost.translate(_ESCAPED)}",queue="{record.name.translate(_ESCAPED)}"}}'

@@ -159,7 +159,7 @@ class LocalStats:
         for uid in list(machine.queue_uids()):
             yield ["held", uid, machine.counts(uid)]
             yield from self._growth(("exclusive queue", uid))
-        for vhost in list(self._core.metadata.vhosts()):
+        for vhost in list(self._core.metadata.vhosts.names()):
             yield from self._growth(("exclusive vhost", vhost))
 
     def _growth(self, key: Key) -> Iterator[Any]:

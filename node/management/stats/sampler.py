@@ -48,12 +48,12 @@ async def sample(core: NodeCore, here: LocalStats, now_s: int) -> None:
 
 
 async def _sample_lengths(core: NodeCore, samples: Samples, place: str, queues: Queues) -> None:
-    totals = dict.fromkeys(core.metadata.vhosts(), (0, 0))
+    totals = dict.fromkeys(core.metadata.vhosts.names(), (0, 0))
     kind = f"{place} queue"
 
     def note(uid: int, ready: int, unacked: int, _consumers: int) -> None:
         samples.note((kind, uid), (ready, unacked))
-        record = core.metadata.queue_by_uid(uid) if ready or unacked else None
+        record = core.metadata.topology.queue_by_uid(uid) if ready or unacked else None
         if record is not None:
             before = totals.get(record.vhost, (0, 0))
             totals[record.vhost] = (before[0] + ready, before[1] + unacked)

@@ -35,7 +35,7 @@ def queues_in(core: NodeCore, groups: Iterable[int]) -> Queues:
     """The queues of some groups, of which this node has replicas."""
     for gid in groups:
         machine = core.queues[gid]
-        for uid in list(core.metadata.uids_in(gid)):
+        for uid in list(core.metadata.topology.uids_in(gid)):
             yield machine, uid
 
 

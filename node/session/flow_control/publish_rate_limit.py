@@ -158,7 +158,7 @@ class Throttles:
         return not session.ended and self._kept_bytes + size_bytes <= KEPT_BYTES_MAX
 
     def _rate(self, scope: Scope, name: str) -> TokenBucket | None:
-        per_s = self._node.metadata.limits(scope, name).get(PUBLISH_RATE, -1)
+        per_s = self._node.metadata.limits.of(scope, name).get(PUBLISH_RATE, -1)
         if per_s <= 0:
             return None
         if (scope, name) not in self._rates:

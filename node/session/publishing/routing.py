@@ -140,7 +140,7 @@ def _are_short(keys: tuple[str, ...]) -> bool:
 
 def _check(session: "ClientSession", name: str, routing_key: str) -> None:
     check_access(session, "write", "exchange", name)
-    exchange = session.node.metadata.exchange(session.vhost, name)
+    exchange = session.node.metadata.topology.exchange(session.vhost, name)
     if exchange is None:
         raise NotFound(f"no {resource_name('exchange', name, session.vhost)}")
     if exchange.internal:
@@ -152,14 +152,16 @@ def _check(session: "ClientSession", name: str, routing_key: str) -> None:
 def _find(session: "ClientSession", messages: Messages, more_keys: tuple[str, ...]) -> "RoutePlan":
     """Ask the topology where the first message goes."""
     exchange, routing_key, is_mandatory = messages.to
-    topology = session.node.metadata
+    metadata = session.node.metadata
     if not exchange and (reply := direct_reply.target(session.node, routing_key)):
         group, uid = reply
         return ReplyPlan(((group, (uid,)),))
     if more_keys:
-        records = topology.route_all(session.vhost, exchange, (routing_key, *more_keys), messages) or ()
+        records = (
+            metadata.topology.route_all(session.vhost, exchange, (routing_key, *more_keys), messages) or ()
+        )
     else:
-        records = topology.route(session.vhost, exchange, routing_key, messages) or ()
+        records = metadata.topology.route(session.vhost, exchange, routing_key, messages) or ()
     for record in records:
         session.context.queue_creator.ensure(record)
     return BACK if is_mandatory and not records else session.plans.to(records)

@@ -48,13 +48,13 @@ class Topology:
     def queue(self, name: str, **changes: Any) -> QueueRecord:
         origin = changes.pop("origin", NODE)
         self.run(queue(name, **changes), origin=origin)
-        record = self.machine.queue(changes.get("vhost", "/"), name)
+        record = self.machine.topology.queue(changes.get("vhost", "/"), name)
         assert record is not None
         return record
 
     def exchange(self, name: str, kind: str = "direct", **changes: Any) -> ExchangeRecord:
         self.run(exchange(name, kind, **changes))
-        record = self.machine.exchange("/", name)
+        record = self.machine.topology.exchange("/", name)
         assert record is not None
         return record
 
@@ -70,16 +70,16 @@ class Topology:
         assert self.one(commands.bind_exchange(1, "/", destination, source, key, {})) is None
 
     def route(self, exchange: str, key: str = "", headers: dict[str, Any] | None = None) -> list[str] | None:
-        records = self.machine.route("/", exchange, key, message(headers))
+        records = self.machine.topology.route("/", exchange, key, message(headers))
         return None if records is None else [record.name for record in records]
 
     def trace(self, exchange: str, *keys: str, headers: dict[str, Any] | None = None) -> RouteTrace:
-        way = self.machine.trace("/", exchange, keys, message(headers), bindings_max=100)
+        way = self.machine.topology.trace("/", exchange, keys, message(headers), bindings_max=100)
         assert way is not None
         return way
 
     def route_all(self, exchange: str, *keys: str, headers: dict[str, Any] | None = None) -> list[str] | None:
-        records = self.machine.route_all("/", exchange, keys, message(headers))
+        records = self.machine.topology.route_all("/", exchange, keys, message(headers))
         return None if records is None else [record.name for record in records]
 
 

@@ -62,7 +62,7 @@ def test_declare_is_refused_for_an_invalid_argument(arguments: dict[str, Any], t
     """406 names the argument and what is wrong, as an Erlang term."""
     topology = Topology()
     assert topology.refusal(queue("q", arguments=arguments)) == f"406 {text}"
-    assert topology.machine.queue("/", "q") is None
+    assert topology.machine.topology.queue("/", "q") is None
 
 
 def test_declare_takes_valid_and_unknown_arguments() -> None:
@@ -186,7 +186,7 @@ def test_exclusive_queue_is_locked_for_others() -> None:
     )
     assert topology.refusal(queue("q", exclusive=True, session=8)) == locked
     assert topology.refusal(queue("q")) == locked
-    found = topology.machine.find_queue("/", "q", Owner(1, 8))
+    found = topology.machine.topology.find_queue("/", "q", Owner(1, 8))
     assert f"{found.reply_code} {found.text}" == locked  # type: ignore[union-attr]  # an error, or this fails
     assert topology.one(queue("q", exclusive=True, durable=False)).created is False
 

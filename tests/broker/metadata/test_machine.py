@@ -19,8 +19,8 @@ ON_DEFAULT = "403 operation not permitted on the default exchange"
 def test_formation_has_vhost_guest_and_predeclared_exchanges() -> None:
     """AMQP 3.1.3: the default exchange and one amq.* exchange for each type are there from the start."""
     machine = Topology().machine
-    assert machine.vhosts() == ["/"]
-    kinds = {record.name: record.type for record in machine.exchanges("/")}
+    assert machine.vhosts.names() == ["/"]
+    kinds = {record.name: record.type for record in machine.topology.exchanges("/")}
     assert kinds == {
         "": "direct",
         "amq.direct": "direct",
@@ -30,8 +30,8 @@ def test_formation_has_vhost_guest_and_predeclared_exchanges() -> None:
         "amq.topic": "topic",
         "amq.rabbitmq.event": "topic",
     }
-    assert machine.check_vhost_access("guest", "/") is None
-    assert machine.check_access("guest", "/", "write", "exchange", "") is None
+    assert machine.accounts.check_vhost_access("guest", "/") is None
+    assert machine.accounts.check_access("guest", "/", "write", "exchange", "") is None
 
 
 def test_declare_queue_makes_it_once() -> None:
@@ -41,7 +41,7 @@ def test_declare_queue_makes_it_once() -> None:
     assert (first.created, second.created, second.record) == (True, False, first.record)
     assert first.record.uid == topology.index << 16
     assert [type(effect) for effect in topology.effects] == [Reply, Reply]
-    assert topology.machine.queue_by_uid(first.record.uid) is first.record
+    assert topology.machine.topology.queue_by_uid(first.record.uid) is first.record
 
 
 def test_reply_goes_only_to_the_node_that_asked() -> None:
@@ -49,7 +49,7 @@ def test_reply_goes_only_to_the_node_that_asked() -> None:
     topology = Topology()
     topology.run(queue("q"), origin=2)
     assert topology.effects == []
-    assert topology.machine.queue("/", "q") is not None
+    assert topology.machine.topology.queue("/", "q") is not None
 
 
 def test_names_lose_cr_and_lf() -> None:
@@ -150,8 +150,8 @@ def test_exchange_in_use_is_not_deleted_if_unused() -> None:
     assert topology.refusal(delete) == "406 exchange 'x' in vhost '/' in use"
     topology.unbind("x", "q")
     assert topology.one(delete) is None
-    assert topology.machine.exchange("/", "x") is None
-    assert [b for b in topology.machine.bindings("/") if b.source] == []
+    assert topology.machine.topology.exchange("/", "x") is None
+    assert [b for b in topology.machine.topology.bindings("/") if b.source] == []
 
 
 def test_binding_is_identified_by_key_and_arguments() -> None:
@@ -178,8 +178,8 @@ def test_auto_delete_exchange_goes_with_its_last_binding() -> None:
     topology.bind("second", "q")
     assert topology.route("first") == ["q"]
     topology.run(commands.delete_queue(1, uid))
-    assert "fresh" in names(topology.machine.exchanges("/"))
-    assert {"first", "second"}.isdisjoint(names(topology.machine.exchanges("/")))
+    assert "fresh" in names(topology.machine.topology.exchanges("/"))
+    assert {"first", "second"}.isdisjoint(names(topology.machine.topology.exchanges("/")))
     assert topology.route("first") is None
 
 
@@ -221,7 +221,7 @@ def test_exclusive_queues_go_with_their_node() -> None:
     topology.queue("kept", origin=2)
     effects = topology.machine.origin_gone(Meta(99, 0, 2))
     assert effects == [QueueDeleted(record, QueueEnd.ORIGIN_GONE) for record in gone]
-    assert names(topology.machine.queues()) == ["mine", "kept"]
+    assert names(topology.machine.topology.queues()) == ["mine", "kept"]
     assert topology.machine.origin_gone(Meta(100, 0, 2)) == []
 
 
@@ -239,9 +239,9 @@ def test_deleted_vhost_takes_everything() -> None:
     )
     topology.run(commands.delete_vhost(1, "v"))
     assert topology.effects[:2] == [QueueDeleted(record, QueueEnd.VHOST_DELETED), VhostDeleted("v")]
-    assert topology.machine.route("v", "amq.topic", "", message()) is None
-    assert topology.machine.permission("guest", "v") is None
-    error = topology.machine.check_vhost_access("guest", "v")
+    assert topology.machine.topology.route("v", "amq.topic", "", message()) is None
+    assert topology.machine.accounts.permission("guest", "v") is None
+    error = topology.machine.accounts.check_vhost_access("guest", "v")
     assert error is not None and error.text == "vhost v not found"
     assert topology.machine.checkpoint(full=True)[1:] == Topology().machine.checkpoint(full=True)[1:]
 
@@ -251,7 +251,7 @@ def test_unknown_command_halts_before_anything_ran() -> None:
     topology = Topology()
     with pytest.raises(UnknownCommand):
         topology.run(queue("q"), (b"\xfa\x00\x00\x00\x00",))
-    assert topology.machine.queue("/", "q") is None
+    assert topology.machine.topology.queue("/", "q") is None
 
 
 @given(st.sampled_from(sorted(commands.FIELDS)), st.data())
@@ -267,7 +267,7 @@ def test_apply_is_total_for_any_octets_in_the_fields(kind: int, data: st.DataObj
     values = [data.draw(shapes.get(shape, text)) for shape in commands.FIELDS[kind]]
     body = commands.pack_fields(commands.FIELDS[kind], tuple(values))
     topology.run((bytes([kind]) + len(body).to_bytes(4, "big") + body,))
-    assert len(list(topology.machine.bindings("/"))) <= 2
+    assert len(list(topology.machine.topology.bindings("/"))) <= 2
     assert topology.machine.checkpoint(full=True)
 
 

@@ -74,7 +74,7 @@ def test_change_is_refused_as_a_declaration_would_be(arguments: dict[str, Any], 
     topology = Topology()
     record = topology.queue("q")
     assert topology.refusal(ask(**arguments)) == f"406 {text}"
-    assert topology.machine.queue("/", "q") is record
+    assert topology.machine.topology.queue("/", "q") is record
 
 
 def test_change_needs_a_queue_that_all_may_use() -> None:
@@ -95,9 +95,9 @@ def test_routes_lead_to_the_changed_queue() -> None:
     topology.bind("e", "q", "k")
     topology.route("e", "k")
     record = change(topology, x_max_length=7)
-    assert topology.machine.queue_by_uid(record.uid) is record
+    assert topology.machine.topology.queue_by_uid(record.uid) is record
     for exchange, key in (("e", "k"), ("", "q")):
-        assert topology.machine.route("/", exchange, key, None) == (record,)  # type: ignore[arg-type]
+        assert topology.machine.topology.route("/", exchange, key, None) == (record,)  # type: ignore[arg-type]
 
 
 def test_changed_arguments_are_saved_and_go_with_their_queue() -> None:
@@ -113,7 +113,7 @@ def test_changed_arguments_are_saved_and_go_with_their_queue() -> None:
     assert len(rows) == before + 1
     copy = MetadataMachine(NODE)
     copy.restore(rows)
-    assert copy.queue("/", "q") == record
+    assert copy.topology.queue("/", "q") == record
     assert copy.checksums(0, 100) == topology.machine.checksums(0, 100)
     topology.run(changes.delete_queue(REQUEST_ID, record.uid))
     assert len(topology.machine.checkpoint(full=True)) == before - 1

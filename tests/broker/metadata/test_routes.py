@@ -114,12 +114,20 @@ def test_bindings_of_one_thing_are_those_in_both_directions() -> None:
     topology.bind("amq.topic", "q", "4")
 
     def keys(name: str, *, is_exchange: bool) -> list[str]:
-        return [one.routing_key for one in topology.machine.bindings_at("/", name, is_exchange=is_exchange)]
+        return [
+            one.routing_key
+            for one in topology.machine.topology.bindings_at("/", name, is_exchange=is_exchange)
+        ]
 
     assert keys("x", is_exchange=True) == ["1", "2", "3"]
     assert keys("q", is_exchange=False) == ["1", "4"]
     assert keys("none", is_exchange=False) == []
-    assert [one.routing_key for one in topology.machine.explicit_bindings("/")] == ["1", "4", "2", "3"]
+    assert [one.routing_key for one in topology.machine.topology.explicit_bindings("/")] == [
+        "1",
+        "4",
+        "2",
+        "3",
+    ]
 
 
 def test_headers_are_only_decoded_where_needed() -> None:
@@ -130,8 +138,8 @@ def test_headers_are_only_decoded_where_needed() -> None:
 
     unread: Any = None
 
-    assert topology.machine.route("/", "amq.topic", "k", unread) is not None
-    assert topology.machine.route("/", "amq.match", "k", unread) == ()
+    assert topology.machine.topology.route("/", "amq.topic", "k", unread) is not None
+    assert topology.machine.topology.route("/", "amq.match", "k", unread) == ()
     topology.bind("amq.match", "q", "", {"a": 1})
     assert topology.route("amq.match", "", {"a": 1}) == ["q"]
     assert topology.route("amq.match", "", {"a": 2}) == []
@@ -143,10 +151,10 @@ def test_routes_are_kept_within_bounds() -> None:
     topology.queue("q")
     topology.bind("amq.topic", "q", "#")
     for number in range(ROUTES_WEIGHT_MAX // 5 + 10):
-        topology.machine.route("/", "amq.topic", str(number), message())
-    node = topology.machine._vhosts["/"].exchanges["amq.topic"]
+        topology.machine.topology.route("/", "amq.topic", str(number), message())
+    node = topology.machine._context.vhosts["/"].exchanges["amq.topic"]
     assert len(node.routes) < 20
-    assert topology.machine.route("/", "amq.topic", "k", dict) is topology.machine.route(
+    assert topology.machine.topology.route("/", "amq.topic", "k", dict) is topology.machine.topology.route(
         "/", "amq.topic", "k", dict
     )
 
@@ -219,7 +227,7 @@ def test_routes_agree_with_naive_model(steps: list[Step]) -> None:
         if action == "declare":
             topology.queue(target)
         elif action == "delete":
-            record = topology.machine.queue("/", target)
+            record = topology.machine.topology.queue("/", target)
             topology.run(commands.delete_queue(1, record.uid if record else 0))
         elif action in ("bind", "unbind"):
             make = commands.bind_queue if action == "bind" else commands.unbind_queue
@@ -273,7 +281,7 @@ def test_kept_route_is_that_of_today_while_its_version_stands(steps: list[tuple[
         if action == "declare":
             topology.queue(one)
         elif action == "delete":
-            record = topology.machine.queue("/", one)
+            record = topology.machine.topology.queue("/", one)
             topology.run(commands.delete_queue(1, record.uid if record else 0))
         elif action == "make":
             topology.exchange(one, "direct", arguments=ALTERNATES[one])
@@ -329,7 +337,7 @@ def test_bindings_cost_what_they_touch() -> None:
                 topology.run(queue(name), *binds)
             for number in range(queues):
                 assert topology.route("amq.topic", f"{number}.x.3") == [f"q{number}"]
-            for record in list(topology.machine.queues()):
+            for record in list(topology.machine.topology.queues()):
                 topology.run(commands.delete_queue(0, record.uid))
         assert topology.route("amq.topic", "1.x.3") == []
         return work.lines

@@ -54,12 +54,16 @@ def restored(rows: list[tuple[bytes, bytes]], node: int = NODE) -> MetadataMachi
 
 def everything(machine: MetadataMachine) -> list[Any]:
     """What can be read, in the order in which it is read."""
-    seen: list[Any] = [machine.vhosts(), list(machine.users()), list(machine.queues())]
-    for vhost in machine.vhosts():
+    seen: list[Any] = [
+        machine.vhosts.names(),
+        list(machine.accounts.users()),
+        list(machine.topology.queues()),
+    ]
+    for vhost in machine.vhosts.names():
         seen += [
-            list(machine.exchanges(vhost)),
-            list(machine.bindings(vhost)),
-            machine.permission("u", vhost),
+            list(machine.topology.exchanges(vhost)),
+            list(machine.topology.bindings(vhost)),
+            machine.accounts.permission("u", vhost),
         ]
     return seen
 
@@ -126,10 +130,10 @@ def test_a_uid_is_never_given_twice() -> None:
     made = [commands.bind_queue(0, "/", "q", "amq.direct", f"{n}", {}, 1) for n in range(66_000)]
     topology.run(queue("q"), *made)
     copy = restored(as_rows(topology.machine))
-    assert copy._last_uid == topology.machine._last_uid > (topology.index + 1) << 16
+    assert copy.revision == topology.machine.revision > (topology.index + 1) << 16
     copy.apply(Meta(topology.index + 1, 0, NODE), b"".join(queue("p")), 0)
-    record = copy.queue("/", "p")
-    assert record is not None and record.uid == topology.machine._last_uid + 1
+    record = copy.topology.queue("/", "p")
+    assert record is not None and record.uid == topology.machine.revision + 1
 
 
 PROGRAM = """

@@ -15,38 +15,38 @@ def nested(depth: int, inner: Any = 1) -> Any:
 
 def stored(ask: Asking) -> dict[str, Any]:
     """What a node has stored, with every table as its bytes. This does not use the export, which is under test."""
-    topology = ask.core.metadata
-    vhosts = sorted(topology.vhosts())
+    metadata = ask.core.metadata
+    vhosts = sorted(metadata.vhosts.names())
     return {
-        "vhosts": {vhost: topology.vhost_metadata(vhost) for vhost in vhosts},
-        "users": {user.name: (user.password_hash, sorted(user.tags)) for user in topology.users()},
-        "permissions": sorted(topology.permissions()),
-        "topic permissions": sorted(topology.topic_permissions()),
+        "vhosts": {vhost: metadata.vhosts.metadata(vhost) for vhost in vhosts},
+        "users": {user.name: (user.password_hash, sorted(user.tags)) for user in metadata.accounts.users()},
+        "permissions": sorted(metadata.accounts.permissions()),
+        "topic permissions": sorted(metadata.accounts.topic_permissions()),
         "queues": {
             (each.vhost, each.name): (each.durable, each.auto_delete, each.table, each.effective_arguments)
-            for each in topology.queues()
+            for each in metadata.topology.queues()
             if not each.exclusive
         },
         "exchanges": {
             (vhost, each.name): (each.type, each.durable, each.internal, encode_table(each.arguments))
             for vhost in vhosts
-            for each in topology.exchanges(vhost)
+            for each in metadata.topology.exchanges(vhost)
         },
         "bindings": sorted(
             (vhost, each.source, each.destination, each.routing_key, encode_table(each.arguments))
             for vhost in vhosts
-            for each in topology.explicit_bindings(vhost)
+            for each in metadata.topology.explicit_bindings(vhost)
         ),
         "policies": {
             (vhost, is_operator, each.name): (each.pattern, each.apply_to, each.priority, each.table)
             for vhost in vhosts
             for is_operator in (False, True)
-            for each in topology.policies(vhost, is_operator=is_operator)
+            for each in metadata.policies.in_vhost(vhost, is_operator=is_operator)
         },
         "parameters": {
             (vhost, each.component, each.name): each.text
             for vhost in ("", *vhosts)
-            for each in topology.parameters(vhost)
+            for each in metadata.parameters.in_vhost(vhost)
             if each.name != "warren_definitions_loaded"
         },
     }

@@ -26,9 +26,9 @@ def test_user_is_added_changed_and_deleted(ask: Asking) -> None:
     assert ask("PUT", "users/mia", {"password": "p", "tags": "policymaker,monitoring"}).status == 201
     shown = ask("GET", "users/mia").json
     assert (shown["name"], shown["tags"], shown["limits"]) == ("mia", ["policymaker", "monitoring"], {})
-    assert verify_password(ask.core.metadata.user("mia"), "p")
+    assert verify_password(ask.core.metadata.accounts.user("mia"), "p")
     assert ask("PUT", "users/mia", {"tags": ["administrator"]}).status == 204
-    assert not verify_password(ask.core.metadata.user("mia"), "")
+    assert not verify_password(ask.core.metadata.accounts.user("mia"), "")
     assert ask("DELETE", "users/mia").status == 204
     assert ask("DELETE", "users/mia").status == ask("GET", "users/mia").status == 404
 
@@ -46,7 +46,7 @@ def test_hash_of_rabbitmq_is_taken(ask: Asking, algorithm: str, digest: Any) -> 
     stored = b64encode(b"salt" + digest(b"salt" + "pässword".encode()).digest()).decode()
     body = {"password_hash": stored, "hashing_algorithm": algorithm, "tags": ""}
     assert ask("PUT", "users/old", body).status == 201
-    assert [verify_password(ask.core.metadata.user("old"), each) for each in ("pässword", "x")] == [
+    assert [verify_password(ask.core.metadata.accounts.user("old"), each) for each in ("pässword", "x")] == [
         True,
         False,
     ]
@@ -60,7 +60,7 @@ def test_hash_of_warren_can_be_taken_along(ask: Asking) -> None:
     ask("PUT", "users/a", {"password": "secret", "tags": ""})
     shown = ask("GET", "users/a").json
     assert ask("PUT", "users/b", shown).status == 201
-    assert verify_password(ask.core.metadata.user("b"), "secret")
+    assert verify_password(ask.core.metadata.accounts.user("b"), "secret")
 
 
 @pytest.mark.parametrize(
@@ -79,7 +79,7 @@ def test_hash_of_warren_can_be_taken_along(ask: Asking) -> None:
 )
 def test_user_is_refused(ask: Asking, body: Any) -> None:
     assert ask("PUT", "users/bad", body).status == 400
-    assert ask.core.metadata.user("bad") is None
+    assert ask.core.metadata.accounts.user("bad") is None
 
 
 def test_many_users_are_deleted_at_once(ask: Asking) -> None:

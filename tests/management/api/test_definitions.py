@@ -98,16 +98,16 @@ def test_export_is_what_was_imported(ask: Asking) -> None:
 def test_users_keep_their_passwords(ask: Asking) -> None:
     """Hashes of RabbitMQ are taken as they are. A plain password that is right already changes nothing."""
     ask("POST", "definitions", DEFINITIONS)
-    assert verify_password(ask.core.metadata.user("anna"), "test12")
+    assert verify_password(ask.core.metadata.accounts.user("anna"), "test12")
     plain = {"users": [{"name": "anna", "tags": "management", "password": "test12"}]}
     assert ask("POST", "definitions?dry_run=true", plain).json["changes"] == []
     plain["users"][0]["password"] = "other"
     assert ask("POST", "definitions", plain).status == 204
-    assert verify_password(ask.core.metadata.user("anna"), "other")
+    assert verify_password(ask.core.metadata.accounts.user("anna"), "other")
     assert ask("POST", "definitions", {"users": [{"name": "anna", "tags": ["monitoring"]}]}).status == 204
-    assert ask.core.metadata.user("anna").tags == ("monitoring",)
-    assert verify_password(ask.core.metadata.user("anna"), "other")
-    assert ask.core.metadata.limits(Scope.USER, "anna") == {"max-channels": 5}
+    assert ask.core.metadata.accounts.user("anna").tags == ("monitoring",)
+    assert verify_password(ask.core.metadata.accounts.user("anna"), "other")
+    assert ask.core.metadata.limits.of(Scope.USER, "anna") == {"max-channels": 5}
 
 
 def test_definitions_of_rabbitmq_are_imported(ask: Asking) -> None:
@@ -124,14 +124,14 @@ def test_definitions_of_rabbitmq_are_imported(ask: Asking) -> None:
         ("sha512", "p-sha512"),
         ("md5", "p-md5"),
     ):
-        assert verify_password(topology.user(user), password)
+        assert verify_password(topology.accounts.user(user), password)
 
 
 def test_the_length_of_a_hash_tells_its_algorithm(ask: Asking) -> None:
     """RabbitMQ's files need not name it."""
     stored = b64encode(b"salt" + sha512(b"salt" + b"secret").digest()).decode()
     ask("POST", "definitions", {"users": [{"name": "di", "tags": "", "password_hash": stored}]})
-    assert verify_password(ask.core.metadata.user("di"), "secret")
+    assert verify_password(ask.core.metadata.accounts.user("di"), "secret")
     ask("DELETE", "users/di")
 
 
@@ -150,7 +150,7 @@ def test_export_says_whose_password_rabbitmq_cannot_check(ask: Asking) -> None:
     assert exported["notes"] == [f"{FOR_RABBITMQ} bo"]
     ask("DELETE", "users/bo")
     assert ask("POST", "definitions", exported).status == 204
-    assert verify_password(ask.core.metadata.user("bo"), "b")
+    assert verify_password(ask.core.metadata.accounts.user("bo"), "b")
     assert ask("POST", "definitions?dry_run=true", exported).json["changes"] == []
 
 
@@ -317,7 +317,7 @@ def test_no_binding_is_exported_whose_queue_was_deleted_meanwhile() -> None:
         topology.bind("news", name)
     found = iter(BindingSection().present(topology.machine))
     assert next(iter(found))["destination"] == "stays"
-    gone = topology.machine.queue("/", "goes")
+    gone = topology.machine.topology.queue("/", "goes")
     assert gone is not None
     topology.run(changes.delete_queue(0, gone.uid))
     assert list(found) == []

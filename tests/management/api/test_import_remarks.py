@@ -135,7 +135,7 @@ def test_what_rabbitmq_nests_in_users_and_vhosts_is_imported(ask: Asking) -> Non
     user = {"name": "bo", **wrapped, "administrator": True, "permissions": {"v": ALL}}
     vhost = {"name": "v", "metadata": {"protected_from_deletion": True}}
     assert ask("POST", "definitions", {"users": [user], "vhosts": [vhost]}).status == 204
-    assert verify_password(ask.core.metadata.user("bo"), "test12")
+    assert verify_password(ask.core.metadata.accounts.user("bo"), "test12")
     assert ask("GET", "users/bo").json["tags"] == ["administrator"]
     assert ask("GET", "permissions/v/bo").json["write"] == ".*"
     assert ask("DELETE", "vhosts/v").status == 412
@@ -171,7 +171,7 @@ def test_a_section_that_stands_twice_is_named(
     assert [line for line in caplog.messages if "left out" in line] == [
         "definitions: left out: member ['queues']: an object has it twice, and only the first one counts"
     ]
-    assert ask.core.metadata.queue("/", "jobs") is not None
+    assert ask.core.metadata.topology.queue("/", "jobs") is not None
 
 
 def test_a_refusal_by_the_cluster_names_everything(ask: Asking) -> None:

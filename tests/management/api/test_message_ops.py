@@ -141,7 +141,7 @@ def test_moved_message_waits_while_its_target_is_half_deleted(ask: Asking) -> No
     """The group of the target has deleted it, but who wanted that has died. Then the queue is made again."""
     publish(ask, "a")
     publish(ask, "b", queue="dead")
-    record = ask.core.metadata.queue("/", "dead")
+    record = ask.core.metadata.topology.queue("/", "dead")
     assert record is not None
     ask.core.submit(record.group, commands.delete_queue(0, record.uid, if_unused=False, if_empty=False))
     assert do(ask, "move", {"all": True, "to": "dead"})["moved"] == 1

@@ -44,7 +44,7 @@ def served(monkeypatch: pytest.MonkeyPatch) -> Iterator[Asking]:
 @pytest.mark.parametrize("page", ["users.md"])
 def test_commands_of_a_page_run(served: Asking, monkeypatch: pytest.MonkeyPatch, page: str) -> None:
     """All of them succeed, and leave nothing behind."""
-    before = list(served.core.metadata.users()), served.core.metadata.vhosts()
+    before = list(served.core.metadata.accounts.users()), served.core.metadata.vhosts.names()
     blocks = re.findall(r"^```sh\n(.*?)^```$", (PAGES / page).read_text(), re.DOTALL | re.MULTILINE)
     lines = "".join(blocks).splitlines()
     assert lines
@@ -53,4 +53,4 @@ def test_commands_of_a_page_run(served: Asking, monkeypatch: pytest.MonkeyPatch,
         assert command, line
         monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(f"{command['said']}\n".encode())))
         assert main(shlex.split(command["arguments"])) == 0, line
-    assert (list(served.core.metadata.users()), served.core.metadata.vhosts()) == before
+    assert (list(served.core.metadata.accounts.users()), served.core.metadata.vhosts.names()) == before

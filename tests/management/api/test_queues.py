@@ -64,7 +64,7 @@ def test_list_has_only_what_the_caller_may_enter(ask: Asking) -> None:
 )
 def test_arguments_change_while_the_queue_runs(ask: Asking, body: Any, status: int) -> None:
     assert ask("PATCH", "queues/%2F/jobs", body).status == status
-    record = ask.core.metadata.queue("/", "jobs")
+    record = ask.core.metadata.topology.queue("/", "jobs")
     assert record is not None
     assert record.settings.length_max == (5 if status == 204 else -1)
 

@@ -9,7 +9,7 @@ from tests.session.ready import ready
 
 def damaged(broker: Loopback, client: Client) -> int:
     """The group of q, whose entries cannot be read from now on."""
-    record = broker.metadata.queue("/", "q")
+    record = broker.metadata.topology.queue("/", "q")
     assert record is not None
     broker.damaged[record.group] = RepairPending
     client.take()
@@ -70,7 +70,7 @@ def test_dead_letter_goes_on_when_the_damaged_message_is_back() -> None:
     client.publish("dying", b"1")
     client.send(1, m.BasicGet(queue="dying"))
     client.take()
-    record = broker.metadata.queue("/", "dying")
+    record = broker.metadata.topology.queue("/", "dying")
     assert record is not None
     broker.damaged[record.group] = RepairPending
     client.send(1, m.BasicReject(1, requeue=False))
@@ -128,7 +128,7 @@ def test_lost_dead_letter_holds_up_no_other() -> None:
     arguments = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "q"}
     client.call(m.QueueDeclare(queue="dying", durable=True, arguments=arguments), m.QueueDeclareOk)
     client.publish("dying", b"1", b"2")
-    record = broker.metadata.queue("/", "dying")
+    record = broker.metadata.topology.queue("/", "dying")
     assert record is not None
     for is_lost in (True, False):
         client.send(1, m.BasicGet(queue="dying"))
@@ -143,6 +143,6 @@ def test_lost_dead_letter_holds_up_no_other() -> None:
 
 def uid_of(broker: Loopback) -> int:
     """Of the queue q."""
-    record = broker.metadata.queue("/", "q")
+    record = broker.metadata.topology.queue("/", "q")
     assert record is not None
     return record.uid

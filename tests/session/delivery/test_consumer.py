@@ -36,7 +36,7 @@ def _session(broker: Loopback) -> Any:
 
 def _subscribed(broker: Loopback, writer: Notes) -> ClientConsumer:
     """A consumer of q that belongs to no channel."""
-    record = broker.metadata.queue("/", "q")
+    record = broker.metadata.topology.queue("/", "q")
     assert record is not None
     consumers = broker.frontend._context.consumers
     consumer = ClientConsumer(

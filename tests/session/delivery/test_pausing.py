@@ -13,7 +13,7 @@ from tests.session.ready import ready, ready_count, watched
 
 def set_pause(broker: Loopback, *, is_paused: bool) -> None:
     """Somebody on another node pauses the consumers of q, or lets them go on."""
-    record = broker.metadata.queue("/", "q")
+    record = broker.metadata.topology.queue("/", "q")
     assert record is not None
     broker.submit_elsewhere(record.group, pause_queue(0, record.uid, is_paused=is_paused, by="ann"))
     broker.run()

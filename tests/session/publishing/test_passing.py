@@ -50,7 +50,7 @@ def _heard(broker: Loopback, seed: int) -> list[Any]:
     """What the owner of a queue is sent after each of many steps that are drawn by chance."""
     chance = random.Random(seed)
     owner, sender = _clients(broker)
-    record: Any = broker.metadata.queue("/", "q")
+    record: Any = broker.metadata.topology.queue("/", "q")
     tags, heard = {"a"}, []
     for number in range(80):
         match chance.randrange(12):

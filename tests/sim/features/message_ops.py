@@ -58,8 +58,8 @@ class Operator(Actor):
         assert self.client is not None
         core = self.run.cluster.cores[self.client.node]
         group = GroupId(self.run.groups[self.feature.name])
-        target = core.metadata.queue("/", self.feature.letters)
-        record = core.metadata.queue("/", self.feature.name)
+        target = core.metadata.topology.queue("/", self.feature.letters)
+        record = core.metadata.topology.queue("/", self.feature.name)
         if self.run.world.nodes[self.client.node].paused or record is None or target is None:
             return
         if not core.has_version(group, Behaviour.RELEASE_0_3):

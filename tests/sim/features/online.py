@@ -50,7 +50,7 @@ class Online(Plain):
 
         def is_followed() -> bool:
             cores = self.run.cluster.cores.values()
-            records = [core.metadata.queue("/", self.name) for core in cores]
+            records = [core.metadata.topology.queue("/", self.name) for core in cores]
             return all(
                 record is not None
                 and (followed := core.shards[GroupId(record.group)].followed(record.uid)) is not None
@@ -99,7 +99,7 @@ class Administrator(Actor):
 
     def look(self, core: NodeCore) -> None:
         """Each message has the traits that its entry and the present settings give it."""
-        record = core.metadata.queue("/", self.feature.name)
+        record = core.metadata.topology.queue("/", self.feature.name)
         queue = core.shards[GroupId(record.group)]._queues.get(record.uid) if record is not None else None
         if queue is None or record is None or queue.backfill_pending[1]:
             return
@@ -136,7 +136,7 @@ class Asked:
             self.actor.run.violate("change refused", value.text)
         if isinstance(value, QueueRecord | PolicyChanged):
             self.actor.feature.changed += 1
-            record = self.core.metadata.queue("/", self.actor.feature.name)
+            record = self.core.metadata.topology.queue("/", self.actor.feature.name)
             if record is not None and self.actor.rng.random() < 0.8:  # else who asked has died in between
                 Asked(self.actor, self.core, record.group).ask(
                     lambda request_id: arguments_command(self.core.metadata, record.uid, request_id)

@@ -41,7 +41,7 @@ class Pauser(Actor):
 
     def ask(self, core: NodeCore, *, is_paused: bool) -> None:
         """Have the group carry it out."""
-        record = core.metadata.queue("/", self.feature.name)
+        record = core.metadata.topology.queue("/", self.feature.name)
         if record is None or not core.has_version(record.group, Behaviour.RELEASE_0_3):
             return
         self.run.world.note(f"n{core.node_id}", "pauses" if is_paused else "continues", record.name)
@@ -59,7 +59,7 @@ class Pauser(Actor):
     def _end_pause(self) -> None:
         """A pause that was asked for earlier may still come. So look again later."""
         for core in self.run.cluster.cores.values():
-            record = core.metadata.queue("/", self.feature.name)
+            record = core.metadata.topology.queue("/", self.feature.name)
             if record is not None and core.shards[GroupId(record.group)].pause(record.uid) is not None:
                 self.ask(core, is_paused=False)
                 break

@@ -1,6 +1,6 @@
 """`metadata.accounts`: users, their permissions, and the access checks that follow from them."""
 
-# ruff: noqa: PLR0917, ARG002 - every handler takes `meta` and the fields of its command, in order
+# ruff: noqa: ARG002 - every handler takes `meta` and the fields of its command, in order
 
 from collections.abc import Iterable, Iterator
 from typing import Any

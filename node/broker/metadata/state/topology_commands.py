@@ -24,7 +24,7 @@ from node.broker.metadata.declare_checks import (
 from node.broker.metadata.effects import ExchangeDeclared, QueueDeclared, QueueEnd
 from node.broker.metadata.graph import ExchangeNode, QueueNode
 from node.broker.metadata.policies.lookup import PolicyLookup
-from node.broker.metadata.records import ExchangeRecord, Owner, QueueRecord, Scope
+from node.broker.metadata.records import RESERVED_PREFIX, ExchangeRecord, Owner, QueueRecord, Scope
 from node.broker.metadata.state.context import MetadataContext
 from node.broker.metadata.state.limits import ResourceLimits
 from node.broker.metadata.state.topology import Topology
@@ -32,8 +32,6 @@ from node.broker.metadata.vhost import Vhost
 from node.broker.queue_arguments import settings_of
 from node.broker.version import Behaviour
 from node.errors import AccessRefused, NotFound, PreconditionFailed
-
-RESERVED_PREFIX = "amq."
 
 
 class TopologyCommands:

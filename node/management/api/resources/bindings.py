@@ -27,8 +27,8 @@ class AllBindings(Resource, path="bindings"):
 
     async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
-        topology = call.node.core.metadata
-        return list_bindings(chain.from_iterable(map(topology.bindings, call.open_vhosts())))
+        metadata = call.node.core.metadata
+        return list_bindings(chain.from_iterable(map(metadata.topology.bindings, call.open_vhosts())))
 
 
 class BindingsOfVhost(Resource, path="bindings/{vhost}"):
@@ -36,7 +36,7 @@ class BindingsOfVhost(Resource, path="bindings/{vhost}"):
 
     async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
-        return list_bindings(call.node.core.metadata.bindings(call.vhost))
+        return list_bindings(call.node.core.metadata.topology.bindings(call.vhost))
 
 
 class BindingsOfQueue(Resource, path="queues/{vhost}/{queue}/bindings"):
@@ -45,7 +45,7 @@ class BindingsOfQueue(Resource, path="queues/{vhost}/{queue}/bindings"):
     async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
         vhost, name = call.vhost, find_queue(call).name
-        made = call.node.core.metadata.bindings_at(vhost, name, is_exchange=False)
+        made = call.node.core.metadata.topology.bindings_at(vhost, name, is_exchange=False)
         return list_bindings(chain([_implied(vhost, name)], made))
 
 
@@ -54,10 +54,10 @@ class BindingsFromExchange(Resource, path="exchanges/{vhost}/{exchange}/bindings
 
     async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
-        vhost, name, topology = call.vhost, find_exchange(call).name, call.node.core.metadata
+        vhost, name, metadata = call.vhost, find_exchange(call).name, call.node.core.metadata
         if not name:
-            return list_bindings(_implied(vhost, queue.name) for queue in topology.queues(vhost))
-        found = topology.bindings_at(vhost, name, is_exchange=True)
+            return list_bindings(_implied(vhost, queue.name) for queue in metadata.topology.queues(vhost))
+        found = metadata.topology.bindings_at(vhost, name, is_exchange=True)
         return list_bindings(await filter_cooperatively(lambda one: one.source == name, found))
 
 
@@ -67,7 +67,7 @@ class BindingsToExchange(Resource, path="exchanges/{vhost}/{exchange}/bindings/d
     async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
         name = find_exchange(call).name
-        found = call.node.core.metadata.bindings_at(call.vhost, name, is_exchange=True)
+        found = call.node.core.metadata.topology.bindings_at(call.vhost, name, is_exchange=True)
         return list_bindings(
             await filter_cooperatively(lambda one: one.to_exchange and one.destination == name, found)
         )
@@ -139,12 +139,12 @@ def _leads_to_exchange(call: ApiRequest) -> bool:
 
 
 async def _between(call: ApiRequest) -> list[BindingRecord]:
-    vhost, topology, to_exchange = call.vhost, call.node.core.metadata, _leads_to_exchange(call)
+    vhost, metadata, to_exchange = call.vhost, call.node.core.metadata, _leads_to_exchange(call)
     source, target = exchange_name(call), call["destination"]
     if not source:
-        is_there = not to_exchange and topology.queue(vhost, target) is not None
+        is_there = not to_exchange and metadata.topology.queue(vhost, target) is not None
         return [_implied(vhost, target)] if is_there else []
-    found = topology.bindings_at(vhost, target, is_exchange=to_exchange)
+    found = metadata.topology.bindings_at(vhost, target, is_exchange=to_exchange)
     return await filter_cooperatively(lambda one: (one.source, one.destination) == (source, target), found)
 
 

@@ -79,16 +79,16 @@ async def open_queue(call: ApiRequest, *, action: str = "read", name: str | None
         AccessRefused: the caller has no such permission.
         ResourceLocked: the queue is exclusive. Only the node of its client has its messages.
     """
-    vhost, topology = call.vhost, call.node.core.metadata
+    vhost, metadata = call.vhost, call.node.core.metadata
     name = call["queue"] if name is None else name
     who = Identity(call.caller.name, call.caller.grant)
     error = access_error(call.node.core, who, vhost, action, kind="queue", name=name)
     if error is not None:
         raise error
-    record = topology.queue(vhost, name)
+    record = metadata.topology.queue(vhost, name)
     if record is None:
         await call.node.changes.catch_up()
-        record = topology.queue(vhost, name)
+        record = metadata.topology.queue(vhost, name)
     if record is None:
         raise errors.not_found()
     if record.exclusive:

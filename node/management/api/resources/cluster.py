@@ -46,7 +46,7 @@ class ClusterName(Resource, path="cluster-name", changes=Tag.ADMINISTRATOR):
 
 def shown_name(node: ManagedNode) -> str:
     """The name that people have given to the cluster, or else its setting."""
-    parameter = node.core.metadata.parameter("", "", NAME)
+    parameter = node.core.metadata.parameters.get("", "", NAME)
     given = parameter.value if parameter is not None else None
     return given if isinstance(given, str) else node.status.status().cluster
 

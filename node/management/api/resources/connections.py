@@ -172,7 +172,7 @@ def _consumers(call: ApiRequest, rows: list[Row]) -> Listing[Row]:
 
 def _timeout_ms(call: ApiRequest, consumer: Row) -> int:
     """How long it may hold a message, as it has asked, or else as its queue says; 0: as long as it likes."""
-    queue = call.node.core.metadata.queue(_vhost_of(consumer), consumer["queue"]["name"])
+    queue = call.node.core.metadata.topology.queue(_vhost_of(consumer), consumer["queue"]["name"])
     if queue is None:  # it has gone, or its messages are direct replies
         return 0
     timeout_ms: int = consumer["arguments"].get("x-consumer-timeout") or queue.settings.consumer_timeout_ms

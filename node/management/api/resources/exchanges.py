@@ -24,9 +24,9 @@ class AllExchanges(Resource, path="exchanges"):
     @takes(query=range_query("msg_rates"))
     async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
-        topology = call.node.core.metadata
+        metadata = call.node.core.metadata
         return await _list(
-            call, chain.from_iterable([topology.exchanges(vhost) for vhost in call.open_vhosts()])
+            call, chain.from_iterable([metadata.topology.exchanges(vhost) for vhost in call.open_vhosts()])
         )
 
 
@@ -36,7 +36,7 @@ class ExchangesOfVhost(Resource, path="exchanges/{vhost}"):
     @takes(query=range_query("msg_rates"))
     async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
-        return await _list(call, call.node.core.metadata.exchanges(call.vhost))
+        return await _list(call, call.node.core.metadata.topology.exchanges(call.vhost))
 
 
 class OneExchange(Resource, path="exchanges/{vhost}/{exchange}"):
@@ -64,7 +64,7 @@ class OneExchange(Resource, path="exchanges/{vhost}/{exchange}"):
         kind = call.body().get("type", "direct")
         if not isinstance(kind, str):
             raise errors.bad_request("type must be a string")
-        is_new = call.node.core.metadata.exchange(call.vhost, exchange_name(call)) is None
+        is_new = call.node.core.metadata.topology.exchange(call.vhost, exchange_name(call)) is None
         declare = ExchangeDeclare(
             exchange=exchange_name(call),
             type=kind,
@@ -93,7 +93,7 @@ def exchange_name(call: ApiRequest) -> str:
 
 def find_exchange(call: ApiRequest) -> ExchangeRecord:
     """The exchange of the path. Raises 404 if there is none."""
-    record = call.node.core.metadata.exchange(call.vhost, exchange_name(call))
+    record = call.node.core.metadata.topology.exchange(call.vhost, exchange_name(call))
     if record is None:
         raise errors.not_found()
     return record

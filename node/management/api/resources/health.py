@@ -114,7 +114,9 @@ class Leaderless(Resource, path="health/checks/quorum-queues-without-elected-lea
         vhosts = [call.vhost] if "vhost" in call.path else call.open_vhosts()
         pattern = await asyncio.to_thread(read_pattern, call.path.get("pattern", ""))
         groups = {gid for gid in core.shards if not core.host.groups[gid].raft.leader}
-        records = chain.from_iterable([core.metadata.queues(vhost) for vhost in vhosts]) if groups else ()
+        records = (
+            chain.from_iterable([core.metadata.topology.queues(vhost) for vhost in vhosts]) if groups else ()
+        )
         queues = await filter_cooperatively(
             lambda record: record.group in groups and pattern.matches(record.name), records
         )

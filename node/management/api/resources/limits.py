@@ -21,7 +21,7 @@ class UserLimits(Resource, path="user-limits", sees=ONLY):
 
     async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
-        return _list(Scope.USER, call.node.core.metadata.all_limits(Scope.USER))
+        return _list(Scope.USER, call.node.core.metadata.limits.all(Scope.USER))
 
 
 class LimitsOfUser(Resource, path="user-limits/{user}"):
@@ -52,7 +52,7 @@ class VhostLimits(Resource, path="vhost-limits", sees=ONLY):
 
     async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
-        return _list(Scope.VHOST, call.node.core.metadata.all_limits(Scope.VHOST))
+        return _list(Scope.VHOST, call.node.core.metadata.limits.all(Scope.VHOST))
 
 
 class LimitsOfVhost(Resource, path="vhost-limits/{vhost}"):
@@ -96,7 +96,7 @@ async def _set(call: ApiRequest, scope: Scope, name: str, value: int | None) -> 
 
 
 def _one(call: ApiRequest, scope: Scope, name: str) -> Listing[Any]:
-    limits = call.node.core.metadata.limits(scope, name)
+    limits = call.node.core.metadata.limits.of(scope, name)
     return _list(scope, {name: limits} if limits else {})
 
 

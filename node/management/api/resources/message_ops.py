@@ -70,10 +70,10 @@ class RedriveMessages(Resource, path="queues/{vhost}/{queue}/messages/redrive"):
         for each in found:
             origin = origin_of(each.record.properties, record.name) if each.is_dead_letter else None
             by_origin.setdefault(origin[0] if origin is not None else "", []).append(each)
-        topology = call.node.core.metadata
+        metadata = call.node.core.metadata
         ways: list[tuple[QueueRecord, list[FoundMessage]]] = []
         for name, letters in by_origin.items():
-            target = topology.queue(record.vhost, name)
+            target = metadata.topology.queue(record.vhost, name)
             if target is not None and not target.exclusive:
                 # All permissions are checked before anything is sent.
                 ways.append((await open_queue(call, action="write", name=name), letters))

@@ -82,13 +82,13 @@ class Overview(Resource, path="overview"):
 
 async def _totals(call: ApiRequest, traffic: ClusterTraffic) -> dict[str, Any]:
     """Count what the caller may see."""
-    topology = call.node.core.metadata
+    metadata = call.node.core.metadata
     vhosts = call.open_vhosts()
     counted = [await count_vhost(call.node, vhost, traffic) for vhost in vhosts]
     ready, unacked, consumers, queues = [
         sum(column) for column in zip(Totals(0, 0, 0, 0), *counted, strict=True)
     ]
-    exchanges = sum([sum(1 for _ in topology.exchanges(vhost)) for vhost in vhosts])
+    exchanges = sum([sum(1 for _ in metadata.topology.exchanges(vhost)) for vhost in vhosts])
     keys = lengths_keys(vhosts)
     lengths = show_lengths(ready, unacked, [call.node.stats.growth(key, traffic) for key in keys])
     return {

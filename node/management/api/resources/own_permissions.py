@@ -51,7 +51,7 @@ def _patterns(call: ApiRequest, vhost: str) -> dict[str, str] | None:
     if grant is not None:
         patterns = {action: grant.pattern(action, vhost) for action in ACTIONS}
         return {"vhost": vhost, **patterns} if grant.may_enter(vhost) else None
-    permission = call.node.core.metadata.permission(call.caller.name, vhost)
+    permission = call.node.core.metadata.accounts.permission(call.caller.name, vhost)
     if permission is None:
         return None
     return {"vhost": vhost, **{action: getattr(permission, action) for action in ACTIONS}}

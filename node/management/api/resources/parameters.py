@@ -7,8 +7,8 @@ from collections.abc import Iterable
 from typing import Any
 
 from node.broker.metadata import changes
-from node.broker.metadata.policies.machine import NAME_SIZE_MAX
 from node.broker.metadata.policies.parameter import Parameter
+from node.broker.metadata.records import NAME_SIZE_MAX
 from node.broker.version import Behaviour
 from node.management.api import errors
 from node.management.api.pagination import Listing
@@ -33,7 +33,11 @@ class Parameters(Resource, path="parameters", sees=ONLY):
     async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
         return _list(
-            [one for vhost in call.open_vhosts() for one in call.node.core.metadata.parameters(vhost)]
+            [
+                one
+                for vhost in call.open_vhosts()
+                for one in call.node.core.metadata.parameters.in_vhost(vhost)
+            ]
         )
 
 
@@ -75,7 +79,7 @@ class GlobalParameters(Resource, path="global-parameters", sees=ONLY):
 
     async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
-        return _list(call.node.core.metadata.parameters(""))
+        return _list(call.node.core.metadata.parameters.in_vhost(""))
 
 
 class OneGlobalParameter(Resource, path="global-parameters/{name}", sees=ONLY, changes=ONLY):
@@ -99,7 +103,11 @@ class OneGlobalParameter(Resource, path="global-parameters/{name}", sees=ONLY, c
 
 
 def _of_component(call: ApiRequest, vhost: str) -> list[Parameter]:
-    return [one for one in call.node.core.metadata.parameters(vhost) if one.component == call["component"]]
+    return [
+        one
+        for one in call.node.core.metadata.parameters.in_vhost(vhost)
+        if one.component == call["component"]
+    ]
 
 
 def _list(parameters: Iterable[Parameter]) -> Listing[Parameter]:
@@ -107,7 +115,7 @@ def _list(parameters: Iterable[Parameter]) -> Listing[Parameter]:
 
 
 def _find(call: ApiRequest, vhost: str, component: str) -> Parameter:
-    parameter = call.node.core.metadata.parameter(vhost, component, call["name"])
+    parameter = call.node.core.metadata.parameters.get(vhost, component, call["name"])
     if parameter is None:
         raise errors.not_found()
     return parameter

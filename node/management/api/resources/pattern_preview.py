@@ -31,9 +31,9 @@ class Matches(Resource, path="matches/{vhost}"):
         if apply_to is not None and apply_to not in APPLY_TO:
             raise errors.bad_request(f"apply-to must be one of {', '.join(APPLY_TO)}")
         table = await _read(pattern)
-        topology = call.node.core.metadata
-        queues = ((record.type, record.name) for record in topology.queues(vhost))
-        records = (each for each in topology.exchanges(vhost) if apply_to is None or each.governed)
+        metadata = call.node.core.metadata
+        queues = ((record.type, record.name) for record in metadata.topology.queues(vhost))
+        records = (each for each in metadata.topology.exchanges(vhost) if apply_to is None or each.governed)
         exchanges = (("exchange", record.name) for record in records)
         if apply_to is None:
             # Permissions know the default exchange by a name, and policies do not know it.
@@ -54,7 +54,7 @@ class MatchingKeys(Resource, path="matches/{vhost}/{exchange}"):
         vhost, exchange = call.vhost, call["exchange"]
         pattern = expand_variables(call.query.get("pattern", ""), call.query.get("user", ""), vhost)
         await _read(pattern)
-        bindings = call.node.core.metadata.bindings_at(vhost, exchange, is_exchange=True)
+        bindings = call.node.core.metadata.topology.bindings_at(vhost, exchange, is_exchange=True)
         keys = ((each.source, each.routing_key) for each in bindings)
         found = await _found(keys, lambda each: each[0] == exchange and allows(pattern, each[1]))
         return {"routing_keys": found}

@@ -25,7 +25,7 @@ class Permissions(Resource, path="permissions", sees=ONLY):
 
     async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
-        return _list(call.node.core.metadata.permissions())
+        return _list(call.node.core.metadata.accounts.permissions())
 
 
 class PermissionsOfUser(Resource, path="users/{user}/permissions", sees=ONLY):
@@ -34,7 +34,7 @@ class PermissionsOfUser(Resource, path="users/{user}/permissions", sees=ONLY):
     async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
         name = find_user(call).name
-        return _list(row for row in call.node.core.metadata.permissions() if row[0] == name)
+        return _list(row for row in call.node.core.metadata.accounts.permissions() if row[0] == name)
 
 
 class PermissionsOfVhost(Resource, path="vhosts/{vhost}/permissions", sees=ONLY):
@@ -43,7 +43,7 @@ class PermissionsOfVhost(Resource, path="vhosts/{vhost}/permissions", sees=ONLY)
     async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
         vhost = call.vhost
-        return _list(row for row in call.node.core.metadata.permissions() if row[1] == vhost)
+        return _list(row for row in call.node.core.metadata.accounts.permissions() if row[1] == vhost)
 
 
 class OnePermission(Resource, path="permissions/{vhost}/{user}", sees=ONLY, changes=ONLY):
@@ -59,7 +59,7 @@ class OnePermission(Resource, path="permissions/{vhost}/{user}", sees=ONLY, chan
         patterns = required_strings(call, "configure", "write", "read")
         user, vhost = user_and_vhost(call)
         await check_patterns(call, patterns)
-        is_new = call.node.core.metadata.permission(user, vhost) is None
+        is_new = call.node.core.metadata.accounts.permission(user, vhost) is None
         await call.change(
             f"user {user!r} in vhost {vhost!r}: {Permission(*patterns)}",
             lambda request_id: changes.set_permissions(request_id, user, vhost, *patterns),
@@ -86,15 +86,15 @@ async def check_patterns(call: ApiRequest, patterns: Sequence[str]) -> None:
 
 def user_and_vhost(call: ApiRequest) -> tuple[str, str]:
     """Those of the path. Raises 400 if one of them is absent, as RabbitMQ does here."""
-    topology = call.node.core.metadata
+    metadata = call.node.core.metadata
     user, vhost = call["user"], call["vhost"]
-    if topology.user(user) is None or topology.exchange(vhost, "") is None:
+    if metadata.accounts.user(user) is None or metadata.topology.exchange(vhost, "") is None:
         raise errors.bad_request("vhost_or_user_not_found")
     return user, vhost
 
 
 def _find(call: ApiRequest) -> Permission:
-    found = call.node.core.metadata.permission(call["user"], call["vhost"])
+    found = call.node.core.metadata.accounts.permission(call["user"], call["vhost"])
     if found is None:
         raise errors.not_found()
     return found

@@ -34,8 +34,8 @@ class Policies(Resource, path="policies"):
         return self._list(call, call.open_vhosts())
 
     def _list(self, call: ApiRequest, vhosts: list[str]) -> Listing[Any]:
-        topology = call.node.core.metadata
-        found = [topology.policies(vhost, is_operator=self.is_operator) for vhost in vhosts]
+        metadata = call.node.core.metadata
+        found = [metadata.policies.in_vhost(vhost, is_operator=self.is_operator) for vhost in vhosts]
         return Listing(
             [policy for some in found for policy in some],
             show_policy,
@@ -110,8 +110,8 @@ class OnePolicy(Resource, path="policies/{vhost}/{policy}", sees=Tag.POLICYMAKER
         return "operator policy" if self.is_operator else "policy"
 
     def _find(self, call: ApiRequest) -> Policy:
-        topology = call.node.core.metadata
-        policy = topology.policy(call.vhost, call["policy"], is_operator=self.is_operator)
+        metadata = call.node.core.metadata
+        policy = metadata.policies.get(call.vhost, call["policy"], is_operator=self.is_operator)
         if policy is None:
             raise errors.not_found()
         return policy

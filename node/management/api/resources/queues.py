@@ -45,9 +45,9 @@ class AllQueues(Resource, path="queues"):
     @takes(query=RANGES)
     async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
-        topology = call.node.core.metadata
+        metadata = call.node.core.metadata
         return await _list(
-            call, chain.from_iterable([topology.queues(vhost) for vhost in call.open_vhosts()])
+            call, chain.from_iterable([metadata.topology.queues(vhost) for vhost in call.open_vhosts()])
         )
 
 
@@ -61,7 +61,7 @@ class QueuesOfVhost(Resource, path="queues/{vhost}"):
     @takes(query=RANGES)
     async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
-        return await _list(call, call.node.core.metadata.queues(call.vhost))
+        return await _list(call, call.node.core.metadata.topology.queues(call.vhost))
 
 
 class OneQueue(Resource, path="queues/{vhost}/{queue}"):
@@ -80,7 +80,7 @@ class OneQueue(Resource, path="queues/{vhost}/{queue}"):
     @takes(optional={"durable": FLAG, "auto_delete": FLAG, "arguments": OBJECT})
     async def put(self, call: ApiRequest) -> Created | None:
         """Declare the queue. Without a body it is not durable."""
-        is_new = call.node.core.metadata.queue(call.vhost, call["queue"]) is None
+        is_new = call.node.core.metadata.topology.queue(call.vhost, call["queue"]) is None
         declare = QueueDeclare(
             queue=call["queue"],
             durable=call.flag("durable"),
@@ -130,7 +130,7 @@ class QueueContents(Resource, path="queues/{vhost}/{queue}/contents"):
 
 def find_queue(call: ApiRequest) -> QueueRecord:
     """The queue of the path. Raises 404 if there is none."""
-    record = call.node.core.metadata.queue(call.vhost, call["queue"])
+    record = call.node.core.metadata.topology.queue(call.vhost, call["queue"])
     if record is None:
         raise errors.not_found()
     return record
@@ -254,7 +254,7 @@ def lengths_keys(vhosts: Iterable[str]) -> list[Key]:
 
 async def count_vhost(node: ManagedNode, vhost: str, traffic: ClusterTraffic) -> Totals:
     """Count what is in the queues of a virtual host."""
-    records = node.core.metadata.queues(vhost)
+    records = node.core.metadata.topology.queues(vhost)
     return total(await map_cooperatively(lambda record: counts_of(node, record, traffic), records))
 
 

@@ -67,14 +67,16 @@ class VhostTopology(Resource, path="vhosts/{vhost}/topology"):
 
         `truncated` (deprecated alias: `is_cut`) is true if there are more than `count`.
         """
-        vhost, topology = call.vhost, call.node.core.metadata
+        vhost, metadata = call.vhost, call.node.core.metadata
         count = min(non_negative_int("count", call.query.get("count", BINDINGS_MAX)), BINDINGS_MAX)
         found = await _first(_search(call, count + 1), count + 1)
         shown = found[:count]
         names = {one.source: None for one in shown} | {
             one.destination: None for one in shown if one.to_exchange
         }
-        exchanges = [record for name in names if (record := topology.exchange(vhost, name)) is not None]
+        exchanges = [
+            record for name in names if (record := metadata.topology.exchange(vhost, name)) is not None
+        ]
         return {
             "bindings": map(show_binding, shown),
             "exchanges": [
@@ -115,22 +117,22 @@ def trace_route(
     _, came = decode_header(encode_header(0, properties))
     keys = (routing_key, *cc_routing_keys(came.headers or {}))
     message = DecodedMessage(came, call.node.core.random_bytes)
-    topology = call.node.core.metadata
-    way = topology.trace(call.vhost, exchange_name(call), keys, message, bindings_max=BINDINGS_MAX)
+    metadata = call.node.core.metadata
+    way = metadata.topology.trace(call.vhost, exchange_name(call), keys, message, bindings_max=BINDINGS_MAX)
     return way, message.is_drawn
 
 
 def _search(call: ApiRequest, most: int | None = None) -> Iterator[BindingRecord | None]:
     """The bindings that the query asks for, and None for each that does not match. Args: most: so many are enough."""
-    vhost, topology = call.vhost, call.node.core.metadata
+    vhost, metadata = call.vhost, call.node.core.metadata
     exchange, queue = call.query.get("exchange"), call.query.get("queue")
     text = call.query.get("text", "").lower()
     name, is_exchange = (exchange, True) if queue is None else (queue, False)
     if text:
-        return topology.search_bindings(vhost, text, name, is_exchange=is_exchange)
+        return metadata.topology.search_bindings(vhost, text, name, is_exchange=is_exchange)
     if name is None:
-        return topology.explicit_bindings(vhost, most)
-    return topology.bindings_at(vhost, name, most, is_exchange=is_exchange)
+        return metadata.topology.explicit_bindings(vhost, most)
+    return metadata.topology.bindings_at(vhost, name, most, is_exchange=is_exchange)
 
 
 async def _first(bindings: Iterator[BindingRecord | None], count: int) -> list[BindingRecord]:

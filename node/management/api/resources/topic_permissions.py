@@ -92,7 +92,7 @@ class OneTopicPermission(
 
 
 def _rows(call: ApiRequest, is_wanted: Callable[[Row], bool]) -> list[Row]:
-    return [row for row in call.node.core.metadata.topic_permissions() if is_wanted(row)]
+    return [row for row in call.node.core.metadata.accounts.topic_permissions() if is_wanted(row)]
 
 
 def _there(call: ApiRequest) -> list[Row]:

@@ -30,7 +30,7 @@ class Users(Resource, path="users", sees=ONLY):
 
     async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
-        return _list(call, list(call.node.core.metadata.users()))
+        return _list(call, list(call.node.core.metadata.accounts.users()))
 
 
 class UsersWithoutPermissions(Resource, path="users/without-permissions", sees=ONLY):
@@ -38,8 +38,10 @@ class UsersWithoutPermissions(Resource, path="users/without-permissions", sees=O
 
     async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
-        topology = call.node.core.metadata
-        return _list(call, [user for user in topology.users() if not topology.vhosts_of(user.name)])
+        metadata = call.node.core.metadata
+        return _list(
+            call, [user for user in metadata.accounts.users() if not metadata.accounts.vhosts_of(user.name)]
+        )
 
 
 class BulkDelete(Resource, path="users/bulk-delete", changes=ONLY):
@@ -51,7 +53,9 @@ class BulkDelete(Resource, path="users/bulk-delete", changes=ONLY):
         names = call.body().get("users")
         if not isinstance(names, list) or not all(isinstance(name, str) for name in names):
             raise errors.bad_request('the body must be like {"users": ["name"]}')
-        known = [name for name in dict.fromkeys(names) if call.node.core.metadata.user(name) is not None]
+        known = [
+            name for name in dict.fromkeys(names) if call.node.core.metadata.accounts.user(name) is not None
+        ]
         for name in known:
             await _delete(call, name)
 
@@ -72,7 +76,7 @@ class OneUser(Resource, path="users/{user}", sees=ONLY, changes=ONLY):
             raise errors.bad_request("tags_not_present")
         tags = tags_of(body["tags"])
         salt, password_hash = await read_password(body)
-        is_new = call.node.core.metadata.user(name) is None
+        is_new = call.node.core.metadata.accounts.user(name) is None
         await call.change(
             f"user {name!r}: {'added' if is_new else 'changed'}, with the tags {list(tags)}",
             lambda request_id: changes.add_user(request_id, name, salt, password_hash, tags),
@@ -86,7 +90,7 @@ class OneUser(Resource, path="users/{user}", sees=ONLY, changes=ONLY):
 
 def find_user(call: ApiRequest) -> UserRecord:
     """The user of the path. Raises 404."""
-    user = call.node.core.metadata.user(call["user"])
+    user = call.node.core.metadata.accounts.user(call["user"])
     if user is None:
         raise errors.not_found()
     return user
@@ -110,15 +114,15 @@ async def read_password(body: dict[str, Any]) -> tuple[bytes, bytes]:
 
 def show_user(call: ApiRequest, user: UserRecord) -> dict[str, Any]:
     """A user."""
-    topology = call.node.core.metadata
+    metadata = call.node.core.metadata
     password_hash, algorithm = export_hash(user)
     return {
         "name": user.name,
         "password_hash": password_hash,
         "hashing_algorithm": algorithm,
         "tags": list(user.tags),
-        "limits": dict(topology.limits(Scope.USER, user.name)),
-        "vhosts": sorted(topology.vhosts_of(user.name)),
+        "limits": dict(metadata.limits.of(Scope.USER, user.name)),
+        "vhosts": sorted(metadata.accounts.vhosts_of(user.name)),
     }
 
 

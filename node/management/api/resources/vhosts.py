@@ -30,7 +30,7 @@ class Vhosts(Resource, path="vhosts"):
     async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
         sees_all = call.has_tag(Tag.MONITORING)
-        names = [name for name in call.node.core.metadata.vhosts() if sees_all or call.may_enter(name)]
+        names = [name for name in call.node.core.metadata.vhosts.names() if sees_all or call.may_enter(name)]
         return Listing(await _with_samples(call, names))
 
 
@@ -49,9 +49,9 @@ class OneVhost(Resource, path="vhosts/{vhost}", sees=Tag.ADMINISTRATOR, changes=
         body = {key: "" if value is None else value for key, value in call.body().items()}
         if call.flag("tracing"):
             raise errors.bad_request("tracing must be false: Warren cannot trace messages")
-        topology = call.node.core.metadata
-        is_new = name not in topology.vhosts()
-        before = topology.vhost_metadata(name)
+        metadata = call.node.core.metadata
+        is_new = name not in metadata.vhosts.names()
+        before = metadata.vhosts.metadata(name)
         description = body.get("description", before.description)
         tags = tags_of(body["tags"]) if "tags" in body else before.tags
         if not isinstance(description, str):
@@ -127,7 +127,7 @@ async def _with_samples(call: ApiRequest, names: Sequence[str]) -> list[dict[str
 async def show_vhost(node: ManagedNode, name: str, traffic: ClusterTraffic) -> dict[str, Any]:
     """A virtual host in JSON."""
     totals = await count_vhost(node, name, traffic)
-    notes = node.core.metadata.vhost_metadata(name)
+    notes = node.core.metadata.vhosts.metadata(name)
     described = {
         "description": notes.description,
         "tags": list(notes.tags),
@@ -153,5 +153,5 @@ def _protection_of(vhost: str) -> str:
 
 
 def _is_protected(node: ManagedNode, vhost: str) -> bool:
-    parameter = node.core.metadata.parameter("", "", _protection_of(vhost))
+    parameter = node.core.metadata.parameters.get("", "", _protection_of(vhost))
     return parameter is not None and parameter.value is True

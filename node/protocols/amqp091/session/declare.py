@@ -64,7 +64,7 @@ def exchange_declare(channel: "ChannelSession", method: methods.ExchangeDeclare)
             check_access(session, "read", "exchange", name)
             check_access(session, "write", "exchange", alternate)
         yield from _check_memory(
-            channel, "exchange", lambda: session.node.metadata.exchange(session.vhost, name)
+            channel, "exchange", lambda: session.node.metadata.topology.exchange(session.vhost, name)
         )
         command = changes.declare_exchange(
             channel.request(METADATA_GROUP),
@@ -131,7 +131,9 @@ def queue_declare(channel: "ChannelSession", method: methods.QueueDeclare) -> Sc
         name = generate_name(session, str(prefix)) if is_server_named else strip_name(method.queue)
         check_access(session, "configure", "queue", name)
         _check_dead_letters(session, name, method.arguments)
-        yield from _check_memory(channel, "queue", lambda: session.node.metadata.queue(session.vhost, name))
+        yield from _check_memory(
+            channel, "queue", lambda: session.node.metadata.topology.queue(session.vhost, name)
+        )
         record, state = yield from _declare(channel, method, name, is_server_named=is_server_named)
         session.context.counters.churn.queue_declared += 1
     channel.last_queue = record.name
@@ -266,10 +268,10 @@ def _declare(
 
 def _exchange_exists(channel: "ChannelSession", name: str) -> Generator[None, Any, None]:
     session = channel.session
-    found = session.node.metadata.find_exchange(session.vhost, name)
+    found = session.node.metadata.topology.find_exchange(session.vhost, name)
     if isinstance(found, AmqpError):
         yield from await_metadata(channel)
-        found = session.node.metadata.find_exchange(session.vhost, name)
+        found = session.node.metadata.topology.find_exchange(session.vhost, name)
         if isinstance(found, AmqpError):
             raise found
 
@@ -287,7 +289,7 @@ def _bind_exchange(
         yield from _check_memory(
             channel,
             "binding",
-            lambda: session.node.metadata.has_binding(
+            lambda: session.node.metadata.topology.has_binding(
                 session.vhost, source, (True, destination, method.routing_key, encode_table(method.arguments))
             ),
         )
@@ -312,7 +314,7 @@ def _bind_queue(
         yield from _check_memory(
             channel,
             "binding",
-            lambda: session.node.metadata.has_binding(
+            lambda: session.node.metadata.topology.has_binding(
                 session.vhost, exchange, (False, queue, routing_key, encode_table(method.arguments))
             ),
         )

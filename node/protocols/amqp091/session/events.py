@@ -99,7 +99,7 @@ def consumer_deleted(
 
 
 def _is_wanted(session: "ClientSession") -> bool:
-    return session.node.metadata.has_event_bindings and not session.is_internal
+    return session.node.metadata.topology.has_event_bindings and not session.is_internal
 
 
 def _publish(session: "ClientSession", routing_key: str, headers: dict[str, Any]) -> None:

@@ -63,10 +63,10 @@ def find_queue(channel: "ChannelSession", name: str) -> Generator[None, Any, Que
     """
     session = channel.session
     owner = Owner(session.node.node_id, session.id)
-    found = session.node.metadata.find_queue(session.vhost, name, owner)
+    found = session.node.metadata.topology.find_queue(session.vhost, name, owner)
     if isinstance(found, AmqpError):
         yield from await_metadata(channel)
-        found = session.node.metadata.find_queue(session.vhost, name, owner)
+        found = session.node.metadata.topology.find_queue(session.vhost, name, owner)
         if isinstance(found, AmqpError):
             raise found
     session.context.queue_creator.ensure(found)

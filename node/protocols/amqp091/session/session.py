@@ -251,7 +251,7 @@ class AmqpSession(ClientSession):
         self._set_timer()
 
     def _open_channel(self, event: ChannelOpened) -> None:
-        limits = self.node.metadata.limits(Scope.USER, self.user)
+        limits = self.node.metadata.limits.of(Scope.USER, self.user)
         if is_reached(limits, CHANNELS, self.context.channel_counts.get(self.user, 0)):
             error = too_many_channels(self.user, limits[CHANNELS])
             error.class_id, error.method_id = ChannelOpen.class_id, ChannelOpen.method_id
@@ -322,9 +322,9 @@ class AmqpSession(ClientSession):
 
     def enter(self, vhost: str) -> None:
         """Let the client into a vhost, or close the connection."""
-        topology = self.node.metadata
+        metadata = self.node.metadata
         error = vhost_error(self, vhost)
-        if error is None and not self.is_internal and topology.counts_connections(self.user, vhost):
+        if error is None and not self.is_internal and metadata.limits.counts_connections(self.user, vhost):
             connection_limits.count(self, vhost)
         else:
             self.counted(vhost, error)

@@ -27,7 +27,7 @@ SHORT = bytes(4)
 MOVED = UserRecord(
     3, "moved", SHORT, b"rabbit_password_hashing_sha256:" + hashlib.sha256(SHORT + b"secret").digest(), ()
 )
-GUEST = Topology().machine.user("guest")
+GUEST = Topology().machine.accounts.user("guest")
 
 
 @pytest.fixture

@@ -25,7 +25,7 @@ def with_user(configure: str, write: str, read: str) -> Topology:
 
 def test_password_of_guest_is_guest() -> None:
     """The hash at formation is a constant, for every node must form the same; it is the hash of guest."""
-    guest = Topology().machine.user("guest")
+    guest = Topology().machine.accounts.user("guest")
     assert verify_password(guest, "guest")
     assert not verify_password(guest, "Guest")
     assert not verify_password(None, "guest")
@@ -36,8 +36,8 @@ def test_password_changes_with_the_user() -> None:
     topology = with_user(".*", "", "")
     topology.run(commands.add_user(1, "u", SALT, hash_password("secret", SALT)))
     assert topology.effects[0] == UserChanged("u", deleted=False)
-    assert verify_password(topology.machine.user("u"), "secret")
-    assert topology.machine.permission("u", "/") is not None
+    assert verify_password(topology.machine.accounts.user("u"), "secret")
+    assert topology.machine.accounts.permission("u", "/") is not None
 
 
 @pytest.mark.parametrize(
@@ -54,16 +54,16 @@ def test_access_is_as_the_patterns_say(action: str, name: str, allowed: bool) ->
     """Patterns are searched, an empty one allows nothing; the answer is the same the second time."""
     machine = with_user(r"^mine\.", "thing", "").machine
     for _ in range(2):
-        assert (machine.check_access("u", "/", action, "queue", name) is None) is allowed
+        assert (machine.accounts.check_access("u", "/", action, "queue", name) is None) is allowed
 
 
 def test_refusal_names_resource_and_user() -> None:
     """403 with RabbitMQ's text; the default exchange is called amq.default."""
     machine = with_user("", "", "").machine
-    error = machine.check_access("u", "/", "read", "queue", "q")
+    error = machine.accounts.check_access("u", "/", "read", "queue", "q")
     assert error is not None
     assert error.reply_text == "ACCESS_REFUSED - access to queue 'q' in vhost '/' refused for user 'u'"
-    error = machine.check_access("u", "/", "write", "exchange", "")
+    error = machine.accounts.check_access("u", "/", "write", "exchange", "")
     assert error is not None
     assert error.text == "access to exchange 'amq.default' in vhost '/' refused for user 'u'"
 
@@ -71,9 +71,9 @@ def test_refusal_names_resource_and_user() -> None:
 def test_vhost_is_closed_without_permissions() -> None:
     """530 when connection.open asks for a vhost the user has no permissions in."""
     topology = with_user("", "", "")
-    assert topology.machine.check_vhost_access("u", "/") is None
+    assert topology.machine.accounts.check_vhost_access("u", "/") is None
     topology.run(commands.clear_permissions(1, "u", "/"))
-    error = topology.machine.check_vhost_access("u", "/")
+    error = topology.machine.accounts.check_vhost_access("u", "/")
     assert error is not None
     assert error.reply_text == "NOT_ALLOWED - access to vhost '/' refused for user 'u'"
 
@@ -81,14 +81,14 @@ def test_vhost_is_closed_without_permissions() -> None:
 def test_permissions_are_in_force_as_soon_as_they_change() -> None:
     """What was allowed is refused after the change, and publishers' plans are stale."""
     topology = with_user(".*", ".*", ".*")
-    assert topology.machine.check_access("u", "/", "read", "queue", "q") is None
+    assert topology.machine.accounts.check_access("u", "/", "read", "queue", "q") is None
     version = topology.machine.routes_version
     topology.run(commands.set_permissions(1, "u", "/", "", "", ""))
-    assert topology.machine.check_access("u", "/", "read", "queue", "q") is not None
+    assert topology.machine.accounts.check_access("u", "/", "read", "queue", "q") is not None
     assert topology.machine.routes_version > version
     topology.run(commands.delete_user(1, "u"))
-    assert topology.machine.user("u") is None
-    assert topology.machine.check_access("u", "/", "read", "queue", "q") is not None
+    assert topology.machine.accounts.user("u") is None
+    assert topology.machine.accounts.check_access("u", "/", "read", "queue", "q") is not None
 
 
 @pytest.mark.parametrize(

@@ -34,13 +34,13 @@ def concerned(topology: Topology, reply: Any) -> list[str]:
     assert isinstance(reply, PolicyChanged), reply
     return [
         record.name
-        for record in topology.machine.queues("/")
+        for record in topology.machine.topology.queues("/")
         if any(policy.applies_to(record.type, record.name) for policy in reply.policies)
     ]
 
 
 def settings(topology: Topology, name: str) -> Settings:
-    record = topology.machine.queue("/", name)
+    record = topology.machine.topology.queue("/", name)
     assert record is not None
     return record.settings
 
@@ -110,14 +110,16 @@ def test_policy_that_counts_is_the_first_that_matches_after_each_change(seed: in
                 rng.choice(("a", "b", "^ab", "c$")),
                 **how,
             )
-        for record in topology.machine.queues("/"):
+        for record in topology.machine.topology.queues("/"):
             expected = [
                 min(
                     [each for each in of_kind if each.applies_to(record.type, record.name)],
                     key=lambda each: each.rank,
                     default=None,
                 )
-                for of_kind in (topology.machine.policies("/", is_operator=kind) for kind in (False, True))
+                for of_kind in (
+                    topology.machine.policies.in_vhost("/", is_operator=kind) for kind in (False, True)
+                )
             ]
             assert [record.policy, record.operator_policy] == expected
 
@@ -196,7 +198,7 @@ def test_exchange_gets_its_alternate_by_policy() -> None:
     assert [topology.route(name, "k") for name in ("e", "late", "own")] == [["q"], ["q"], []]
     clear(topology, "p")
     assert topology.route("e", "k") == []
-    assert topology.machine.route("/", "e", "k", message()) == ()
+    assert topology.machine.topology.route("/", "e", "k", message()) == ()
 
 
 def test_policies_are_saved_with_what_they_changed() -> None:
@@ -211,12 +213,12 @@ def test_policies_are_saved_with_what_they_changed() -> None:
     copy = MetadataMachine(NODE)
     copy.restore([(key, value) for key, value in store.items() if value is not None])
     assert copy.revision == topology.machine.revision
-    queues = [machine.queue("/", "q") for machine in (copy, topology.machine)]
+    queues = [machine.topology.queue("/", "q") for machine in (copy, topology.machine)]
     assert [queue.settings.length_max for queue in queues if queue is not None] == [4, 4]
-    exchanges = [machine.exchange("/", "e") for machine in (copy, topology.machine)]
+    exchanges = [machine.topology.exchange("/", "e") for machine in (copy, topology.machine)]
     assert [exchange.alternate for exchange in exchanges if exchange is not None] == ["a", "a"]
     assert copy.checksums(0, 100) == topology.machine.checksums(0, 100)
-    assert copy.parameters("/") == topology.machine.parameters("/")
+    assert copy.parameters.in_vhost("/") == topology.machine.parameters.in_vhost("/")
 
 
 def test_vhost_takes_its_policies_along() -> None:
@@ -227,8 +229,8 @@ def test_vhost_takes_its_policies_along() -> None:
     topology.run(changes.set_policy(0, "v", "p", pattern="", definition={"max-length": 1}))
     topology.run(changes.set_parameter(0, "v", "c", "n", 1))
     topology.run(changes.delete_vhost(0, "v"), changes.add_vhost(0, "v"))
-    assert topology.machine.policies("v", is_operator=False) == []
-    assert topology.machine.parameters("v") == []
+    assert topology.machine.policies.in_vhost("v", is_operator=False) == []
+    assert topology.machine.parameters.in_vhost("v") == []
     assert topology.queue("q", vhost="v").settings.length_max == -1
     assert len(topology.machine.checkpoint(full=True)) == rows + 2
 
@@ -261,7 +263,7 @@ def test_policy_with_a_damaged_pattern_changes_nothing() -> None:
     made = b"".join(changes.set_policy(REQUEST_ID, "/", "p", pattern="", definition={"max-length": 1}))
     table = compile_pattern("")
     assert topology.refusal((made.replace(table, bytes(len(table))),)).startswith("406 damaged pattern")
-    assert topology.machine.policies("/", is_operator=False) == []
+    assert topology.machine.policies.in_vhost("/", is_operator=False) == []
 
 
 def test_absent_things_are_refused() -> None:

@@ -156,7 +156,7 @@ def test_exclusive_queue_is_its_connections_own_and_goes_with_it() -> None:
     close = other.call(m.BasicConsume(queue="mine"), m.ChannelClose)
     assert close.reply_code == 405
     broker.lose(owner)
-    assert broker.metadata.queue("/", "mine") is None
+    assert broker.metadata.topology.queue("/", "mine") is None
     assert list(broker.machines[TRANSIENT_GROUP + NODE].queue_uids()) == []
 
 
@@ -231,7 +231,7 @@ def test_declaration_asks_nothing_of_the_shard() -> None:
     broker = Loopback()
     client = _open(broker)
     client.call(m.QueueDeclare(queue="q", durable=True), m.QueueDeclareOk)
-    record = broker.metadata.queue("/", "q")
+    record = broker.metadata.topology.queue("/", "q")
     assert record is not None
     assert not broker.machines[record.group].has_queue(record.uid)
 
@@ -250,7 +250,7 @@ def test_first_use_of_a_queue_creates_it(use: m.Method, answer: type[m.Method]) 
     """On the stream of whoever uses it, and before the use: the node that declared it may be gone."""
     broker = Loopback()
     _open(broker).call(m.QueueDeclare(queue="q", durable=True), m.QueueDeclareOk)
-    record = broker.metadata.queue("/", "q")
+    record = broker.metadata.topology.queue("/", "q")
     assert record is not None
     _open(broker).call(use, answer)
     assert broker.machines[record.group].has_queue(record.uid)
@@ -269,7 +269,7 @@ def test_exclusive_queue_is_created_at_once() -> None:
     """Other nodes cannot see that this node's memory lacks it: their first message must find it there."""
     broker = Loopback()
     _open(broker).call(m.QueueDeclare(queue="q", exclusive=True), m.QueueDeclareOk)
-    record = broker.metadata.queue("/", "q")
+    record = broker.metadata.topology.queue("/", "q")
     assert record is not None
     broker.submit_elsewhere(record.group, commands.enqueue(0, commands.targets([record.uid]), 1, [bytes(30)]))
     broker.run()
@@ -291,7 +291,7 @@ def test_late_creation_elsewhere_does_not_bring_a_deleted_queue_back() -> None:
     broker = Loopback()
     client = _open(broker)
     client.call(m.QueueDeclare(queue="q"), m.QueueDeclareOk)
-    record = broker.metadata.queue("/", "q")
+    record = broker.metadata.topology.queue("/", "q")
     assert record is not None
     client.publish("q", b"1")
     delete = commands.delete_queue(0, record.uid, if_unused=False, if_empty=False)
@@ -334,7 +334,7 @@ def test_everything_is_freed_when_all_clients_are_lost() -> None:
         broker.lose(client)
     frontend = broker.frontend
     assert (frontend.connection_count, frontend.pending_bytes, frontend.open_requests) == (0, 0, 0)
-    assert list(broker.metadata.queues()) == []
+    assert list(broker.metadata.topology.queues()) == []
 
 
 def test_time_of_x_expires_begins_with_the_declaration() -> None:
@@ -342,7 +342,7 @@ def test_time_of_x_expires_begins_with_the_declaration() -> None:
     broker = Loopback()
     client = broker.connect().login().open()
     client.call(m.QueueDeclare(queue="q", durable=True, arguments={"x-expires": 100}), m.QueueDeclareOk)
-    record = broker.metadata.queue("/", "q")
+    record = broker.metadata.topology.queue("/", "q")
     assert record is not None
     broker.tick(150)
     assert broker.machines[record.group].leader_tasks().expired == [record.uid]
@@ -355,5 +355,5 @@ def test_queue_type_undefined_is_no_type(version: Behaviour) -> None:
     broker.metadata.version = version
     client = broker.connect().login().open()
     client.send(1, m.QueueDeclare(queue="q", durable=True, arguments={"x-queue-type": "undefined"}))
-    record = broker.metadata.queue("/", "q")
+    record = broker.metadata.topology.queue("/", "q")
     assert (record and record.type) == ("classic" if version >= Behaviour.RABBITMQ_4 else None)

@@ -34,7 +34,7 @@ def test_a_client_of_a_restarted_node_publishes_by_the_routes_of_today() -> None
     del broker.held[0]
     broker.run()
     assert m.ConnectionOpenOk() in client.take_methods()
-    late = broker.metadata.queue("/", "late")
+    late = broker.metadata.topology.queue("/", "late")
     assert late is not None
     assert broker.machines[late.group].counts(late.uid)[0] == 1
 
@@ -85,7 +85,7 @@ def test_a_creation_that_ended_with_the_epoch_is_submitted_again() -> None:
     broker = Loopback()
     bound_elsewhere(broker)
     broker.run()
-    late = broker.metadata.queue("/", "late")
+    late = broker.metadata.topology.queue("/", "late")
     assert late is not None
     broker.held[late.group] = None
     client = broker.connect().login().open()

@@ -52,7 +52,7 @@ def test_channel_tells_what_it_waits_for() -> None:
     client.call(m.BasicQos(prefetch_count=5), m.BasicQosOk)
     client.publish("q", b"a", b"b", b"c")
     client.send(1, m.BasicConsume(queue="q", consumer_tag="t", arguments={"x-priority": 3}))
-    record = broker.metadata.queue("/", "q")
+    record = broker.metadata.topology.queue("/", "q")
     assert record is not None
     broker.held[record.group] = None
     client.publish("q", b"d", b"e")

@@ -25,7 +25,7 @@ def _selected(broker: Loopback, *queues: str) -> Client:
 
 def _count(broker: Loopback, queue: str) -> tuple[int, int]:
     """Ready and unacked messages."""
-    record = broker.metadata.find_queue("/", queue, None)
+    record = broker.metadata.topology.find_queue("/", queue, None)
     assert not isinstance(record, Exception)
     return broker.machines[record.group].counts(record.uid)[:2]
 
