@@ -7,7 +7,9 @@ is bounded, and tells where it stopped: the next one can go on there. Clients of
 import json
 from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, NamedTuple
+from typing import Annotated, Literal, NamedTuple
+
+from pydantic import BeforeValidator, Field
 
 from cluster.ports import LostEntry, RepairPending
 from cluster.types import Entry
@@ -16,7 +18,7 @@ from node.broker.queues import commands_read
 from node.broker.queues.browse import START, BrowsedRun, MessageState, Position, cursor_after
 from node.core import NodeCore
 from node.management.api import errors
-from node.management.api.values import check_unicode, non_negative_int
+from node.management.api.models import CommaStrings, Count, Model, check_unicode
 from node.message import codec
 from node.message.properties import BasicProperties
 from node.message.records import Record, read_record
@@ -37,6 +39,24 @@ STATES = {
 NUMBER_END = 1 << 64
 MessageName = tuple[int, int, int]
 """Log index, command offset and record of a message."""
+
+
+class SearchParams(Model):
+    """A search, as a query string or a body gives it."""
+
+    state: Annotated[
+        Literal["unacked", "ready", "delayed", "held"] | None,
+        BeforeValidator(lambda state: None if state == "" else state),
+    ] = Field(None, description="`held` is a deprecated alias of `unacked`.")
+    routing_key: str | None = None
+    exchange: str | None = None
+    header: str | None = Field(None, description="`name`, or `name=value`.")
+    text: str | None = Field(None, description="A substring of the payload.")
+    age_s_min: Count = 0
+    age_s_max: Count | None = None
+    position: Count = Field(1, description="The first ready message to include; 1 is the head of the queue.")
+    ids: CommaStrings = Field([])
+    cursor: str | None = Field(None, alias="from", description="`next` of the previous response.")
 
 
 class Cursor(NamedTuple):
@@ -91,29 +111,19 @@ class Filters:
     names: Mapping[tuple[int, int], frozenset[int]] | None = None
 
     @classmethod
-    def read(cls, given: Mapping[str, Any]) -> "Filters":
-        """Read the words of a query or of a body. Raises 400."""
-        texts: dict[str, str | None] = {}
-        for name in ("state", "routing_key", "exchange", "header", "text"):
-            value = given.get(name)
-            if value is not None and not isinstance(value, str):
-                raise errors.bad_request(f"{name} must be a string")
-            texts[name] = value
-        states = STATES.get(texts["state"] or "")
-        if states is None:
-            raise errors.bad_request("state is unacked, ready or delayed")
-        name, equals, value = (texts["header"] or "").partition("=")
-        text, oldest = texts["text"], given.get("age_s_max")
+    def of(cls, params: SearchParams) -> "Filters":
+        """Raises 400."""
+        name, equals, value = (params.header or "").partition("=")
         return cls(
-            states,
-            texts["routing_key"],
-            texts["exchange"],
+            STATES[params.state or ""],
+            params.routing_key,
+            params.exchange,
             (name, value if equals else None) if name else None,
-            check_unicode("text", text) if text else None,
-            1000 * non_negative_int("age_s_min", given.get("age_s_min", 0)),
-            None if oldest is None else 1000 * non_negative_int("age_s_max", oldest),
-            non_negative_int("position", given.get("position", 1)),
-            _read_ids(given["ids"]) if "ids" in given else None,
+            check_unicode("text", params.text) if params.text else None,
+            1000 * params.age_s_min,
+            None if params.age_s_max is None else 1000 * params.age_s_max,
+            params.position,
+            _read_ids(params.ids) if "ids" in params.model_fields_set else None,
         )
 
     @property
@@ -143,12 +153,11 @@ class Filters:
         )
 
 
-def _read_ids(ids: Any) -> dict[tuple[int, int], frozenset[int]]:
-    """Read what `FoundMessage.id` wrote: a text with commas, or a list."""
-    texts = ids.split(",") if isinstance(ids, str) else ids
+def _read_ids(ids: list[str]) -> dict[tuple[int, int], frozenset[int]]:
+    """Parse what `FoundMessage.id` wrote."""
     names: dict[tuple[int, int], list[int]] = {}
-    for text in texts if isinstance(texts, list) else [None]:
-        parts = text.split("-") if isinstance(text, str) else []
+    for text in ids:
+        parts = text.split("-")
         if len(parts) != 3 or not all(
             part.isascii() and part.isdigit() and len(part) <= 20 for part in parts
         ):

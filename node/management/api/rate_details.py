@@ -12,7 +12,6 @@ from typing import Any, Final
 
 from node.management.api import errors
 from node.management.api.request import ApiRequest
-from node.management.api.schemas import COUNT, Schema
 from node.management.stats.cluster import Changes
 from node.management.stats.message_stats import DELIVERIES
 from node.management.stats.time_series import LENGTHS, SAMPLE_S, Key
@@ -27,11 +26,6 @@ LAG_S: Final = 1
 _PARTS: Final = {"messages": LENGTHS, "deliver_get": DELIVERIES, "publish_in": ("publish",)}
 """Numbers that are not sampled under their own names."""
 _INTEGER: Final = re.compile(r"[-+]?[0-9]{1,18}")
-
-
-def range_query(*prefixes: str) -> dict[str, Schema]:
-    """The parameters of these ranges, for the description of the API."""
-    return {f"{prefix}_{name}": COUNT for prefix in prefixes for name in ("age", "incr")}
 
 
 def show_lengths(ready: int, unacked: int, rates: Iterable[Mapping[str, float]]) -> dict[str, Any]:

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from enum import Enum
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeVar
 
 from node.broker.metadata.changes import Parts
 from node.broker.version import Behaviour
@@ -15,9 +15,11 @@ from node.core import NodeCore
 from node.limits import HANDSHAKE_TIMEOUT_MS
 from node.management.api import errors
 from node.management.api.internal_client import InternalClient
+from node.management.api.models import Model
 from node.management.ports import AdminPort, Caller, StatusSource, UnansweredError
 from node.management.stats.cluster import ClusterStats
 
+M = TypeVar("M", bound=Model)
 NO_JSON = object()
 ANSWER_S_MAX = 15.0
 """The node gives up a question to a group earlier than that."""
@@ -137,8 +139,8 @@ class ApiRequest:
         """The virtual hosts that the caller may enter."""
         return [vhost for vhost in self.node.core.metadata.vhosts.names() if self.may_enter(vhost)]
 
-    def body(self) -> dict[str, Any]:
-        """The JSON object of the body; empty if there is no body. Its Content-Type does not matter."""
+    def body(self, model: type[M]) -> M:
+        """Validate the body, whatever its Content-Type. No body counts as an empty object. Raises 400."""
         value = self.content
         if isinstance(value, str) and value:
             raise errors.bad_request(
@@ -146,41 +148,14 @@ class ApiRequest:
             )
         # Some languages write an empty object as an empty list.
         if value in (None, "") or value == []:
-            return {}
+            value = {}
         if not isinstance(value, dict):
             raise errors.bad_request("not_json")
-        return value
+        return model.parse(value)
 
-    def required(self, *names: str) -> list[Any]:
-        """Values of the body that must be there."""
-        body = self.body()
-        missing = [f"{{key_missing,{name}}}" for name in names if name not in body]
-        if missing:
-            raise errors.bad_request(f"[{','.join(missing)}]")
-        return [body[name] for name in names]
-
-    def arguments(self) -> dict[str, Any]:
-        """The arguments of a queue, an exchange or a binding in the body."""
-        arguments = self.body().get("arguments") or {}
-        if not isinstance(arguments, dict):
-            raise errors.bad_request("arguments must be an object")
-        return arguments
-
-    def flag(self, name: str, *, default: bool = False) -> bool:
-        """A boolean of the body, which may be written as a string."""
-        value = self.body().get(name, default)
-        if value in (True, "true"):
-            return True
-        if value in (False, "false", "", None):
-            return False
-        raise errors.bad_request(f"{name} is true or false, not {value!r}")
-
-    def query_flag(self, name: str) -> bool:
-        """Whether the query has `name=true`. Raises 400 for a word that is neither true nor false."""
-        value = self.query.get(name, "")
-        if value not in ("true", "false", ""):
-            raise errors.bad_request(f"{name} is true or false, not {value!r}")
-        return value == "true"
+    def params(self, model: type[M]) -> M:
+        """Validate the query string. Raises 400."""
+        return model.parse(dict(self.query))
 
     @asynccontextmanager
     async def amqp(self, vhost: str) -> AsyncIterator[InternalClient]:

@@ -30,7 +30,7 @@ NAMES = {
     "vhost": "%2F", "queue": "q7", "exchange": "x", "user": "guest", "kind": "q", "destination": "q7",
     "connection": "client%200", "component": "operator_policy", "node": "n1",
 }  # fmt: skip
-OTHERS = {"news", "aliveness-test/{vhost}"}
+OTHERS = {"watch", "news", "aliveness-test/{vhost}"}
 """A stream, and a test that sends a message. The node of this test does all that comes of a message at once."""
 ANSWERS = (200, 404, 503)
 """Some checks fail here, and not all that has a path is there."""

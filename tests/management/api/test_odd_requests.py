@@ -78,7 +78,7 @@ def requests(chance: random.Random, api: Any, definitions: Any) -> Iterator[tupl
     """Method, path and body: for each operation of the API some requests that are right but for one thing."""
     for template, operations in api["paths"].items():
         for method in ("get", "put", "post", "patch", "delete"):
-            if method not in operations or template == "/news":  # a stream, which does not end
+            if method not in operations or template in ("/watch", "/news"):  # a stream, which does not end
                 continue
             operation = operations[method]
             schema = (
@@ -148,7 +148,7 @@ def test_no_request_gets_a_500(seed: int, caplog: pytest.LogCaptureFixture) -> N
     lists = [
         ("GET", path, None) for path, known in api["paths"].items() if "get" in known and "{" not in path
     ]
-    reads = [each for each in lists if each[1] != "/news"] + [
+    reads = [each for each in lists if each[1] not in ("/watch", "/news")] + [
         ("GET", "/../metrics", None),
         ("GET", "/../status", None),
     ]

@@ -113,3 +113,28 @@ def test_operation_ids_are_stable_and_unique() -> None:
     recorded = Path(__file__).with_name("operation_ids.txt").read_text().splitlines()
     assert set(recorded) <= {f"{route} {name}" for route, name in ids.items()}
     assert len(set(ids.values())) == len(ids)
+
+
+TYPED_FIELDS = [
+    (method, path, name)
+    for path, item in PATHS.items()
+    for method in ("put", "post", "patch")
+    if "requestBody" in item.get(method, ())
+    for name, schema in schema_of(item[method]["requestBody"])["properties"].items()
+    if schema and name != "all" and not path.startswith("/definitions")
+]
+"""`all` takes any value, and the importer validates definitions."""
+
+
+@pytest.mark.parametrize(("method", "path", "name"), TYPED_FIELDS)
+def test_each_described_field_is_validated(method: str, path: str, name: str) -> None:
+    """A handler parses the same model that it registers with `takes`."""
+    ask = Asking()
+    ask.alone.declare("jobs")
+    ask.add_user("anna", vhost="/")
+    schema = schema_of(PATHS[path][method]["requestBody"])
+    body = {key: large(schema["properties"][key]) for key in schema["required"]} | {name: 2.5}
+    if "tags" in body and name != "tags":
+        body["tags"] = []
+    answer = ask(method.upper(), fill(path), body)
+    assert answer.status == 400 and answer.json["reason"].startswith(f"{name} must be ")

@@ -25,7 +25,7 @@ from node.limits import ARGUMENT_VALUES_MAX, DESCRIPTION_SIZE_MAX, PARAMETER_DEP
 from node.management.administration import Administration
 from node.management.api import request_body
 from node.management.api import server as api_server
-from node.management.api.resources.definitions import SECTIONS
+from node.management.api.resources.definitions import DefinitionsBody
 from node.management.http import server as http
 from node.message import field_types as p
 from node.net.sockets import listen
@@ -165,8 +165,8 @@ def test_export_above_the_limits_of_a_body_imports(
 def test_parts_follow_the_order_of_an_import() -> None:
     assert (
         list(split_definitions.ORDER)
-        == list(SECTIONS)
-        == [name for name in Asking()("GET", "definitions").json if name in SECTIONS]
+        == list(DefinitionsBody.model_fields)
+        == [name for name in Asking()("GET", "definitions").json if name in DefinitionsBody.model_fields]
     )
 
 

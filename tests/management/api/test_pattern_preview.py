@@ -63,7 +63,7 @@ def test_topic_permission_finds_keys_of_bindings(ask: Asking) -> None:
     ("query", "reason"),
     [
         ("pattern=(", "invalid pattern '(': missing )"),
-        ("pattern=a&apply-to=cups", "apply-to must be one of all, "),
+        ("pattern=a&apply-to=cups", "apply-to must be 'all', "),
     ],
 )
 def test_pattern_that_is_none_is_refused(ask: Asking, query: str, reason: str) -> None:

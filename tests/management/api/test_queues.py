@@ -94,7 +94,7 @@ def test_queue_is_declared(ask: Asking) -> None:
     [
         ("queues/%2F/amq.mine", {}, 401, "Access refused."),
         ("queues/none/q", {}, 404, "vhost_not_found"),
-        ("queues/%2F/q", {"durable": "maybe"}, 400, "durable is true or false, not 'maybe'"),
+        ("queues/%2F/q", {"durable": "maybe"}, 400, "durable must be true or false, not 'maybe'"),
         ("queues/%2F/q", {"arguments": [1]}, 400, "arguments must be an object"),
     ],
 )

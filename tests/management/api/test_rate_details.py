@@ -101,7 +101,7 @@ def test_counters_of_all_nodes_are_added_and_replicas_count_once(ask: Asking) ->
     async def ask_other(_node: int, question: bytes) -> list[bytes]:
         return [part async for part in answer_peer(other.here, question)]
 
-    asking.node = replace(asking.node, facts=ClusterStats(asking.here, {2: "n2"}, ask_other))
+    asking.node = replace(asking.node, stats=ClusterStats(asking.here, {2: "n2"}, ask_other))
     queue = asking("GET", f"queues/%2F/jobs?{RANGES}").json
     assert (values(queue, "message_stats.publish"), values(queue, "messages")) == ([60, 20, 0], [31, 30, 10])
 

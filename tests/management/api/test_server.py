@@ -96,7 +96,7 @@ def test_name_may_hold_a_line_break(ask: Asking) -> None:
 def test_condition_that_makes_no_sense_is_refused(ask: Asking) -> None:
     """The queue would be deleted, although the caller has doubts."""
     answer = ask("DELETE", "queues/%2F/a+b?if-empty=1")
-    assert (answer.status, answer.json["reason"]) == (400, "if-empty is true or false, not '1'")
+    assert (answer.status, answer.json["reason"]) == (400, "if-empty must be true or false, not '1'")
 
 
 def test_vhost_may_hold_a_slash(ask: Asking) -> None:
@@ -124,10 +124,10 @@ def test_options_and_head_are_answered(ask: Asking) -> None:
             b'"{}"',
             "invalid payload: the request body JSON-decoded to a string. Is the input doubly-JSON-encoded?",
         ),
-        (b'""', 'the body must be like {"arguments": {"x-max-length": 1000}}'),
-        (b"null", 'the body must be like {"arguments": {"x-max-length": 1000}}'),
-        (b"[]", 'the body must be like {"arguments": {"x-max-length": 1000}}'),
-        (b"", 'the body must be like {"arguments": {"x-max-length": 1000}}'),
+        (b'""', "[{key_missing,arguments}]"),
+        (b"null", "[{key_missing,arguments}]"),
+        (b"[]", "[{key_missing,arguments}]"),
+        (b"", "[{key_missing,arguments}]"),
     ],
     ids=["text", "list", "false", "too deep", "string", "empty string", "null", "empty list", "none"],
 )

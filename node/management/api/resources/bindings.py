@@ -7,19 +7,26 @@ from typing import Any
 from urllib.parse import quote, quote_plus
 from zlib import crc32
 
+from pydantic import Field
+
 from node.broker.argument_tables import encode_table
 from node.broker.events import EVENT_EXCHANGE
 from node.broker.metadata.records import BindingRecord
 from node.errors import AccessRefused
 from node.management.api import errors
+from node.management.api.models import Arguments, Model, takes
 from node.management.api.pagination import Listing
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Created, Resource
 from node.management.api.resources.exchanges import exchange_name, find_exchange
 from node.management.api.resources.queues import find_queue
-from node.management.api.schemas import OBJECT, TEXT, takes
 from node.protocols.amqp091.wire.methods import ExchangeBind, ExchangeUnbind, QueueBind, QueueUnbind
 from node.system.cooperative import filter_cooperatively
+
+
+class BindingBody(Model):
+    routing_key: str = ""
+    arguments: Arguments = Field({})
 
 
 class AllBindings(Resource, path="bindings"):
@@ -80,13 +87,12 @@ class BindingsBetween(Resource, path="bindings/{vhost}/e/{exchange}/{kind}/{dest
         """A list."""
         return list_bindings(await _between(call))
 
-    @takes(optional={"routing_key": TEXT, "arguments": OBJECT})
+    @takes(BindingBody)
     async def post(self, call: ApiRequest) -> Created:
         """Bind. Who binds the same again is told the same."""
         to_exchange = _leads_to_exchange(call)
-        routing_key, arguments = call.body().get("routing_key", ""), call.arguments()
-        if not isinstance(routing_key, str):
-            raise errors.bad_request("routing_key must be a string")
+        body = call.body(BindingBody)
+        routing_key, arguments = body.routing_key, body.arguments
         source, target = exchange_name(call), call["destination"]
         bind = (
             ExchangeBind(destination=target, source=source, routing_key=routing_key, arguments=arguments)

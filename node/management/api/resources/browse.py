@@ -1,21 +1,22 @@
 """`.../messages`: what is in a queue, for people who look for a message. Nothing is taken, and nothing is marked."""
 
 from base64 import b64encode
-from collections.abc import Mapping
 from contextlib import aclosing
-from dataclasses import replace
+from dataclasses import fields, replace
 from typing import Any
+
+from pydantic import Field
 
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.browse import MessageState
 from node.errors import ResourceLocked
 from node.management.api import errors
-from node.management.api.message_search import Cursor, Filters, FoundMessage, Search
+from node.management.api.message_search import Cursor, Filters, FoundMessage, Search, SearchParams
+from node.management.api.models import Count, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Payload, Resource
 from node.management.api.resources.connections import consumers_seen
-from node.management.api.schemas import COUNT, TEXT, one_of, takes
-from node.management.api.values import non_negative_int, shown_properties
+from node.message.properties import BasicProperties
 from node.protocols.amqp091.session.stats import shown
 from node.session.access_control import access_error
 from node.session.token_scopes import Identity
@@ -24,25 +25,23 @@ COUNT_USUAL = 50
 COUNT_MAX = 500
 PAGE_BYTES_MAX = 1 << 20
 """Bytes of all messages that one answer shows. A longer payload is cut."""
-SEARCH = {
-    "state": one_of("unacked", "ready", "delayed", "held")
-    | {"description": "`held` is a deprecated alias of `unacked`."},
-    **dict.fromkeys(["routing_key", "exchange", "header", "text", "from"], TEXT),
-    **dict.fromkeys(["age_s_min", "age_s_max", "position"], COUNT),
-}
-"""The words of a search."""
+
+
+class BrowseParams(SearchParams):
+    count: Count = COUNT_USUAL
+    truncate: Count = Field(PAGE_BYTES_MAX, description="Bytes of each payload to return.")
 
 
 class QueueMessages(Resource, path="queues/{vhost}/{queue}/messages"):
     """The messages of a queue, wherever they are: ready, delayed, or with a consumer."""
 
-    @takes(query=SEARCH | {"ids": TEXT, "count": COUNT, "truncate": COUNT})
+    @takes(query=BrowseParams)
     async def get(self, call: ApiRequest) -> dict[str, Any]:
         """A page of messages, and where the next one begins."""
         record = await open_queue(call)
-        search = search_in(call, record, call.query)
-        count = min(non_negative_int("count", call.query.get("count", COUNT_USUAL)), COUNT_MAX)
-        truncate = non_negative_int("truncate", call.query.get("truncate", PAGE_BYTES_MAX))
+        params = call.params(BrowseParams)
+        search = search_in(call, record, params)
+        count, truncate = min(params.count, COUNT_MAX), params.truncate
         now_ms = call.node.core.host.log_time(record.group)
         messages: list[dict[str, Any]] = []
         left_bytes = PAGE_BYTES_MAX
@@ -64,7 +63,9 @@ class MessagePayload(Resource, path="queues/{vhost}/{queue}/messages/{id}/payloa
     async def get(self, call: ApiRequest) -> Payload:
         """All of them. The id is that of the lists."""
         record = await open_queue(call)
-        async with aclosing(search_in(call, record, {"ids": call["id"]}).found()) as found:
+        async with aclosing(
+            search_in(call, record, SearchParams.parse({"ids": call["id"]})).found()
+        ) as found:
             async for each in found:
                 return Payload(each.record.body)
         raise errors.not_found()
@@ -100,18 +101,15 @@ async def open_queue(call: ApiRequest, *, action: str = "read", name: str | None
 def search_in(
     call: ApiRequest,
     record: QueueRecord,
-    given: Mapping[str, Any],
+    params: SearchParams,
     states: tuple[MessageState, ...] = tuple(MessageState),
 ) -> Search:
     """The search that somebody asks for, among messages in some states. Raises 400."""
-    place = given.get("from")
-    if not isinstance(place, str | None):
-        raise errors.bad_request("from must be a string")
-    filters = Filters.read(given)
+    filters = Filters.of(params)
     filters = replace(filters, states=tuple([state for state in filters.states if state in states]))
     if not filters.states:
         raise errors.bad_request("this cannot be done with messages in this state")
-    return Search(call.node.core, record, filters, Cursor.parse(place) if place else None)
+    return Search(call.node.core, record, filters, Cursor.parse(params.cursor) if params.cursor else None)
 
 
 def end_of(search: Search) -> dict[str, Any]:
@@ -142,6 +140,12 @@ def _show(found: FoundMessage, now_ms: int, size_max: int) -> dict[str, Any]:
         shown_message["holder"] = found.place.spot[:2]
         shown_message["held_since_ms"] = seen.since_ms or None
     return shown_message
+
+
+def shown_properties(properties: BasicProperties) -> dict[str, Any]:
+    """The properties that are set, by name. The headers are not copied: they may be large."""
+    values = {each.name: getattr(properties, each.name) for each in fields(properties)}
+    return {name: value for name, value in values.items() if value is not None}
 
 
 def _payload(body: bytes, size_max: int) -> dict[str, str]:

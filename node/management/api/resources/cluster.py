@@ -5,11 +5,10 @@ from typing import Any
 from node.broker.metadata import changes
 from node.broker.version import Behaviour
 from node.management.api import errors
+from node.management.api.models import Model, takes
 from node.management.api.pagination import Listing
 from node.management.api.request import ApiRequest, ManagedNode, Tag
 from node.management.api.resource import Resource
-from node.management.api.schemas import TEXT, takes
-from node.management.api.values import required_strings
 
 FEATURES = {
     "implicit_default_bindings": "Default bindings are now implicit, instead of being stored in the database",
@@ -26,6 +25,10 @@ NAME = "cluster_name"
 """The global parameter that has the name, as in RabbitMQ. So it moves with the definitions."""
 
 
+class ClusterNameBody(Model):
+    name: str
+
+
 class ClusterName(Resource, path="cluster-name", changes=Tag.ADMINISTRATOR):
     """The name of the cluster."""
 
@@ -33,11 +36,11 @@ class ClusterName(Resource, path="cluster-name", changes=Tag.ADMINISTRATOR):
         """The name."""
         return {"name": shown_name(call.node)}
 
-    @takes({"name": TEXT})
+    @takes(ClusterNameBody)
     async def put(self, call: ApiRequest) -> None:
         """Change what people are shown. The nodes know their cluster by the setting `cluster_name`, which stays."""
         await call.require(Behaviour.RELEASE_0_3)
-        (name,) = required_strings(call, "name")
+        name = call.body(ClusterNameBody).name
         await call.change(
             f"cluster name: {name!r}",
             lambda request_id: changes.set_parameter(request_id, "", "", NAME, name),

@@ -1,14 +1,16 @@
 """`/api/definitions`: all that was declared and set up, as one JSON object that RabbitMQ reads and writes, too."""
 
-from typing import Any
+from typing import Annotated, Any
+
+from pydantic import WithJsonSchema
 
 from node.broker.version import Behaviour
 from node.errors import ResourceError
 from node.management.api import errors
+from node.management.api.models import Flag, Model, takes
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.request_body import NOT_JSON
 from node.management.api.resource import Resource
-from node.management.api.schemas import FLAG, OBJECTS, takes
 from node.management.definitions.definitions import Definitions
 from node.management.definitions.importer import run_import
 from node.management.definitions.plan import ImportPlan, Remark
@@ -20,14 +22,27 @@ GROWING = ("queues", "exchanges", "bindings")
 """Every node keeps all of these in memory. An import never changes one, so each of their steps adds one."""
 LOGGED_MAX = 100
 """Remarks of each kind that the log names. The answer has all of them."""
-DRY_RUN = {"dry_run": FLAG}
-SECTIONS = dict.fromkeys(
-    [
-        "vhosts", "users", "permissions", "topic_permissions", "policies",
-        "exchanges", "queues", "bindings", "parameters", "global_parameters",
-    ],
-    OBJECTS,
-)  # fmt: skip
+Section = Annotated[Any, WithJsonSchema({"type": "array", "items": {"type": "object"}})]
+
+
+class DefinitionsBody(Model):
+    """Only names the sections: the importer validates them, cooperatively, as it does for a file."""
+
+    may_be_empty = False
+    vhosts: Section = None
+    users: Section = None
+    permissions: Section = None
+    topic_permissions: Section = None
+    policies: Section = None
+    exchanges: Section = None
+    queues: Section = None
+    bindings: Section = None
+    parameters: Section = None
+    global_parameters: Section = None
+
+
+class ImportParams(Model):
+    dry_run: Flag = False
 
 
 class AllDefinitions(Resource, path="definitions", sees=ONLY, changes=ONLY, is_bulk=True):
@@ -37,7 +52,7 @@ class AllDefinitions(Resource, path="definitions", sees=ONLY, changes=ONLY, is_b
         """Export."""
         return await Definitions(call.node.core).export()
 
-    @takes(optional=SECTIONS, query=DRY_RUN, is_body_needed=True)
+    @takes(DefinitionsBody, query=ImportParams)
     async def post(self, call: ApiRequest) -> dict[str, Any] | None:
         """Import. The answer is 204, or 200 with what is `left_out` or has `no_effect`.
 
@@ -53,7 +68,7 @@ class DefinitionsOfVhost(Resource, path="definitions/{vhost}", sees=ONLY, change
         """Export."""
         return await Definitions(call.node.core).export(call.vhost)
 
-    @takes(optional=SECTIONS, query=DRY_RUN, is_body_needed=True)
+    @takes(DefinitionsBody, query=ImportParams)
     async def post(self, call: ApiRequest) -> dict[str, Any] | None:
         """Import into this virtual host, as above."""
         return await _import(call, call.vhost)
@@ -70,7 +85,7 @@ async def _import(call: ApiRequest, vhost: str | None) -> dict[str, Any] | None:
         plan = await Definitions(call.node.core).plan(call.content, vhost, owner)
     except InvalidDefinitions as error:
         raise errors.bad_request(str(error)) from None
-    if call.query_flag("dry_run"):
+    if call.params(ImportParams).dry_run:
         return plan.show()
     if call.node.core.frontend.is_low_on_memory and any(step.section.name in GROWING for step in plan.steps):
         raise ResourceError("low on memory: no new queues, exchanges or bindings until the memory alarm ends")

@@ -4,24 +4,38 @@ from collections.abc import Iterable, Sequence
 from itertools import chain
 from typing import Any
 
+from pydantic import Field
+
 from node.broker.metadata.records import ExchangeRecord
 from node.management.api import errors
+from node.management.api.models import Arguments, Flag, Model, takes
 from node.management.api.pagination import Listing
-from node.management.api.rate_details import SampleRange, range_query
+from node.management.api.rate_details import SampleRange
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Created, Resource
 from node.management.api.resources.policies import governing_exchange
-from node.management.api.schemas import FLAG, OBJECT, TEXT, takes
 from node.management.stats.cluster import ClusterTraffic
 from node.management.stats.message_stats import exchange_stats
 from node.management.stats.time_series import Key
 from node.protocols.amqp091.wire.methods import ExchangeDeclare, ExchangeDelete
 
 
+class ExchangeBody(Model):
+    type: str = "direct"
+    durable: Flag = False
+    auto_delete: Flag = False
+    internal: Flag = False
+    arguments: Arguments = Field({})
+
+
+class DeleteParams(Model):
+    if_unused: Flag = Field(default=False, alias="if-unused")
+
+
 class AllExchanges(Resource, path="exchanges"):
     """The exchanges of all virtual hosts that the caller may enter."""
 
-    @takes(query=range_query("msg_rates"))
+    @takes(ranges=("msg_rates",))
     async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
         metadata = call.node.core.metadata
@@ -33,7 +47,7 @@ class AllExchanges(Resource, path="exchanges"):
 class ExchangesOfVhost(Resource, path="exchanges/{vhost}"):
     """The exchanges of a virtual host."""
 
-    @takes(query=range_query("msg_rates"))
+    @takes(ranges=("msg_rates",))
     async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
         return await _list(call, call.node.core.metadata.topology.exchanges(call.vhost))
@@ -42,7 +56,7 @@ class ExchangesOfVhost(Resource, path="exchanges/{vhost}"):
 class OneExchange(Resource, path="exchanges/{vhost}/{exchange}"):
     """One exchange."""
 
-    @takes(query=range_query("msg_rates"))
+    @takes(ranges=("msg_rates",))
     async def get(self, call: ApiRequest) -> dict[str, Any]:
         """The same as in the lists."""
         record = find_exchange(call)
@@ -50,38 +64,21 @@ class OneExchange(Resource, path="exchanges/{vhost}/{exchange}"):
         await SampleRange(call, "msg_rates").fill(shown["message_stats"], [_key(record)])
         return shown
 
-    @takes(
-        optional={
-            "type": TEXT,
-            "durable": FLAG,
-            "auto_delete": FLAG,
-            "internal": FLAG,
-            "arguments": OBJECT,
-        }
-    )
+    @takes(ExchangeBody)
     async def put(self, call: ApiRequest) -> Created | None:
         """Declare the exchange. Without a type it is a direct one."""
-        kind = call.body().get("type", "direct")
-        if not isinstance(kind, str):
-            raise errors.bad_request("type must be a string")
+        body = call.body(ExchangeBody)
         is_new = call.node.core.metadata.topology.exchange(call.vhost, exchange_name(call)) is None
-        declare = ExchangeDeclare(
-            exchange=exchange_name(call),
-            type=kind,
-            durable=call.flag("durable"),
-            auto_delete=call.flag("auto_delete"),
-            internal=call.flag("internal"),
-            arguments=call.arguments(),
-        )
+        declare = ExchangeDeclare(exchange=exchange_name(call), **dict(body))
         async with call.amqp(call.vhost) as client:
             await client.request(declare)
         return Created() if is_new else None
 
-    @takes(query={"if-unused": FLAG})
+    @takes(query=DeleteParams)
     async def delete(self, call: ApiRequest) -> None:
         """Delete the exchange, or only `if-unused`."""
         find_exchange(call)
-        delete = ExchangeDelete(exchange=exchange_name(call), if_unused=call.query_flag("if-unused"))
+        delete = ExchangeDelete(exchange=exchange_name(call), if_unused=call.params(DeleteParams).if_unused)
         async with call.amqp(call.vhost) as client:
             await client.request(delete)
 

@@ -6,14 +6,17 @@ from typing import Any
 from node.broker.metadata import changes
 from node.broker.metadata.records import Limits, Scope
 from node.broker.version import Behaviour
-from node.management.api import errors
+from node.management.api.models import Model, takes
 from node.management.api.pagination import Listing
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.api.resources.users import find_user
-from node.management.api.schemas import WHOLE, takes
 
 ONLY = Tag.ADMINISTRATOR
+
+
+class LimitBody(Model):
+    value: int
 
 
 class UserLimits(Resource, path="user-limits", sees=ONLY):
@@ -37,10 +40,10 @@ class LimitsOfUser(Resource, path="user-limits/{user}"):
 class OneUserLimit(Resource, path="user-limits/{user}/{limit}", changes=ONLY):
     """`max-connections`, `max-channels` or `max-publish-rate` of a user."""
 
-    @takes({"value": WHOLE})
+    @takes(LimitBody)
     async def put(self, call: ApiRequest) -> None:
         """Set it to the `value` of the body; a negative value is no limit."""
-        await _set(call, Scope.USER, find_user(call).name, _value(call))
+        await _set(call, Scope.USER, find_user(call).name, call.body(LimitBody).value)
 
     async def delete(self, call: ApiRequest) -> None:
         """Lift it."""
@@ -66,24 +69,14 @@ class LimitsOfVhost(Resource, path="vhost-limits/{vhost}"):
 class OneVhostLimit(Resource, path="vhost-limits/{vhost}/{limit}", changes=ONLY):
     """`max-connections`, `max-queues`, `max-publish-rate` or `max-stored-bytes` of a virtual host."""
 
-    @takes({"value": WHOLE})
+    @takes(LimitBody)
     async def put(self, call: ApiRequest) -> None:
         """Set it to the `value` of the body; a negative value is no limit."""
-        await _set(call, Scope.VHOST, call.vhost, _value(call))
+        await _set(call, Scope.VHOST, call.vhost, call.body(LimitBody).value)
 
     async def delete(self, call: ApiRequest) -> None:
         """Lift it."""
         await _set(call, Scope.VHOST, call.vhost, None)
-
-
-def _value(call: ApiRequest) -> int:
-    body = call.body()
-    if "value" not in body:
-        raise errors.bad_request("[{key_missing,value}]")
-    value = body["value"]
-    if not isinstance(value, int) or isinstance(value, bool):
-        raise errors.bad_request("value must be a whole number")
-    return value
 
 
 async def _set(call: ApiRequest, scope: Scope, name: str, value: int | None) -> None:

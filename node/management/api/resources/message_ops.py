@@ -5,7 +5,9 @@ for the queue, or one for each queue that messages go to. So it is done as a who
 """
 
 from contextlib import aclosing
-from typing import Any
+from typing import Annotated, Any
+
+from pydantic import BeforeValidator
 
 from node.broker.effects import Rejection
 from node.broker.metadata.records import QueueRecord
@@ -14,46 +16,61 @@ from node.broker.queues.commands import MessageAction, MessageRange, message_op
 from node.broker.queues.death_headers import origin_of
 from node.broker.version import Behaviour
 from node.management.api import errors
-from node.management.api.message_search import FoundMessage, Search
+from node.management.api.message_search import FoundMessage, Search, SearchParams
+from node.management.api.models import Count, Flag, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Resource
-from node.management.api.resources.browse import SEARCH, end_of, open_queue, search_in
-from node.management.api.schemas import COUNT, FLAG, TEXT, TEXTS, WHOLE, takes
-from node.management.api.values import non_negative_int, required_strings
+from node.management.api.resources.browse import end_of, open_queue, search_in
 from node.session.publishing.directives import DELIVER_AT_MS_MAX
 
 PICKED_MAX = 10_000
 """Messages that one request changes."""
-CHOICE = SEARCH | {"ids": TEXTS, "all": FLAG, "limit": COUNT}
-"""How a body says which messages are meant."""
-TIMES = dict.fromkeys(["delay_ms", "deliver_at_ms"], WHOLE | {"minimum": 0})
+
+
+class Selection(SearchParams):
+    """Which messages an operation applies to."""
+
+    may_be_empty = False
+    all: Annotated[Flag, BeforeValidator(lambda value: value in (True, "true"))] = False
+    limit: Count = PICKED_MAX
+
+
+class MoveBody(Selection):
+    to: str
+
+
+class RescheduleBody(Selection):
+    delay_ms: Count = 0
+    deliver_at_ms: Count = 0
 
 
 class DeleteMessages(Resource, path="queues/{vhost}/{queue}/messages/delete"):
     """Messages that nobody needs, or that must not be delivered any more."""
 
-    @takes(optional=CHOICE, is_body_needed=True)
+    @takes(Selection)
     async def post(self, call: ApiRequest) -> dict[str, Any]:
         """Delete them."""
         record = await open_queue(call)
-        search, found = await _select(call, record, MessageState.READY, MessageState.DELAYED)
+        search, found = await _select(
+            call, call.body(Selection), record, MessageState.READY, MessageState.DELAYED
+        )
         return {"deleted": await _carry_out(call, record, MessageAction.DELETE, 0, found), **end_of(search)}
 
 
 class MoveMessages(Resource, path="queues/{vhost}/{queue}/messages/move"):
     """Messages that belong into another queue."""
 
-    @takes({"to": TEXT}, CHOICE)
+    @takes(MoveBody)
     async def post(self, call: ApiRequest) -> dict[str, Any]:
         """Move them `to` a queue of the same virtual host."""
-        (name,) = required_strings(call, "to")
+        body = call.body(MoveBody)
         record = await open_queue(call)
-        target = await open_queue(call, action="write", name=name)
+        target = await open_queue(call, action="write", name=body.to)
         if target.uid == record.uid:
             raise errors.bad_request("the messages are in this queue")
-        search, found = await _select(call, record, MessageState.READY)
+        search, found = await _select(call, body, record, MessageState.READY)
         moved = await _carry_out(
-            call, record, MessageAction.MOVE, target.uid, found, to=f" to queue {name!r}"
+            call, record, MessageAction.MOVE, target.uid, found, to=f" to queue {body.to!r}"
         )
         return {"moved": moved, **end_of(search)}
 
@@ -61,11 +78,11 @@ class MoveMessages(Resource, path="queues/{vhost}/{queue}/messages/move"):
 class RedriveMessages(Resource, path="queues/{vhost}/{queue}/messages/redrive"):
     """Dead letters whose consumers can handle them now."""
 
-    @takes(optional=CHOICE, is_body_needed=True)
+    @takes(Selection)
     async def post(self, call: ApiRequest) -> dict[str, Any]:
         """Send each back to the queue from which it came. `left` is the number of those that cannot go back."""
         record = await open_queue(call)
-        search, found = await _select(call, record, MessageState.READY)
+        search, found = await _select(call, call.body(Selection), record, MessageState.READY)
         by_origin: dict[str, list[FoundMessage]] = {}
         for each in found:
             origin = origin_of(each.record.properties, record.name) if each.is_dead_letter else None
@@ -88,33 +105,32 @@ class RedriveMessages(Resource, path="queues/{vhost}/{queue}/messages/redrive"):
 class RescheduleMessages(Resource, path="queues/{vhost}/{queue}/messages/reschedule"):
     """Delayed messages that should come at another time. Ready messages can be delayed, too."""
 
-    @takes(optional=TIMES | CHOICE, is_body_needed=True)
+    @takes(RescheduleBody)
     async def post(self, call: ApiRequest) -> dict[str, Any]:
         """Let them be ready after `delay_ms`, or at the time `deliver_at_ms`."""
         # It is a move within one queue: messages are taken out, and put back with another time.
         await open_queue(call)
         record = await open_queue(call, action="write")
-        body = call.body()
-        if ("delay_ms" in body) == ("deliver_at_ms" in body):
-            raise errors.bad_request("say delay_ms, or deliver_at_ms in milliseconds since 1970")
-        if "delay_ms" in body:
-            due = call.node.core.host.log_time(record.group) + non_negative_int("delay_ms", body["delay_ms"])
-        else:
-            due = non_negative_int("deliver_at_ms", body["deliver_at_ms"])
+        body = call.body(RescheduleBody)
+        given = body.model_fields_set
+        if ("delay_ms" in given) == ("deliver_at_ms" in given):
+            raise errors.bad_request("give either delay_ms, or deliver_at_ms in milliseconds since the epoch")
+        now_ms = call.node.core.host.log_time(record.group)
+        due = now_ms + body.delay_ms if "delay_ms" in given else body.deliver_at_ms
         if due > DELIVER_AT_MS_MAX:
             raise errors.bad_request("that is after the year 9999")
         states = (
             (MessageState.DELAYED, MessageState.READY)
-            if "ids" in body or "state" in body
+            if given & {"ids", "state"}
             else (MessageState.DELAYED,)
         )
-        search, found = await _select(call, record, *states)
+        search, found = await _select(call, body, record, *states)
         changed = await _carry_out(call, record, MessageAction.DELAY, due, found)
         return {"rescheduled": changed, **end_of(search)}
 
 
 async def _select(
-    call: ApiRequest, record: QueueRecord, *states: MessageState
+    call: ApiRequest, body: Selection, record: QueueRecord, *states: MessageState
 ) -> tuple[Search, list[FoundMessage]]:
     """Find the messages that the body names, as far as they are in one of these states.
 
@@ -122,10 +138,10 @@ async def _select(
         RequestRefused: 400, the body does not say which messages, or means those of consumers.
     """
     await call.require(Behaviour.RELEASE_0_3)
-    search = search_in(call, record, call.body(), states)
-    if not (search.filters.is_bounded or call.flag("all")):
+    search = search_in(call, record, body, states)
+    if not (search.filters.is_bounded or body.all):
         raise errors.bad_request("say which messages: with ids, with words of a search, or with all")
-    limit = min(non_negative_int("limit", call.body().get("limit", PICKED_MAX)), PICKED_MAX)
+    limit = min(body.limit, PICKED_MAX)
     found: list[FoundMessage] = []
     async with aclosing(search.found()) as messages:
         async for each in messages:

@@ -1,19 +1,19 @@
 """`.../get` and `.../publish`: single messages over HTTP, for people who want to look or to try something out."""
 
 from base64 import b64decode, b64encode
-from typing import Any
+from typing import Any, Literal
 
 from node.errors import AccessRefused, SoftError
 from node.management.api import errors
 from node.management.api.internal_client import Received
 from node.management.api.json_writer import taken
+from node.management.api.models import Count, Model, Properties, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import LargeRows, Resource
+from node.management.api.resources.browse import shown_properties
 from node.management.api.resources.exchanges import exchange_name
 from node.management.api.resources.queues import find_queue
 from node.management.api.resources.route_trace import BINDINGS_MAX, trace_route
-from node.management.api.schemas import COUNT, OBJECT, TEXT, one_of, takes
-from node.management.api.values import non_negative_int, properties_of, shown_properties
 from node.message.properties import decode_header
 from node.protocols.amqp091.wire.methods import (
     BasicAck,
@@ -24,35 +24,36 @@ from node.protocols.amqp091.wire.methods import (
     ConfirmSelect,
 )
 
-ACK_MODES = ("ack_requeue_true", "ack_requeue_false", "reject_requeue_true", "reject_requeue_false")
 GET_BYTES_MAX = 16 << 20
 """After so many bytes no further message is taken: they all wait in memory until the answer has gone."""
+
+
+class GetBody(Model):
+    count: Count
+    ackmode: Literal["ack_requeue_true", "ack_requeue_false", "reject_requeue_true", "reject_requeue_false"]
+    encoding: Literal["auto", "base64"]
+    truncate: Count | None = None
+
+
+class PublishBody(Model):
+    properties: Properties
+    routing_key: str
+    payload: str
+    payload_encoding: Literal["string", "base64"]
 
 
 class QueueGet(Resource, path="queues/{vhost}/{queue}/get", is_long=True):
     """Messages from the head of a queue."""
 
-    @takes(
-        {"count": COUNT, "ackmode": one_of(*ACK_MODES), "encoding": one_of("auto", "base64")},
-        {"truncate": COUNT},
-    )
+    @takes(GetBody)
     async def post(self, call: ApiRequest) -> LargeRows:
         """Take messages, and give them back to the queue unless `ackmode` says otherwise."""
-        count, mode, encoding = call.required("count", "ackmode", "encoding")
-        truncate = call.body().get("truncate")
-        if mode not in ACK_MODES:
-            raise errors.bad_request(f"ackmode is one of {', '.join(ACK_MODES)}")
-        if encoding not in ("auto", "base64"):
-            raise errors.bad_request("encoding is auto or base64")
-        count, truncate = (
-            non_negative_int("count", count),
-            None if truncate is None else non_negative_int("truncate", truncate),
-        )
+        body = call.body(GetBody)
         find_queue(call)
         got: list[Received] = []
         size_bytes = 0
         async with call.amqp(call.vhost) as client:
-            while len(got) < count and size_bytes < GET_BYTES_MAX:
+            while len(got) < body.count and size_bytes < GET_BYTES_MAX:
                 told = await client.request(BasicGet(queue=call["queue"]))
                 if not told.header:
                     break
@@ -60,39 +61,28 @@ class QueueGet(Resource, path="queues/{vhost}/{queue}/get", is_long=True):
                 size_bytes += len(told.header) + len(told.body)
             if got:
                 last = got[-1].method.delivery_tag
-                is_kept = mode.endswith("true")
-                is_acked = mode == "ack_requeue_false"
+                is_kept = body.ackmode.endswith("true")
+                is_acked = body.ackmode == "ack_requeue_false"
                 client.send(BasicAck(last, True) if is_acked else BasicNack(last, True, is_kept))
-        return LargeRows(_show(told, encoding, truncate) for told in taken(got))
+        return LargeRows(_show(told, body.encoding, body.truncate) for told in taken(got))
 
 
 class ExchangePublish(Resource, path="exchanges/{vhost}/{exchange}/publish"):
     """An exchange as a way to queues."""
 
-    @takes(
-        {
-            "properties": OBJECT,
-            "routing_key": TEXT,
-            "payload": TEXT,
-            "payload_encoding": one_of("string", "base64"),
-        }
-    )
+    @takes(PublishBody)
     async def post(self, call: ApiRequest) -> dict[str, Any]:
         """Publish a message, and say which queues it has reached. Those that were chosen by chance are not named."""
-        given, routing_key, payload, encoding = call.required(
-            "properties", "routing_key", "payload", "payload_encoding"
-        )
-        body = _read_payload(payload, encoding)
-        properties = properties_of(given)
-        if not isinstance(routing_key, str):
-            raise errors.bad_request("routing_key must be a string")
+        body = call.body(PublishBody)
+        routing_key, properties = body.routing_key, body.properties
+        payload = _read_payload(body.payload, body.payload_encoding)
         publish = BasicPublish(exchange=exchange_name(call), routing_key=routing_key, mandatory=True)
         try:
             async with call.amqp(call.vhost) as client:
                 await client.request(ConfirmSelect())
                 # Nothing can change between these two lines.
                 way, is_by_chance = trace_route(call, routing_key, properties)
-                client.publish(publish, properties, body)
+                client.publish(publish, properties, payload)
                 told = await client.receive()
                 is_routed = not isinstance(told.method, BasicReturn)
                 if not is_routed:
@@ -132,9 +122,7 @@ def _as_text(payload: bytes) -> str | None:
         return None
 
 
-def _read_payload(payload: Any, encoding: Any) -> bytes:
-    if not isinstance(payload, str) or encoding not in ("string", "base64"):
-        raise errors.bad_request("payload must be a string, and payload_encoding string or base64")
+def _read_payload(payload: str, encoding: str) -> bytes:
     if encoding == "string":
         return payload.encode(errors="surrogatepass")
     try:

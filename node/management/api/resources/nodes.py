@@ -3,11 +3,11 @@
 from typing import Any
 
 from node.management.api import errors
+from node.management.api.models import takes
 from node.management.api.pagination import Listing
-from node.management.api.rate_details import SampleRange, range_query
+from node.management.api.rate_details import SampleRange
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
-from node.management.api.schemas import takes
 from node.management.stats.process import absent
 from node.session.client import Row
 
@@ -27,7 +27,7 @@ ALARMS = {"memory": "mem_alarm", "disk": "disk_free_alarm"}
 class AllNodes(Resource, path="nodes", sees=Tag.MONITORING):
     """All nodes, also those that are down."""
 
-    @takes(query=range_query("node_stats"))
+    @takes(ranges=("node_stats",))
     async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
         return Listing(await _nodes(call))
@@ -36,7 +36,7 @@ class AllNodes(Resource, path="nodes", sees=Tag.MONITORING):
 class OneNode(Resource, path="nodes/{node}", sees=Tag.MONITORING):
     """One node."""
 
-    @takes(query=range_query("node_stats"))
+    @takes(ranges=("node_stats",))
     async def get(self, call: ApiRequest) -> dict[str, Any]:
         """The same as in the list."""
         return await _one(call, call["node"])

@@ -10,14 +10,20 @@ from types import NoneType, UnionType
 from typing import Any, Final, Union, get_args, get_origin, get_type_hints
 
 import node
+from node.management.api.models import INPUTS, Inputs, Model
 from node.management.api.pagination import FORMATS, PAGE_SIZE_MAX, Listing
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import METHODS, Created, EventStream, Failed, LargeRows, Payload, Resource
 from node.management.api.resources.health import UNIT_DAYS
-from node.management.api.schemas import OBJECT, OBJECTS, TEXT, WHOLE, Schema, one_of, taken_by
 from node.system.cooperative import map_cooperatively
 
 Operation = dict[str, Any]
+Schema = dict[str, Any]
+
+TEXT: Final[Schema] = {"type": "string"}
+WHOLE: Final[Schema] = {"type": "integer"}
+OBJECT: Final[Schema] = {"type": "object"}
+OBJECTS: Final[Schema] = {"type": "array", "items": OBJECT}
 
 COLUMNS: Final = {"columns": TEXT}
 OF_LISTS: Final = COLUMNS | {
@@ -27,7 +33,10 @@ OF_LISTS: Final = COLUMNS | {
     "use_regex": TEXT | {"description": "`true`: the name is a regular expression."},
     "sort": TEXT,
     "sort_reverse": TEXT | {"description": "`true`: the last one comes first."},
-    "format": one_of(*FORMATS) | {"description": "For a file: all rows whose name matches, without pages."},
+    "format": {
+        "enum": list(FORMATS),
+        "description": "For a file: all rows whose name matches, without pages.",
+    },
 }
 """What every list takes."""
 COUNTS: Final = ("page", "page_count", "page_size", "item_count", "filtered_count", "total_count")
@@ -45,10 +54,10 @@ REFUSAL: Final = OBJECT | {
     "required": ["error", "reason"],
 }
 PARTS: Final[Mapping[str, Schema]] = {
-    "kind": one_of("e", "q"),
+    "kind": {"enum": ["e", "q"]},
     "port": WHOLE | {"minimum": 0, "maximum": 99_999},
     "within": WHOLE | {"minimum": 0, "maximum": 9999},
-    "unit": one_of(*UNIT_DAYS),
+    "unit": {"enum": list(UNIT_DAYS)},
 }
 """Parts of a path that are not just any name."""
 ABOUT: Final = (
@@ -119,9 +128,12 @@ def _path(resource: Resource) -> dict[str, Any]:
 def _operation(resource: Resource, method: str) -> Operation:
     function = getattr(type(resource), method.lower())
     tag = resource.sees if method == "GET" else resource.changes
-    taken = taken_by(function)
+    inputs = INPUTS.get(function, Inputs())
     kinds = _kinds(function)
-    query = {**taken.query}
+    query = _schema(inputs.query)["properties"] if inputs.query is not None else {}
+    query |= {
+        f"{prefix}_{end}": WHOLE | {"minimum": 1} for prefix in inputs.ranges for end in ("age", "incr")
+    }
     if Listing in kinds:
         query |= OF_LISTS
     elif dict in kinds and method == "GET":
@@ -135,12 +147,23 @@ def _operation(resource: Resource, method: str) -> Operation:
     }
     if resource.is_deprecated:
         told["deprecated"] = True
-    if taken.body is not None:
-        told["requestBody"] = {
-            "required": taken.body["type"] == "object",
-            "content": {"application/json": {"schema": taken.body}},
-        }
+    if inputs.body is not None:
+        schema = _schema(inputs.body)
+        is_required = bool(schema["required"]) or not inputs.body.may_be_empty
+        schema["type"] = "object" if is_required else ["object", "null"]
+        told["requestBody"] = {"required": is_required, "content": {"application/json": {"schema": schema}}}
     return told
+
+
+def _schema(model: type[Model]) -> Schema:
+    """The JSON schema of a model, without pydantic's titles. A field that may be None is shown as optional."""
+    schema, properties = model.model_json_schema(), {}
+    for name, field in schema["properties"].items():
+        merged = field.pop("anyOf", [{}])[0] | field
+        properties[name] = {
+            key: value for key, value in merged.items() if key != "title" and value is not None
+        }
+    return {"properties": properties, "required": schema.get("required", [])}
 
 
 def _text(described: object) -> str:

@@ -4,12 +4,12 @@ from typing import Any
 
 import node
 from node.broker.exchanges.exchange_type import ExchangeType
-from node.management.api.rate_details import SampleRange, range_query, show_lengths
+from node.management.api.models import takes
+from node.management.api.rate_details import SampleRange, show_lengths
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.api.resources.cluster import shown_name
 from node.management.api.resources.queues import count_vhost, lengths_keys
-from node.management.api.schemas import takes
 from node.management.stats.cluster import ClusterTraffic
 from node.management.stats.message_stats import churn_rates, message_stats
 from node.management.stats.time_series import RETENTION
@@ -22,7 +22,7 @@ AGES_S = [age_s for age_s, _ in RETENTION]
 class Overview(Resource, path="overview"):
     """The cluster at a glance."""
 
-    @takes(query=range_query("lengths", "msg_rates"))
+    @takes(ranges=("lengths", "msg_rates"))
     async def get(self, call: ApiRequest) -> dict[str, Any]:
         """What the caller may know."""
         status = call.node.status.status()

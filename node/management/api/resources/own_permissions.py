@@ -3,16 +3,20 @@
 from typing import Any
 
 from node.management.api import errors
+from node.management.api.models import Model, Strings, takes
 from node.management.api.pagination import Listing
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Resource
-from node.management.api.schemas import TEXTS, takes
 from node.session.access_control import access_error
 from node.session.token_scopes import ACTIONS, Identity
 from node.system.cooperative import map_cooperatively
 
 NAMES_MAX = 500
 NAME_CHARS_MAX = 255
+
+
+class NamesBody(Model):
+    names: Strings
 
 
 class OwnPermissions(Resource, path="whoami/permissions"):
@@ -27,12 +31,11 @@ class OwnPermissions(Resource, path="whoami/permissions"):
 class OwnPermissionsCheck(Resource, path="whoami/permissions/{vhost}"):
     """The caller's permissions, applied to names of queues and exchanges."""
 
-    @takes({"names": TEXTS})
+    @takes(NamesBody)
     async def post(self, call: ApiRequest) -> dict[str, list[str]]:
         """Which of the `names` the caller may configure, write and read. They need not exist; nothing changes."""
-        vhost, (names,) = call.vhost, call.required("names")
-        is_valid = isinstance(names, list) and len(names) <= NAMES_MAX
-        if not is_valid or not all(isinstance(name, str) and len(name) <= NAME_CHARS_MAX for name in names):
+        vhost, names = call.vhost, call.body(NamesBody).names
+        if len(names) > NAMES_MAX or any(len(name) > NAME_CHARS_MAX for name in names):
             raise errors.bad_request(f"names must be a list of at most {NAMES_MAX} queue or exchange names")
         identity = Identity(call.caller.name, call.caller.grant)
         allowed: dict[str, list[str]] = {action: [] for action in ACTIONS}

@@ -11,10 +11,10 @@ from node.broker.metadata.policies.parameter import Parameter
 from node.broker.metadata.records import NAME_SIZE_MAX
 from node.broker.version import Behaviour
 from node.management.api import errors
+from node.management.api.models import Model, takes
 from node.management.api.pagination import Listing
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Created, Resource
-from node.management.api.schemas import ANYTHING, takes
 from node.system import logs
 
 ONLY = Tag.POLICYMAKER
@@ -25,6 +25,10 @@ ELSEWHERE = {
 }
 """Components whose values are no parameters here."""
 UPSTREAM = "federation-upstream"
+
+
+class ParameterBody(Model):
+    value: Any
 
 
 class Parameters(Resource, path="parameters", sees=ONLY):
@@ -64,7 +68,7 @@ class OneParameter(Resource, path="parameters/{component}/{vhost}/{name}", sees=
         """The same as in the lists."""
         return show_parameter(_find(call, call.vhost, call["component"]))
 
-    @takes({"value": ANYTHING})
+    @takes(ParameterBody)
     async def put(self, call: ApiRequest) -> Created | None:
         """Set it to the `value` of the body."""
         return await _set(call, call.vhost, call["component"])
@@ -89,12 +93,12 @@ class OneGlobalParameter(Resource, path="global-parameters/{name}", sees=ONLY, c
         """The same as in the list."""
         return show_parameter(_find(call, "", ""))
 
-    @takes({"value": ANYTHING})
+    @takes(ParameterBody)
     async def put(self, call: ApiRequest) -> Created | None:
         """Set it to the `value` of the body."""
         if call["name"] == logs.PARAMETER:
             call.require_tag(Tag.ADMINISTRATOR)
-            logs.check_levels(*call.required("value"))
+            logs.check_levels(call.body(ParameterBody).value)
         return await _set(call, "", "")
 
     async def delete(self, call: ApiRequest) -> None:
@@ -127,7 +131,7 @@ async def _set(call: ApiRequest, vhost: str, component: str) -> Created | None:
         raise errors.bad_request(f"{component} is no parameter: use {ELSEWHERE[component]}")
     if len(component) > NAME_SIZE_MAX:
         raise errors.bad_request(f"component has more than {NAME_SIZE_MAX} characters")
-    (value,) = call.required("value")
+    value = call.body(ParameterBody).value
     if component == UPSTREAM and not (isinstance(value, dict) and value.get("uri")):
         # There is no federation here. But RabbitMQ, which may import this, would refuse all of the definitions.
         raise errors.bad_request(f"Validation failed: the value of {UPSTREAM} needs a uri")

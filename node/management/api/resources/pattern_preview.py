@@ -2,15 +2,16 @@
 
 import asyncio
 from collections.abc import Callable, Iterable
-from typing import Any
+from typing import Annotated, Any
+
+from pydantic import Field
 
 from node.broker.metadata.accounts.permissions import allows, expand_variables, read_pattern
 from node.broker.metadata.policies.policy import APPLY_TO
 from node.broker.regex.automaton import Automaton
-from node.management.api import errors
+from node.management.api.models import Model, one_of, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Resource
-from node.management.api.schemas import TEXT, one_of, takes
 from node.management.api.sorting import sorted_cooperatively
 from node.system.cooperative import filter_cooperatively, map_cooperatively
 
@@ -21,15 +22,24 @@ Named = tuple[str, str]
 """What a name belongs to, such as a kind in `APPLY_TO`, and the name."""
 
 
+class PatternParams(Model):
+    pattern: str = ""
+    apply_to: Annotated[str | None, one_of(APPLY_TO)] = Field(None, alias="apply-to")
+
+
+class TopicPatternParams(Model):
+    pattern: str = ""
+    user: str = ""
+
+
 class Matches(Resource, path="matches/{vhost}"):
     """What a pattern finds in a virtual host."""
 
-    @takes(query={"pattern": TEXT, "apply-to": one_of(*APPLY_TO)})
+    @takes(query=PatternParams)
     async def get(self, call: ApiRequest) -> dict[str, Any]:
         """How many queues and exchanges, and the first names. Without `apply-to`, the pattern is a permission's."""
-        vhost, pattern, apply_to = call.vhost, call.query.get("pattern", ""), call.query.get("apply-to")
-        if apply_to is not None and apply_to not in APPLY_TO:
-            raise errors.bad_request(f"apply-to must be one of {', '.join(APPLY_TO)}")
+        vhost, params = call.vhost, call.params(PatternParams)
+        pattern, apply_to = params.pattern, params.apply_to
         table = await _read(pattern)
         metadata = call.node.core.metadata
         queues = ((record.type, record.name) for record in metadata.topology.queues(vhost))
@@ -48,11 +58,11 @@ class Matches(Resource, path="matches/{vhost}"):
 class MatchingKeys(Resource, path="matches/{vhost}/{exchange}"):
     """What a topic permission finds at an exchange."""
 
-    @takes(query={"pattern": TEXT, "user": TEXT})
+    @takes(query=TopicPatternParams)
     async def get(self, call: ApiRequest) -> dict[str, Any]:
         """How many routing keys of the bindings, and the first ones. `user` stands for `{username}`."""
-        vhost, exchange = call.vhost, call["exchange"]
-        pattern = expand_variables(call.query.get("pattern", ""), call.query.get("user", ""), vhost)
+        vhost, exchange, params = call.vhost, call["exchange"], call.params(TopicPatternParams)
+        pattern = expand_variables(params.pattern, params.user, vhost)
         await _read(pattern)
         bindings = call.node.core.metadata.topology.bindings_at(vhost, exchange, is_exchange=True)
         keys = ((each.source, each.routing_key) for each in bindings)

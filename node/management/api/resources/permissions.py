@@ -9,15 +9,20 @@ from node.broker.metadata.accounts.permissions import check_pattern, needs_new_s
 from node.broker.metadata.records import Permission
 from node.broker.version import Behaviour
 from node.management.api import errors
+from node.management.api.models import Model, takes
 from node.management.api.pagination import Listing
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Created, Resource
 from node.management.api.resources.users import find_user
-from node.management.api.schemas import TEXT, takes
-from node.management.api.values import required_strings
 
 ONLY = Tag.ADMINISTRATOR
 Row = tuple[str, str, Permission]
+
+
+class PermissionBody(Model):
+    configure: str
+    write: str
+    read: str
 
 
 class Permissions(Resource, path="permissions", sees=ONLY):
@@ -53,10 +58,11 @@ class OnePermission(Resource, path="permissions/{vhost}/{user}", sees=ONLY, chan
         """The same as in the lists."""
         return _show((call["user"], call["vhost"], _find(call)))
 
-    @takes({"configure": TEXT, "write": TEXT, "read": TEXT})
+    @takes(PermissionBody)
     async def put(self, call: ApiRequest) -> Created | None:
         """Set all three patterns."""
-        patterns = required_strings(call, "configure", "write", "read")
+        body = call.body(PermissionBody)
+        patterns = body.configure, body.write, body.read
         user, vhost = user_and_vhost(call)
         await check_patterns(call, patterns)
         is_new = call.node.core.metadata.accounts.permission(user, vhost) is None

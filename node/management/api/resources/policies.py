@@ -7,7 +7,9 @@ queues, whatever their owners say. A change is in force for all queues when it i
 import asyncio
 import json
 from contextlib import suppress
-from typing import Any
+from typing import Annotated, Any
+
+from pydantic import Field
 
 from node.broker.argument_tables import EMPTY, check_unframed
 from node.broker.metadata import changes
@@ -18,10 +20,17 @@ from node.broker.metadata.records import ExchangeRecord, QueueRecord
 from node.broker.version import Behaviour
 from node.errors import PreconditionFailed
 from node.management.api import errors
+from node.management.api.models import Model, Object, falsy_as, takes
 from node.management.api.pagination import Listing
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Created, Resource
-from node.management.api.schemas import OBJECT, TEXT, WHOLE, takes
+
+
+class PolicyBody(Model):
+    pattern: str
+    definition: Object
+    apply_to: Annotated[str, falsy_as("all")] = Field("all", alias="apply-to")
+    priority: Annotated[int, falsy_as(0)] = 0
 
 
 class Policies(Resource, path="policies"):
@@ -60,27 +69,24 @@ class OnePolicy(Resource, path="policies/{vhost}/{policy}", sees=Tag.POLICYMAKER
         """The same as in the lists."""
         return show_policy(self._find(call))
 
-    @takes(
-        {"pattern": TEXT, "definition": OBJECT},
-        {"apply-to": TEXT, "priority": WHOLE},
-    )
+    @takes(PolicyBody)
     async def put(self, call: ApiRequest) -> Created | None:
         """Set the policy; what the body leaves out is as usual, not as before."""
         await call.require(Behaviour.RELEASE_0_3)
         vhost, name = call.vhost, call["policy"]
-        pattern, definition = call.required("pattern", "definition")
-        wanted = read_policy(call.body() | {"pattern": pattern, "definition": definition})
+        body = call.body(PolicyBody)
+        check_unframed(body.definition)
         with suppress(PreconditionFailed):  # the command raises it again
-            await asyncio.to_thread(check_pattern, wanted["pattern"])  # the table is kept for the command
+            await asyncio.to_thread(check_pattern, body.pattern)  # the table is kept for the command
         try:
             reply = await call.change(
-                f"{self._title} {name!r} in vhost {vhost!r}: {wanted}",
+                f"{self._title} {name!r} in vhost {vhost!r}: {dict(body)}",
                 lambda request_id: changes.set_policy(
-                    request_id, vhost, name, **wanted, is_operator=self.is_operator
+                    request_id, vhost, name, **dict(body), is_operator=self.is_operator
                 ),
             )
         except PreconditionFailed as error:
-            raise errors.bad_request(error.text, self._wrong(**wanted)) from None
+            raise errors.bad_request(error.text, self._wrong(body.pattern, body.definition)) from None
         return Created() if reply.created else None
 
     async def delete(self, call: ApiRequest) -> None:
@@ -92,7 +98,7 @@ class OnePolicy(Resource, path="policies/{vhost}/{policy}", sees=Tag.POLICYMAKER
             lambda request_id: changes.clear_policy(request_id, vhost, name, is_operator=self.is_operator),
         )
 
-    def _wrong(self, *, pattern: str, definition: dict[str, Any], **_others: Any) -> dict[str, str]:
+    def _wrong(self, pattern: str, definition: dict[str, Any]) -> dict[str, str]:
         """What is wrong with the pattern and with each setting."""
         flaws = {
             key: validation_error(key, value, is_operator=self.is_operator)
@@ -135,20 +141,6 @@ class OneOperatorPolicy(
     """One operator policy."""
 
     is_operator = True
-
-
-def read_policy(written: dict[str, Any]) -> dict[str, Any]:
-    """What `changes.set_policy` takes, out of a policy in JSON. Raises 400 for a value of a wrong kind or size."""
-    pattern, definition = written["pattern"], written["definition"]
-    apply_to, priority = written.get("apply-to") or "all", written.get("priority") or 0
-    if not isinstance(pattern, str) or not isinstance(apply_to, str):
-        raise errors.bad_request("pattern and apply-to must be texts")
-    if not isinstance(definition, dict):
-        raise errors.bad_request("definition must be an object")
-    if not isinstance(priority, int) or isinstance(priority, bool):
-        raise errors.bad_request("priority must be a whole number")
-    check_unframed(definition)
-    return {"pattern": pattern, "definition": definition, "apply_to": apply_to, "priority": priority}
 
 
 def show_policy(policy: Policy) -> dict[str, Any]:

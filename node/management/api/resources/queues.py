@@ -7,16 +7,18 @@ from itertools import chain
 from operator import itemgetter
 from typing import Any
 
+from pydantic import Field
+
 from cluster.types import owner_of
 from node.broker.metadata.records import QueueRecord
 from node.management.api import errors
+from node.management.api.models import Arguments, Flag, Model, Object, takes
 from node.management.api.pagination import PAGE_SIZE_MAX, Listing
-from node.management.api.rate_details import SampleRange, range_query, show_lengths
+from node.management.api.rate_details import SampleRange, show_lengths
 from node.management.api.request import ApiRequest, ManagedNode, Tag
 from node.management.api.resource import Created, Resource
 from node.management.api.resources.connections import consumers_of
 from node.management.api.resources.policies import explained, governing
-from node.management.api.schemas import FLAG, OBJECT, takes
 from node.management.stats.cluster import ClusterTraffic
 from node.management.stats.message_stats import counter, message_stats
 from node.management.stats.time_series import Key
@@ -34,15 +36,30 @@ COUNTS: dict[str, Callable[[tuple[int, int, int]], int]] = {
 }
 """What `counts_of` tells, by the column of the list."""
 RATES = {f"{name}_details.rate": f"{name}_details" for name in COUNTS if name != "consumers"}
-RANGES = range_query("lengths", "msg_rates")
+RANGES = ("lengths", "msg_rates")
 PLACES = ("node", "leader")
 """Columns that `_places` tells."""
+
+
+class QueueBody(Model):
+    durable: Flag = False
+    auto_delete: Flag = False
+    arguments: Arguments = Field({})
+
+
+class QueuePatchBody(Model):
+    arguments: Object
+
+
+class DeleteParams(Model):
+    if_unused: Flag = Field(default=False, alias="if-unused")
+    if_empty: Flag = Field(default=False, alias="if-empty")
 
 
 class AllQueues(Resource, path="queues"):
     """The queues of all virtual hosts that the caller may enter."""
 
-    @takes(query=RANGES)
+    @takes(ranges=RANGES)
     async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
         metadata = call.node.core.metadata
@@ -58,7 +75,7 @@ class DetailedQueues(AllQueues, path="queues/detailed"):
 class QueuesOfVhost(Resource, path="queues/{vhost}"):
     """The queues of a virtual host."""
 
-    @takes(query=RANGES)
+    @takes(ranges=RANGES)
     async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
         return await _list(call, call.node.core.metadata.topology.queues(call.vhost))
@@ -67,7 +84,7 @@ class QueuesOfVhost(Resource, path="queues/{vhost}"):
 class OneQueue(Resource, path="queues/{vhost}/{queue}"):
     """One queue."""
 
-    @takes(query=RANGES)
+    @takes(ranges=RANGES)
     async def get(self, call: ApiRequest) -> dict[str, Any]:
         """The same as in the lists, with its consumers, and in `settings` where each setting comes from."""
         record = find_queue(call)
@@ -77,37 +94,28 @@ class OneQueue(Resource, path="queues/{vhost}/{queue}"):
         consumers = await (await consumers_of(call, record)).answer({})
         return {**shown, "consumer_details": consumers, "settings": explained(record)}
 
-    @takes(optional={"durable": FLAG, "auto_delete": FLAG, "arguments": OBJECT})
+    @takes(QueueBody)
     async def put(self, call: ApiRequest) -> Created | None:
         """Declare the queue. Without a body it is not durable."""
         is_new = call.node.core.metadata.topology.queue(call.vhost, call["queue"]) is None
-        declare = QueueDeclare(
-            queue=call["queue"],
-            durable=call.flag("durable"),
-            auto_delete=call.flag("auto_delete"),
-            arguments=call.arguments(),
-        )
+        declare = QueueDeclare(queue=call["queue"], **dict(call.body(QueueBody)))
         async with call.amqp(call.vhost) as client:
             await client.request(declare)
         return Created() if is_new else None
 
-    @takes(query={"if-unused": FLAG, "if-empty": FLAG})
+    @takes(query=DeleteParams)
     async def delete(self, call: ApiRequest) -> None:
         """Delete the queue, or only `if-empty` or `if-unused`."""
         find_queue(call)
-        delete = QueueDelete(
-            queue=call["queue"], if_unused=call.query_flag("if-unused"), if_empty=call.query_flag("if-empty")
-        )
+        delete = QueueDelete(queue=call["queue"], **dict(call.params(DeleteParams)))
         async with call.amqp(call.vhost) as client:
             await client.request(delete)
 
-    @takes({"arguments": OBJECT})
+    @takes(QueuePatchBody)
     async def patch(self, call: ApiRequest) -> None:
         """Change arguments while the queue runs; what the body does not name stays."""
         call.require_tag(Tag.ADMINISTRATOR)
-        arguments = call.body().get("arguments")
-        if not isinstance(arguments, dict):
-            raise errors.bad_request('the body must be like {"arguments": {"x-max-length": 1000}}')
+        arguments = call.body(QueuePatchBody).arguments
         await call.node.changes.change_queue(call.caller, call["vhost"], call["queue"], arguments)
 
 

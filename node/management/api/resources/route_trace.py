@@ -5,18 +5,19 @@ The topology may have 100,000 bindings. So an answer has a limited part of it, a
 
 from collections.abc import Iterator
 from itertools import islice
-from typing import Any, Final
+from typing import Any
+
+from pydantic import Field
 
 from node.broker.exchanges.routable import DecodedMessage
 from node.broker.metadata.records import BindingRecord, RouteTrace
 from node.management.api import errors
+from node.management.api.models import Count, Model, Properties, check_unicode, takes
 from node.management.api.pagination import Listing
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Resource
 from node.management.api.resources.bindings import list_bindings, show_binding
 from node.management.api.resources.exchanges import exchange_name, find_exchange
-from node.management.api.schemas import COUNT, OBJECT, TEXT, takes
-from node.management.api.values import check_unicode, non_negative_int, properties_of
 from node.message.field_types import TABLE_DEPTH_MAX, encode_shortstr
 from node.message.properties import BasicProperties, decode_header, encode_header
 from node.message.table_size import is_deeper
@@ -27,24 +28,36 @@ BINDINGS_MAX = 500
 """Bindings and queues that one answer names."""
 LOOKED_AT_ONCE = 100
 """Bindings that are looked at before somebody looks at the clock."""
-SEARCH: Final = {"text": TEXT, "exchange": TEXT, "queue": TEXT}
+
+
+class RouteBody(Model):
+    routing_key: str = ""
+    properties: Properties = Field(default_factory=BasicProperties)
+
+
+class BindingSearch(Model):
+    text: str = ""
+    exchange: str | None = None
+    queue: str | None = None
+
+
+class TopologyParams(BindingSearch):
+    count: Count = BINDINGS_MAX
 
 
 class ExchangeRoute(Resource, path="exchanges/{vhost}/{exchange}/route"):
     """The way that a message would take. Nothing is published."""
 
-    @takes(optional={"routing_key": TEXT, "properties": OBJECT})
+    @takes(RouteBody)
     async def post(self, call: ApiRequest) -> dict[str, Any]:
         """Say which queues would get a message, and by which bindings.
 
         `random` (deprecated alias: `by_chance`) is true if the next message may be routed differently.
         """
         find_exchange(call)
-        routing_key = call.body().get("routing_key", "")
-        if not isinstance(routing_key, str):
-            raise errors.bad_request("routing_key must be a string")
+        body = call.body(RouteBody)
         try:
-            way, is_by_chance = trace_route(call, routing_key, properties_of(call.body().get("properties")))
+            way, is_by_chance = trace_route(call, body.routing_key, body.properties)
         except ValueError as error:
             raise errors.bad_request(str(error)) from None
         assert way is not None, "the exchange was there a moment ago"
@@ -61,14 +74,14 @@ class ExchangeRoute(Resource, path="exchanges/{vhost}/{exchange}/route"):
 class VhostTopology(Resource, path="vhosts/{vhost}/topology"):
     """What is bound to what."""
 
-    @takes(query=SEARCH | {"count": COUNT})
+    @takes(query=TopologyParams)
     async def get(self, call: ApiRequest) -> dict[str, Any]:
         """The first bindings, of all or of one `exchange` or `queue`, whose names or routing key contain a `text`.
 
         `truncated` (deprecated alias: `is_cut`) is true if there are more than `count`.
         """
         vhost, metadata = call.vhost, call.node.core.metadata
-        count = min(non_negative_int("count", call.query.get("count", BINDINGS_MAX)), BINDINGS_MAX)
+        count = min(call.params(TopologyParams).count, BINDINGS_MAX)
         found = await _first(_search(call, count + 1), count + 1)
         shown = found[:count]
         names = {one.source: None for one in shown} | {
@@ -91,7 +104,7 @@ class VhostTopology(Resource, path="vhosts/{vhost}/topology"):
 class TopologyBindings(Resource, path="vhosts/{vhost}/topology/bindings"):
     """What is bound to what, as a list."""
 
-    @takes(query=SEARCH)
+    @takes(query=BindingSearch)
     async def get(self, call: ApiRequest) -> Listing[Any]:
         """All bindings that `/api/vhosts/{vhost}/topology` finds with the same search, however many there are."""
         found = await map_cooperatively(lambda one: one, _search(call))
@@ -125,9 +138,9 @@ def trace_route(
 def _search(call: ApiRequest, most: int | None = None) -> Iterator[BindingRecord | None]:
     """The bindings that the query asks for, and None for each that does not match. Args: most: so many are enough."""
     vhost, metadata = call.vhost, call.node.core.metadata
-    exchange, queue = call.query.get("exchange"), call.query.get("queue")
-    text = call.query.get("text", "").lower()
-    name, is_exchange = (exchange, True) if queue is None else (queue, False)
+    search = call.params(BindingSearch)
+    text = search.text.lower()
+    name, is_exchange = (search.exchange, True) if search.queue is None else (search.queue, False)
     if text:
         return metadata.topology.search_bindings(vhost, text, name, is_exchange=is_exchange)
     if name is None:

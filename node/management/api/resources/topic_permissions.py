@@ -9,16 +9,21 @@ from node.broker.metadata.records import TopicPermission
 from node.broker.version import Behaviour
 from node.limits import NAME_BYTES_MAX
 from node.management.api import errors
+from node.management.api.models import Model, check_unicode, takes
 from node.management.api.pagination import Listing
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Created, Resource
 from node.management.api.resources.permissions import check_patterns, user_and_vhost
 from node.management.api.resources.users import find_user
-from node.management.api.schemas import TEXT, takes
-from node.management.api.values import check_unicode, required_strings
 
 ONLY = Tag.ADMINISTRATOR
 Row = tuple[str, str, str, TopicPermission]
+
+
+class TopicPermissionBody(Model):
+    exchange: str
+    write: str
+    read: str
 
 
 class TopicPermissions(Resource, path="topic-permissions", sees=ONLY):
@@ -54,10 +59,11 @@ class TopicPermissionsThere(Resource, path="topic-permissions/{vhost}/{user}", s
         """A list: one for each exchange."""
         return _list(_found(call))
 
-    @takes({"exchange": TEXT, "write": TEXT, "read": TEXT})
+    @takes(TopicPermissionBody)
     async def put(self, call: ApiRequest) -> Created | None:
         """Set both patterns for the exchange that the body names."""
-        exchange, write, read = required_strings(call, "exchange", "write", "read")
+        body = call.body(TopicPermissionBody)
+        exchange, write, read = body.exchange, body.write, body.read
         if len(check_unicode("exchange", exchange)) > NAME_BYTES_MAX:
             raise errors.bad_request(f"exchange has more than {NAME_BYTES_MAX} bytes")
         user, vhost = user_and_vhost(call)

@@ -2,7 +2,9 @@
 
 import asyncio
 import secrets
-from typing import Any
+from typing import Annotated, Any
+
+from pydantic import model_validator
 
 from node.broker.metadata import changes
 from node.broker.metadata.accounts.passwords import (
@@ -16,13 +18,33 @@ from node.broker.metadata.records import Scope, UserRecord
 from node.broker.version import Behaviour
 from node.limits import PASSWORD_BYTES_MAX
 from node.management.api import errors
+from node.management.api.models import Model, Strings, Tags, check_unicode, falsy_as, takes
 from node.management.api.pagination import Listing
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Created, Resource
-from node.management.api.schemas import TAGS, TEXT, TEXTS, takes
-from node.management.api.values import check_unicode, tags_of
 
 ONLY = Tag.ADMINISTRATOR
+
+
+class UserBody(Model):
+    tags: Tags
+    password: Annotated[str, falsy_as("")] = ""
+    password_hash: Annotated[str, falsy_as("")] = ""
+    hashing_algorithm: Annotated[str, falsy_as("")] = ""
+
+    @model_validator(mode="before")
+    @classmethod
+    def _check_keys(cls, body: dict[str, Any]) -> dict[str, Any]:
+        """RabbitMQ has error texts of its own for these."""
+        if "tags" not in body:
+            raise errors.bad_request("tags_not_present")
+        if "password" in body and "password_hash" in body:
+            raise errors.bad_request("both_password_and_password_hash_are_provided")
+        return body
+
+
+class BulkDeleteBody(Model):
+    users: Strings
 
 
 class Users(Resource, path="users", sees=ONLY):
@@ -47,12 +69,10 @@ class UsersWithoutPermissions(Resource, path="users/without-permissions", sees=O
 class BulkDelete(Resource, path="users/bulk-delete", changes=ONLY):
     """Many users at once."""
 
-    @takes({"users": TEXTS})
+    @takes(BulkDeleteBody)
     async def post(self, call: ApiRequest) -> None:
         """Delete the users in `{"users": [...]}`; one that is absent is deleted already."""
-        names = call.body().get("users")
-        if not isinstance(names, list) or not all(isinstance(name, str) for name in names):
-            raise errors.bad_request('the body must be like {"users": ["name"]}')
+        names = call.body(BulkDeleteBody).users
         known = [
             name for name in dict.fromkeys(names) if call.node.core.metadata.accounts.user(name) is not None
         ]
@@ -67,19 +87,16 @@ class OneUser(Resource, path="users/{user}", sees=ONLY, changes=ONLY):
         """The same as in the list."""
         return show_user(call, find_user(call))
 
-    @takes({"tags": TAGS}, {"password": TEXT, "password_hash": TEXT, "hashing_algorithm": TEXT})
+    @takes(UserBody)
     async def put(self, call: ApiRequest) -> Created | None:
         """Add a user, or change the password and the tags of one. Without a password, none is right."""
-        name, body = call["user"], call.body()
+        name, body = call["user"], call.body(UserBody)
         await call.require(Behaviour.RELEASE_0_3)  # older nodes cannot check a password that was hashed here
-        if "tags" not in body:
-            raise errors.bad_request("tags_not_present")
-        tags = tags_of(body["tags"])
         salt, password_hash = await read_password(body)
         is_new = call.node.core.metadata.accounts.user(name) is None
         await call.change(
-            f"user {name!r}: {'added' if is_new else 'changed'}, with the tags {list(tags)}",
-            lambda request_id: changes.add_user(request_id, name, salt, password_hash, tags),
+            f"user {name!r}: {'added' if is_new else 'changed'}, with the tags {list(body.tags)}",
+            lambda request_id: changes.add_user(request_id, name, salt, password_hash, body.tags),
         )
         return Created() if is_new else None
 
@@ -96,16 +113,11 @@ def find_user(call: ApiRequest) -> UserRecord:
     return user
 
 
-async def read_password(body: dict[str, Any]) -> tuple[bytes, bytes]:
+async def read_password(body: UserBody) -> tuple[bytes, bytes]:
     """Salt and hash of `password`, or those of `password_hash`; both empty if there is neither."""
-    if "password" in body and "password_hash" in body:
-        raise errors.bad_request("both_password_and_password_hash_are_provided")
-    password, exported = body.get("password") or "", body.get("password_hash") or ""
-    algorithm = body.get("hashing_algorithm") or ""
-    if not all(isinstance(value, str) for value in (password, exported, algorithm)):
-        raise errors.bad_request("password, password_hash and hashing_algorithm must be texts")
+    password, exported = body.password, body.password_hash
     if not password:
-        return import_hash(exported, algorithm or algorithm_of(exported))
+        return import_hash(exported, body.hashing_algorithm or algorithm_of(exported))
     if len(check_unicode("the password", password)) > PASSWORD_BYTES_MAX:
         raise errors.bad_request(f"the password has more than {PASSWORD_BYTES_MAX} bytes")
     salt = secrets.token_bytes(SALT_SIZE_BYTES)

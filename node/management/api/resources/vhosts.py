@@ -1,20 +1,21 @@
 """`/api/vhosts`: virtual hosts."""
 
 from collections.abc import Sequence
-from typing import Any
+from typing import Annotated, Any
+
+from pydantic import BeforeValidator
 
 from node.broker.metadata import changes
 from node.broker.metadata.records import VhostMetadata
 from node.broker.version import Behaviour
 from node.limits import DESCRIPTION_SIZE_MAX
 from node.management.api import errors
+from node.management.api.models import Flag, Model, Tags, check_unicode, takes
 from node.management.api.pagination import Listing
 from node.management.api.rate_details import SampleRange, show_lengths
 from node.management.api.request import ApiRequest, ManagedNode, Tag
 from node.management.api.resource import Created, Resource
 from node.management.api.resources.queues import RANGES, count_vhost, lengths_keys
-from node.management.api.schemas import FLAG, TAGS, TEXT, takes
-from node.management.api.values import check_unicode, tags_of
 from node.management.stats.cluster import ClusterTraffic
 from node.management.stats.message_stats import message_stats
 from node.system.cooperative import yield_if_due
@@ -23,10 +24,21 @@ PROTECTION = "protected_from_deletion"
 """The global parameter `protected_from_deletion:NAME` protects a virtual host. So it moves with the definitions."""
 
 
+_NULL_AS_EMPTY = BeforeValidator(lambda value: "" if value is None else value)
+
+
+class VhostBody(Model):
+    """An omitted field keeps its value; null clears it."""
+
+    description: Annotated[str | None, _NULL_AS_EMPTY] = None
+    tags: Annotated[Tags | None, _NULL_AS_EMPTY] = None
+    tracing: Flag = False
+
+
 class Vhosts(Resource, path="vhosts"):
     """The virtual hosts that the caller may enter; all of them for monitoring."""
 
-    @takes(query=RANGES)
+    @takes(ranges=RANGES)
     async def get(self, call: ApiRequest) -> Listing[Any]:
         """A list."""
         sees_all = call.has_tag(Tag.MONITORING)
@@ -37,25 +49,23 @@ class Vhosts(Resource, path="vhosts"):
 class OneVhost(Resource, path="vhosts/{vhost}", sees=Tag.ADMINISTRATOR, changes=Tag.ADMINISTRATOR):
     """One virtual host."""
 
-    @takes(query=RANGES)
+    @takes(ranges=RANGES)
     async def get(self, call: ApiRequest) -> dict[str, Any]:
         """The same as in the list."""
         return (await _with_samples(call, [call.vhost]))[0]
 
-    @takes(optional={"description": TEXT, "tags": TAGS, "tracing": FLAG})
+    @takes(VhostBody)
     async def put(self, call: ApiRequest) -> Created | None:
         """Make it, or change its description and tags. Who makes it gets all permissions there."""
         name, user = call["vhost"], call.caller.name
-        body = {key: "" if value is None else value for key, value in call.body().items()}
-        if call.flag("tracing"):
+        body = call.body(VhostBody)
+        if body.tracing:
             raise errors.bad_request("tracing must be false: Warren cannot trace messages")
         metadata = call.node.core.metadata
         is_new = name not in metadata.vhosts.names()
         before = metadata.vhosts.metadata(name)
-        description = body.get("description", before.description)
-        tags = tags_of(body["tags"]) if "tags" in body else before.tags
-        if not isinstance(description, str):
-            raise errors.bad_request("description must be a text")
+        description = before.description if body.description is None else body.description
+        tags = before.tags if body.tags is None else body.tags
         if description != before.description and len(description) > DESCRIPTION_SIZE_MAX:
             raise errors.bad_request(f"description has more than {DESCRIPTION_SIZE_MAX} characters")
         check_unicode("description", description)

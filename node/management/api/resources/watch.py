@@ -2,18 +2,24 @@
 
 import json
 
+from pydantic import Field
+
 from node.management.api import errors
+from node.management.api.models import Model, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import EventStream, Resource
-from node.management.api.schemas import TEXT, takes
 
 QUESTIONS_MAX = 20
+
+
+class WatchParams(Model):
+    ask: str = Field("", description='A JSON list of paths below `/api`, such as `["nodes"]`.')
 
 
 class Watch(Resource, path="watch"):
     """The answers to several questions, again and again."""
 
-    @takes(query={"ask": TEXT | {"description": 'A list in JSON of paths below `/api`, like `["nodes"]`.'}})
+    @takes(query=WatchParams)
     async def get(self, call: ApiRequest) -> EventStream:
         """Send events: `answer` for each answer that has changed, and `round` when all questions were asked again.
 
@@ -21,7 +27,7 @@ class Watch(Resource, path="watch"):
         seconds. The time between two rounds is so long that a stream takes less than a hundredth of a processor.
         """
         try:
-            questions = json.loads(call.query.get("ask", ""))
+            questions = json.loads(call.params(WatchParams).ask)
         except (ValueError, RecursionError):
             questions = None
         is_list = isinstance(questions, list) and all(isinstance(each, str) for each in questions)

@@ -1,0 +1,166 @@
+"""Pydantic models for request bodies and query strings. One model validates a request and describes it in OpenAPI.
+
+Validation is strict, except for the spellings that RabbitMQ accepts, which the types here list. Unknown keys are
+ignored: RabbitMQ's tools send some. A body may hold a million values, so lists and objects are checked by plain
+validators, which copy nothing and stop at the first error.
+"""
+
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import fields
+from typing import Annotated, Any, ClassVar, Final, Literal, NamedTuple, Self, TypeVar
+
+from pydantic import (
+    BaseModel,
+    BeforeValidator,
+    ConfigDict,
+    GetPydanticSchema,
+    PlainValidator,
+    ValidationError,
+    WithJsonSchema,
+)
+
+from node.errors import drop_traceback
+from node.limits import TAG_SIZE_MAX, TAGS_MAX
+from node.management.api import errors
+from node.message.properties import BasicProperties
+
+_EXPECTED: Final = {"string_type": "a string", "int_type": "an integer"}
+"""By pydantic's error type."""
+_STRINGS: Final = {"type": "array", "items": {"type": "string"}}
+
+
+class Model(BaseModel):
+    """Base of all bodies and query strings. A validator raises ValueError with what its field must be."""
+
+    model_config = ConfigDict(strict=True)
+    may_be_empty: ClassVar[bool] = True
+    """False: OpenAPI marks the body as required although each of its fields is optional."""
+
+    @classmethod
+    def parse(cls, values: Mapping[str, Any]) -> Self:
+        """Raises 400 with all missing keys, in RabbitMQ's format, or else with the first invalid value."""
+        try:
+            return cls.model_validate(values)
+        except ValidationError as error:
+            problems = error.errors(include_url=False)
+        for problem in problems:
+            if cause := problem.get("ctx", {}).get("error"):
+                drop_traceback(cause)
+        if missing := [f"{{key_missing,{each['loc'][0]}}}" for each in problems if each["type"] == "missing"]:
+            raise errors.bad_request(f"[{','.join(missing)}]")
+        first = problems[0]
+        context = first.get("ctx", {})
+        expected = context.get("error") or context.get("expected") or _EXPECTED.get(first["type"], "valid")
+        raise errors.bad_request(f"{first['loc'][0]} must be {expected}")
+
+
+class Inputs(NamedTuple):
+    """See `takes`."""
+
+    body: type[Model] | None = None
+    query: type[Model] | None = None
+    ranges: tuple[str, ...] = ()
+
+
+INPUTS: Final[dict[object, Inputs]] = {}
+_Handler = TypeVar("_Handler")
+
+
+def takes(
+    body: type[Model] | None = None, *, query: type[Model] | None = None, ranges: tuple[str, ...] = ()
+) -> Callable[[_Handler], _Handler]:
+    """Register the models of a handler for OpenAPI. `ranges` are the prefixes of its `SampleRange`s.
+
+    The handler parses them itself (`ApiRequest.body`, `ApiRequest.params`), so that it decides whether a 401 or a 404
+    comes before a 400.
+    """
+
+    def register(handler: _Handler) -> _Handler:
+        INPUTS[handler] = Inputs(body, query, ranges)
+        return handler
+
+    return register
+
+
+def falsy_as(default: object) -> BeforeValidator:
+    """Accept null, false, 0, "", [] and {} for `default`. PHP and Lua, for example, write an empty object as []."""
+    return BeforeValidator(lambda value: value or default)
+
+
+def one_of(choices: Iterable[str]) -> GetPydanticSchema:
+    """Like `Literal`, for choices that are defined elsewhere."""
+    return GetPydanticSchema(lambda _type, schema_of: schema_of(Literal[tuple(choices)]))
+
+
+def check_unicode(name: str, text: str) -> bytes:
+    """Encode as UTF-8. Raises 400 for a lone surrogate, which JSON can express and UTF-8 cannot."""
+    try:
+        return text.encode("utf-8", "surrogateescape")
+    except UnicodeEncodeError:
+        raise errors.bad_request(f"{name} is not valid Unicode") from None
+
+
+def _flag(value: Any) -> bool:
+    if value not in (True, "true", False, "false", "", None):
+        raise ValueError(f"true or false, not {value!r}")
+    return value in (True, "true")
+
+
+def _count(value: Any) -> int:
+    if isinstance(value, str) and value.isascii() and value.isdigit() and len(value) < 10:
+        return int(value)
+    if type(value) is not int or value < 0:
+        raise ValueError("a non-negative integer")
+    return value
+
+
+def _object(value: Any) -> dict[str, Any]:
+    if not isinstance(value, dict):
+        raise ValueError("an object")  # noqa: TRY004  # pydantic does not catch a TypeError
+    return value
+
+
+def _strings(value: Any) -> list[str]:
+    if not isinstance(value, list) or not all(isinstance(each, str) for each in value):
+        raise ValueError("a list of strings")
+    return value
+
+
+def _tags(value: Any) -> tuple[str, ...]:
+    tags = _strings(value)
+    if len(tags) > TAGS_MAX or any(len(tag) > TAG_SIZE_MAX or "," in tag for tag in tags):
+        raise ValueError(f"at most {TAGS_MAX} strings of at most {TAG_SIZE_MAX} characters, without commas")
+    check_unicode("tags", "".join(tags))
+    return tuple([tag.strip() for tag in tags if tag.strip()])
+
+
+def _properties(value: Any) -> BasicProperties:
+    given = _object(value or {})
+    known = {each.name: given[each.name] for each in fields(BasicProperties) if each.name in given}
+    for name, each in known.items():
+        if name == "headers":
+            if each != [] and not isinstance(each, dict):
+                raise errors.bad_request("headers must be an object")
+            known[name] = each or {}
+        elif name in ("delivery_mode", "priority", "timestamp"):
+            if type(each) is not int:
+                raise errors.bad_request(f"[not_int,{name}]")
+        elif not isinstance(each, str):
+            raise errors.bad_request(f"[not_string,{name}]")
+    return BasicProperties(**known)
+
+
+COMMA_SEPARATED: Final = BeforeValidator(lambda value: value.split(",") if isinstance(value, str) else value)
+_STRINGS_OR_STRING: Final = WithJsonSchema(
+    {"oneOf": [_STRINGS, {"type": "string"}], "description": "A list, or a comma-separated string."}
+)
+
+Flag = Annotated[bool, PlainValidator(_flag), WithJsonSchema({"enum": [True, False, "true", "false"]})]
+Count = Annotated[int, PlainValidator(_count), WithJsonSchema({"type": "integer", "minimum": 0})]
+Object = Annotated[dict[str, Any], PlainValidator(_object), WithJsonSchema({"type": "object"})]
+Arguments = Annotated[Object, BeforeValidator(lambda value: value or {})]
+Strings = Annotated[list[str], PlainValidator(_strings), WithJsonSchema(_STRINGS)]
+CommaStrings = Annotated[Strings, COMMA_SEPARATED, _STRINGS_OR_STRING]
+Tags = Annotated[tuple[str, ...], PlainValidator(_tags), COMMA_SEPARATED, _STRINGS_OR_STRING]
+Properties = Annotated[Any, PlainValidator(_properties), WithJsonSchema({"type": "object"})]
+"""Parsed into `BasicProperties`; unknown properties are ignored."""
