@@ -21,7 +21,7 @@ from node.auth.failed_logins import is_loopback
 from node.broker.metadata.records import QueueRecord
 from node.config.settings import Config
 from node.core import NodeCore
-from node.management.api.sorting import sorted_cooperatively
+from node.management.api.responses.sorting import sorted_cooperatively
 from node.management.health import ClusterHealth
 from node.management.ports import (
     AlarmStatus,

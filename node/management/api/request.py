@@ -15,7 +15,7 @@ from node.core import NodeCore
 from node.limits import HANDSHAKE_TIMEOUT_MS
 from node.management.api import errors
 from node.management.api.internal_client import InternalClient
-from node.management.api.models import Model
+from node.management.api.parsing.models import Model
 from node.management.ports import AdminPort, Caller, StatusSource, UnansweredError
 from node.management.stats.cluster import ClusterStats
 

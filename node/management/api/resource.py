@@ -3,8 +3,8 @@
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, ClassVar, TypeAlias
 
-from node.management.api.pagination import Listing
 from node.management.api.request import Tag
+from node.management.api.responses.pagination import Listing
 
 METHODS = ("GET", "PUT", "POST", "DELETE", "PATCH")
 

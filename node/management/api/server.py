@@ -16,12 +16,9 @@ from node.auth.failed_logins import FailedLoginLog
 from node.auth.http_login import address_of, is_from_other_site, parse_login
 from node.errors import AccessRefused, AmqpError, ConnectionForced, NotAllowed, NotFound, ResourceError
 from node.management.api import errors
-from node.management.api.csv_export import make_csv
-from node.management.api.json_reader import SHORT_BYTES
-from node.management.api.json_writer import encode_json, stream_json
-from node.management.api.pagination import Listing, columns_of
+from node.management.api.parsing.json_reader import SHORT_BYTES
+from node.management.api.parsing.request_body import read_content
 from node.management.api.request import ApiRequest, ManagedNode, Tag
-from node.management.api.request_body import read_content
 from node.management.api.resource import (
     Answer,
     Created,
@@ -32,7 +29,10 @@ from node.management.api.resource import (
     Resource,
     find,
 )
-from node.management.api.server_sent_events import stream_events
+from node.management.api.responses.csv_export import make_csv
+from node.management.api.responses.json_writer import encode_json, stream_json
+from node.management.api.responses.pagination import Listing, columns_of
+from node.management.api.responses.server_sent_events import stream_events
 from node.management.ports import UnansweredError
 from node.session.ports import NOT_LOOPBACK
 

@@ -18,8 +18,8 @@ from aiohttp.typedefs import Middleware
 from node.auth.failed_logins import FailedLoginLog, RejectionLog
 from node.config.addresses import Address
 from node.errors import drop_traceback
-from node.management.api.json_writer import encode_json
 from node.management.api.request import ManagedNode
+from node.management.api.responses.json_writer import encode_json
 from node.management.api.server import UNTIMED, Api
 from node.management.http import malformed_requests
 from node.management.http.access import AccessGuard, Handler, reject_cross_site

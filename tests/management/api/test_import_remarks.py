@@ -10,7 +10,7 @@ import pytest
 
 from node.broker.metadata.accounts.passwords import verify_password
 from node.broker.version import Behaviour
-from node.management.api.multipart import PARTS_MAX
+from node.management.api.parsing.multipart import PARTS_MAX
 from node.management.definitions.definitions import Definitions
 from tests.management.api.client import Asking
 from tests.management.api.test_definitions import ANNA, BINDING, EXCHANGE, OLD, OPERATOR, POLICY, QUEUE

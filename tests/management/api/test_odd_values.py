@@ -2,7 +2,7 @@
 
 import pytest
 
-from node.management.api.json_writer import dump
+from node.management.api.responses.json_writer import dump
 from node.message.field_types import LongstrBytes
 from tests.management.api.client import Asking
 

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from node.management.api import rate_details
-from node.management.api.pagination import pick
+from node.management.api.responses.pagination import pick
 from node.management.stats.cluster import ClusterStats, answer_peer
 from node.management.stats.sampler import sample
 from node.protocols.amqp091.wire import methods as m

@@ -7,7 +7,7 @@ from urllib.parse import quote
 
 import pytest
 
-from node.management.api.pagination import pick
+from node.management.api.responses.pagination import pick
 from node.management.stats.process import threads_max
 from node.protocols.amqp091.wire import methods as m
 from tests.management.api.client import Asking

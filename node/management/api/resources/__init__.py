@@ -1,7 +1,7 @@
-"""One file for each kind of thing that the API knows. All of them are imported here, so that they register."""
+"""The resources of the API. Importing this package imports every module below it, which registers them."""
 
 from importlib import import_module
-from pkgutil import iter_modules
+from pkgutil import walk_packages
 
-for _module in iter_modules(__path__):
-    import_module(f"{__name__}.{_module.name}")
+for _module in walk_packages(__path__, f"{__name__}."):
+    import_module(_module.name)

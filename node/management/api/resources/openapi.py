@@ -10,11 +10,11 @@ from types import NoneType, UnionType
 from typing import Any, Final, Union, get_args, get_origin, get_type_hints
 
 import node
-from node.management.api.models import INPUTS, Inputs, Model
-from node.management.api.pagination import FORMATS, PAGE_SIZE_MAX, Listing
+from node.management.api.parsing.models import INPUTS, Inputs, Model
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import METHODS, Created, EventStream, Failed, LargeRows, Payload, Resource
-from node.management.api.resources.health import UNIT_DAYS
+from node.management.api.resources.monitoring.health import UNIT_DAYS
+from node.management.api.responses.pagination import FORMATS, PAGE_SIZE_MAX, Listing
 from node.system.cooperative import map_cooperatively
 
 Operation = dict[str, Any]

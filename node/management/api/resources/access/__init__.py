@@ -1,0 +1,1 @@
+"""Users, permissions, virtual hosts and their limits."""

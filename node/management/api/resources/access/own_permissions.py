@@ -1,0 +1,60 @@
+"""`/api/whoami/permissions`: the caller's own permissions, so that a UI offers only what would be allowed."""
+
+from typing import Any
+
+from node.management.api import errors
+from node.management.api.parsing.models import Model, Strings, takes
+from node.management.api.request import ApiRequest
+from node.management.api.resource import Resource
+from node.management.api.responses.pagination import Listing
+from node.session.access_control import access_error
+from node.session.token_scopes import ACTIONS, Identity
+from node.system.cooperative import map_cooperatively
+
+NAMES_MAX = 500
+NAME_CHARS_MAX = 255
+
+
+class NamesBody(Model):
+    names: Strings
+
+
+class OwnPermissions(Resource, path="whoami/permissions"):
+    """The caller's permissions."""
+
+    async def get(self, call: ApiRequest) -> Listing[Any]:
+        """The patterns for each vhost in which the caller has permissions. A token's scopes are shown as patterns."""
+        rows = await map_cooperatively(lambda vhost: _patterns(call, vhost), call.open_vhosts())
+        return Listing([row for row in rows if row is not None])
+
+
+class OwnPermissionsCheck(Resource, path="whoami/permissions/{vhost}"):
+    """The caller's permissions, applied to names of queues and exchanges."""
+
+    @takes(NamesBody)
+    async def post(self, call: ApiRequest) -> dict[str, list[str]]:
+        """Which of the `names` the caller may configure, write and read. They need not exist; nothing changes."""
+        vhost, names = call.vhost, call.body(NamesBody).names
+        if len(names) > NAMES_MAX or any(len(name) > NAME_CHARS_MAX for name in names):
+            raise errors.bad_request(f"names must be a list of at most {NAMES_MAX} queue or exchange names")
+        identity = Identity(call.caller.name, call.caller.grant)
+        allowed: dict[str, list[str]] = {action: [] for action in ACTIONS}
+
+        def check(name: str) -> None:
+            for action in ACTIONS:
+                if access_error(call.node.core, identity, vhost, action, kind="queue", name=name) is None:
+                    allowed[action].append(name)
+
+        await map_cooperatively(check, names)
+        return allowed
+
+
+def _patterns(call: ApiRequest, vhost: str) -> dict[str, str] | None:
+    grant = call.caller.grant
+    if grant is not None:
+        patterns = {action: grant.pattern(action, vhost) for action in ACTIONS}
+        return {"vhost": vhost, **patterns} if grant.may_enter(vhost) else None
+    permission = call.node.core.metadata.accounts.permission(call.caller.name, vhost)
+    if permission is None:
+        return None
+    return {"vhost": vhost, **{action: getattr(permission, action) for action in ACTIONS}}

@@ -1,0 +1,146 @@
+"""`/api/users`: users, their passwords and their tags."""
+
+import asyncio
+import secrets
+from typing import Annotated, Any
+
+from pydantic import model_validator
+
+from node.broker.metadata import changes
+from node.broker.metadata.accounts.passwords import (
+    SALT_SIZE_BYTES,
+    algorithm_of,
+    export_hash,
+    hash_password,
+    import_hash,
+)
+from node.broker.metadata.records import Scope, UserRecord
+from node.broker.version import Behaviour
+from node.limits import PASSWORD_BYTES_MAX
+from node.management.api import errors
+from node.management.api.parsing.models import Model, Strings, Tags, check_unicode, falsy_as, takes
+from node.management.api.request import ApiRequest, Tag
+from node.management.api.resource import Created, Resource
+from node.management.api.responses.pagination import Listing
+
+ONLY = Tag.ADMINISTRATOR
+
+
+class UserBody(Model):
+    tags: Tags
+    password: Annotated[str, falsy_as("")] = ""
+    password_hash: Annotated[str, falsy_as("")] = ""
+    hashing_algorithm: Annotated[str, falsy_as("")] = ""
+
+    @model_validator(mode="before")
+    @classmethod
+    def _check_keys(cls, body: dict[str, Any]) -> dict[str, Any]:
+        """RabbitMQ has error texts of its own for these."""
+        if "tags" not in body:
+            raise errors.bad_request("tags_not_present")
+        if "password" in body and "password_hash" in body:
+            raise errors.bad_request("both_password_and_password_hash_are_provided")
+        return body
+
+
+class BulkDeleteBody(Model):
+    users: Strings
+
+
+class Users(Resource, path="users", sees=ONLY):
+    """All users."""
+
+    async def get(self, call: ApiRequest) -> Listing[Any]:
+        """A list."""
+        return _list(call, list(call.node.core.metadata.accounts.users()))
+
+
+class UsersWithoutPermissions(Resource, path="users/without-permissions", sees=ONLY):
+    """The users that may enter no virtual host."""
+
+    async def get(self, call: ApiRequest) -> Listing[Any]:
+        """A list."""
+        metadata = call.node.core.metadata
+        return _list(
+            call, [user for user in metadata.accounts.users() if not metadata.accounts.vhosts_of(user.name)]
+        )
+
+
+class BulkDelete(Resource, path="users/bulk-delete", changes=ONLY):
+    """Many users at once."""
+
+    @takes(BulkDeleteBody)
+    async def post(self, call: ApiRequest) -> None:
+        """Delete the users in `{"users": [...]}`; one that is absent is deleted already."""
+        names = call.body(BulkDeleteBody).users
+        known = [
+            name for name in dict.fromkeys(names) if call.node.core.metadata.accounts.user(name) is not None
+        ]
+        for name in known:
+            await _delete(call, name)
+
+
+class OneUser(Resource, path="users/{user}", sees=ONLY, changes=ONLY):
+    """One user."""
+
+    async def get(self, call: ApiRequest) -> dict[str, Any]:
+        """The same as in the list."""
+        return show_user(call, find_user(call))
+
+    @takes(UserBody)
+    async def put(self, call: ApiRequest) -> Created | None:
+        """Add a user, or change the password and the tags of one. Without a password, none is right."""
+        name, body = call["user"], call.body(UserBody)
+        await call.require(Behaviour.RELEASE_0_3)  # older nodes cannot check a password that was hashed here
+        salt, password_hash = await read_password(body)
+        is_new = call.node.core.metadata.accounts.user(name) is None
+        await call.change(
+            f"user {name!r}: {'added' if is_new else 'changed'}, with the tags {list(body.tags)}",
+            lambda request_id: changes.add_user(request_id, name, salt, password_hash, body.tags),
+        )
+        return Created() if is_new else None
+
+    async def delete(self, call: ApiRequest) -> None:
+        """Delete a user, and close the user's connections."""
+        await _delete(call, find_user(call).name)
+
+
+def find_user(call: ApiRequest) -> UserRecord:
+    """The user of the path. Raises 404."""
+    user = call.node.core.metadata.accounts.user(call["user"])
+    if user is None:
+        raise errors.not_found()
+    return user
+
+
+async def read_password(body: UserBody) -> tuple[bytes, bytes]:
+    """Salt and hash of `password`, or those of `password_hash`; both empty if there is neither."""
+    password, exported = body.password, body.password_hash
+    if not password:
+        return import_hash(exported, body.hashing_algorithm or algorithm_of(exported))
+    if len(check_unicode("the password", password)) > PASSWORD_BYTES_MAX:
+        raise errors.bad_request(f"the password has more than {PASSWORD_BYTES_MAX} bytes")
+    salt = secrets.token_bytes(SALT_SIZE_BYTES)
+    return salt, await asyncio.to_thread(hash_password, password, salt)
+
+
+def show_user(call: ApiRequest, user: UserRecord) -> dict[str, Any]:
+    """A user."""
+    metadata = call.node.core.metadata
+    password_hash, algorithm = export_hash(user)
+    return {
+        "name": user.name,
+        "password_hash": password_hash,
+        "hashing_algorithm": algorithm,
+        "tags": list(user.tags),
+        "limits": dict(metadata.limits.of(Scope.USER, user.name)),
+        "vhosts": sorted(metadata.accounts.vhosts_of(user.name)),
+    }
+
+
+def _list(call: ApiRequest, users: list[UserRecord]) -> Listing[UserRecord]:
+    return Listing(users, lambda user: show_user(call, user), lambda user: ("", user.name))
+
+
+async def _delete(call: ApiRequest, name: str) -> None:
+    await call.change(f"user {name!r}: deleted", lambda request_id: changes.delete_user(request_id, name))

@@ -1,0 +1,1 @@
+"""Policies, parameters, definitions and cluster-wide settings."""

@@ -1,0 +1,1 @@
+"""Publishing, getting, browsing and changing individual messages."""

@@ -1,0 +1,1 @@
+"""Read-only views of the cluster, health checks, and client connections."""

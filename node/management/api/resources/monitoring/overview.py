@@ -1,0 +1,97 @@
+"""`/api/overview`: the cluster at a glance. Tools read it first, and some give up if a part is missing."""
+
+from typing import Any
+
+import node
+from node.broker.exchanges.exchange_type import ExchangeType
+from node.management.api.parsing.models import takes
+from node.management.api.rate_details import SampleRange, show_lengths
+from node.management.api.request import ApiRequest, Tag
+from node.management.api.resource import Resource
+from node.management.api.resources.config.cluster import shown_name
+from node.management.api.resources.topology.queues import count_vhost, lengths_keys
+from node.management.stats.cluster import ClusterTraffic
+from node.management.stats.message_stats import churn_rates, message_stats
+from node.management.stats.time_series import RETENTION
+from node.management.stats.totals import Totals
+from node.protocols.amqp091.connection.handshake import AmqpOptions
+
+AGES_S = [age_s for age_s, _ in RETENTION]
+
+
+class Overview(Resource, path="overview"):
+    """The cluster at a glance."""
+
+    @takes(ranges=("lengths", "msg_rates"))
+    async def get(self, call: ApiRequest) -> dict[str, Any]:
+        """What the caller may know."""
+        status = call.node.status.status()
+        version = AmqpOptions().version
+        traffic = await call.node.stats.traffic([])
+        vhosts, counters = call.open_vhosts(), SampleRange(call, "msg_rates")
+        stats = await counters.fill(
+            message_stats(traffic.vhosts(vhosts)), [("vhost", name) for name in vhosts]
+        )
+        known: dict[str, Any] = {
+            # Tools choose by this what they expect. So it is the version of RabbitMQ whose behaviour is here.
+            "rabbitmq_version": version,
+            "management_version": version,
+            "product_name": "Warren",
+            "product_version": node.__version__,
+            "cluster_name": shown_name(call.node),
+            "erlang_version": "",
+            "erlang_full_version": "",
+            "default_queue_type": "classic",
+            "rates_mode": "basic",
+            "sample_retention_policies": dict.fromkeys(("global", "basic", "detailed"), AGES_S),
+            "disable_stats": False,
+            "enable_queue_totals": False,  # it counts only where statistics are disabled
+            "is_op_policy_updating_enabled": True,
+            "cluster_tags": {},
+            "node_tags": {},
+            "exchange_types": [
+                {"name": name, "description": f"{name} exchange", "enabled": True}
+                for name in sorted(ExchangeType.by_name)
+            ],
+            "message_stats": stats,
+            "churn_rates": churn_rates(traffic.churn),
+            **await _totals(call, traffic),
+        }
+        if call.has_tag(Tag.MONITORING):
+            known |= {
+                "node": status.node,
+                "statistics_db_node": status.node,
+                "listeners": [
+                    {
+                        "node": status.node,
+                        "protocol": each.protocol,
+                        "ip_address": each.host,
+                        "port": each.port,
+                        "tls": each.protocol in ("amqp/ssl", "https"),
+                    }
+                    for each in call.node.ports
+                ],
+                "contexts": [
+                    {"node": status.node, "description": "HTTP API", "path": "/", "port": str(each.port)}
+                    for each in call.node.ports
+                    if each.protocol == "http"
+                ],
+            }
+        return known
+
+
+async def _totals(call: ApiRequest, traffic: ClusterTraffic) -> dict[str, Any]:
+    """Count what the caller may see."""
+    metadata = call.node.core.metadata
+    vhosts = call.open_vhosts()
+    counted = [await count_vhost(call.node, vhost, traffic) for vhost in vhosts]
+    ready, unacked, consumers, queues = [
+        sum(column) for column in zip(Totals(0, 0, 0, 0), *counted, strict=True)
+    ]
+    exchanges = sum([sum(1 for _ in metadata.topology.exchanges(vhost)) for vhost in vhosts])
+    keys = lengths_keys(vhosts)
+    lengths = show_lengths(ready, unacked, [call.node.stats.growth(key, traffic) for key in keys])
+    return {
+        "object_totals": {**traffic.open, "consumers": consumers, "queues": queues, "exchanges": exchanges},
+        "queue_totals": await SampleRange(call, "lengths").fill(lengths, keys),
+    }

@@ -1,0 +1,73 @@
+"""Lists as files: CSV for spreadsheets, and JSON."""
+
+import asyncio
+import csv
+from typing import Any
+
+import pytest
+
+from node.broker.metadata import changes
+from node.management.api.responses.csv_export import make_csv
+from tests.management.api.client import Asking
+
+
+def cells(rows: list[dict[str, Any]], columns: str = "") -> list[list[str]]:
+    return list(csv.reader(asyncio.run(make_csv(rows, columns)).decode().splitlines(keepends=True)))
+
+
+def test_columns_are_those_of_the_caller_or_all_that_the_rows_have() -> None:
+    rows = [{"name": "a", "stats": {"rate": 1.5}}, {"name": "b", "tags": ["x", "y"], "durable": True}]
+    assert cells(rows, "stats.rate,name") == [["stats.rate", "name"], ["1.5", "a"], ["", "b"]]
+    assert cells(rows) == [
+        ["name", "stats", "tags", "durable"],
+        ["a", '{"rate":1.5}', "", ""],
+        ["b", "", "x, y", "true"],
+    ]
+
+
+@pytest.mark.parametrize(
+    ("name", "cell"),
+    [
+        ("=1+2", "'=1+2"),
+        ("@SUM(A1)", "'@SUM(A1)"),
+        ("+1", "'+1"),
+        ("-1", "'-1"),
+        (' "=1', " \"'=1"),
+        ("\t=1", "\t'=1"),
+        ("\uff1d1", "'\uff1d1"),
+        ("a;=1", "a;'=1"),
+        ("a\n=1", "a\n'=1"),
+        ("a=1, b-2", "a=1, b-2"),
+        ('two "cups", one;pot', 'two "cups", one;pot'),
+    ],
+)
+def test_no_name_is_a_formula(name: str, cell: str) -> None:
+    """Also not for a spreadsheet that takes another letter for the border of two cells. Other names are as they are."""
+    assert cells([{name: name}]) == [[cell], [cell]]
+
+
+def test_negative_number_stays_a_number() -> None:
+    assert asyncio.run(make_csv([{"limit": -1}], "")) == b'"limit"\r\n-1\r\n'
+
+
+@pytest.fixture(scope="module")
+def ask() -> Asking:
+    asking = Asking()
+    for name in [f"jobs {number}" for number in range(600)] + ["=letters"]:
+        asking.core.submit(0, changes.add_vhost(0, name))
+    asking.alone.turn()
+    return asking
+
+
+def test_file_has_all_rows_that_match(ask: Asking) -> None:
+    """A page would have 500 at most."""
+    answer = ask("GET", "vhosts?format=csv&name=JOBS&sort=name&sort_reverse=true&columns=name")
+    assert answer.headers["Content-Type"] == "text/csv; charset=utf-8"
+    lines = answer.body.decode().split("\r\n")
+    assert (len(lines), *lines[:2]) == (602, '"name"', '"jobs 99"')
+    assert ask("GET", "vhosts?format=json&name=letters&columns=name").json == [{"name": "=letters"}]
+
+
+def test_unknown_format_is_refused(ask: Asking) -> None:
+    answer = ask("GET", "vhosts?format=xls")
+    assert (answer.status, answer.json["reason"]) == (400, "format must be one of csv, json")
