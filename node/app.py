@@ -30,13 +30,14 @@ from node.auth.oauth.tokens import TokenVerifier, make_tokens
 from node.config.settings import Config, ConfigError
 from node.core import TICK_MS
 from node.management.administration import Administration
+from node.management.alarms import LocalAlarm
 from node.management.api.request import ManagedNode, OpenPort
 from node.management.http.server import AdminServer, build, build_metrics
 from node.management.stats.cluster import ClusterStats, answer_peer
 from node.management.stats.local import LocalStats
 from node.management.stats.process import ProcessStats
 from node.management.stats.recorder import record
-from node.management.status import CoreStatus, LocalAlarm
+from node.management.status import CoreStatus
 from node.net.listener import Listener
 from node.net.sockets import listen
 from node.net.tls.certificates import CertificateError

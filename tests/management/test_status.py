@@ -8,7 +8,8 @@ import pytest
 from cluster.replication.histogram import LATENCIES_MS, Histogram
 from cluster.types import GroupId
 from node.config.settings import load
-from node.management.status import CLOCK_MS_MAX, LEADERLESS_MS_MAX, CoreStatus
+from node.management.alarms import CLOCK_MS_MAX, LEADERLESS_MS_MAX, Alarms
+from node.management.status import CoreStatus
 from node.protocols.amqp091.wire.methods import BasicConsume
 from node.session.ports import NOT_LOOPBACK, WRONG
 from node.session.token_scopes import Identity
@@ -145,11 +146,11 @@ def test_queues_are_searched_once_for_a_damaged_entry(monkeypatch: pytest.Monkey
     """Also if no queue has messages in the entry: the search goes through all messages of the group."""
     searched: list[tuple[int, int]] = []
 
-    def holding(_: CoreStatus, group: int, index: int) -> dict[int, int]:
+    def holding(_: Alarms, group: int, index: int) -> dict[int, int]:
         searched.append((group, index))
         return {}
 
-    monkeypatch.setattr(CoreStatus, "_holding", holding)
+    monkeypatch.setattr(Alarms, "_holding", holding)
     damaged = DamagedMessage(1, 2, 3)
     damaged.run(5_000)
     assert damaged.status.alarms() and damaged.status.alarms()
