@@ -42,7 +42,7 @@ def are_records(bytes data not None, int64_t offset, int64_t count, int64_t end)
         exrk_bytes = exrk_size(raw + offset + 8, head_bytes)
         if exrk_bytes < 0:
             return False
-        if header_kind(raw + offset + 8 + exrk_bytes, head_bytes - exrk_bytes) == BROKEN:
+        if header_kind(raw + offset + 8 + exrk_bytes, head_bytes - exrk_bytes) == MALFORMED:
             return False
         if get64(raw + offset + 8 + exrk_bytes + 4) != get32(raw + offset + 4):
             return False
@@ -53,13 +53,13 @@ def are_records(bytes data not None, int64_t offset, int64_t count, int64_t end)
 def check_header(bytes payload not None):
     """The body size that a content header announces; see reference.check_header."""
     cdef const uint8_t* raw = <const uint8_t*> PyBytes_AS_STRING(payload)
-    if header_kind(raw, PyBytes_GET_SIZE(payload)) == BROKEN:
+    if header_kind(raw, PyBytes_GET_SIZE(payload)) == MALFORMED:
         raise header_fault(payload)
     return get64(raw + 4)
 
 
 def is_special(bytes payload not None):
-    """Whether a content header that adds up asks something of the broker; see reference.is_special."""
+    """Whether a valid content header has directives; see reference.is_special."""
     return header_kind(<const uint8_t*> PyBytes_AS_STRING(payload), PyBytes_GET_SIZE(payload)) == SPECIAL
 
 
@@ -224,7 +224,7 @@ cdef int put_value(bytearray out, value, int depth) except -1:
     cdef object kind = type(value)
     cdef bytes encoded
     cdef Py_ssize_t start
-    cdef int64_t whole
+    cdef int64_t integer
     cdef uint32_t bits32
     cdef uint64_t bits64
     cdef double number
@@ -260,19 +260,19 @@ cdef int put_value(bytearray out, value, int depth) except -1:
             put_value(out, item, depth + 1)
         return put_length(out, start)
     elif isinstance(value, int):
-        whole = value
-        if kind is int and whole == <int32_t> whole:
-            return put_tagged(out, c"I", whole, 4)
+        integer = value
+        if kind is int and integer == <int32_t> integer:
+            return put_tagged(out, c"I", integer, 4)
         if kind is int or kind is Long:
-            return put_tagged(out, c"l", whole, 8)
-        if kind is Byte and -128 <= whole < 128:
-            return put_tagged(out, c"b", whole, 1)
-        if kind is UnsignedByte and whole == <uint8_t> whole:
-            return put_tagged(out, c"B", whole, 1)
-        if kind is Short and whole == <int16_t> whole:
-            return put_tagged(out, c"s", whole, 2)
-        if kind is UnsignedShort and whole == <uint16_t> whole:
-            return put_tagged(out, c"u", whole, 2)
-        if kind is UnsignedInt and whole == <uint32_t> whole:
-            return put_tagged(out, c"i", whole, 4)
+            return put_tagged(out, c"l", integer, 8)
+        if kind is Byte and -128 <= integer < 128:
+            return put_tagged(out, c"b", integer, 1)
+        if kind is UnsignedByte and integer == <uint8_t> integer:
+            return put_tagged(out, c"B", integer, 1)
+        if kind is Short and integer == <int16_t> integer:
+            return put_tagged(out, c"s", integer, 2)
+        if kind is UnsignedShort and integer == <uint16_t> integer:
+            return put_tagged(out, c"u", integer, 2)
+        if kind is UnsignedInt and integer == <uint32_t> integer:
+            return put_tagged(out, c"i", integer, 4)
     return put_bytes(out, field_types.encode_value(value))

@@ -10,12 +10,12 @@ from node.message.field_types import TABLE_DEPTH_MAX
 
 cdef enum:
     HEADER_BYTES_MIN = 14
-    ASKING_FLAGS = 0x0110
+    DIRECTIVE_FLAGS = 0x0110
     REPLY_TO_BYTES = 22
 
 # A content header is malformed, plain, or special: it has directives for the broker.
 cdef enum:
-    BROKEN = 0
+    MALFORMED = 0
     PLAIN = 1
     SPECIAL = 2
 
@@ -48,7 +48,7 @@ cdef inline void put64(uint8_t* at, uint64_t value) noexcept nogil:
 
 
 cdef int64_t skip_nested(const uint8_t* data, int64_t pos, int64_t end, bint is_table, int depth) noexcept nogil:
-    """The offset after the table or array at `pos`; negative if it does not add up within `end`."""
+    """The offset after the table or array at `pos`; negative if it is malformed or exceeds `end`."""
     cdef int64_t inner_end
     if depth > _table_depth_max or end - pos < 4:
         return -1
@@ -66,7 +66,7 @@ cdef int64_t skip_nested(const uint8_t* data, int64_t pos, int64_t end, bint is_
 
 
 cdef inline int64_t skip_value(const uint8_t* data, int64_t pos, int64_t end, int depth) noexcept nogil:
-    """The offset after the tagged value at `pos`; negative if it does not add up within `end`."""
+    """The offset after the tagged value at `pos`; negative if it is malformed or exceeds `end`."""
     cdef uint8_t tag
     if pos >= end:
         return -1
@@ -97,8 +97,8 @@ cdef inline int64_t skip_shortstr(const uint8_t* data, int64_t pos, int64_t end)
     return pos + 1 + data[pos] if pos < end else end + 1
 
 
-cdef inline bint is_asking_name(const uint8_t* name) noexcept nogil:
-    """Whether a header of this name (a shortstr) asks something of the broker."""
+cdef inline bint is_directive_name(const uint8_t* name) noexcept nogil:
+    """Whether a header of this name (a shortstr) is a directive."""
     cdef uint8_t size = name[0]
     if size == 2:
         return memcmp(name + 1, b"CC", 2) == 0
@@ -114,7 +114,7 @@ cdef inline bint is_asking_name(const uint8_t* name) noexcept nogil:
 
 
 cdef inline int64_t skip_headers(const uint8_t* data, int64_t pos, int64_t end, bint* is_special) noexcept nogil:
-    """As skip_nested for the property `headers`; sets `is_special` where one of its names asks for something."""
+    """As skip_nested for the property `headers`; sets `is_special` where one of its names is a directive."""
     cdef int64_t inner_end
     if end - pos < 4:
         return -1
@@ -123,8 +123,8 @@ cdef inline int64_t skip_headers(const uint8_t* data, int64_t pos, int64_t end, 
         return -1
     pos += 4
     while pos < inner_end:
-        # What a name's length promises beyond the table is not looked at: the value would not be in it either.
-        if inner_end - pos > data[pos] and is_asking_name(data + pos):
+        # A name that overruns the table is not compared: `skip_value` fails for it anyway.
+        if inner_end - pos > data[pos] and is_directive_name(data + pos):
             is_special[0] = True
         pos = skip_value(data, pos + 1 + data[pos], inner_end, 1)
         if pos < 0:
@@ -133,16 +133,16 @@ cdef inline int64_t skip_headers(const uint8_t* data, int64_t pos, int64_t end, 
 
 
 cdef int header_kind(const uint8_t* header, int64_t size) noexcept nogil:
-    """BROKEN unless class basic, weight 0, and properties that are exactly what their flags say; then what it asks."""
+    """MALFORMED unless class basic, weight 0, and properties that match their flags; else PLAIN or SPECIAL."""
     cdef uint32_t flags, flag
     cdef int64_t pos = HEADER_BYTES_MIN
     cdef bint is_special
     if size < HEADER_BYTES_MIN or get32(header) != 0x003C0000:
-        return BROKEN
+        return MALFORMED
     flags = get16(header + 12)
     if flags & 3:
-        return BROKEN
-    is_special = (flags & ASKING_FLAGS) != 0
+        return MALFORMED
+    is_special = (flags & DIRECTIVE_FLAGS) != 0
     flag = 0x8000
     while flags:
         if flags & flag:
@@ -150,7 +150,7 @@ cdef int header_kind(const uint8_t* header, int64_t size) noexcept nogil:
             if flag == 0x2000:
                 pos = skip_headers(header, pos, size, &is_special)
                 if pos < 0:
-                    return BROKEN
+                    return MALFORMED
             elif flag == 0x1000:
                 pos += 1
             elif flag == 0x0800:
@@ -164,10 +164,10 @@ cdef int header_kind(const uint8_t* header, int64_t size) noexcept nogil:
                     is_special = True
                 pos = skip_shortstr(header, pos, size)
             if pos > size:
-                return BROKEN
+                return MALFORMED
         flag >>= 1
     if pos != size:
-        return BROKEN
+        return MALFORMED
     return SPECIAL if is_special else PLAIN
 
 

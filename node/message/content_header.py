@@ -1,7 +1,6 @@
-"""Checks of the content header (AMQP 4.2.6.1), without decoding it. They find malformed headers and special messages.
+"""Validates a content header (AMQP 4.2.6.1) and detects directives in it, without decoding it.
 
-This module is a part of the reference codec, and every message passes through it. So it looks at bytes only, and makes
-no objects of them. `properties.py` decodes a header.
+Part of the reference codec: every message passes here, so it builds no objects. `properties.py` decodes a header.
 """
 
 from __future__ import annotations
@@ -21,14 +20,14 @@ _PROPERTY_SIZES: Final = (
     *(_SHORTSTR, _SHORTSTR, 8, _SHORTSTR, _SHORTSTR, _SHORTSTR, _SHORTSTR),
 )
 """Bytes of each basic property in the order of its flag, highest bit first (AMQP 1.8.1)."""
-_ASKING_FLAGS: Final = 0x0110
-"""The flags of `expiration` and `user-id`. These properties always ask something of the broker."""
+_DIRECTIVE_FLAGS: Final = 0x0110
+"""The flags of `expiration` and `user-id`. These properties are always directives."""
 _HEADERS, _PRIORITY, _REPLY_TO = 2, 4, 6
-"""The positions of the properties that ask something of the broker only with some values."""
+"""The positions of the properties that are directives only with some values."""
 REPLY_TO: Final = b"amq.rabbitmq.reply-to"
 """The name that a client writes into `reply-to` to get direct replies."""
-ASKING_HEADERS: Final = frozenset((b"CC", b"BCC", b"x-delay", b"x-deliver-at", b"x-dedup-id"))
-"""The headers that ask something of the broker."""
+DIRECTIVE_HEADERS: Final = frozenset((b"CC", b"BCC", b"x-delay", b"x-deliver-at", b"x-dedup-id"))
+
 _VALUE_SIZES: Final = {
     **dict.fromkeys(b"tbB", 1),
     **dict.fromkeys(b"su", 2),
@@ -47,19 +46,19 @@ def check_header(payload: bytes) -> int:
         UnexpectedFrame: 505, the class is not basic.
         AmqpSyntaxError: 502, the weight is not 0, or a table nests too deep.
     """
-    if not header_adds_up(payload):
+    if not is_valid_header(payload):
         raise header_fault(payload)
     return int.from_bytes(payload[4:12], "big")
 
 
 def is_special(payload: bytes) -> bool:
-    """Whether the properties of a valid content header ask something of the broker.
+    """Whether a valid content header has directives: properties that the broker must act on.
 
-    These do: `expiration`, `user-id`, a `priority` other than 0, a `reply-to` for direct replies, and the headers in
+    They are `expiration`, `user-id`, a `priority` other than 0, a `reply-to` for direct replies, and the headers in
     ASKING_HEADERS. Such a header does not count if it is inside another header.
     """
     flags = payload[12] << 8 | payload[13]
-    if flags & _ASKING_FLAGS:
+    if flags & _DIRECTIVE_FLAGS:
         return True
     if flags & 0x8000 >> _PRIORITY and payload[_skip_properties(payload, _PRIORITY)]:
         return True
@@ -67,11 +66,11 @@ def is_special(payload: bytes) -> bool:
         pos = _skip_properties(payload, _REPLY_TO)
         if payload.startswith(bytes((len(REPLY_TO),)) + REPLY_TO, pos):
             return True
-    return bool(flags & 0x8000 >> _HEADERS) and not _header_names(payload).isdisjoint(ASKING_HEADERS)
+    return bool(flags & 0x8000 >> _HEADERS) and not _header_names(payload).isdisjoint(DIRECTIVE_HEADERS)
 
 
 def header_fault(payload: bytes) -> AmqpError:
-    """The error that says what is wrong with a content header."""
+    """The error for a malformed content header."""
     if len(payload) < 12:
         return FrameError(f"type 2, {_snippet(payload)}: unknown_frame")
     class_id, weight, _ = _HEADER_HEAD.unpack_from(payload)
@@ -89,7 +88,7 @@ def header_fault(payload: bytes) -> AmqpError:
 
 
 def frame_fault(frame_type: int, payload: bytes, fault: str) -> str:
-    """The text of a 501 for a whole frame. It is the text that clients know from RabbitMQ."""
+    """The text of a 501 for a malformed frame, in RabbitMQ's words."""
     return f"type {frame_type}, {_snippet(payload)}: {fault}"
 
 
@@ -99,7 +98,7 @@ def _snippet(payload: bytes) -> str:
     return f"first 16 octets = {erlang_bytes(payload[:16])}"
 
 
-def header_adds_up(payload: bytes) -> bool:
+def is_valid_header(payload: bytes) -> bool:
     """Whether a header has the class basic, the weight 0, and exactly the properties that its flags announce."""
     if len(payload) < _HEADER_BYTES_MIN or payload[:4] != b"\x00\x3c\x00\x00" or payload[13] & 3:
         return False

@@ -2,7 +2,7 @@
 
 This module encodes and decodes the arguments of methods, and properties if somebody needs them. Plain messages do not
 pass through it. Whatever the bytes are, decoding raises nothing but AmqpError. Encoding raises ValueError for a wrong
-value, because such a value is a fault of our own.
+value, because such a value is a bug in Warren.
 
 A decoded value remembers its type in AMQP. The plain Python types stand for the most usual types of AMQP, and
 subclasses of int, float and bytes for the others. So a table has the same bytes when it is encoded again. A value of a
@@ -290,7 +290,6 @@ def encode_shortstr(text: str) -> bytes:
 
 
 def encode_longstr(data: bytes) -> bytes:
-    """Encode a longstr."""
     return _pack(_LONG, len(data)) + data
 
 

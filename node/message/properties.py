@@ -13,12 +13,12 @@ from typing import Final, NamedTuple
 
 from node.message import field_types
 from node.message.codec import check_header, read_table, write_table
-from node.message.content_header import ASKING_HEADERS
+from node.message.content_header import DIRECTIVE_HEADERS
 from node.message.field_types import Reader, Table
 
 _HEADER_BYTES_MIN: Final = 14
 _HEADERS_FLAG: Final = 0x2000
-_ASKING_NAMES: Final = tuple(sorted(name.decode() for name in ASKING_HEADERS))
+_DIRECTIVE_NAMES: Final = tuple(sorted(name.decode() for name in DIRECTIVE_HEADERS))
 
 
 @dataclass(slots=True)
@@ -70,11 +70,7 @@ _PROPERTIES: Final[tuple[tuple[int, str, _Decoder, _Encoder], ...]] = tuple(
 
 
 def decode_header(payload: bytes) -> tuple[int, BasicProperties]:
-    """Return the size of the body in bytes, and the properties of a content header.
-
-    Raises:
-        FrameError, UnexpectedFrame, AmqpSyntaxError: in the same cases as `check_header`.
-    """
+    """The body size and the properties of a content header. Raises the errors of `check_header`."""
     body_size = check_header(payload)
     flags = int.from_bytes(payload[12:14], "big")
     reader = Reader(payload, _HEADER_BYTES_MIN, text_errors="surrogateescape")
@@ -93,19 +89,14 @@ def decode_only_headers(payload: bytes) -> Table:
     if not payload[12] << 8 & _HEADERS_FLAG:
         return {}
     reader = Reader(payload, _HEADER_BYTES_MIN, text_errors="surrogateescape")
-    for flag in (0x8000, 0x4000):  # content_type and content_encoding stand before it
+    for flag in (0x8000, 0x4000):  # content_type and content_encoding come first
         if payload[12] << 8 & flag:
             reader.take(reader.octet())
     return read_table(payload, reader.offset, "surrogateescape")[0]
 
 
 class DirectiveProperties(NamedTuple):
-    """The properties that may ask something of the broker. None: the publisher has not set the property.
-
-    Args:
-        headers: only the headers in ASKING_HEADERS.
-        priority, reply_to, expiration, user_id: as in `BasicProperties`.
-    """
+    """The properties that can be directives to the broker; None if unset. `headers` has only DIRECTIVE_HEADERS."""
 
     headers: Table | None
     priority: int | None
@@ -115,18 +106,14 @@ class DirectiveProperties(NamedTuple):
 
 
 def decode_directives(properties: bytes) -> DirectiveProperties:
-    """Decode only the properties that may ask something of the broker.
-
-    Args:
-        properties: a valid content header, from its flags on.
-    """
+    """Decode only the directives of a valid content header, given from its flags on."""
     flags = properties[0] << 8 | properties[1]
     pos = 2
     if flags & 0x8000:  # content_type
         pos += 1 + properties[pos]
     if flags & 0x4000:  # content_encoding
         pos += 1 + properties[pos]
-    headers, pos = _asking_headers(properties, pos) if flags & _HEADERS_FLAG else (None, pos)
+    headers, pos = _directive_headers(properties, pos) if flags & _HEADERS_FLAG else (None, pos)
     pos += bool(flags & 0x1000)  # delivery_mode
     priority = properties[pos] if flags & 0x0800 else None
     pos += bool(flags & 0x0800)
@@ -149,21 +136,13 @@ def _text(data: bytes, pos: int) -> tuple[str, int]:
     return data[pos + 1 : end].decode("utf-8", "surrogateescape"), end
 
 
-def _asking_headers(data: bytes, pos: int) -> tuple[Table, int]:
+def _directive_headers(data: bytes, pos: int) -> tuple[Table, int]:
     headers, end = read_table(data, pos, "surrogateescape")
-    return {name: headers[name] for name in _ASKING_NAMES if name in headers}, end
+    return {name: headers[name] for name in _DIRECTIVE_NAMES if name in headers}, end
 
 
 def encode_header(body_size: int, properties: BasicProperties) -> bytes:
-    """Encode the payload of a content header.
-
-    Args:
-        body_size: size of the body in bytes.
-        properties: a property that is None is left out.
-
-    Raises:
-        ValueError: a value does not fit its field.
-    """
+    """Encode the payload of a content header. Raises ValueError if a value does not fit its field."""
     flags = 0
     parts: list[bytes] = []
     for flag, name, _, encode in _PROPERTIES:

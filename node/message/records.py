@@ -1,8 +1,6 @@
-"""Functions that take a packed message apart, and put it together again. Only few messages need that: those whose
-properties the broker changes.
+"""Unpacks and repacks the stored form of a message. Only messages whose properties the broker changes need it.
 
-A packed message is a record: `u32 head length | u32 body length | exchange | routing key | content header payload |
-body`.
+A record is `u32 head length | u32 body length | exchange | routing key | content header payload | body`.
 """
 
 from __future__ import annotations
@@ -18,7 +16,7 @@ _CLASS_BASIC = 60
 _HEADER_START = struct.Struct(">HHQ")  # class, weight, bytes of the body
 _PROPERTIES_AT = _HEADER_START.size
 _BEFORE_HEADERS, _HEADERS = (0x80, 0x40), 0x20
-"""In the first octet of the flags: content-type and content-encoding, and headers."""
+"""In the first byte of the flags: content-type and content-encoding, and headers."""
 
 
 class Record(NamedTuple):
@@ -31,7 +29,6 @@ class Record(NamedTuple):
 
     @property
     def properties(self) -> BasicProperties:
-        """The decoded properties."""
         return decode_header(self.header)[1]
 
 
@@ -47,21 +44,14 @@ def read_record(data: bytes, offset: int) -> tuple[Record, int]:
 
 
 def pack_record(exchange: str, routing_key: str, properties: BasicProperties, body: bytes) -> bytes:
-    """Pack a message.
-
-    Raises:
-        ValueError: a property does not fit its field.
-    """
+    """Pack a message. Raises ValueError if a property does not fit its field."""
     header = encode_header(len(body), properties)
     head = encode_shortstr(exchange) + encode_shortstr(routing_key) + header
     return _LENGTHS.pack(len(head), len(body)) + head + body
 
 
 def parts_of(data: bytes, offset: int) -> tuple[bytes, bytes, bytes, int]:
-    """Return the parts of the record at `offset`, and the offset after it.
-
-    The parts are: exchange and routing key, encoded properties, body.
-    """
+    """Split the record at `offset` into exchange and routing key, encoded properties, body, and the next offset."""
     head_bytes, body_bytes = _LENGTHS.unpack_from(data, offset)
     start = offset + _LENGTHS.size
     key_at = start + 1 + data[start]

@@ -17,7 +17,7 @@ from node.message.properties import (
     encode_header,
 )
 from node.message.records import pack_record, with_header
-from tests.protocols.amqp091.wire.streams import ASKING_NAMES, PROPERTIES
+from tests.protocols.amqp091.wire.streams import DIRECTIVE_NAMES, PROPERTIES
 
 # AMQP 1.8.1, typed in: name and flag
 FLAGS = {
@@ -60,14 +60,14 @@ def test_properties_survive_a_round_trip(properties: BasicProperties) -> None:
 
 @settings(max_examples=500)
 @given(PROPERTIES)
-def test_asking_properties_are_those_of_the_whole_decode(properties: BasicProperties) -> None:
-    """The short way says the same as the long one, of what it tells."""
+def test_directives_match_the_full_decode(properties: BasicProperties) -> None:
+    """The fast decoder agrees with the full one."""
     payload = encode_header(7, properties)
     asking, whole = decode_directives(payload[12:]), decode_header(payload)[1]
     for name in ("priority", "reply_to", "expiration", "user_id"):
         assert getattr(asking, name) == getattr(whole, name)
     headers = whole.headers
-    expected = None if headers is None else {key: headers[key] for key in headers if key in ASKING_NAMES}
+    expected = None if headers is None else {key: headers[key] for key in headers if key in DIRECTIVE_NAMES}
     assert str(asking.headers) == str(expected and dict(sorted(expected.items())))
 
 

@@ -414,14 +414,14 @@ def bursts_are_sorted_whatever_queues_they_share(patch: Patch) -> None:
 def cancel_forgets_who_waits(patch: Patch) -> None:
     """The bug of seed 5: an ack that waited behind a cancel was dropped."""
 
-    original = ChannelSession.forget
+    original = ChannelSession.remove_consumer
 
     def forget_and_drop(channel: Any, consumer: Any) -> None:
         original(channel, consumer)
         if not channel.amqp.unacked.count:
             channel.holders.pop(consumer.id, None)
 
-    patch.setattr(ChannelSession, "forget", forget_and_drop)
+    patch.setattr(ChannelSession, "remove_consumer", forget_and_drop)
 
 
 def connections_open_at_once(patch: Patch) -> None:

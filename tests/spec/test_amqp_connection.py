@@ -138,7 +138,7 @@ def test_unexpected_method_of_a_connection_is_named(method: Method, ids: tuple[i
     assert (event.error.class_id, event.error.method_id) == ids
 
 
-def test_tune_ok_twice_is_told_the_state_that_rabbitmq_is_in() -> None:
+def test_tune_ok_twice_error_names_the_state_that_rabbitmq_is_in() -> None:
     """RabbitMQ calls a connection `opening` from its tune-ok on."""
     pair = Pair()
     pair.accept = False

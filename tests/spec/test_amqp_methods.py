@@ -107,18 +107,18 @@ WIRE: dict[str, tuple[str, dict[str, object]]] = {
         {"reply_code": 404, "reply_text": "NF", "failed_class_id": 50, "failed_method_id": 10},
     ),
 }
-BY_NAME: dict[str, type[Method]] = {made.name: made for made in all_methods()}
+BY_NAME: dict[str, type[Method]] = {method_class.name: method_class for method_class in all_methods()}
 
 
 @pytest.mark.parametrize("row", ROWS, ids=lambda row: row[2])
 def test_method_is_as_specified(row: list[str]) -> None:
     """AMQP 0-9-1 section 1 (classes and methods), with the extensions of RabbitMQ."""
     class_id, method_id, name, arguments = row
-    made = BY_NAME[name.rstrip("*#")]
-    assert (made.class_id, made.method_id) == (int(class_id), int(method_id))
-    assert made.synchronous == name.endswith("*")
-    assert made.has_content == name.endswith("#")
-    assert "".join(LETTERS[kind] for _, kind in made.layout) == arguments.rstrip("-")
+    method_class = BY_NAME[name.rstrip("*#")]
+    assert (method_class.class_id, method_class.method_id) == (int(class_id), int(method_id))
+    assert method_class.synchronous == name.endswith("*")
+    assert method_class.has_content == name.endswith("#")
+    assert "".join(LETTERS[kind] for _, kind in method_class.layout) == arguments.rstrip("-")
 
 
 def test_there_is_no_other_method() -> None:
@@ -126,9 +126,9 @@ def test_there_is_no_other_method() -> None:
     assert sorted(BY_NAME) == sorted(row[2].rstrip("*#") for row in ROWS)
 
 
-@pytest.mark.parametrize("made", all_methods(), ids=lambda made: made.name)
-def test_class_is_named_after_the_method(made: type[Method]) -> None:
-    assert made.__name__.lower() == made.name.replace(".", "").replace("-", "")
+@pytest.mark.parametrize("method_class", all_methods(), ids=lambda method_class: method_class.name)
+def test_class_is_named_after_the_method(method_class: type[Method]) -> None:
+    assert method_class.__name__.lower() == method_class.name.replace(".", "").replace("-", "")
 
 
 @pytest.mark.parametrize("name", WIRE)

@@ -1,7 +1,7 @@
-"""One open channel: what a client's frames mean, and what the session may say on the channel (AMQP 2.2.5, 4.2.6).
+"""The protocol state of one channel: frames become events, and replies become frames (AMQP 2.2.5, 4.2.6).
 
-A channel here knows tags, confirms and contents. The session knows consumers, queues and permissions. A run costs the
-same however many messages it has.
+It tracks delivery tags, confirms and content; consumers, queues and permissions are the session's. The cost of a run
+does not depend on its number of messages.
 """
 
 from dataclasses import dataclass
@@ -48,37 +48,28 @@ from node.protocols.amqp091.wire.methods import (
 )
 
 _BODY_LENGTH: Final = slice(4, 8)
-"""Where a packed record says how long its body is."""
+"""The body length in a record."""
 _TICKET_BYTES: Final = 2
-_OPEN: Final = ChannelState.OPEN  # members of an enum are slow to look up
+_OPEN: Final = ChannelState.OPEN  # enum attribute access is slow
 
 
 @dataclass(slots=True)
 class CloseReason:
-    """What the client is told at the end, once all that came before is answered.
-
-    Args:
-        error: its fault, for which it gets close.
-        is_asked: it has sent close itself, for which it gets close-ok.
-    """
+    """What the client is sent once its earlier requests are answered: close for an error, close-ok for its close."""
 
     error: AmqpError | None
-    is_asked: bool
+    client_sent_close: bool
 
 
 class ChannelsShared:
-    """What all channels of one connection have in common.
-
-    Args:
-        message_size_bytes_max: greatest body of a message.
+    """The state that the channels of one connection share.
 
     Attributes:
-        channels: by number, but for those that the client has closed.
-        leaving: channels whose end waits for answers that are due, and when it comes at the latest.
-        last_leaving: the one of them that left last, by number.
-        now_ms: the time of this turn.
+        channels: by number, except those that the client has closed.
+        leaving: the deadline of each channel that waits for replies before it closes.
+        last_leaving: the latest of those, by number.
         chunks: the output, in order.
-        confirming: confirms whose frames are made when the output is drained.
+        confirming: pending confirms, which become frames when the output is drained.
     """
 
     __slots__ = ("budget", "channels", "chunks", "confirming", "last_leaving", "leaving", "now_ms")
@@ -93,7 +84,6 @@ class ChannelsShared:
         self.confirming: list[Confirms] = []
 
     def write(self, data: bytes) -> None:
-        """Send bytes after all that was sent before."""
         self.chunks.append(data)
 
     def drain(self) -> list[bytes]:
@@ -106,23 +96,18 @@ class ChannelsShared:
 
 
 class Channel:
-    """One channel from channel.open-ok on. Made by the connection.
-
-    Args:
-        number: 1..65535.
-        shared: of the connection.
+    """One channel from channel.open on.
 
     Attributes:
-        state: see `states.ChannelState`.
-        is_open: what is sent on it reaches the client.
-        confirms: of a channel in confirm mode; None: it is not.
-        unacked: the deliveries that the client has not settled. The session records each delivery there.
-        session: free for the session layer.
+        is_open: False: all output is dropped.
+        confirms: None unless the channel is in confirm mode.
+        unacked: the unsettled deliveries. The session records each delivery there.
+        session: reserved for the session layer.
     """
 
     __slots__ = (
         "_assembly",
-        "_farewell",
+        "_close_reason",
         "_shared",
         "confirms",
         "is_open",
@@ -141,7 +126,7 @@ class Channel:
         self.unacked = UnackedWindow()
         self.confirms: Confirms | None = None
         self._assembly: Assembly | None = None
-        self._farewell: CloseReason | None = None
+        self._close_reason: CloseReason | None = None
 
     def __repr__(self) -> str:
         return f"Channel({self.number}, {self.state.value})"
@@ -149,22 +134,18 @@ class Channel:
     # For the session
 
     def send(self, method: Method) -> None:
-        """Send a method; nothing where the channel is not open any more."""
         if self.is_open:
             self._shared.write(method_frame(self.number, method))
 
     def send_content(self, frames: bytes) -> None:
-        """Send frames made by `wire.content_frames` for this channel; nothing once it is not open."""
+        """Send frames that `content_frames` has made for this channel."""
         if self.is_open:
             self._shared.chunks.append(frames)
 
     def confirm(self, ranges: list[tuple[int, int]], *, ok: bool = True) -> None:
-        """Confirm published messages, or refuse them; told when the output is drained. Each number comes
-        once.
+        """Ack published messages, or nack them if not `ok`, when the output is next drained.
 
-        Args:
-            ranges: first and last confirm number, both included; not empty.
-            ok: False: refuse them.
+        `ranges` are inclusive and not empty. Each sequence number may be given once.
         """
         confirms = self.confirms
         if confirms is None or not self.is_open:
@@ -173,17 +154,17 @@ class Channel:
             self._shared.confirming.append(confirms)
 
     def fail(self, error: AmqpError) -> None:
-        """Close the channel with a soft error; no event tells of it. A hard one is for `Connection.fail`."""
+        """Close the channel with a soft error, and emit no event. A hard error is for `Connection.fail`."""
         assert not isinstance(error, HardError), "a hard error closes the connection"
         self._close(error)
 
     def finish(self) -> None:
-        """Answer to ChannelClosing: all that came before is answered."""
-        farewell = self._farewell
-        if not self.is_open or farewell is None:
+        """The reply to ChannelClosing: all earlier events are answered."""
+        close_reason = self._close_reason
+        if not self.is_open or close_reason is None:
             return
-        if farewell.error is not None:
-            self._close(farewell.error)
+        if close_reason.error is not None:
+            self._close(close_reason.error)
             return
         self._write_confirms()
         self.send(ChannelCloseOk())
@@ -192,13 +173,8 @@ class Channel:
     # For the connection
 
     def leave(self, error: AmqpError | None, events: list[Event]) -> None:
-        """End as soon as the session has answered what came before.
-
-        Args:
-            error: the client's fault; None: the client has closed the channel.
-            events: where the session is told.
-        """
-        self._farewell = CloseReason(error, is_asked=error is None)
+        """Close once the session has answered all earlier events. `error` is None if the client has sent close."""
+        self._close_reason = CloseReason(error, client_sent_close=error is None)
         self._shared.leaving[self] = self._shared.now_ms + LEAVING_TIMEOUT_MS
         self._shared.last_leaving[self.number] = self
         self.state = ChannelState.LEAVING
@@ -206,7 +182,7 @@ class Channel:
         events.append(ChannelClosing(self, error))
 
     def end(self, state: ChannelState) -> None:
-        """Say nothing any more."""
+        """Stop all output, and release what the connection keeps for the channel."""
         self.state = state
         self.is_open = False
         self._shared.leaving.pop(self, None)
@@ -215,36 +191,34 @@ class Channel:
         self._release_assembly()
 
     def receive(self, item: Item, events: list[Event]) -> None:
-        """Take what `scan` found on this channel, and append what it means.
+        """Handle an item of `scan`, and append its events.
 
-        Raises:
-            AmqpError: the client's fault, with the ids of the method at fault. What came before it in `item`
-            was done.
+        Raises AmqpError with the ids of the offending method. The part of `item` before it has taken effect.
         """
         if self.state is not _OPEN:
             self._receive_closing(item)
         elif self._assembly is not None and item[0] not in (HEADER, BODY):
-            raise _about(self._assembly.wrong_frame(), states.BASIC_PUBLISH)
+            raise _with_method(self._assembly.wrong_frame(), states.BASIC_PUBLISH)
         elif item[0] == PUBLISH:
             self._receive_publish(item[2], events)
         elif item[0] == ACK:
             try:
                 self._settle(ACKED, item[2], item[3], item[4], events)
             except PreconditionFailed as error:
-                raise _about(error, states.BASIC_ACK) from None
+                raise _with_method(error, states.BASIC_ACK) from None
         elif item[0] == METHOD:
             self._receive_method(item[2], item[3], events)
         else:
             self._receive_content(item, events)
 
     def _receive_closing(self, item: Item) -> None:
-        """The client may not have seen channel.close yet: nothing counts but its answer (AMQP 1.5.2.5)."""
+        """Discard all but close and close-ok: the client may not have seen channel.close yet (AMQP 1.5.2.5)."""
         if item[0] != METHOD:
             return
         if item[2] == states.CHANNEL_CLOSE:  # both have closed at once
             if self.state is ChannelState.LEAVING:
-                assert self._farewell is not None, "set when it began to leave"
-                self._farewell.is_asked = True
+                assert self._close_reason is not None, "set when it began to leave"
+                self._close_reason.client_sent_close = True
             else:
                 self._shared.write(method_frame(self.number, ChannelCloseOk()))
         elif item[2] == states.CHANNEL_CLOSE_OK and self.state is ChannelState.CLOSING:
@@ -259,14 +233,14 @@ class Channel:
             for args, count, packed in runs:
                 check_publish(args)
                 if count == 1 and len(packed) > size_bytes_max:
-                    # Of several messages none is too large: see Connection's run_bytes_max.
+                    # A run of several messages has no oversized one: see Connection's run_bytes_max.
                     budget.check_size(int.from_bytes(packed[_BODY_LENGTH], "big"))
                 taken += 1
                 total += count
         except AmqpError as error:
             if taken:
                 self._published(runs[:taken], total, events)
-            raise _about(error, states.BASIC_PUBLISH) from None
+            raise _with_method(error, states.BASIC_PUBLISH) from None
         self._published(runs, total, events)
 
     def _published(self, runs: list[PublishedRun], total: int, events: list[Event]) -> None:
@@ -285,7 +259,7 @@ class Channel:
                 assert item[0] == BODY, "heartbeats are the connection's"
                 complete = assembly.add_body(item[2])
         except AmqpError as error:
-            raise _about(error, states.BASIC_PUBLISH) from None
+            raise _with_method(error, states.BASIC_PUBLISH) from None
         if complete:
             run = assembly.run()
             self._release_assembly()
@@ -312,7 +286,7 @@ class Channel:
     def _receive_method(self, method_id: int, args: bytes, events: list[Event]) -> None:
         try:
             if method_id in states.SESSION_METHODS:
-                decode = _decode_again if method_id == states.BASIC_GET else decode_method
+                decode = _decode_cached if method_id == states.BASIC_GET else decode_method
                 events.append(Request(self, decode(method_id, args)))
             elif method_id == states.BASIC_PUBLISH:
                 args = args[_TICKET_BYTES:]
@@ -324,8 +298,8 @@ class Channel:
             elif method_id == states.CHANNEL_OPEN:
                 msg = "second 'channel.open' seen"
                 raise ChannelError(msg)
-            elif method_id in _ANSWERED:
-                self._answer(decode_method(method_id, args), events)
+            elif method_id in _HANDLED_HERE:
+                self._apply_method(decode_method(method_id, args), events)
             elif method_id in _TRANSACTIONS:
                 method = decode_method(method_id, args)
                 self._transact(method_id)
@@ -334,10 +308,10 @@ class Channel:
                 msg = "unimplemented method"
                 raise CommandInvalid(msg)
         except AmqpError as error:
-            raise _about(error, method_id) from None
+            raise _with_method(error, method_id) from None
 
-    def _answer(self, method: Method, events: list[Event]) -> None:
-        """Methods whose effect is here. What the client waits for is said by the session, in its turn."""
+    def _apply_method(self, method: Method, events: list[Event]) -> None:
+        """Apply a method that changes the protocol state. The session sends its reply, to keep replies in order."""
         if isinstance(method, BasicAck):
             self._settle(ACKED, method.delivery_tag, method.delivery_tag, method.multiple, events)
         elif isinstance(method, BasicReject):
@@ -360,7 +334,7 @@ class Channel:
             events.append(Request(self, method))
 
     def _transact(self, method_id: int) -> None:
-        """What a transaction means for the window; what it publishes and settles is kept by the session."""
+        """Apply tx.* to the unacked window. The session buffers the publishes and settlements."""
         unacked = self.unacked
         if method_id == states.TX_SELECT:
             if self.confirms is not None:
@@ -382,7 +356,7 @@ class Channel:
             self._write_confirms()
             ids = (error.class_id, error.method_id)
             self.send(ChannelClose(error.reply_code, error.reply_text, *ids))
-            if self._farewell is not None and self._farewell.is_asked:
+            if self._close_reason is not None and self._close_reason.client_sent_close:
                 self.send(ChannelCloseOk())
                 # Unless the client has opened it again: then its answer is ignored there.
                 self._shared.channels.setdefault(self.number, self)
@@ -394,16 +368,16 @@ class Channel:
             self._assembly = None
 
     def _write_confirms(self) -> None:
-        """Tell what was gathered while the channel is still open."""
+        """Flush pending confirms while the channel is still open."""
         if self.confirms is not None:
             frames = self.confirms.frames()
             if frames:
                 self._shared.write(frames)
 
 
-_decode_again: Final = lru_cache(maxsize=256)(decode_method)
+_decode_cached: Final = lru_cache(maxsize=256)(decode_method)
 """For basic.get, which a client sends again and again with the same bytes."""
-_ANSWERED: Final = (
+_HANDLED_HERE: Final = (
     states.BASIC_ACK,  # only where the codec found it malformed
     states.BASIC_REJECT,
     states.BASIC_NACK,
@@ -414,7 +388,7 @@ _ANSWERED: Final = (
 _TRANSACTIONS: Final = (states.TX_SELECT, states.TX_COMMIT, states.TX_ROLLBACK)
 
 
-def _about(error: AmqpError, method_id: int) -> AmqpError:
-    """The same error, naming the method that it happened in."""
+def _with_method(error: AmqpError, method_id: int) -> AmqpError:
+    """Set the ids of the offending method on `error`."""
     error.class_id, error.method_id = method_id >> 16, method_id & 0xFFFF
     return error

@@ -1,7 +1,7 @@
-"""Publisher confirms of one channel: gathered during a turn, and sent with few basic.ack and basic.nack.
+"""Publisher confirms of one channel: batched during a turn, and sent with few basic.ack and basic.nack.
 
 A confirm with `multiple` settles all numbers up to its own that the client still waits for. So it may be sent only if
-no lower number is open. The gathered numbers that follow the lowest open one without a gap are sent as ranges. Those
+no lower number is open. The pending numbers that follow the lowest open one without a gap are sent as ranges. Those
 beyond a gap are sent one by one. They do not wait for the gap to close, because it may last as long as a shard has no
 leader.
 """
@@ -26,21 +26,19 @@ class Confirms:
         channel: number of the channel, for the frames.
     """
 
-    __slots__ = ("_gathered", "_settled", "_told", "channel", "next_seq")
+    __slots__ = ("_pending", "_sent", "_settled", "channel", "next_seq")
 
     def __init__(self, channel: int) -> None:
         self.channel = channel
         self.next_seq = 1
-        self._settled = 0  # the client was told of every number up to this one
-        self._told: list[
-            tuple[int, int]
-        ] = []  # ranges above `_settled` that were told; ascending, with a gap between each two
-        self._gathered: list[tuple[int, int, bool]] = []
+        self._settled = 0  # every number up to this one is confirmed
+        self._sent: list[tuple[int, int]] = []  # confirmed ranges above `_settled`; sorted, never adjacent
+        self._pending: list[tuple[int, int, bool]] = []
 
     @property
     def open_count(self) -> int:
-        """Published messages whose publisher was told nothing yet."""
-        return self.next_seq - 1 - self._settled - sum([last - first + 1 for first, last in self._told])
+        """The number of unconfirmed messages."""
+        return self.next_seq - 1 - self._settled - sum([last - first + 1 for first, last in self._sent])
 
     def number(self, count: int) -> int:
         """Take numbers for `count` published messages. Returns the first of them."""
@@ -49,41 +47,38 @@ class Confirms:
         return first_seq
 
     def gather(self, ranges: list[tuple[int, int]], *, ok: bool) -> bool:
-        """Note that messages are settled, each once. Returns whether they are the first of this turn."""
-        gathered = self._gathered
-        is_first = not gathered
+        """Add pending confirms, each number once. Returns whether they are the first of this turn."""
+        pending = self._pending
+        is_first = not pending
         for first_seq, last_seq in ranges:
-            assert self._settled < first_seq, "told before"
+            assert self._settled < first_seq, "confirmed before"
             assert last_seq < self.next_seq, "not yet published"
-            gathered.append((first_seq, last_seq, ok))
+            pending.append((first_seq, last_seq, ok))
         return is_first
 
     def frames(self) -> bytes:
-        """Return the frames for all confirms that were gathered since the last call."""
-        gathered = self._gathered
-        if not gathered:
+        """Take all pending confirms, as frames."""
+        pending = self._pending
+        if not pending:
             return b""
-        if len(gathered) > 1:
-            gathered.sort()
-        self._gathered = []
+        if len(pending) > 1:
+            pending.sort()
+        self._pending = []
         parts: list[bytes] = []
-        beyond = self._tell_ranges(gathered, parts)
-        for first, last, ok in gathered[beyond:]:
+        beyond = self._confirm_prefix(pending, parts)
+        for first, last, ok in pending[beyond:]:
             self._remember(first, last)
             parts.extend([self._frame(seq, ok=ok, multiple=False) for seq in range(first, last + 1)])
         return parts[0] if len(parts) == 1 else b"".join(parts)
 
-    def _tell_ranges(self, gathered: list[tuple[int, int, bool]], parts: list[bytes]) -> int:
-        """Confirm all numbers up to the first gap.
-
-        Returns the index of the first range of `gathered` beyond this gap.
-        """
+    def _confirm_prefix(self, pending: list[tuple[int, int, bool]], parts: list[bytes]) -> int:
+        """Confirm all numbers up to the first gap. Returns the index of the first range beyond it."""
         at = 0
-        while at < len(gathered) and gathered[at][0] == self._settled + 1:
-            ok = gathered[at][2]
+        while at < len(pending) and pending[at][0] == self._settled + 1:
+            ok = pending[at][2]
             open_count = last_open = 0
-            while at < len(gathered) and gathered[at][0] == self._settled + 1 and gathered[at][2] is ok:
-                first, last_open, _ = gathered[at]
+            while at < len(pending) and pending[at][0] == self._settled + 1 and pending[at][2] is ok:
+                first, last_open, _ = pending[at]
                 open_count += last_open - first + 1
                 self._settled = last_open
                 self._close_gap()
@@ -92,20 +87,20 @@ class Confirms:
         return at
 
     def _close_gap(self) -> None:
-        """Raise `_settled` over the ranges that were told before, as far as there is no gap."""
-        if self._told and self._told[0][0] == self._settled + 1:
-            self._settled = self._told.pop(0)[1]
+        """Advance `_settled` over an adjacent range that is confirmed already."""
+        if self._sent and self._sent[0][0] == self._settled + 1:
+            self._settled = self._sent.pop(0)[1]
 
     def _remember(self, first: int, last: int) -> None:
-        """Note a range that was told beyond the gap, and join it with its neighbours."""
-        told = self._told
-        at = bisect_left(told, (first, last))
-        if at < len(told) and told[at][0] == last + 1:
-            last = told.pop(at)[1]
-        if at > 0 and told[at - 1][1] == first - 1:
+        """Record a range that was confirmed beyond the gap, and merge it with its neighbours."""
+        sent = self._sent
+        at = bisect_left(sent, (first, last))
+        if at < len(sent) and sent[at][0] == last + 1:
+            last = sent.pop(at)[1]
+        if at > 0 and sent[at - 1][1] == first - 1:
             at -= 1
-            first = told.pop(at)[0]
-        told.insert(at, (first, last))
+            first = sent.pop(at)[0]
+        sent.insert(at, (first, last))
 
     def _frame(self, seq: int, *, ok: bool, multiple: bool) -> bytes:
         # basic.ack and basic.nack have the same layout: a tag, then bits. `requeue` means nothing to a publisher. But

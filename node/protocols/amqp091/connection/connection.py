@@ -63,39 +63,47 @@ from node.protocols.amqp091.wire.methods import (
     method_frame,
 )
 
-_RUNNING, _CLOSED = ConnectionState.RUNNING, ConnectionState.CLOSED  # members of an enum are slow to look up
+_RUNNING, _CLOSED = ConnectionState.RUNNING, ConnectionState.CLOSED  # enum attribute access is slow
 _STREAMING = (ConnectionState.RUNNING, ConnectionState.LEAVING, ConnectionState.CLOSING)
-_BEATING = (ConnectionState.OPENED, ConnectionState.RUNNING, ConnectionState.LEAVING)
-"""The client waits for an answer, or may: heartbeats go out."""
+_HEARTBEATING = (ConnectionState.OPENED, ConnectionState.RUNNING, ConnectionState.LEAVING)
+"""The states in which the server sends heartbeats."""
 
 
 class Connection:
-    """The protocol state of one client connection, from the first byte to the last.
+    """The protocol state of one client connection.
 
-    After each call that may have made output, take it with `data_to_send`; when `closing` is true, close the
-    socket after that output has gone.
+    After each call, take the output with `data_to_send`. When `closing` is true, flush it and close the socket.
 
     Args:
-        options: what the operator decided.
-        certified_user: whom the client's certificate names; "": it has shown none; None: it speaks without TLS.
+        certified_user: the user in the client's certificate; "": TLS without a certificate; None: no TLS.
 
     Attributes:
-        state: see `states.ConnectionState`.
-        channels: channels by number, but for those that the client has closed.
-        frame_max: the negotiated size in bytes, 0 for no limit; for `wire.content_frames`.
-        channel_max: the negotiated number of channels, 0 for no limit.
-        client_properties, capabilities: what the client said of itself; empty until Login.
-        mechanism: what the client logs in with.
-        client_closes_first: the server has sent close-ok. Who receives close-ok closes the socket (AMQP 2.2.4).
-        reading_paused: set by whoever stops reading the socket, so that the silence is not held against the
-            client.
+        channels: by number, except those that the client has closed.
+        frame_max, channel_max: as negotiated; 0: no limit.
+        client_properties, capabilities, mechanism: from start-ok; empty until Login.
+        client_closes_first: the server has sent close-ok, whose receiver closes the socket (AMQP 2.2.4).
+        reading_paused: the node does not read the socket, so missed heartbeats do not count.
     """
 
     __slots__ = (
-        "_beats", "_buffer", "_certified_user", "_farewell", "_is_deaf", "_options", "_run_bytes_max", "_shared",
-        "_until_ms",
-        "capabilities", "channel_max", "channels", "client_closes_first", "client_properties",
-        "frame_max", "mechanism", "reading_paused", "state",
+        "_buffer",
+        "_certified_user",
+        "_close_reason",
+        "_deadline_ms",
+        "_discards_input",
+        "_heartbeats",
+        "_options",
+        "_run_bytes_max",
+        "_shared",
+        "capabilities",
+        "channel_max",
+        "channels",
+        "client_closes_first",
+        "client_properties",
+        "frame_max",
+        "mechanism",
+        "reading_paused",
+        "state",
     )  # fmt: skip
 
     def __init__(self, options: AmqpOptions, certified_user: str | None = None) -> None:
@@ -114,12 +122,12 @@ class Connection:
         # So a run of several messages never has one that is too large: only single ones need the check.
         self._run_bytes_max = min(options.run_bytes_max, options.message_size_bytes_max)
         self._buffer = ReceiveBuffer()
-        self._farewell: CloseReason | None = None
-        self._is_deaf = False  # nothing that comes can mean anything any more
-        self._beats = Heartbeats()
-        self._until_ms = 0  # when the clock ends the state it is in; 0: no time is known yet
+        self._close_reason: CloseReason | None = None
+        self._discards_input = False
+        self._heartbeats = Heartbeats()
+        self._deadline_ms = 0  # when the present state times out; 0: not set yet
 
-    # For the shell, by way of the session
+    # For the shell, through the session
 
     @property
     def closing(self) -> bool:
@@ -128,19 +136,17 @@ class Connection:
 
     @property
     def due_ms(self) -> int:
-        """When to call `tick` next: before, nothing is due."""
-        due_ms = self._until_ms
-        if self.state in _BEATING:
-            due_ms = min(due_ms, self._beats.due_ms)
-        first_ms = next(
-            iter(self._shared.leaving.values()), NEVER_MS
-        )  # of the channels that wait for their end
+        """When to call `tick` next."""
+        due_ms = self._deadline_ms
+        if self.state in _HEARTBEATING:
+            due_ms = min(due_ms, self._heartbeats.due_ms)
+        first_ms = next(iter(self._shared.leaving.values()), NEVER_MS)  # the earliest of a closing channel
         return min(due_ms, first_ms)
 
     @property
     def heartbeat_s(self) -> int:
         """The interval of heartbeats as negotiated; 0: none."""
-        return self._beats.interval_ms // 1000
+        return self._heartbeats.interval_ms // 1000
 
     @property
     def has_output(self) -> bool:
@@ -149,31 +155,26 @@ class Connection:
 
     @property
     def partial_bytes(self) -> int:
-        """What the client has begun to send: the whole length of unfinished messages, or else part of a small one."""
+        """The full size of all partly received messages, or the buffered part of a small one."""
         # The part of a frame that is in the buffer is nearly always part of those messages.
-        buffered, begun = self._buffer.size_bytes, self._shared.budget.partial_bytes
-        return max(buffered, begun) if buffered else begun
+        buffered, assembling = self._buffer.size_bytes, self._shared.budget.partial_bytes
+        return max(buffered, assembling) if buffered else assembling
 
     def receive_data(self, data: bytes, now_ms: int) -> list[Event]:
-        """Take bytes from the client; what they mean, in its order.
+        """Parse bytes from the client into events, in order. `now_ms` is monotonic.
 
-        While a Login or Open event has no answer, bytes are kept: call this again, with no bytes, after the
-        answer.
-
-        Args:
-            data: what the socket gave; may be empty.
-            now_ms: a clock that never falls.
+        While a Login or Open event is unanswered, bytes are buffered: after the answer, call this again with b"".
         """
         events: list[Event] = []
         shared, buffer = self._shared, self._buffer
         shared.now_ms = now_ms
         if data:
-            self._beats.received_ms = now_ms
+            self._heartbeats.received_ms = now_ms
         if buffer.size_bytes or self.state is not _RUNNING:
             self._advance(now_ms)
             buffer.add(data)
             self._read(events)
-        else:  # as nearly always: the bytes need not go through the buffer
+        else:  # the fast path, without the buffer
             self._stream(data, events)
         return events
 
@@ -184,37 +185,37 @@ class Connection:
         """
         self._advance(now_ms)
         events: list[Event] = []
-        if now_ms >= self._until_ms:
-            self._time_is_up(events)
+        if now_ms >= self._deadline_ms:
+            self._on_deadline(events)
         elif self.state is ConnectionState.RUNNING:
             self._end_late_channels(events)
             self._drop_if_silent(events)
-        if self.state in _BEATING and self._beats.is_due(now_ms):
+        if self.state in _HEARTBEATING and self._heartbeats.is_due(now_ms):
             self._shared.write(HEARTBEAT_FRAME)
         return events
 
     def data_to_send(self) -> list[bytes]:
-        """All output since the last call, in order; confirms that were gathered in between come last."""
+        """All output since the last call, in order; pending confirms come last."""
         chunks = self._shared.drain()
         if chunks:
-            self._beats.sent_ms = self._shared.now_ms
+            self._heartbeats.sent_ms = self._shared.now_ms
         return chunks
 
     def lose(self) -> None:
-        """The socket is gone: nothing comes and nothing goes any more, and no event tells of it."""
+        """The socket is gone: stop input and output, and emit no event."""
         self._end(ConnectionState.CLOSED)
 
     # For the session
 
     def login_accepted(self, user: str) -> None:
-        """Answer to Login: the client is `user`."""
+        """Accept a Login."""
         assert user, "the session checks the user"
         if self.state is ConnectionState.SECURING:
             self._write(handshake.tune(self._options))
             self.state = ConnectionState.TUNING
 
     def login_refused(self) -> None:
-        """Answer to Login: no. The client learns no reason, and learns of it at all only if it can tell."""
+        """Reject a Login. The client gets no reason, and a 403 only if it has the capability for that."""
         if self.state is not ConnectionState.SECURING:
             return
         if self.capabilities.get("authentication_failure_close") is True:
@@ -225,35 +226,33 @@ class Connection:
                 )
             )
         else:
-            self._go_deaf()
+            self._discard_input()
 
     def open_accepted(self) -> None:
-        """Answer to Open: the client may work in that virtual host. To refuse, call `fail`."""
+        """Accept an Open. To reject it, call `fail`."""
         if self.state is ConnectionState.OPENED:
             self._write(ConnectionOpenOk())
             self.state = ConnectionState.RUNNING
-            self._until_ms = NEVER_MS
+            self._deadline_ms = NEVER_MS
 
     def finish(self) -> None:
-        """Answer to ConnectionClosing: all that came before is answered."""
-        farewell = self._farewell
-        if self.state is not ConnectionState.LEAVING or farewell is None:
+        """The reply to ConnectionClosing: all earlier events are answered."""
+        close_reason = self._close_reason
+        if self.state is not ConnectionState.LEAVING or close_reason is None:
             return
-        if farewell.error is not None:
-            self._close(farewell.error)
+        if close_reason.error is not None:
+            self._close(close_reason.error)
             return
         self._flush_confirms()
         self._send_close_ok()
 
     def fail(self, error: AmqpError) -> None:
-        """Close the connection. No event tells of it."""
+        """Close the connection with an error, and emit no event."""
         if self.state not in ENDED:
             self._close(error)
 
     def send(self, channel: int, method: Method) -> None:
-        """Send a method on an open channel, or on channel 0; nothing where the channel or the connection has
-        ended.
-        """
+        """Send a method, unless its channel or the connection has ended."""
         if channel == 0:
             if self.state not in ENDED:
                 self._write(method)
@@ -264,14 +263,14 @@ class Connection:
 
     def _advance(self, now_ms: int) -> None:
         self._shared.now_ms = now_ms
-        if not self._until_ms:
-            self._until_ms = now_ms + HANDSHAKE_TIMEOUT_MS
+        if not self._deadline_ms:
+            self._deadline_ms = now_ms + HANDSHAKE_TIMEOUT_MS
 
     def _read(self, events: list[Event]) -> None:
-        """Understand as much of the buffer as the state allows."""
+        """Parse as much of the buffer as the state allows."""
         while self.state not in WAITING:
             data = self._buffer.take()
-            if not data or self._is_deaf:
+            if not data or self._discards_input:
                 return
             if self.state is ConnectionState.HANDSHAKE:
                 offset = self._read_header(data, events)
@@ -287,12 +286,12 @@ class Connection:
             if not offset:
                 return
         if self._buffer.size_bytes > UNREAD_BYTES_MAX:
-            self._leave_by_fault(
+            self._leave_with_error(
                 ChannelError(f"unexpected method in connection state {self.state.value}"), 0, events
             )
 
     def _stream(self, data: bytes, events: list[Event]) -> None:
-        """Understand all whole frames, and keep the rest in the buffer."""
+        """Parse all complete frames, and buffer the rest."""
         items, offset = scan(data, self.frame_max, self._run_bytes_max)
         for item in items:
             self._receive(item, events)
@@ -300,11 +299,11 @@ class Connection:
             self._buffer.put_back_incomplete(data, offset)
 
     def _read_header(self, data: bytes, events: list[Event]) -> int:
-        """Take the protocol header; how many bytes it took, 0 where it is incomplete."""
+        """Consume the protocol header. Returns the number of bytes consumed, 0 if it is incomplete."""
         header = data[: len(handshake.HEADER)]
         if handshake.is_wrong_header(header):
             self._shared.write(handshake.HEADER)
-            self._cut(handshake.describe_header(header), events)
+            self._abort(handshake.describe_header(header), events)
             return len(data)
         if len(header) < len(handshake.HEADER):
             return 0
@@ -330,15 +329,15 @@ class Connection:
             elif self.state not in IGNORING:
                 raise unexpected(item)
         except AmqpError as error:
-            self._leave_by_fault(error, number, events)
+            self._leave_with_error(error, number, events)
             if item[0] == ERROR:
-                # What follows in the stream cannot be told apart: the client's close-ok would not be found.
-                self._is_deaf = True
+                # Framing is lost: the client's close-ok would not be found.
+                self._discards_input = True
                 if self.state is ConnectionState.CLOSING:
-                    self._go_deaf()
+                    self._discard_input()
 
     def _open_channel(self, item: Item, events: list[Event]) -> None:
-        """Only channel.open is right on a channel that is not open."""
+        """Handle a frame on a channel that is not open: only channel.open is valid."""
         number = item[1]
         if item[0] in (HEADER, BODY):
             msg = "expected method frame, got non method frame instead"
@@ -359,7 +358,7 @@ class Connection:
     # Channel 0
 
     def _receive_control(self, item: Item, events: list[Event]) -> None:
-        """What comes on channel 0. Once the connection has ended, all is ignored but what the table names."""
+        """Handle a frame on channel 0. A closing connection ignores all that CONNECTION_STEPS does not list."""
         if item[0] == HEARTBEAT:
             if item[2] and self.state not in IGNORING:
                 raise FrameError(frame_fault(FRAME_TYPES[HEARTBEAT], item[2], "unknown_frame"))
@@ -401,29 +400,29 @@ class Connection:
         handshake.check_tune_ok(self._options, tune_ok)
         self.frame_max = tune_ok.frame_max
         self.channel_max = tune_ok.channel_max
-        self._beats.begin(tune_ok.heartbeat * 1000, self._shared.now_ms)
+        self._heartbeats.begin(tune_ok.heartbeat * 1000, self._shared.now_ms)
 
     def _closed_by_client(self, close: ConnectionClose, events: list[Event]) -> None:
         if self.state is ConnectionState.CLOSING:  # both have closed at once
             self._send_close_ok()
-        elif self._farewell is not None:
-            self._farewell.is_asked = True
+        elif self._close_reason is not None:
+            self._close_reason.client_sent_close = True
         else:
             reason = f"closed by the client: {close.reply_code} {close.reply_text}"
             self._leave(None, reason, events)
-        self._is_deaf = True
+        self._discards_input = True
 
     # Ending
 
     def _leave(self, error: AmqpError | None, reason: str, events: list[Event]) -> None:
-        """End as soon as the session has answered what came before."""
-        self._farewell = CloseReason(error, is_asked=error is None)
-        self._until_ms = self._shared.now_ms + LEAVING_TIMEOUT_MS
+        """Close once the session has answered all earlier events."""
+        self._close_reason = CloseReason(error, client_sent_close=error is None)
+        self._deadline_ms = self._shared.now_ms + LEAVING_TIMEOUT_MS
         self.state = ConnectionState.LEAVING
         events.append(ConnectionClosing(error, reason))
 
-    def _leave_by_fault(self, error: AmqpError, number: int, events: list[Event]) -> None:
-        """A fault of the client was found: its channel, or the connection, is to end."""
+    def _leave_with_error(self, error: AmqpError, number: int, events: list[Event]) -> None:
+        """Begin to close the channel for a soft error, or the connection for a hard one."""
         error.drop_traceback()
         channel = self.channels.get(number)
         if channel is not None and not isinstance(error, HardError):
@@ -438,57 +437,57 @@ class Connection:
             return
         self._flush_confirms()
         self._write(ConnectionClose(error.reply_code, error.reply_text, error.class_id, error.method_id))
-        if self._farewell is not None and self._farewell.is_asked:
+        if self._close_reason is not None and self._close_reason.client_sent_close:
             self._send_close_ok()
-        elif self._is_deaf:
-            self._go_deaf()
+        elif self._discards_input:
+            self._discard_input()
         else:
             self._end(ConnectionState.CLOSING)
-            self._until_ms = self._shared.now_ms + CLOSE_TIMEOUT_MS
+            self._deadline_ms = self._shared.now_ms + CLOSE_TIMEOUT_MS
 
     def _send_close_ok(self) -> None:
         self._write(ConnectionCloseOk())
         self._end(ConnectionState.CLOSED)
         self.client_closes_first = True
 
-    def _go_deaf(self) -> None:
-        """Nothing that comes is looked at; the client has a moment to read what it was sent."""
-        self._end(ConnectionState.DEAF)
-        self._until_ms = self._shared.now_ms + SILENT_CLOSE_MS
+    def _discard_input(self) -> None:
+        """Stop parsing, and give the client a moment to read its output before the socket closes."""
+        self._end(ConnectionState.DISCARDING)
+        self._deadline_ms = self._shared.now_ms + SILENT_CLOSE_MS
 
-    def _cut(self, reason: str, events: list[Event]) -> None:
-        """End without a word."""
+    def _abort(self, reason: str, events: list[Event]) -> None:
+        """Close without sending connection.close."""
         self._end(ConnectionState.CLOSED)
         events.append(ConnectionClosed(reason))
 
-    def _time_is_up(self, events: list[Event]) -> None:
-        if self.state in (ConnectionState.CLOSING, ConnectionState.DEAF):
+    def _on_deadline(self, events: list[Event]) -> None:
+        if self.state in (ConnectionState.CLOSING, ConnectionState.DISCARDING):
             self._end(ConnectionState.CLOSED)
         elif self.state is ConnectionState.LEAVING:
             self.finish()
             events.append(ConnectionClosed("what came before its end was not answered in time"))
         else:
-            self._cut("handshake_timeout", events)
+            self._abort("handshake_timeout", events)
 
     def _end(self, state: ConnectionState) -> None:
         self.state = state
-        self._until_ms = NEVER_MS
+        self._deadline_ms = NEVER_MS
         for channel in [*self.channels.values(), *self._shared.leaving]:
             channel.end(ChannelState.CLOSED)
         self.channels.clear()
         if state is not ConnectionState.CLOSING:
-            self._is_deaf = True
+            self._discards_input = True
             self._buffer.clear()
 
     def _end_late_channels(self, events: list[Event]) -> None:
-        """Channels whose end has waited long enough."""
-        for channel, until_ms in list(self._shared.leaving.items()):
-            if self._shared.now_ms >= until_ms:
+        """Close the leaving channels whose deadline has passed."""
+        for channel, deadline_ms in list(self._shared.leaving.items()):
+            if self._shared.now_ms >= deadline_ms:
                 channel.finish()
                 events.append(ChannelClosed(channel))
 
     def _flush_confirms(self) -> None:
-        """What was confirmed is told before the goodbye."""
+        """Confirms must precede close and close-ok."""
         for chunk in self._shared.drain():
             self._shared.write(chunk)
 
@@ -496,8 +495,8 @@ class Connection:
         self._shared.write(method_frame(0, method))
 
     def _drop_if_silent(self, events: list[Event]) -> None:
-        beats, now_ms = self._beats, self._shared.now_ms
+        heartbeats, now_ms = self._heartbeats, self._shared.now_ms
         if self.reading_paused:
-            beats.received_ms = now_ms
-        if beats.is_client_dead(now_ms) and self.state is ConnectionState.RUNNING:
-            self._cut(f"missed heartbeats from client, timeout: {beats.interval_ms // 1000}s", events)
+            heartbeats.received_ms = now_ms
+        if heartbeats.is_client_dead(now_ms) and self.state is ConnectionState.RUNNING:
+            self._abort(f"missed heartbeats from client, timeout: {heartbeats.interval_ms // 1000}s", events)

@@ -1,7 +1,7 @@
 """Published messages that arrive frame by frame (AMQP 4.2.6), and the arguments of basic.publish.
 
 Most messages never come here, because the codec returns whole runs. This module handles large messages, whose frames
-arrive one by one, and wrong ones, so that each gets the right error.
+arrive one by one, and malformed ones, so that each gets the right error.
 """
 
 import struct
@@ -37,20 +37,17 @@ def parse_publish(args: bytes) -> Destination:
 
 
 def check_publish(args: bytes) -> None:
-    """Raise the errors of `parse_publish` for the arguments of a run. They are not malformed."""
+    """Raise what `parse_publish` would for the arguments of a run, without decoding them in the usual case."""
     if args[-1] & _IMMEDIATE or not args[:-_FLAGS_BYTES].isascii():
         parse_publish(args)
 
 
 class AssemblyBudget:
-    """Counts the bytes of all unfinished messages of a connection.
-
-    Args:
-        message_size_bytes_max: the largest body that is allowed.
+    """Bounds the partly received messages of a connection.
 
     Attributes:
-        used_bytes: how many of these bytes have come.
-        partial_bytes: how many bytes these messages have when they are finished.
+        used_bytes: received so far.
+        partial_bytes: their size when complete.
     """
 
     __slots__ = ("message_size_bytes_max", "partial_bytes", "used_bytes")
@@ -73,7 +70,7 @@ class AssemblyBudget:
             raise PreconditionFailed(msg)
 
     def take(self, count: int) -> None:
-        """Count bytes that have come. Raises 506 if they are too many."""
+        """Reserve received bytes. Raises 506 if the budget is exceeded."""
         bytes_max = self.message_size_bytes_max * ASSEMBLY_MESSAGES_MAX
         if self.used_bytes + count > bytes_max:
             msg = f"unfinished contents of this connection exceed {bytes_max} bytes"
@@ -82,14 +79,11 @@ class AssemblyBudget:
 
 
 class Assembly:
-    """One unfinished message: its basic.publish has come, and its header or a part of its body is missing.
-
-    Args:
-        args: the arguments of basic.publish without the ticket. They were checked before.
-        budget: the budget of the connection.
+    """A message whose header or body is still arriving. `args`: those of its valid basic.publish, from the exchange
+    on.
     """
 
-    __slots__ = ("_body_bytes", "_budget", "_came_bytes", "_header", "_pieces", "_taken_bytes", "args")
+    __slots__ = ("_body_bytes", "_budget", "_header", "_pieces", "_received_bytes", "_reserved_bytes", "args")
 
     def __init__(self, args: bytes, budget: AssemblyBudget) -> None:
         self.args = args
@@ -97,9 +91,9 @@ class Assembly:
         self._header: bytes | None = None
         # The pieces of the body. One buffer would be copied each time it grows.
         self._pieces: list[bytes | bytearray] = []
-        self._came_bytes = 0
+        self._received_bytes = 0
         self._body_bytes = 0
-        self._taken_bytes = 0
+        self._reserved_bytes = 0
 
     def add_header(self, payload: bytes) -> bool:
         """Take the header frame. Returns whether the message is complete. Raises 505, 501, 502, 406, 506."""
@@ -121,18 +115,18 @@ class Assembly:
         """Take a body frame. Returns whether the message is complete. Raises 505, 501, 506."""
         if self._header is None:
             raise self.wrong_frame()
-        if self._came_bytes + len(payload) > self._body_bytes:
+        if self._received_bytes + len(payload) > self._body_bytes:
             msg = "content body frame exceeds remaining content size"
             raise FrameError(msg)
         self._take(len(payload))
-        self._came_bytes += len(payload)
+        self._received_bytes += len(payload)
         if len(payload) >= PIECE_BYTES_MIN:
             self._pieces.append(payload)
         elif self._pieces and isinstance(self._pieces[-1], bytearray):
             self._pieces[-1] += payload
         else:
             self._pieces.append(bytearray(payload))
-        return self._came_bytes == self._body_bytes
+        return self._received_bytes == self._body_bytes
 
     def wrong_frame(self) -> UnexpectedFrame:
         """The error for a frame of the wrong kind."""
@@ -144,18 +138,18 @@ class Assembly:
 
     def run(self) -> PublishedRun:
         """Return the complete message as a run."""
-        assert self._header is not None and self._came_bytes == self._body_bytes, "incomplete"
+        assert self._header is not None and self._received_bytes == self._body_bytes, "incomplete"
         exrk = self.args[:-_FLAGS_BYTES]
         lengths = _RECORD.pack(len(exrk) + len(self._header), self._body_bytes)
         packed = b"".join((lengths, exrk, self._header, *self._pieces))
         return publish_args(self.args, special=is_special(self._header)), 1, packed
 
     def release(self) -> None:
-        """Give the bytes back to the budget, because the message is complete, or its channel has gone."""
-        self._budget.used_bytes -= self._taken_bytes
+        """Return the bytes to the budget, when the message is complete or its channel has closed."""
+        self._budget.used_bytes -= self._reserved_bytes
         self._budget.partial_bytes -= self._body_bytes
-        self._taken_bytes = self._body_bytes = 0
+        self._reserved_bytes = self._body_bytes = 0
 
     def _take(self, count: int) -> None:
         self._budget.take(count)
-        self._taken_bytes += count
+        self._reserved_bytes += count

@@ -1,4 +1,4 @@
-"""The events that a `Connection` returns. They say what the client asked for, in its order.
+"""The events that a `Connection` returns. They are the client's requests, in order.
 
 An event of a channel has the `Channel` itself, and not its number. A client may close channel 1 and open it again at
 once, and an answer for the old channel must never reach the new one.
@@ -6,8 +6,7 @@ once, and an answer for the old channel must never reach the new one.
 If the session refuses an event of a channel, it calls `event.channel.fail(error)`, and ignores all further events of
 this channel. No `ChannelClosing` follows then.
 
-If the client has asked for the end of a channel, or has made a fault, an event says so, too. The session first answers
-all earlier events.
+A close or a protocol error of the client is an event too, so that the session first answers all earlier ones.
 """
 
 from dataclasses import dataclass
@@ -47,18 +46,12 @@ class Disposition(Enum):
 
 
 ACKED = Disposition.ACK
-"""For the way of messages: to look up a member of an enum takes as long as to call a function."""
+"""For the hot path: an enum attribute access costs as much as a function call."""
 
 
 @dataclass(slots=True)
 class Login:
-    """The client has sent its name and password. Answer with `login_accepted` or `login_refused`.
-
-    Args:
-        mechanism: `PLAIN`, `AMQPLAIN` or another of `AmqpOptions.mechanisms`.
-        user: the name that the client has sent.
-        password: the password in clear. Empty if the mechanism has none.
-    """
+    """The client has sent its credentials (in clear). Answer with `login_accepted` or `login_refused`."""
 
     mechanism: str
     user: str
@@ -86,7 +79,7 @@ class ConnectionClosing:
     Only the event `ConnectionClosed` may follow.
 
     Args:
-        error: the fault that ends the connection. None: the client has closed it.
+        error: the error that ends the connection. None: the client has closed it.
         reason: a text for the log, for example the reply text of the client.
     """
 
@@ -96,24 +89,14 @@ class ConnectionClosing:
 
 @dataclass(slots=True)
 class ConnectionClosed:
-    """The connection has ended, with all its channels. No event follows.
-
-    Args:
-        reason: a text for the log. The connection was lost, or `ConnectionClosing` was not answered in time.
-    """
+    """The connection was lost, or timed out. No event follows. `reason` is for the log."""
 
     reason: str
 
 
 @dataclass(slots=True)
 class ChannelOpened:
-    """The client has opened a channel. Answer with channel.open-ok when `before` has ended.
-
-    Args:
-        channel: the new channel.
-        before: an older channel with the same number. The client has closed it, but it has not ended yet. None: there
-            is none.
-    """
+    """Answer with channel.open-ok once `before` has ended: a closed channel with the same number, if any."""
 
     channel: ChannelHandle
     before: ChannelHandle | None
@@ -125,7 +108,7 @@ class ChannelClosing:
 
     Args:
         channel: the channel. Only the event `ChannelClosed` may follow for it.
-        error: the fault that ends the channel. None: the client has closed it.
+        error: the error that ends the channel. None: the client has closed it.
     """
 
     channel: ChannelHandle
@@ -149,8 +132,8 @@ class Publish:
     Args:
         channel: the channel of the messages.
         runs: (args, count, packed) in order. All messages of a run have the same exchange, routing key and flags.
-            `args` are valid arguments for `content.parse_publish`. `packed` has `count` messages, packed by
-            `node.protocols.amqp091.wire`.
+            `args` are valid arguments for `content.parse_publish`. `packed` has `count` messages, as records of
+            `node.message`.
         first_seq: confirm number of the first message. The others follow without gaps. 0: the client wants no confirms.
     """
 
@@ -182,7 +165,7 @@ class Request:
     Also confirm.select, tx.*, channel.flow and access.request. The protocol core has already done its part of these.
     But the session must answer them, because their answers must come after the answers to earlier methods.
 
-    The session answers with `channel.send`. If the method says no-wait, it does not answer.
+    The session answers with `channel.send`. A method with no-wait gets no answer.
     """
 
     channel: ChannelHandle

@@ -28,9 +28,9 @@ from node.protocols.amqp091.wire.methods import (
 )
 
 HEADER: Final = b"AMQP\x00\x00\x09\x01"
-"""What this server speaks; also its answer to whoever speaks something else (AMQP 4.2.2)."""
+"""The protocol header of this server; also its reply to an unsupported one (AMQP 4.2.2)."""
 HEADERS: Final = (HEADER, b"AMQP\x01\x01\x00\x09")
-"""What is taken for 0-9-1: the second is how clients of 0-9 say it."""
+"""The accepted protocol headers. The second is that of AMQP 0-9."""
 
 CAPABILITIES: Final = (
     "publisher_confirms",
@@ -45,33 +45,33 @@ CAPABILITIES: Final = (
 )
 
 TLS_HANDSHAKE: Final = b"\x16\x03"
-"""How a client begins that speaks TLS."""
+"""The first bytes of a TLS ClientHello."""
 
 EXTERNAL: Final = "EXTERNAL"
 """The client's certificate names the user (RFC 4422, appendix A)."""
 ANONYMOUS: Final = "ANONYMOUS"
 """The operator names the user (RFC 4505)."""
 UNCHECKED: Final = (EXTERNAL, ANONYMOUS)
-"""Mechanisms without a password. A user must exist, and no more."""
+"""Mechanisms without a password. The user only has to exist."""
 
 _TUNE_IDS: Final = (10, 30)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AmqpOptions:
-    """What the operator decides about connections.
+    """The settings of AMQP connections.
 
     Args:
-        product, version: whose behaviour clients find here. Some choose theirs by it: kombu sends basic.qos with
+        product, version: the broker that Warren emulates. Clients adapt to it: kombu sends basic.qos with
             `global` to RabbitMQ 3.3 to 3.13 and to no other, and without it Celery's countdowns stall.
         cluster_name, platform, copyright, information: shown to clients as server properties too.
-        frame_max: greatest frame in bytes, 0 for no limit.
+        frame_max: largest frame in bytes, 0 for no limit.
         channel_max: channels of one connection, 0 for no limit.
         heartbeat_s: interval that is proposed to clients; their answer counts. 0: none.
-        message_size_bytes_max: greatest body of a message.
-        run_bytes_max: bound of the packed bytes of one Publish event; a larger message stands alone.
+        message_size_bytes_max: largest body of a message.
+        run_bytes_max: bound of the packed bytes of one Publish event; a larger message is a run of its own.
         mechanisms: which of MECHANISMS clients may log in with.
-        anonymous_user: as whom clients log in that say nothing of themselves; "": none may.
+        anonymous_user: the user of ANONYMOUS logins; "": they are disabled.
     """
 
     product: str = "RabbitMQ"
@@ -89,7 +89,6 @@ class AmqpOptions:
     anonymous_user: str = ""
 
     def __post_init__(self) -> None:
-        """Refuse what no connection could run with."""
         assert self.frame_max == 0 or self.frame_max >= FRAME_MAX_BYTES_MIN, "frame_max is below the minimum"
         assert 0 <= self.channel_max <= 0xFFFF and 0 <= self.heartbeat_s <= 0xFFFF, (
             "does not fit connection.tune"
@@ -101,18 +100,18 @@ class AmqpOptions:
 
 
 def describe_header(header: bytes) -> str:
-    """Why a client whose header is wrong is not let in, for the log."""
+    """Why a protocol header is rejected, for the log."""
     if header.startswith(TLS_HANDSHAKE):
         return "it speaks TLS, and this port does not: see the setting amqps"
     return f"bad protocol header {erlang_bytes(header)}"
 
 
 def is_wrong_header(data: bytes) -> bool:
-    """Tell whether bytes that begin a connection, 8 or fewer, cannot become a header that is understood."""
+    """Whether the first bytes of a connection, 8 or fewer, are no prefix of an accepted header."""
     return not any(header.startswith(data) for header in HEADERS)
 
 
-@lru_cache(maxsize=8)  # a node has one Options, and says the same to all clients with a certificate
+@lru_cache(maxsize=8)  # a node has one AmqpOptions, and so two such frames
 def start_frame(options: AmqpOptions, *, is_certified: bool) -> bytes:
     """The server's first method, as a frame. Args: is_certified: the client has shown a certificate."""
     capabilities: Table = dict.fromkeys(CAPABILITIES, True)
@@ -140,14 +139,11 @@ def credentials(
     """User and password of a start-ok. The password is empty where the mechanism has none.
 
     Args:
-        options: what the operator decided.
-        mechanism, response: what the client says.
-        certified_user: whom the client's certificate names; "": it has shown none, and EXTERNAL finds no user. None: it
-            speaks without TLS, and there is no EXTERNAL.
+        certified_user: see `Connection`. With "", EXTERNAL finds no user; with None, EXTERNAL is unknown.
 
     Raises:
         CommandInvalid: 503, the mechanism is unknown or not offered.
-        AmqpSyntaxError: 502, the response is not of its form.
+        AmqpSyntaxError: 502, the response is malformed.
     """
     if mechanism == EXTERNAL and certified_user is not None:
         return certified_user, ""
@@ -178,7 +174,7 @@ def tune(options: AmqpOptions) -> ConnectionTune:
 
 
 def check_tune_ok(options: AmqpOptions, tune_ok: ConnectionTuneOk) -> None:
-    """Raise 530 where the client takes more than was offered, or less than the least."""
+    """Raise 530 if the client's values are above the server's proposal, or below the minimum."""
     _check_negotiated("frame_max", tune_ok.frame_max, FRAME_MAX_BYTES_MIN, options.frame_max)
     _check_negotiated("channel_max", tune_ok.channel_max, CHANNEL_MAX_MIN, options.channel_max)
 
@@ -194,7 +190,7 @@ def _check_negotiated(field: str, value: int, value_min: int, value_max: int) ->
 
 
 def _plain(response: bytes) -> tuple[str, str]:
-    """RFC 4616: authorization identity, user, password, each after a zero octet but the first."""
+    """RFC 4616: authorization identity, user, password, separated by NUL."""
     parts = response.split(b"\0")
     if len(parts) != 3:
         raise _invalid_response(response)

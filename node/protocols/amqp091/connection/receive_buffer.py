@@ -3,17 +3,13 @@
 from typing import Final
 
 _FRAME_HEAD_BYTES: Final = 7
-_FRAMES_LOOKED_AT_MAX: Final = 4
+_FRAMES_SCANNED_MAX: Final = 4
 
 
 class ReceiveBuffer:
-    """Bytes that are left between two calls of `Connection.receive_data`.
+    """Bytes left over between two calls of `Connection.receive_data`.
 
-    A large frame may come in many small pieces. They are joined once, when the whole frame is there. To join them with
-    each piece would copy the frame again and again.
-
-    Attributes:
-        size_bytes: number of bytes in the buffer.
+    The pieces of a large frame are joined once, when it is complete: to join them on each read would be quadratic.
     """
 
     __slots__ = ("_needed_bytes", "_parts", "size_bytes")
@@ -24,7 +20,6 @@ class ReceiveBuffer:
         self.size_bytes = 0
 
     def add(self, data: bytes) -> None:
-        """Add bytes that have arrived."""
         if data:
             self._parts.append(data)
             self.size_bytes += len(data)
@@ -50,7 +45,6 @@ class ReceiveBuffer:
         self._needed_bytes = _needed_bytes(self._parts[0])
 
     def clear(self) -> None:
-        """Forget everything."""
         self._parts = []
         self._needed_bytes = 0
         self.size_bytes = 0
@@ -59,7 +53,7 @@ class ReceiveBuffer:
 def _needed_bytes(data: bytes) -> int:
     """How many bytes must be there until the first incomplete frame is complete."""
     offset = 0
-    for _ in range(_FRAMES_LOOKED_AT_MAX):
+    for _ in range(_FRAMES_SCANNED_MAX):
         end = frame_end(data, offset)
         if end > len(data):
             return end

@@ -9,30 +9,29 @@ not send it: the error is 504 `unexpected method in connection state ...` on cha
 Both end in the same steps. Each step is a method with this name, in the protocol core (`Connection`, `Channel`) and in
 the session (`AmqpSession`, `ChannelSession`).
 
-- `leave`: the end is certain, because the client has sent close, or has made a fault. The state is LEAVING. The core
-  tells the session by an event (`ConnectionClosing`, `ChannelClosing`). The session first answers everything that the
-  client asked before.
-- `finish`: all of that is answered. The core now sends close-ok to a client that has asked for the end, or close to a
-  client that has made a fault.
-- `fail`: the session has found a fault itself. Nothing more is answered, and the core sends close at once.
-- `lose`: the client can hear nothing any more. Its socket is gone, or the answers took too long. The session still
-  carries out what the client asked before, but sends no answers.
-- `end`: the last step of each way. The session frees all that it held, here and in the groups.
+- `leave`: the end is certain, because the client has sent close, or has broken the protocol. The state is LEAVING.
+  The core notifies the session by an event (`ConnectionClosing`, `ChannelClosing`). The session first answers all
+  earlier requests.
+- `finish`: all of that is answered. The core now sends close-ok if the client has sent close, or close with the error.
+- `fail`: the session has found an error itself. Nothing more is answered, and the core sends close at once.
+- `lose`: the client is unreachable. Its socket is gone, or the answers took too long. The session still
+  executes its earlier requests, but sends no answers.
+- `end`: the last step of each path. The session frees all that it held, here and in the groups.
 
 *A normal close.* The client sends close: `leave`. The last answer is sent: `finish`, with close-ok. The state is
 CLOSED. The client closes the socket: some take an end of the stream right after close-ok for a broken connection.
 
-*A close after a fault.* The fault is found: `leave`. The last answer is sent: `finish`, with close. The state is
+*A close after an error.* The error is found: `leave`. The last answer is sent: `finish`, with close. The state is
 CLOSING. Now only the client's close-ok counts, and after it the state is CLOSED. If the frames themselves are
-malformed, the core could not find the close-ok among them. Then the state is DEAF, and the connection ends after a
-fixed time.
+malformed, the core could not find the close-ok among them. Then the state is DISCARDING, and the connection ends
+after a fixed time.
 
 *Both at once.* The client sends close for a reason of its own, before it has read the server's close. In LEAVING, the
 core notes this, and `finish` sends both close and close-ok. In CLOSING, the core answers with close-ok at once. A
 connection is then CLOSED. A channel still waits for the client's close-ok.
 
-A client cannot delay the end for ever. LEAVING lasts `LEAVING_TIMEOUT_MS` at most, CLOSING `CLOSE_TIMEOUT_MS`, and DEAF
-`SILENT_CLOSE_MS`.
+A client cannot delay the end for ever. LEAVING lasts `LEAVING_TIMEOUT_MS` at most, CLOSING `CLOSE_TIMEOUT_MS`, and
+DISCARDING `SILENT_CLOSE_MS`.
 """
 
 from enum import Enum
@@ -72,9 +71,9 @@ class ConnectionState(Enum):
     OPENING = "opening"  # the client must send open
     OPENED = "opened"  # the session checks the virtual host; further bytes wait
     RUNNING = "running"
-    LEAVING = "leaving"  # its end is certain, earlier methods are yet to be answered; only close is looked at
+    LEAVING = "leaving"  # closes once earlier methods are answered; all but close is ignored
     CLOSING = "closing"  # close is sent; everything but close and close-ok is ignored
-    DEAF = "deaf"  # close is sent, but the client's frames are malformed; nothing more is read
+    DISCARDING = "discarding"  # close is sent, but the client's frames are malformed; nothing more is read
     CLOSED = "closed"  # the socket must be closed when all output is sent
 
 
@@ -82,7 +81,7 @@ class ChannelState(Enum):
     """The state of a channel. Before it is opened, there is no object for it."""
 
     OPEN = "open"
-    LEAVING = "leaving"  # its end is certain, earlier methods are yet to be answered; only close is looked at
+    LEAVING = "leaving"  # closes once earlier methods are answered; all but close is ignored
     CLOSING = "closing"  # close is sent; everything but close and close-ok is ignored
     CLOSED = "closed"
 
@@ -98,7 +97,7 @@ CONNECTION_STEPS: Final[dict[ConnectionState, dict[int, ConnectionState]]] = {
     _S.RUNNING: {CLOSE: _S.LEAVING, UPDATE_SECRET: _S.RUNNING},
     _S.LEAVING: {CLOSE: _S.LEAVING},
     _S.CLOSING: {CLOSE: _S.CLOSED, CLOSE_OK: _S.CLOSED},
-    _S.DEAF: {},
+    _S.DISCARDING: {},
     _S.CLOSED: {},
 }
 """For methods of the client on channel 0: state -> method -> next state. Calls of the session lead to the other steps:
@@ -107,8 +106,8 @@ any state -> CLOSING (`fail`)."""
 
 WAITING: Final = (_S.SECURING, _S.OPENED)
 """The states in which the client's bytes wait until the session has answered an event."""
-ENDED: Final = (_S.CLOSING, _S.DEAF, _S.CLOSED)
-"""The states after the server's last method."""
+ENDED: Final = (_S.CLOSING, _S.DISCARDING, _S.CLOSED)
+"""The states in which the server sends nothing more."""
 IGNORING: Final = (_S.LEAVING, *ENDED)
 """The states in which all methods of the client are ignored, except for close and close-ok."""
 

@@ -16,7 +16,7 @@ Deliveries: TypeAlias = list[tuple[int, int, int]]
 """(consumer, first_id, last_id), both ends included."""
 
 _FIRST_TAG: Final = itemgetter(0)
-_IDLE_RUNS_MAX: Final = 64
+_SETTLED_RUNS_MAX: Final = 64
 
 
 class UnackedWindow:
@@ -27,19 +27,21 @@ class UnackedWindow:
         next_tag: the tag of the next delivery.
     """
 
-    __slots__ = ("_head", "_kept", "_runs", "count", "next_tag")
+    __slots__ = ("_head", "_runs", "_uncommitted", "count", "next_tag")
 
     def __init__(self) -> None:
         self._runs: list[Run] = []
         self._head = 0  # the runs before this index are settled; they are deleted together, now and then
-        self._kept: list[Run] | None = None  # what the open transaction has settled; None: no transactions
+        self._uncommitted: list[Run] | None = (
+            None  # what the open transaction has settled; None: no transactions
+        )
         self.count = 0
         self.next_tag = 1
 
     @property
     def is_transactional(self) -> bool:
         """Whether the channel works in transactions. Then acks take effect with the commit."""
-        return self._kept is not None
+        return self._uncommitted is not None
 
     @property
     def oldest_tag(self) -> int:
@@ -55,17 +57,17 @@ class UnackedWindow:
 
     def begin(self) -> None:
         """Begin a transaction. If there was one before, it is committed."""
-        self._kept = []
+        self._uncommitted = []
 
     def roll_back(self) -> None:
         """Take back all acks since `begin`. The client can acknowledge the deliveries again."""
-        assert self._kept is not None, "begin has been called"
-        kept, self._kept = self._kept, []
-        if kept:
-            runs = self._runs[self._head :] + kept
+        assert self._uncommitted is not None, "begin has been called"
+        uncommitted, self._uncommitted = self._uncommitted, []
+        if uncommitted:
+            runs = self._runs[self._head :] + uncommitted
             runs.sort()
             self._runs, self._head = _joined(runs), 0
-            self.count += sum([last - first + 1 for first, last, _, _ in kept])
+            self.count += sum([last - first + 1 for first, last, _, _ in uncommitted])
 
     def record(self, consumer: int, first_id: int, count: int) -> int:
         """Add `count` deliveries to one consumer. Their ids follow without gaps. Returns the tag of the first one."""
@@ -94,14 +96,14 @@ class UnackedWindow:
     def take_through(self, tag: int) -> Deliveries:
         """Take all deliveries up to `tag`. 0 means all there are. Raises 406 if `tag` itself is not unacknowledged."""
         if tag == 0:
-            if self._kept is not None:
-                self._kept += self._runs[self._head :]
+            if self._uncommitted is not None:
+                self._uncommitted += self._runs[self._head :]
             return self.take_all()
-        at = self._place(tag)
+        at = self._index_of(tag)
         if at is None:
             raise unknown_tag(tag)
-        if self._kept is not None:
-            self._kept += self._runs[self._head : at]
+        if self._uncommitted is not None:
+            self._uncommitted += self._runs[self._head : at]
         taken = [
             (consumer, first_id, first_id + last - first)
             for first, last, consumer, first_id in self._runs[self._head : at]
@@ -116,10 +118,10 @@ class UnackedWindow:
     def take(self, first_tag: int, last_tag: int) -> tuple[Deliveries, int | None]:
         """Take the deliveries from `first_tag` to `last_tag`. Each of them should be unacknowledged.
 
-        The client has acknowledged them one by one. So if a tag is unknown, the deliveries before it are taken all the
-        same. The unknown tag is returned, too.
+        The client has acknowledged them one by one. So if a tag is unknown, the deliveries before it are still taken.
+        The unknown tag is returned, too.
         """
-        if self.count and self._kept is None:
+        if self.count and self._uncommitted is None:
             first, last, consumer, first_id = self._runs[-1]
             if first == first_tag and last == last_tag and self.count == last - first + 1:
                 # The client settles all its messages. A client with a prefetch of 1 always does.
@@ -129,7 +131,7 @@ class UnackedWindow:
         taken: Deliveries = []
         tag = first_tag
         while tag <= last_tag:
-            at = self._place(tag)
+            at = self._index_of(tag)
             if at is None:
                 return _merged(taken), tag
             first, last, consumer, first_id = self._runs[at]
@@ -150,7 +152,7 @@ class UnackedWindow:
         self.count = 0
         return _merged(taken)
 
-    def _place(self, tag: int) -> int | None:
+    def _index_of(self, tag: int) -> int | None:
         """The index of the run that has `tag`. None if there is none."""
         at = bisect_right(self._runs, tag, lo=self._head, key=_FIRST_TAG) - 1
         return None if at < self._head or self._runs[at][1] < tag else at
@@ -160,8 +162,8 @@ class UnackedWindow:
         runs = self._runs
         first, last, consumer, first_id = runs[at]
         self.count -= last_tag - first_tag + 1
-        if self._kept is not None:
-            self._kept.append((first_tag, last_tag, consumer, first_id + first_tag - first))
+        if self._uncommitted is not None:
+            self._uncommitted.append((first_tag, last_tag, consumer, first_id + first_tag - first))
         rest = (last_tag + 1, last, consumer, first_id + last_tag + 1 - first)
         if first < first_tag:
             runs[at] = (first, first_tag - 1, consumer, first_id)
@@ -176,7 +178,7 @@ class UnackedWindow:
             del runs[at]
 
     def _drop_head(self) -> None:
-        if self._head == len(self._runs) or self._head > max(_IDLE_RUNS_MAX, len(self._runs) // 2):
+        if self._head == len(self._runs) or self._head > max(_SETTLED_RUNS_MAX, len(self._runs) // 2):
             del self._runs[: self._head]
             self._head = 0
 

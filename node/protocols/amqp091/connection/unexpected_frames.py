@@ -1,4 +1,4 @@
-"""The errors for frames that come at a wrong time, such as a body without a header."""
+"""The errors for frames that are out of sequence, such as a body without a header."""
 
 from typing import Final
 
@@ -13,7 +13,6 @@ _OCTETS_SHOWN: Final = 16
 
 
 def unexpected(item: Item) -> UnexpectedFrame:
-    """The error for a frame that comes at a wrong time."""
     if item[0] == METHOD:
         payload = item[2].to_bytes(4, "big") + item[3]
     elif item[0] in (HEADER, BODY, HEARTBEAT):

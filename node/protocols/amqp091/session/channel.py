@@ -63,11 +63,10 @@ class ChannelHooks(NamedTuple):
 
 
 class ChannelSession(Sequencer[ChannelEvent]):
-    """The broker's side of one channel.
+    """Executes the events of one channel in order.
 
     Args:
-        session: the connection to which the channel belongs.
-        amqp: the channel in the protocol core.
+        connection, amqp: the connection and this channel in the protocol core.
     """
 
     __slots__ = (
@@ -82,11 +81,11 @@ class ChannelSession(Sequencer[ChannelEvent]):
         "consumers",
         "free_rate",
         "getters",
-        "gone",
         "groups",
         "holders",
         "id",
         "in_flight",
+        "is_silenced",
         "last_queue",
         "limit",
         "method",
@@ -107,7 +106,7 @@ class ChannelSession(Sequencer[ChannelEvent]):
         self.amqp = amqp
         self.id = session.node.next_id()
         self.traffic = Traffic(session.node.now_ms())
-        self.gone = False  # True: the client gets no more answers on this channel
+        self.is_silenced = False  # True: the client gets no more answers on this channel
         self.sent_at = DeliveryTimes()
         self.last_queue = ""
         self.prefetch = 0
@@ -118,19 +117,19 @@ class ChannelSession(Sequencer[ChannelEvent]):
         self.attaching: ClientConsumer | None = None  # a new consumer whose group has not answered yet
         self.holders: dict[int, Holder] = {}  # by the id of the consumer or getter that holds messages
         self.getters: dict[int, Getter] = {}  # by the uid of the queue
-        self.groups: dict[int, None] = {}  # the groups that know this session
-        self.in_flight = 0  # number of answers of groups that are missing for publishes, or for the end
+        self.groups: dict[int, None] = {}  # the groups that hold state for this channel
+        self.in_flight = 0  # outstanding replies of groups, to publishes or to the close
         self.free_rate: TokenBucket | None = None
         self._held_bytes = 0  # bytes of the burst that waits for the topology
-        self._is_leaving = False  # True: the channel ends when nothing is under way any more
+        self._is_leaving = False  # True: the channel ends when nothing is in flight
         self._successor: ChannelSession | None = None  # a new channel that waits for the number of this one
-        self.method: Method | None = None  # the request that is being carried out; None: a publish
-        self._notices: list[Method] = []  # messages that the client did not ask for; they wait for an answer
+        self.method: Method | None = None  # the running request; None: a publish
+        self._notices: list[Method] = []  # notifications that wait for the reply to the running request
 
     # Events
 
     def open(self, before: "ChannelSession | None") -> None:
-        """Tell the client that the channel is open. If `before` has the same number, wait until it has ended."""
+        """Send channel.open-ok, after `before`, an older channel with the same number, has ended."""
         if before is None or not before.precede(self):
             self.send(ChannelOpenOk())
         else:
@@ -138,20 +137,20 @@ class ChannelSession(Sequencer[ChannelEvent]):
 
     def precede(self, successor: "ChannelSession") -> bool:
         """Let `successor` begin when this channel ends. False: this channel has ended, so `successor` may begin now."""
-        if self.gone:
+        if self.is_silenced:
             return False
         self._successor = successor
         return True
 
     def lose(self) -> None:
-        """The client has left the channel. Do what it asked for before, answer nothing, and free everything."""
-        if self.gone:
+        """The client is gone: execute its earlier requests without replies, and then free everything."""
+        if self.is_silenced:
             return
         self.silence()
         if self._is_leaving:
             self.end()
             return
-        self._make_way()
+        self._start_successor()
         self.handle(ChannelClosed(self.amqp))
 
     def fail(self, error: AmqpError) -> None:
@@ -163,20 +162,20 @@ class ChannelSession(Sequencer[ChannelEvent]):
         if isinstance(error, HardError):
             self.session.fail(error)
             return
-        if not self.gone:
+        if not self.is_silenced:
             self.session.touch()
             self.amqp.fail(error)
         self.end()
 
     def silence(self) -> None:
         """Send the client nothing more on this channel, and take no more events from it."""
-        self.gone = True
+        self.is_silenced = True
         self.amqp.session = None  # otherwise both objects keep each other in memory for a while
         for consumer in self.consumers.values():
             consumer.suspend()
 
     def end(self) -> None:
-        """Free everything: waiting events, tickets, consumers, and what the groups hold for this session."""
+        """Free everything: waiting events, pending requests, consumers, and what the groups hold for this session."""
         self.silence()
         self._drop_script()
         for event in self._waiting:
@@ -186,9 +185,9 @@ class ChannelSession(Sequencer[ChannelEvent]):
         self.session.release(self._held_bytes)
         self._held_bytes = 0
         if self.transaction is not None:
-            self.transaction.forget()
+            self.transaction.clear()
         self._hooks.closed(self)
-        self._make_way()
+        self._start_successor()
 
     def free(self, *, is_awaited: bool) -> None:
         """Release what the channel holds, here and in the groups. If `is_awaited`, their replies count as in flight."""
@@ -203,23 +202,23 @@ class ChannelSession(Sequencer[ChannelEvent]):
             leaving.setdefault(consumer.group, []).extend(consumer.leaving())
         self.consumers.clear()
         # These come last, because a request that has no answer yet may get messages that the consumers give back.
-        for taker in (*self.getters.values(), self.attaching):
-            if taker is not None:
-                leaving.setdefault(taker.group, []).extend(taker.leaving())
+        for receiver in (*self.getters.values(), self.attaching):
+            if receiver is not None:
+                leaving.setdefault(receiver.group, []).extend(receiver.leaving())
         for group in self.groups:
             session.context.consumers.submit_settlements(group)
             request_id = 0
             if is_awaited:
                 self.in_flight += 1
-                freeing = PendingRelease(session, self.answer_received)
-                request_id = session.requests.issue(freeing, group, has_deadline=False)
+                release = PendingRelease(session, self.answer_received)
+                request_id = session.requests.issue(release, group, has_deadline=False)
             session.node.submit(
                 group, (*leaving.get(group, ()), *commands.close_session(request_id, self.id))
             )
         self.groups.clear()
 
     def evict_holders(self) -> None:
-        """Forget ids of ended consumers. Not while events wait: one of them may be an ack for such a consumer."""
+        """Drop the holders of ended consumers, unless an ack for one of them may still be waiting or to come."""
         if self._waiting or self.amqp.unacked.count or (self.transaction and self.transaction.size_bytes):
             return
         kept = [consumer.id for consumer in self.consumers.values()]
@@ -227,7 +226,7 @@ class ChannelSession(Sequencer[ChannelEvent]):
         self.holders = {holder: self.holders[holder] for holder in kept}
 
     def return_read_ahead(self) -> None:
-        """Give back the messages ahead of basic.get, because the client may ask how many messages the queue has."""
+        """Requeue what basic.get has read ahead, because the next request may query the message count."""
         for getter in self.getters.values():
             getter.return_read_ahead()
 
@@ -243,26 +242,26 @@ class ChannelSession(Sequencer[ChannelEvent]):
         count = sum([last - first + 1 for first, last in ranges])
         self.traffic.confirm += count
         self.session.traffic.confirm += count
-        if not self.gone:
+        if not self.is_silenced:
             self.amqp.confirm(ranges, ok=ok)
             self.session.touch()
 
     def return_unroutable(self, count: int, packed: bytes) -> None:
         """Send basic.return for messages. In a transaction, wait for its commit."""
         if self.transaction is not None:
-            self.transaction.keep_returned(count, packed)
+            self.transaction.add_returned(count, packed)
         else:
             self.send_returned(count, packed)
 
     def send_returned(self, count: int, packed: bytes) -> None:
         """Send basic.return for messages, now."""
-        if not self.gone:
+        if not self.is_silenced:
             number, frame_max = self.amqp.number, self._connection.frame_max
             frames, _ = codec.content_frames(packed, 0, count, number, _RETURN, -1, b"", b"", frame_max)
             self._send_frames(frames)
 
     def answer_received(self) -> None:
-        """Count one answer that was under way."""
+        """Count down `in_flight`, and resume a close that waits for it."""
         self.in_flight -= 1
         if self._is_leaving and not self.in_flight and self.is_busy:
             self.answered(None)
@@ -292,27 +291,27 @@ class ChannelSession(Sequencer[ChannelEvent]):
         for traffic in self.holders[consumer.id].traffic:
             traffic.deliver_no_ack += count
 
-    def write_got(self, group: int, holder: int, got: "GetResult", *, no_ack: bool) -> None:
+    def write_get_ok(self, group: int, holder: int, result: "GetResult", *, no_ack: bool) -> None:
         """Send a message by basic.get-ok. Raises the same errors as `DeliveryWriter.write`."""
         self.write_slice(
-            group, got.slice, _GET_OK, _MESSAGE_COUNT.pack(got.remaining), 0 if no_ack else holder
+            group, result.slice, _GET_OK, _MESSAGE_COUNT.pack(result.remaining), 0 if no_ack else holder
         )
         for traffic in self.holders[holder].traffic:
             if no_ack:
                 traffic.get_no_ack += 1
             else:
                 traffic.get += 1
-            if got.slice.redelivered:
+            if result.slice.redelivered:
                 traffic.redeliver += 1
 
     def cancelled(self, consumer: "ClientConsumer") -> None:
-        """End a consumer whose queue is gone. The client is told if it can understand that."""
-        self.forget(consumer)
+        """End a consumer whose queue is gone, with basic.cancel if the client has the capability."""
+        self.remove_consumer(consumer)
         consumer.read_ahead.keep(0)
         if self._connection.capabilities.get("consumer_cancel_notify"):
             self.notify(BasicCancel(consumer_tag=consumer.tag, no_wait=True))
 
-    def forget(self, consumer: "ClientConsumer") -> None:
+    def remove_consumer(self, consumer: "ClientConsumer") -> None:
         """Send no more deliveries to a consumer."""
         consumer.end()
         if self.consumers.get(consumer.tag) is consumer:
@@ -321,8 +320,8 @@ class ChannelSession(Sequencer[ChannelEvent]):
             if self.reply_consumer is not None and self.reply_consumer.tag == consumer.tag:
                 self.reply_consumer = None
 
-    def write_slice(self, group: int, piece: "Slice", head: bytes, more: bytes, holder: int) -> None:
-        """Args: holder: the id of who holds the messages until the client settles them; 0: they need no ack."""
+    def write_slice(self, group: int, piece: "Slice", head: bytes, tail: bytes, holder: int) -> None:
+        """Frame and send a slice. `holder` is the id that holds its messages until they are settled; 0: no-ack."""
         session, amqp = self.session, self.amqp
         unacked = amqp.unacked
         try:
@@ -338,7 +337,7 @@ class ChannelSession(Sequencer[ChannelEvent]):
             return
         count, tag, flags = piece.count, unacked.next_tag, _REDELIVERED[piece.redelivered]
         frames, _ = codec.content_frames(
-            data, offset, count, amqp.number, head, tag, flags, more, self._connection.frame_max
+            data, offset, count, amqp.number, head, tag, flags, tail, self._connection.frame_max
         )
         self._send_frames(frames)
         if not holder:
@@ -364,15 +363,14 @@ class ChannelSession(Sequencer[ChannelEvent]):
 
     def send(self, method: "Method") -> None:
         """Send a method to the client, unless the client has left the channel."""
-        if not self.gone:
+        if not self.is_silenced:
             self.amqp.send(method)
             self.session.touch()
 
     def notify(self, method: "Method") -> None:
-        """Send a method that the client did not ask for.
+        """Send an unsolicited method.
 
-        A client that deletes a queue first hears that it is deleted, and then that its own consumers are gone. In the
-        other order, some clients would leave.
+        queue.delete-ok must precede the basic.cancel for the client's own consumers, or some clients disconnect.
         """
         if self.is_busy and type(self.method) is QueueDelete:
             self._notices.append(method)
@@ -416,7 +414,7 @@ class ChannelSession(Sequencer[ChannelEvent]):
             self.fail(error)
 
     def _publish_when_current(self, runs: "list[PublishedRun]", done: int, first_seq: int) -> Script:
-        """Publish all but the first `done` runs of a burst, when this node knows all bindings that others have made."""
+        """Publish all but the first `done` runs of a burst, after a read barrier on the metadata."""
         if first_seq:
             first_seq += sum([count for _, count, _ in runs[:done]])
         runs = runs[done:]
@@ -429,7 +427,7 @@ class ChannelSession(Sequencer[ChannelEvent]):
 
     def _leave(self, error: AmqpError | None) -> None:
         """End the channel, now that all requests of the client are answered."""
-        if self.gone:
+        if self.is_silenced:
             self.end()
         elif error is None:
             self.run(self._finish_when_done())
@@ -437,10 +435,7 @@ class ChannelSession(Sequencer[ChannelEvent]):
             self._finish()
 
     def _finish_when_done(self) -> Script:
-        """End the channel when the groups have its messages, and those that it gave back.
-
-        So a client that hears of the end finds all these messages in their queues.
-        """
+        """End the channel once its publishes and requeues are applied: after close-ok, they are in their queues."""
         self._is_leaving = True
         self.free(is_awaited=True)
         if self.in_flight:
@@ -456,9 +451,9 @@ class ChannelSession(Sequencer[ChannelEvent]):
         yield
         self.send(ChannelOpenOk())
 
-    def _make_way(self) -> None:
+    def _start_successor(self) -> None:
         successor, self._successor = self._successor, None
-        if successor is not None and not successor.gone:
+        if successor is not None and not successor.is_silenced:
             self._hooks.begin(successor)
 
     def _drop_script(self) -> None:

@@ -35,7 +35,7 @@ def qos(channel: "ChannelSession", method: methods.BasicQos) -> None:
     """basic.qos: set how many messages the client may hold.
 
     As in RabbitMQ, `global=false` sets a limit for each consumer that starts later, and removes the limit of the
-    channel. `global=true` sets one limit for all consumers of the channel together. It counts at once.
+    channel. `global=true` sets one limit for all consumers of the channel together. It applies at once.
     """
     if method.prefetch_size:
         raise AmqpNotImplemented(f"prefetch_size!=0 ({method.prefetch_size})")
@@ -67,7 +67,6 @@ def recover(channel: "ChannelSession", method: methods.BasicRecover | methods.Ba
 
 
 def consume(channel: "ChannelSession", method: methods.BasicConsume) -> Script:
-    """basic.consume."""
     session = channel.session
     name = queue_name(channel, method.queue)
     tag = method.consumer_tag or generate_name(session, CONSUMER_TAG_PREFIX)
@@ -85,8 +84,8 @@ def consume(channel: "ChannelSession", method: methods.BasicConsume) -> Script:
         if method.exclusive and is_single_active:
             raise rejection_error(session, Rejection.EXCLUSIVE_USE, name)
         group, uid = record.group, record.uid
-        priority = _checked(channel, method, name, "x-priority")
-        timeout_ms = _checked(channel, method, name, "x-consumer-timeout")
+        priority = _int_argument(channel, method, name, "x-priority")
+        timeout_ms = _int_argument(channel, method, name, "x-consumer-timeout")
     consumer = _consumer(channel, method, tag, group)
     channel.groups[group] = None
     command = commands.attach(
@@ -113,7 +112,7 @@ def consume(channel: "ChannelSession", method: methods.BasicConsume) -> Script:
     channel.holders[consumer.id] = Holder(group, name, traffic, method, is_single_active=is_single_active)
     session.context.consumers.by_id[consumer.id] = consumer
     consumer_created(session, channel.id, consumer, channel.holders)
-    if channel.gone:  # without acks, messages that are written to nobody would be lost
+    if channel.is_silenced:  # without acks, messages that are written to nobody would be lost
         consumer.suspend()
     if not method.no_wait:
         channel.send(methods.BasicConsumeOk(consumer_tag=tag))
@@ -130,7 +129,7 @@ def cancel(channel: "ChannelSession", method: methods.BasicCancel) -> Script:
         closing = () if channel.holders[consumer.id].is_single_active else consumer.closing()
         submit(group, closing + commands.fence(channel.request(group)))
         yield
-        channel.forget(consumer)
+        channel.remove_consumer(consumer)
         submit(group, consumer.detaching(channel.request(group)))
         yield
         channel.evict_holders()
@@ -139,7 +138,6 @@ def cancel(channel: "ChannelSession", method: methods.BasicCancel) -> Script:
 
 
 def get(channel: "ChannelSession", method: methods.BasicGet) -> Script:
-    """basic.get."""
     session = channel.session
     name = queue_name(channel, method.queue)
     check_access(session, "read", "queue", name)
@@ -158,8 +156,8 @@ def get(channel: "ChannelSession", method: methods.BasicGet) -> Script:
         channel.holders[getter.id] = Holder(record.group, name, traffic, getter=getter)
     channel.groups[record.group] = None
     while True:
-        got = getter.take()
-        if got is None:
+        result = getter.take()
+        if result is None:
             getter.request(channel.request(record.group))
             value = yield
             if isinstance(value, Rejection):
@@ -169,26 +167,26 @@ def get(channel: "ChannelSession", method: methods.BasicGet) -> Script:
                     counted.get_empty += 1
                 channel.send(methods.BasicGetEmpty())
                 return
-            got = getter.keep(value)
+            result = getter.keep(value)
         try:
-            yield from _write_got(channel, getter, got, no_ack=method.no_ack)
+            yield from _write_get_ok(channel, getter, result, no_ack=method.no_ack)
         except LostEntry:
-            session.node.submit(record.group, commands.settle(getter.id, [got.slice.ids]))
+            session.node.submit(record.group, commands.settle(getter.id, [result.slice.ids]))
             continue
         return
 
 
-def _write_got(channel: "ChannelSession", getter: Getter, got: GetResult, *, no_ack: bool) -> Script:
+def _write_get_ok(channel: "ChannelSession", getter: Getter, result: GetResult, *, no_ack: bool) -> Script:
     """Write the message as soon as its entry can be read. Raises LostEntry if it never can."""
-    while not channel.gone:
+    while not channel.is_silenced:
         try:
-            channel.write_got(getter.group, getter.id, got, no_ack=no_ack)
+            channel.write_get_ok(getter.group, getter.id, result, no_ack=no_ack)
         except RepairPending:
             channel.session.context.repair_waits.append(channel.request(getter.group, has_deadline=False))
             yield
         else:
-            if not channel.gone:  # a write that fails ends the connection
-                getter.sent(got, no_ack=no_ack)
+            if not channel.is_silenced:  # a write that fails ends the connection
+                getter.sent(result, no_ack=no_ack)
             return
 
 
@@ -205,13 +203,13 @@ def _consumer(
         tag,
         _DELIVER + bytes((len(name),)) + name,
         no_ack=method.no_ack,
-        # Read from the module `commands`, because a test that changes it there means this place, too.
+        # Read from the module `commands`, so that tests can patch it there.
         window=commands.NO_ACK_WINDOW if method.no_ack else window_of(channel.prefetch, limit),
         prefetch=channel.prefetch,
     )
 
 
-def _checked(channel: "ChannelSession", method: methods.BasicConsume, name: str, argument: str) -> int:
+def _int_argument(channel: "ChannelSession", method: methods.BasicConsume, name: str, argument: str) -> int:
     """Return a numeric argument of basic.consume, 0 if it is missing. Raises 406 if it has the wrong type."""
     value = method.arguments.get(argument, 0)
     if not isinstance(value, int) or isinstance(value, bool):

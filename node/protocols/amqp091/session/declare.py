@@ -1,8 +1,8 @@
 """The requests exchange.* and queue.*, which change or read the topology.
 
-The metadata says which queues there should be, and the groups of the queues follow. The metadata group checks a
+The metadata is the desired state, and the shards are reconciled with it. The metadata group checks a
 declaration (node/broker/metadata/declare_checks.py), and it is answered when that group has it. The first node that
-uses the queue tells the queue's group of it, just before the command that uses it. A deletion goes to the group of
+uses the queue creates it in its group, just before the command that uses it. A deletion goes to the group of
 the queue first, because only that group knows whether the queue is empty or in use.
 
 Every node keeps the whole topology in memory. So while any node is low on memory, nothing new is declared or bound.
@@ -27,9 +27,9 @@ from node.protocols.amqp091.session.lookup import (
     await_metadata,
     find_queue,
     generate_name,
+    query_state,
     queue_name,
     rejection_error,
-    state_of,
 )
 from node.protocols.amqp091.wire import methods
 from node.session.access_control import check_access, check_events, check_topic
@@ -48,7 +48,6 @@ SERVER_NAME_PREFIX = "amq.gen-"
 
 
 def exchange_declare(channel: "ChannelSession", method: methods.ExchangeDeclare) -> Script:
-    """exchange.declare, passive or not."""
     session = channel.session
     name = strip_name(method.exchange)
     if not method.passive:
@@ -82,7 +81,7 @@ def exchange_declare(channel: "ChannelSession", method: methods.ExchangeDeclare)
 
 
 def exchange_delete(channel: "ChannelSession", method: methods.ExchangeDelete) -> Script:
-    """exchange.delete. If there is no such exchange, the answer is the same."""
+    """exchange.delete. It succeeds also if there is no such exchange."""
     session = channel.session
     check_access(session, "configure", "exchange", strip_name(method.exchange))
     request_id = channel.request(METADATA_GROUP)
@@ -100,7 +99,7 @@ def exchange_bind(channel: "ChannelSession", method: methods.ExchangeBind) -> Sc
 
 
 def exchange_unbind(channel: "ChannelSession", method: methods.ExchangeUnbind) -> Script:
-    """exchange.unbind. If there is no such binding, the answer is the same."""
+    """exchange.unbind. It succeeds also if there is no such binding."""
     yield from _bind_exchange(channel, method, changes.unbind_exchange)
     if not method.no_wait:
         channel.send(methods.ExchangeUnbindOk())
@@ -110,7 +109,6 @@ def exchange_unbind(channel: "ChannelSession", method: methods.ExchangeUnbind) -
 
 
 def queue_declare(channel: "ChannelSession", method: methods.QueueDeclare) -> Script:
-    """queue.declare, passive or not."""
     session = channel.session
     if strip_name(method.queue).startswith(REPLY_QUEUE):
         yield from reply_queue.declare(channel, method, strip_name(method.queue))
@@ -118,11 +116,11 @@ def queue_declare(channel: "ChannelSession", method: methods.QueueDeclare) -> Sc
     if method.passive:
         # Here an empty name does not stand for the queue that was declared last. RabbitMQ does the same.
         name = strip_name(method.queue)
-        # Another node may have deleted the queue, and this node has not heard of it yet. It would create the queue
+        # Another node may have deleted the queue, and this node has not applied that yet. It would create the queue
         # again.
         yield from await_metadata(channel)
         record = yield from find_queue(channel, name)
-        state = yield from state_of(channel, record.group, record.uid)
+        state = yield from query_state(channel, record.group, record.uid)
         if state is None:
             raise rejection_error(session, Rejection.NO_QUEUE, name)
     else:
@@ -196,7 +194,7 @@ def queue_bind(channel: "ChannelSession", method: methods.QueueBind) -> Script:
 
 
 def queue_unbind(channel: "ChannelSession", method: methods.QueueUnbind) -> Script:
-    """queue.unbind. If there is no such binding, the answer is the same."""
+    """queue.unbind. It succeeds also if there is no such binding."""
     yield from _bind_queue(channel, method, changes.unbind_queue)
     channel.send(methods.QueueUnbindOk())
 
@@ -215,7 +213,7 @@ def _check_memory(
     """Raise 506 if a node is low on memory and `find` finds nothing. Consumers declare again what exists."""
     if not channel.session.context.pressure.is_low_on_memory or find():
         return
-    yield from await_metadata(channel)  # another node may have made it a moment ago
+    yield from await_metadata(channel)  # another node may have declared it a moment ago
     if not find():
         raise ResourceError(
             f"low on memory: no new {kind} until the memory alarm ends; "
@@ -251,29 +249,30 @@ def _declare(
                 # The queue must be there at once: other nodes cannot see whether this node's memory has it, and
                 # x-expires counts from the moment at which the group creates it.
                 session.context.queue_creator.create(record)
-            # The shard hears of the queue from the first node that uses it, or from its leader. Until then the queue is
+            # The shard learns of the queue from the first node that uses it, or from its leader. Until then the queue
+            # is
             # empty, which is true for a new queue.
             return record, QueueState(0, 0)
         if record.settings.expires_ms:
             session.context.queue_creator.create(record)  # for x-expires, a declaration counts as use
         else:
             session.context.queue_creator.ensure(record)
-        state = yield from state_of(channel, record.group, record.uid)
+        state = yield from query_state(channel, record.group, record.uid)
         if state is not None:
             return record, state
         # The queue has ended in its group, and the metadata will soon follow. Delete it here, and try again. The
-        # deadline of the tickets limits how long this can go on.
+        # timeout of the requests limits how long this can go on.
         yield from _change(channel, changes.delete_queue(channel.request(METADATA_GROUP), record.uid))
 
 
 def _exchange_exists(channel: "ChannelSession", name: str) -> Generator[None, Any, None]:
     session = channel.session
-    found = session.node.metadata.topology.find_exchange(session.vhost, name)
-    if isinstance(found, AmqpError):
+    result = session.node.metadata.topology.find_exchange(session.vhost, name)
+    if isinstance(result, AmqpError):
         yield from await_metadata(channel)
-        found = session.node.metadata.topology.find_exchange(session.vhost, name)
-        if isinstance(found, AmqpError):
-            raise found
+        result = session.node.metadata.topology.find_exchange(session.vhost, name)
+        if isinstance(result, AmqpError):
+            raise result
 
 
 def _bind_exchange(

@@ -1,4 +1,4 @@
-"""The table that says which function carries out which method of a channel."""
+"""The table of handlers for the methods of a channel."""
 
 from collections.abc import Callable
 from typing import TYPE_CHECKING
@@ -27,7 +27,7 @@ def _access(channel: "ChannelSession", _method: methods.AccessRequest) -> None:
     channel.send(methods.AccessRequestOk(1))
 
 
-_AT_ONCE: dict[type[methods.Method], Callable[..., None]] = {
+_IMMEDIATE_HANDLERS: dict[type[methods.Method], Callable[..., None]] = {
     methods.BasicQos: consume.qos,
     methods.BasicRecover: consume.recover,
     methods.BasicRecoverAsync: consume.recover,
@@ -37,7 +37,7 @@ _AT_ONCE: dict[type[methods.Method], Callable[..., None]] = {
     methods.TxSelect: transaction.select,
     methods.TxRollback: transaction.rollback,
 }
-_SCRIPTS: dict[type[methods.Method], Callable[..., Script]] = {
+_WAITING_HANDLERS: dict[type[methods.Method], Callable[..., Script]] = {
     methods.ExchangeDeclare: declare.exchange_declare,
     methods.ExchangeDelete: declare.exchange_delete,
     methods.ExchangeBind: declare.exchange_bind,
@@ -53,7 +53,7 @@ _SCRIPTS: dict[type[methods.Method], Callable[..., Script]] = {
     methods.TxCommit: transaction.commit,
 }
 
-_KEEPING_ARGUMENTS = (
+_STORING_ARGUMENTS = (
     methods.ExchangeDeclare,
     methods.ExchangeBind,
     methods.QueueDeclare,
@@ -64,20 +64,20 @@ _KEEPING_ARGUMENTS = (
 
 
 def start(channel: "ChannelSession", method: methods.Method) -> None:
-    """Carry out a request, or begin it if it needs an answer of a group.
+    """Run the handler of a request. One that waits for a group runs as a script.
 
     Raises:
         CommandInvalid: 503, there is no such request.
         PreconditionFailed: 406, its arguments have too many values.
     """
     channel.method = method
-    at_once = _AT_ONCE.get(type(method))
-    if at_once is not None:
-        at_once(channel, method)
+    immediate = _IMMEDIATE_HANDLERS.get(type(method))
+    if immediate is not None:
+        immediate(channel, method)
         return
-    script = _SCRIPTS.get(type(method))
+    script = _WAITING_HANDLERS.get(type(method))
     if script is None:
         raise CommandInvalid("unimplemented method")
-    if isinstance(method, _KEEPING_ARGUMENTS) and method.arguments:
+    if isinstance(method, _STORING_ARGUMENTS) and method.arguments:
         check_extent(method.arguments)
     channel.run(script(channel, method))

@@ -1,6 +1,6 @@
 """The events of AMQP clients for `amq.rabbitmq.event`: logins, connections, channels and consumers.
 
-What the node does as its own client, on behalf of the HTTP API, makes none of them.
+The internal client of the HTTP API causes none.
 """
 
 from ipaddress import IPv4Address, ip_address
@@ -18,9 +18,9 @@ if TYPE_CHECKING:
     from node.session.delivery.consumer import ClientConsumer
 
 
-def login_checked(session: "ClientSession", amqp: "Connection", refusal: str | None = None) -> None:
-    """user.authentication.success or .failure. Args: refusal: why the login is refused, in the words of the log."""
-    if not _is_wanted(session):
+def login_checked(session: "ClientSession", amqp: "Connection", rejection: str | None = None) -> None:
+    """user.authentication.success, or .failure with the logged reason `rejection`."""
+    if not _has_subscribers(session):
         return
     user = session.user[:NAME_BYTES_MAX]
     headers = _socket(session, amqp) | {
@@ -28,16 +28,16 @@ def login_checked(session: "ClientSession", amqp: "Connection", refusal: str | N
         "connection_name": _name(session),
         "connection_type": "network",
     }
-    if refusal is not None:
-        error = f"user '{user}' - {'invalid credentials' if refusal == WRONG else refusal}"
+    if rejection is not None:
+        error = f"user '{user}' - {'invalid credentials' if rejection == WRONG else rejection}"
         headers["error"] = [ord(character) for character in error]  # an Erlang string is a list of numbers
-    key = "user.authentication.success" if refusal is None else "user.authentication.failure"
+    key = "user.authentication.success" if rejection is None else "user.authentication.failure"
     session.context.events.publish(Event(key, headers))
 
 
 def connection_created(session: "ClientSession", amqp: "Connection") -> None:
     """connection.created: the client has entered its vhost."""
-    if not _is_wanted(session):
+    if not _has_subscribers(session):
         return
     local = session.local
     headers = {
@@ -57,29 +57,26 @@ def connection_created(session: "ClientSession", amqp: "Connection") -> None:
 
 def connection_closed(session: "ClientSession", amqp: "Connection") -> None:
     """connection.closed, of a client that had entered its vhost."""
-    if _is_wanted(session):
+    if _has_subscribers(session):
         _publish(session, "connection.closed", _connection(session, amqp))
 
 
 def channel_created(session: "ClientSession", channel_id: int, number: int) -> None:
-    """channel.created."""
-    if _is_wanted(session):
+    if _has_subscribers(session):
         _publish(session, "channel.created", _channel(session, channel_id, number))
 
 
 def channel_closed(session: "ClientSession", channel_id: int, number: int) -> None:
-    """channel.closed."""
-    if _is_wanted(session):
+    if _has_subscribers(session):
         _publish(session, "channel.closed", _channel(session, channel_id, number))
 
 
 def consumer_created(
     session: "ClientSession", channel_id: int, consumer: "ClientConsumer", holders: "dict[int, Holder]"
 ) -> None:
-    """consumer.created."""
-    if not _is_wanted(session):
+    if not _has_subscribers(session):
         return
-    method = holders[consumer.id].wish
+    method = holders[consumer.id].consume_method
     assert method is not None, "it was made by basic.consume"
     headers = _consumer(session, channel_id, consumer, holders) | {
         "exclusive": method.exclusive,
@@ -94,11 +91,11 @@ def consumer_deleted(
     session: "ClientSession", channel_id: int, consumer: "ClientConsumer", holders: "dict[int, Holder]"
 ) -> None:
     """consumer.deleted, however the consumer has ended."""
-    if _is_wanted(session):
+    if _has_subscribers(session):
         _publish(session, "consumer.deleted", _consumer(session, channel_id, consumer, holders))
 
 
-def _is_wanted(session: "ClientSession") -> bool:
+def _has_subscribers(session: "ClientSession") -> bool:
     return session.node.metadata.topology.has_event_bindings and not session.is_internal
 
 

@@ -1,4 +1,4 @@
-"""What a group holds for a channel under one id: acks need to know, and people who look at the node."""
+"""What a channel records about its consumers, for acks and for stats."""
 
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -9,32 +9,24 @@ if TYPE_CHECKING:
 
 
 class Holder(NamedTuple):
-    """Holds messages of a queue for a channel: a consumer, or what takes single messages.
+    """A consumer, or the state of basic.get for one queue: unacked messages are held under its id.
 
     Args:
-        group: where the queue lives.
-        queue: its name.
-        traffic: of the channel, the queue and the vhost.
-        wish: what the client asked for; None: it takes single messages.
-        getter: takes these single messages; None: the holder is a consumer.
-        is_single_active: the queue serves one consumer at a time.
+        traffic: the counters of the channel, the queue and the vhost.
+        consume_method: set for a consumer.
+        getter: set for basic.get.
     """
 
     group: int
     queue: str
     traffic: "tuple[Traffic, Traffic, Traffic]"
-    wish: "BasicConsume | None" = None
+    consume_method: "BasicConsume | None" = None
     getter: "Getter | None" = None
     is_single_active: bool = False
 
 
 class ReplyConsumer(NamedTuple):
-    """The consumer for direct replies to a channel.
-
-    Args:
-        tag: tag of the consumer.
-        address: the routing key of the replies.
-    """
+    """A channel's consumer of direct replies. `address` is their routing key."""
 
     tag: str
     address: str

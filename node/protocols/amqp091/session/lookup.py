@@ -1,4 +1,4 @@
-"""Functions that several requests of a channel need: they make names, and find queues."""
+"""Name generation and queue lookups that the request handlers share."""
 
 from base64 import urlsafe_b64encode
 from collections.abc import Generator
@@ -16,11 +16,11 @@ if TYPE_CHECKING:
     from node.session.client import ClientSession
 
 RANDOM_BYTES = 17
-"""Random bytes in a name that the server makes. As URL-safe base64, the first 22 characters hold 132 bits of them."""
+"""Random bytes in a server-generated name. As URL-safe base64, the first 22 characters hold 132 bits of them."""
 
 
 def generate_name(session: "ClientSession", prefix: str) -> str:
-    """Make a name that nobody else has: `prefix` and 22 URL-safe characters."""
+    """A unique name: `prefix` and 22 random URL-safe characters."""
     return prefix + urlsafe_b64encode(session.node.random_bytes(RANDOM_BYTES)).decode("ascii")[:22]
 
 
@@ -39,13 +39,13 @@ def queue_name(channel: "ChannelSession", name: str) -> str:
 
 
 def await_metadata(channel: "ChannelSession") -> Generator[None, Any, None]:
-    """Wait until the metadata of this node knows everything that was committed before now."""
+    """A read barrier: wait until the local metadata has all that was committed before now."""
     channel.session.node.barrier(channel.request(METADATA_GROUP))
     yield
 
 
-def state_of(channel: "ChannelSession", group: int, uid: int) -> Generator[None, Any, QueueState | None]:
-    """Ask a group for one of its queues. None: the group does not have it."""
+def query_state(channel: "ChannelSession", group: int, uid: int) -> Generator[None, Any, QueueState | None]:
+    """Query a queue in its group. None: the group does not have it."""
     channel.session.node.query_queue(group, uid, channel.request(group))
     value = yield
     return value if isinstance(value, QueueState) else None
@@ -54,8 +54,8 @@ def state_of(channel: "ChannelSession", group: int, uid: int) -> Generator[None,
 def find_queue(channel: "ChannelSession", name: str) -> Generator[None, Any, QueueRecord]:
     """Find a queue that the connection may use.
 
-    If this node does not know the queue, another node may have declared it a moment ago. So the node first gets its
-    metadata up to date, and then says that there is no such queue.
+    If this node does not know the queue, another node may have declared it a moment ago. So a 404 comes only after a
+    read barrier.
 
     Raises:
         NotFound: 404, there is no such queue.
@@ -63,20 +63,20 @@ def find_queue(channel: "ChannelSession", name: str) -> Generator[None, Any, Que
     """
     session = channel.session
     owner = Owner(session.node.node_id, session.id)
-    found = session.node.metadata.topology.find_queue(session.vhost, name, owner)
-    if isinstance(found, AmqpError):
+    result = session.node.metadata.topology.find_queue(session.vhost, name, owner)
+    if isinstance(result, AmqpError):
         yield from await_metadata(channel)
-        found = session.node.metadata.topology.find_queue(session.vhost, name, owner)
-        if isinstance(found, AmqpError):
-            raise found
-    session.context.queue_creator.ensure(found)
-    return found
+        result = session.node.metadata.topology.find_queue(session.vhost, name, owner)
+        if isinstance(result, AmqpError):
+            raise result
+    session.context.queue_creator.ensure(result)
+    return result
 
 
-def rejection_error(session: "ClientSession", refusal: Rejection, name: str) -> AmqpError:
+def rejection_error(session: "ClientSession", rejection: Rejection, name: str) -> AmqpError:
     """The error that a client gets if the group of a queue refuses a command."""
     queue = resource_name("queue", name, session.vhost)
-    match refusal:
+    match rejection:
         case Rejection.NO_QUEUE:
             return NotFound(f"no {queue}")
         case Rejection.EXCLUSIVE_USE:
@@ -86,4 +86,4 @@ def rejection_error(session: "ClientSession", refusal: Rejection, name: str) -> 
         case Rejection.NOT_EMPTY:
             return PreconditionFailed(f"{queue} not empty")
         case _:
-            return InternalError(f"{queue}: {refusal.value}")
+            return InternalError(f"{queue}: {rejection.value}")

@@ -6,12 +6,7 @@ from node.session.client import ClientSession
 
 
 class PendingRelease:
-    """Waits until a group has freed what it held for a client that closes its connection or a channel.
-
-    Args:
-        session: session of the client.
-        done: is called then.
-    """
+    """A pending request without a timeout, which calls `done` on its reply."""
 
     __slots__ = ("_done", "session")
 
@@ -20,7 +15,6 @@ class PendingRelease:
         self._done = done
 
     def answered(self, _value: object) -> None:
-        """Go on: the group has freed everything."""
         self._done()
 
     def expired(self) -> None:

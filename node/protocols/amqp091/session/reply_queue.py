@@ -1,6 +1,6 @@
-"""Requests about direct replies: consume from `amq.rabbitmq.reply-to`, and ask whether a requester is still there.
+"""Direct reply-to: basic.consume from `amq.rabbitmq.reply-to`, and queue.declare of a reply address.
 
-`node.session.direct_reply` says how a reply finds its way.
+`node.session.direct_reply` describes how replies are routed.
 """
 
 from collections.abc import Generator
@@ -12,7 +12,7 @@ from node.broker.metadata.records import OUTSIDE_METADATA
 from node.broker.queues import commands
 from node.errors import AccessRefused, NotFound, PreconditionFailed
 from node.protocols.amqp091.session.holder import ReplyConsumer
-from node.protocols.amqp091.session.lookup import state_of
+from node.protocols.amqp091.session.lookup import query_state
 from node.protocols.amqp091.wire import methods
 from node.session.direct_reply import QUEUE, UID_BYTES, address, target
 from node.session.sequencer import Script
@@ -42,7 +42,7 @@ def open_queue(channel: "ChannelSession", method: methods.BasicConsume, tag: str
 
 
 def declare(channel: "ChannelSession", method: methods.QueueDeclare, name: str) -> Script:
-    """queue.declare for an address of direct replies. It creates nothing, and only asks whether the requester is there.
+    """queue.declare for an address of direct replies. It creates nothing, and only checks that the requester exists.
 
     Raises:
         NotFound: 404, the requester has gone.
@@ -61,7 +61,7 @@ def check_bindable(name: str) -> None:
 
 
 def _is_alive(channel: "ChannelSession", name: str) -> Generator[None, Any, bool]:
-    found = target(channel.session.node, name)
-    if found is None:
+    queue = target(channel.session.node, name)
+    if queue is None:
         return False
-    return (yield from state_of(channel, *found)) is not None
+    return (yield from query_state(channel, *queue)) is not None

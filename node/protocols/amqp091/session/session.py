@@ -59,9 +59,9 @@ _UPDATE_SECRET_IDS = (ConnectionUpdateSecret.class_id, ConnectionUpdateSecret.me
 
 
 class AmqpSession(ClientSession):
-    """See the module."""
+    """The `ClientSession` of AMQP 0-9-1. `certified_user` and `options` are passed to its `Connection`."""
 
-    __slots__ = ("_beginning", "_closing", "amqp", "channels", "is_renewing")
+    __slots__ = ("_closing", "_starting", "amqp", "channels", "is_updating_secret")
 
     def __init__(
         self,
@@ -77,8 +77,8 @@ class AmqpSession(ClientSession):
         super().__init__(context, conn, peer=peer, is_loopback=is_loopback, core=self.amqp)
         self.channels: dict[int, ChannelSession] = {}
         self._closing: ConnectionClosing | None = None
-        self._beginning: deque[ChannelSession] = deque()
-        self.is_renewing = False  # a new token is being checked
+        self._starting: deque[ChannelSession] = deque()
+        self.is_updating_secret = False  # a new token is being checked
 
     @property
     def host(self) -> str:
@@ -97,7 +97,6 @@ class AmqpSession(ClientSession):
         self.handle(events)
 
     def handle(self, events: list[Event]) -> None:
-        """Carry out events, in the order of the client."""
         for event in events:
             if self.ended:
                 break
@@ -118,7 +117,7 @@ class AmqpSession(ClientSession):
             self.touch()
 
     def on_timer(self, now_ms: int) -> None:
-        """Look at the clock: a heartbeat may be due, or something may have taken too long."""
+        """Send a heartbeat or time out, if that is due."""
         self.handle(self.amqp.tick(now_ms))
         self._set_timer()
 
@@ -126,13 +125,13 @@ class AmqpSession(ClientSession):
         """Go on after the shell has checked the password. Args: answer: see `Frontend.login_result`."""
         if self.ended:
             return
-        if self.is_renewing:
+        if self.is_updating_secret:
             self._secret_checked(answer)
         elif isinstance(answer, str):
             self._refuse(answer)
         else:
             self.user, self.grant = answer
-            if self._is_from_afar():  # a token names its user only now
+            if self._violates_loopback():  # a token names its user only now
                 self._refuse(NOT_LOOPBACK)
                 return
             client_events.login_checked(self, self.amqp)
@@ -158,7 +157,7 @@ class AmqpSession(ClientSession):
         self._finish_when_done()
 
     def lose(self) -> None:
-        """The client has gone. Do what it asked for before, answer nothing, and free everything."""
+        """The client is gone: execute its earlier requests without replies, and then free everything."""
         self.context.timers.drop(self)
         if self.ended:
             return
@@ -169,13 +168,12 @@ class AmqpSession(ClientSession):
         self._finish_when_done()
 
     def end(self) -> None:
-        """See `ClientSession`."""
         if not self.ended and self.vhost:
             client_events.connection_closed(self, self.amqp)
         super().end()
 
     def channel_closed(self, channel: ChannelSession) -> None:
-        """Forget a channel that has ended, and free what the groups hold for it."""
+        """Remove a channel that has ended, and free what the groups hold for it."""
         if self.channels.pop(channel.id, None) is None:
             return
         self.context.count_channel(self.user, -1)
@@ -190,11 +188,11 @@ class AmqpSession(ClientSession):
 
         It may end at once, and so let the next channel begin. The loop keeps such calls from nesting.
         """
-        self._beginning.append(channel)
-        if len(self._beginning) == 1:
-            while self._beginning:
-                self._beginning[0].answered(None)
-                self._beginning.popleft()
+        self._starting.append(channel)
+        if len(self._starting) == 1:
+            while self._starting:
+                self._starting[0].answered(None)
+                self._starting.popleft()
 
     @property
     def consumes(self) -> bool:
@@ -206,7 +204,6 @@ class AmqpSession(ClientSession):
         return any(group in channel.groups for channel in self.channels.values())
 
     def rows(self, kind: "Kind") -> "Iterable[Row]":
-        """What people are shown of the connection, its channels or its consumers."""
         if kind == "connections":
             return stats.connection_rows(self, self.amqp, self.channels)
         return (
@@ -267,36 +264,36 @@ class AmqpSession(ClientSession):
         opened.open(event.before.session if event.before is not None else None)
 
     def _set_timer(self) -> None:
-        """Set the timer for the next look at the clock. Call this after events that can make it earlier."""
+        """Call this after each event that can make the next deadline earlier."""
         self.context.timers.at(self.amqp.due_ms, self)
 
     def _login(self, mechanism: str, user: str, password: str) -> None:
         self.user = user
-        if self._is_from_afar() and not (self.context.options.takes_tokens and is_token(password)):
+        if self._violates_loopback() and not (self.context.options.takes_tokens and is_token(password)):
             self._refuse(NOT_LOOPBACK)
             return
         check = CheckLogin(self.conn, mechanism, user, password, self.host)
         self.context.metadata_sync.wait(self, lambda: self.context.outputs.append(check))
 
     def _update_secret(self, secret: bytes) -> None:
-        """Have a new token checked. If the client logged in with a password, nothing changes, as in RabbitMQ."""
+        """connection.update-secret: verify a new token. After a password login it has no effect, as in RabbitMQ."""
         if self.grant is None:
             self.amqp.send(0, ConnectionUpdateSecretOk())
             return
-        if self.is_renewing:
+        if self.is_updating_secret:
             self.fail(CommandInvalid("the secret before this one is not checked yet", *_UPDATE_SECRET_IDS))
             return
         token = secret.decode("latin-1")
         if not is_token(token):
             self._secret_checked("the new secret is no token")
             return
-        self.is_renewing = True
+        self.is_updating_secret = True
         self.context.outputs.append(CheckLogin(self.conn, self.amqp.mechanism, self.user, token, self.host))
 
     def _secret_checked(self, answer: Identity | str) -> None:
-        """Go on with what the new token allows, or end the connection. Args: answer: a text says why it was refused."""
-        self.is_renewing = False
-        if isinstance(answer, Identity) and _person(answer) != _person(Identity(self.user, self.grant)):
+        """Adopt the scopes of the new token, or close the connection if `answer` is the reason for its rejection."""
+        self.is_updating_secret = False
+        if isinstance(answer, Identity) and _principal(answer) != _principal(Identity(self.user, self.grant)):
             answer = "the new token is another user's"
         if isinstance(answer, str):
             self.context.outputs.append(LoginRefused(self.conn, self.user, answer))
@@ -307,7 +304,7 @@ class AmqpSession(ClientSession):
         self.amqp.send(0, ConnectionUpdateSecretOk())
         self.touch()
 
-    def _is_from_afar(self) -> bool:
+    def _violates_loopback(self) -> bool:
         return self.user in self.context.options.loopback_users and not self.is_loopback
 
     def _refuse(self, reason: str) -> None:
@@ -329,15 +326,15 @@ class AmqpSession(ClientSession):
         else:
             self.counted(vhost, error)
 
-    def counted(self, vhost: str, refusal: object) -> None:
-        """Nothing but a limit could still keep the client out, or a change since it was asked for."""
+    def counted(self, vhost: str, rejection: object) -> None:
+        """Finish connection.open after the connection limit was checked. Access may have been revoked meanwhile."""
         if self.ended:
             return
-        if refusal is None:
-            refusal = vhost_error(self, vhost)
-        if isinstance(refusal, AmqpError):
-            refusal.class_id, refusal.method_id = ConnectionOpen.class_id, ConnectionOpen.method_id
-            self.fail(refusal)
+        if rejection is None:
+            rejection = vhost_error(self, vhost)
+        if isinstance(rejection, AmqpError):
+            rejection.class_id, rejection.method_id = ConnectionOpen.class_id, ConnectionOpen.method_id
+            self.fail(rejection)
             return
         self.vhost = vhost
         self.plans = self.context.plans_of(self)
@@ -350,32 +347,32 @@ class AmqpSession(ClientSession):
         self.touch()
 
     def _leave(self, closing: ConnectionClosing) -> None:
-        """Close the connection when all channels have done what the client asked for before."""
+        """Close the connection when all channels have executed their earlier requests."""
         self._closing = closing
-        is_wished = closing.error is None
+        is_clean = closing.error is None
         channels = list(self.channels.values())
         for channel in channels:
-            channel.handle(ChannelClosing(channel.amqp, None) if is_wished else ChannelClosed(channel.amqp))
+            channel.handle(ChannelClosing(channel.amqp, None) if is_clean else ChannelClosed(channel.amqp))
         if not channels:
             self._finish_when_done()
 
     def _finish_when_done(self) -> None:
-        """If the connection is to end and no channel is left: delete its exclusive queues, then tell the client."""
+        """If the connection is to end and no channel is left: delete its exclusive queues, then finish."""
         if self.channels or not (self.ended or self._closing):
             return
         if self.may_own:
             self.may_own = False
             request_id = 0
             if not self.ended and self._closing is not None and self._closing.error is None:
-                freeing = PendingRelease(self, self._finish)
-                request_id = self.requests.issue(freeing, METADATA_GROUP, has_deadline=False)
+                release = PendingRelease(self, self._finish)
+                request_id = self.requests.issue(release, METADATA_GROUP, has_deadline=False)
             self.node.submit(METADATA_GROUP, changes.close_session(request_id, self.id))
             if request_id:
                 return
         self._finish()
 
     def _finish(self) -> None:
-        if self.may_own:  # it was counted for a new limit while it said goodbye
+        if self.may_own:  # it was counted for a new limit while it was closing
             self.may_own = False
             self.node.submit(METADATA_GROUP, changes.close_session(0, self.id))
         if not self.ended:
@@ -385,6 +382,6 @@ class AmqpSession(ClientSession):
             self._set_timer()
 
 
-def _person(identity: Identity) -> tuple[str, str]:
+def _principal(identity: Identity) -> tuple[str, str]:
     """The name alone is not enough: it may be an application's, or the one that the client gave."""
     return identity.user, identity.grant.subject if identity.grant else ""

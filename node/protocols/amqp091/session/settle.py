@@ -1,4 +1,4 @@
-"""Acks, rejects and returns of a client. The group that holds the messages hears of them as ranges of delivery ids."""
+"""Acks, rejects and requeues of a client. They reach the group of the queue as ranges of delivery ids."""
 
 from typing import TYPE_CHECKING
 
@@ -14,9 +14,9 @@ Delivered = tuple[int, int, int]
 
 
 def settle(channel: "ChannelSession", event: "Settle") -> None:
-    """Tell the groups what the client has settled, or keep it until the transaction is committed."""
+    """Submit a settlement, or buffer it if the channel is transactional."""
     if channel.transaction is not None:
-        channel.transaction.keep_settled(event)
+        channel.transaction.add_settled(event)
     elif event.outcome is ACKED:
         _ack(channel, event.deliveries)
     else:
@@ -28,7 +28,7 @@ def settle(channel: "ChannelSession", event: "Settle") -> None:
 
 
 def _ack(channel: "ChannelSession", deliveries: list[Delivered]) -> None:
-    """Let the next messages go out at once. The groups hear of the acks later, together with others."""
+    """Free the prefetch credit at once. The acks reach the groups later, in batches."""
     consumers, limit = channel.session.context.consumers, channel.limit
     for consumer_id, first_id, last_id in deliveries:
         holder = channel.holders.get(consumer_id)
@@ -53,7 +53,6 @@ def _ack(channel: "ChannelSession", deliveries: list[Delivered]) -> None:
 
 
 def command(outcome: Disposition, consumer: int, ranges: list[tuple[int, int]]) -> commands.Parts:
-    """Make the command that tells a group what the client has done with deliveries."""
     if outcome is Disposition.ACK:
         return commands.settle(consumer, ranges)
     if outcome is Disposition.REJECT:
@@ -62,9 +61,7 @@ def command(outcome: Disposition, consumer: int, ranges: list[tuple[int, int]]) 
 
 
 def release(channel: "ChannelSession", deliveries: list[Delivered], outcome: Disposition) -> None:
-    """Note that the client no longer holds some messages, and that their groups were told so. Call
-    `resume_deliveries` next.
-    """
+    """Free the credit of deliveries whose settlement is submitted. Call `resume_deliveries` next."""
     consumers = channel.session.context.consumers
     for consumer_id, first_id, last_id in deliveries:
         count = last_id - first_id + 1
@@ -83,7 +80,7 @@ def release(channel: "ChannelSession", deliveries: list[Delivered], outcome: Dis
 
 
 def resume_deliveries(channel: "ChannelSession", deliveries: list[Delivered]) -> None:
-    """Send waiting messages into the room that these deliveries have left."""
+    """Deliver read-ahead messages with the credit that `release` has freed."""
     if channel.limit is not None:
         channel.limit.flush()
         return
@@ -95,11 +92,11 @@ def resume_deliveries(channel: "ChannelSession", deliveries: list[Delivered]) ->
 
 def by_consumer(deliveries: list[Delivered]) -> dict[int, list[tuple[int, int]]]:
     """Sort deliveries by consumer. Each consumer has its ranges in the order of delivery."""
-    found: dict[int, list[tuple[int, int]]] = {}
+    grouped: dict[int, list[tuple[int, int]]] = {}
     for consumer, first, last in deliveries:
-        ranges = found.get(consumer)
+        ranges = grouped.get(consumer)
         if ranges is None:
-            found[consumer] = [(first, last)]
+            grouped[consumer] = [(first, last)]
         else:
             ranges.append((first, last))
-    return found
+    return grouped

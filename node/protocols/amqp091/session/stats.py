@@ -1,7 +1,7 @@
-"""What people are shown of a client connection, its channels and consumers: plain values, named as RabbitMQ names them.
+"""The stats of a connection, its channels and its consumers: JSON values with RabbitMQ's field names.
 
-Made when somebody asks. Nothing is kept for it on the way of messages but the counters in `node.session.counters`.
-Clients go on between two rows: they open and close channels, and begin and cancel consumers.
+Rows are generated on demand, so the hot path only keeps `node.session.counters`. Channels and consumers may come and
+go between two rows.
 """
 
 import math
@@ -33,8 +33,8 @@ def _state(session: "ClientSession", amqp: "Connection") -> str:
 
 def connection_rows(session: "ClientSession", amqp: "Connection", channels: "Channels") -> "Iterator[Row]":
     name = amqp.client_properties.get("connection_name")
-    # Bunny says that its name is nothing. Clients that await a text would refuse the whole list because of a null.
-    said = {key: value for key, value in amqp.client_properties.items() if value is not None}
+    # Bunny sends a null name. API clients that expect a string would reject the whole list.
+    properties = {key: value for key, value in amqp.client_properties.items() if value is not None}
     yield {
         "user": session.user,
         "vhost": session.vhost,
@@ -46,7 +46,7 @@ def connection_rows(session: "ClientSession", amqp: "Connection", channels: "Cha
         "frame_max": amqp.frame_max,
         "timeout": amqp.heartbeat_s,
         "connected_at": session.connected_ms,
-        "client_properties": shown(said),
+        "client_properties": shown(properties),
         **({"user_provided_name": name} if isinstance(name, str) else {}),
     }
 
@@ -61,7 +61,7 @@ def channel_rows(session: "ClientSession", channels: "Channels") -> "Iterator[Ro
             "number": amqp.number,
             "user": session.user,
             "vhost": session.vhost,
-            "state": "closing" if channel.gone else "running",
+            "state": "closing" if channel.is_silenced else "running",
             "consumer_count": len(channel.consumers),
             "prefetch_count": channel.prefetch,
             "global_prefetch_count": limit,
@@ -87,18 +87,18 @@ def _consumers_of(channel: "ChannelSession") -> "Iterator[Row]":
         if channel.consumers.get(tag) is not consumer:
             continue  # it was cancelled meanwhile
         holder = channel.holders[consumer.id]
-        assert holder.wish is not None, "it was made by basic.consume"
+        assert holder.consume_method is not None, "it was made by basic.consume"
         yield {
             "consumer_tag": tag,
             "consumer_id": consumer.id,
             "ack_required": not consumer.no_ack,
-            "exclusive": holder.wish.exclusive,
+            "exclusive": holder.consume_method.exclusive,
             "active": True,
             "activity_status": "up",
             "prefetch_count": consumer.prefetch,
             "messages_unacknowledged": 0 if consumer.no_ack else consumer.unacked,
             **({"held_since_ms": channel.sent_at.of(oldest[consumer.id])} if consumer.id in oldest else {}),
-            "arguments": shown(holder.wish.arguments),
+            "arguments": shown(holder.consume_method.arguments),
             "queue": {"name": holder.queue, "vhost": channel.session.vhost},
             "channel_number": channel.amqp.number,
             "user": channel.session.user,
@@ -106,7 +106,7 @@ def _consumers_of(channel: "ChannelSession") -> "Iterator[Row]":
 
 
 def shown(value: Any) -> Any:
-    """A value of a field table as JSON can say it."""
+    """A field value as JSON."""
     if isinstance(value, dict):
         return {key: shown(each) for key, each in value.items()}
     if isinstance(value, list):

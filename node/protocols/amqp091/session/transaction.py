@@ -1,6 +1,6 @@
 """Transactions (tx.select, tx.commit, tx.rollback): messages and acks of a channel take effect together, or not at all.
 
-A message is routed when it is published, and then kept here until the commit. So are acks. A commit sends each group
+A message is routed when it is published, and then buffered until the commit. So are acks. A commit sends each group
 all that concerns it, the messages first, as part of one log entry. A transaction is atomic for each group, but not over
 several groups: see docs/concepts/transactions.md. The protocol core keeps the delivery tags
 (`node.protocols.amqp091.connection.unacked`).
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 class Commit:
-    """Waits until all groups have answered that take part in a commit."""
+    """Waits for the replies of all groups that take part in a commit."""
 
     __slots__ = ("_awaited", "_channel", "_is_partial", "_size_bytes", "session")
 
@@ -34,12 +34,14 @@ class Commit:
         self._is_partial = False
 
     def request_id(self, group: int) -> int:
-        """Make a ticket for one more answer. It has no deadline, because a late commit is still a commit."""
+        """Issue a request id for one more reply. It has no deadline, because a late commit is still a commit."""
         self._awaited += 1
         return self.session.requests.issue(self, group, has_deadline=False)
 
     def answered(self, value: object) -> None:
-        """Count the answer of a group. After the last one, tell the channel whether queues have refused messages."""
+        """Count the answer of a group. After the last one, resume the channel with whether queues have refused
+        messages.
+        """
         if not self._awaited:
             return
         self._is_partial = self._is_partial or isinstance(value, Overflowed)
@@ -83,9 +85,9 @@ def commit(channel: "ChannelSession", _method: methods.TxCommit) -> Script:
 
 
 def rollback(channel: "ChannelSession", _method: methods.TxRollback) -> None:
-    """tx.rollback: forget what was published and settled. The protocol core has made the deliveries unacked again."""
+    """tx.rollback: discard what was published and settled. The protocol core has made the deliveries unacked again."""
     assert channel.transaction is not None, "the protocol core knows that the channel is transactional"
-    channel.transaction.forget()
+    channel.transaction.clear()
     channel.send(methods.TxRollbackOk())
 
 
@@ -94,7 +96,7 @@ def submit(channel: "ChannelSession", transaction: Transaction) -> Commit | None
     session = channel.session
     bundles, returned, settled = transaction.bundles, transaction.returned, transaction.settled
     size_bytes = transaction.size_bytes
-    transaction.forget()
+    transaction.clear()
     for count, packed in returned:
         channel.send_returned(count, packed)
     committed = Commit(channel, size_bytes)

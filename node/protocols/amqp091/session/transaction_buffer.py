@@ -10,15 +10,11 @@ if TYPE_CHECKING:
     from node.session.publishing.bundler import Bundle
 
 SETTLEMENT_BYTES = 64
-"""In the bounds, a kept range of deliveries counts as so many bytes."""
+"""What a buffered range of deliveries is charged."""
 
 
 class Transaction:
-    """What a channel has published and settled since tx.select, or since the last commit or rollback.
-
-    Attributes:
-        size_bytes: how many bytes it counts for in the bounds.
-    """
+    """What a channel has published and settled since its last commit. `size_bytes` counts for back-pressure."""
 
     __slots__ = ("_is_too_large", "_session", "bundles", "returned", "settled", "size_bytes")
 
@@ -32,29 +28,26 @@ class Transaction:
 
     @property
     def message_count(self) -> int:
-        """Messages that were published and not committed."""
         return sum([bundle.count for bundle in self.bundles]) + sum([count for count, _ in self.returned])
 
     @property
     def ack_count(self) -> int:
-        """Deliveries that were settled, which is not committed."""
         settled = [delivery for event in self.settled for delivery in event.deliveries]
         return sum([last - first + 1 for _, first, last in settled])
 
     def keep(self, bundles: "list[Bundle]", size_bytes: int) -> None:
-        """Keep messages that go to queues."""
+        """Buffer routed messages."""
         self.bundles += bundles
-        self._keep(size_bytes)
+        self._charge(size_bytes)
 
-    def keep_returned(self, count: int, packed: bytes) -> None:
-        """Keep mandatory messages that no queue takes."""
+    def add_returned(self, count: int, packed: bytes) -> None:
+        """Buffer unroutable mandatory messages."""
         self.returned.append((count, packed))
-        self._keep(len(packed))
+        self._charge(len(packed))
 
-    def keep_settled(self, event: "Settle") -> None:
-        """Keep what the client has settled."""
+    def add_settled(self, event: "Settle") -> None:
         self.settled.append(event)
-        self._keep(SETTLEMENT_BYTES * len(event.deliveries))
+        self._charge(SETTLEMENT_BYTES * len(event.deliveries))
 
     def check(self) -> None:
         """Raise 311 if the transaction has become too large."""
@@ -62,13 +55,12 @@ class Transaction:
             bytes_max = self._session.context.options.connection_bytes_max
             raise ContentTooLarge(f"the transactions of this connection hold more than {bytes_max} bytes")
 
-    def forget(self) -> None:
-        """Drop all that is kept."""
+    def clear(self) -> None:
         self.bundles, self.returned, self.settled = [], [], []
         self._session.release_transaction(self.size_bytes)
         self.size_bytes = 0
 
-    def _keep(self, size_bytes: int) -> None:
+    def _charge(self, size_bytes: int) -> None:
         self.size_bytes += size_bytes
         if not self._session.charge_transaction(size_bytes):
             self._is_too_large = True

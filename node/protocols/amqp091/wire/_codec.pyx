@@ -40,7 +40,7 @@ cdef enum:
     WAIT_HEADER_BYTES_MAX = 8192
     WAIT_BODY_FRAMES_MAX = 16
 
-# What may be said of bytes that are no whole frame, or of content that makes no record. Never an offset: those are >= 0.
+# Why bytes are no frame, or content is no record. Negative, so that they differ from offsets.
 cdef enum:
     PARTIAL = -1
     UNKNOWN_TYPE = -2
@@ -65,7 +65,7 @@ cdef struct Content:
 
 
 cdef inline int frame_at(const uint8_t* data, int64_t size, int64_t pos, int64_t frame_max, Frame* frame) noexcept nogil:
-    """Fill in the frame at `pos`: 0, or why there is none. After a fault, only what was judged is filled in."""
+    """Fill in the frame at `pos`: 0, or why there is none. After an error, only the checked fields are set."""
     cdef int64_t payload_bytes
     if size - pos < 7:
         return PARTIAL
@@ -87,7 +87,7 @@ cdef inline int frame_at(const uint8_t* data, int64_t size, int64_t pos, int64_t
     return 0
 
 
-cdef bint publish_args_add_up(const uint8_t* data, int64_t pos, int64_t end) noexcept nogil:
+cdef bint are_valid_publish_args(const uint8_t* data, int64_t pos, int64_t end) noexcept nogil:
     """Ticket, exchange, routing key, flags, and nothing else."""
     pos += 2
     if pos >= end:
@@ -114,14 +114,14 @@ cdef int measure(const uint8_t* data, int64_t size, int64_t pos, int channel, in
     cdef int64_t header_bytes
     cdef uint64_t body_size, missing, payload_bytes
     cdef int frames = 0
-    cdef int kind, found = frame_at(data, size, pos, frame_max, &frame)
-    if found == PARTIAL:
+    cdef int kind, status = frame_at(data, size, pos, frame_max, &frame)
+    if status == PARTIAL:
         return unfinished(data, size, pos, channel, FRAME_HEADER, WAIT_HEADER_BYTES_MAX)
-    if found < 0 or frame.type != FRAME_HEADER or frame.channel != channel:
+    if status < 0 or frame.type != FRAME_HEADER or frame.channel != channel:
         return SINGLE
     header_bytes = frame.end - frame.start
     kind = header_kind(data + frame.start, header_bytes)
-    if kind == BROKEN:
+    if kind == MALFORMED:
         return SINGLE
     content.is_special = kind == SPECIAL
     body_size = get64(data + frame.start + 4)
@@ -130,15 +130,15 @@ cdef int measure(const uint8_t* data, int64_t size, int64_t pos, int channel, in
     missing = body_size
     pos = frame.end + 1
     while missing:
-        found = frame_at(data, size, pos, frame_max, &frame)
-        if found == PARTIAL:
+        status = frame_at(data, size, pos, frame_max, &frame)
+        if status == PARTIAL:
             if body_size > WAIT_BODY_BYTES_MAX or header_bytes > WAIT_HEADER_BYTES_MAX:
                 return SINGLE
             if frames > WAIT_BODY_FRAMES_MAX:
                 return SINGLE
             return unfinished(data, size, pos, channel, FRAME_BODY, missing)
         payload_bytes = <uint64_t> (frame.end - frame.start)
-        if found < 0 or frame.type != FRAME_BODY or frame.channel != channel or payload_bytes > missing:
+        if status < 0 or frame.type != FRAME_BODY or frame.channel != channel or payload_bytes > missing:
             return SINGLE
         missing -= payload_bytes
         frames += 1
@@ -189,11 +189,11 @@ cdef int64_t scan_run(bytes source, Frame* method, int64_t frame_max, int64_t ru
     cdef bytes packed
     cdef tuple run, before
     cdef uint8_t* to
-    cdef int found = 0
+    cdef int status = 0
     cdef bint is_special = False
     while True:
-        found = measure(data, size, pos + head_bytes, method.channel, frame_max, &content)
-        if found < 0:
+        status = measure(data, size, pos + head_bytes, method.channel, frame_max, &content)
+        if status < 0:
             break
         if count == 0:
             is_special = content.is_special
@@ -208,7 +208,7 @@ cdef int64_t scan_run(bytes source, Frame* method, int64_t frame_max, int64_t ru
         if size - pos < head_bytes or memcmp(data + pos, head, head_bytes) != 0:
             break
     if count == 0:
-        return found
+        return status
     packed = PyBytes_FromStringAndSize(NULL, run_bytes)
     to = <uint8_t*> PyBytes_AS_STRING(packed)
     pos = method.start - 7
@@ -270,15 +270,15 @@ cdef int64_t scan_acks(const uint8_t* data, int64_t size, Frame* method, list it
     return pos
 
 
-cdef tuple error_item(bytes source, Frame* frame, int fault, int64_t frame_max):
+cdef tuple error_item(bytes source, Frame* frame, int status, int64_t frame_max):
     cdef bytes payload = b""
     cdef str text = "unknown_frame"
-    if fault == TOO_LARGE:
+    if status == TOO_LARGE:
         text = "{frame_too_large,%d,%d}" % (frame.end - frame.start, frame_max - 8)
-    elif fault != UNKNOWN_TYPE:
-        # Only a frame that is there in full is quoted: what is said must not depend on how the bytes were cut.
+    elif status != UNKNOWN_TYPE:
+        # Only a frame that is there in full is quoted: the text must not depend on how the bytes were cut.
         payload = source[frame.start:frame.end]
-        if fault == BAD_END:
+        if status == BAD_END:
             text = "{invalid_frame_end_marker,%d}" % source[frame.end]
     return (ERROR, frame.channel, 501, frame_fault(frame.type, payload, text))
 
@@ -290,14 +290,14 @@ def scan(bytes data not None, int64_t frame_max, int64_t run_bytes_max):
     cdef int64_t pos = 0, after
     cdef uint32_t method_id
     cdef Frame frame
-    cdef int found
+    cdef int status
     cdef list items = []
     while True:
-        found = frame_at(raw, size, pos, frame_max, &frame)
-        if found == PARTIAL:
+        status = frame_at(raw, size, pos, frame_max, &frame)
+        if status == PARTIAL:
             return items, pos
-        if found < 0:
-            items.append(error_item(data, &frame, found, frame_max))
+        if status < 0:
+            items.append(error_item(data, &frame, status, frame_max))
             return items, size
         if frame.type != FRAME_METHOD:
             items.append((
@@ -310,7 +310,7 @@ def scan(bytes data not None, int64_t frame_max, int64_t run_bytes_max):
         method_id = get32(raw + frame.start)
         after = SINGLE
         if method_id == BASIC_PUBLISH:
-            if publish_args_add_up(raw, frame.start + 4, frame.end):
+            if are_valid_publish_args(raw, frame.start + 4, frame.end):
                 after = scan_run(data, &frame, frame_max, run_bytes_max, items)
         elif method_id == BASIC_ACK and frame.end - frame.start == 13:
             after = scan_acks(raw, size, &frame, items)

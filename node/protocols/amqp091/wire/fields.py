@@ -92,22 +92,22 @@ M = TypeVar("M", bound=Method)
 def amqp_method(
     name: str, class_id: int, method_id: int, *, synchronous: bool = False, has_content: bool = False
 ) -> Callable[[type[M]], type[M]]:
-    """A decorator that makes a method of a class with annotated fields, and registers it under its ids."""
+    """A decorator that makes a dataclass of a method, and registers it under its ids."""
 
     def decorate(source: type[M]) -> type[M]:
         layout = tuple(get_annotations(source).items())
         assert all(kind in FIELD_TYPES for _, kind in layout), f"{name} has a field of an unknown type"
-        made = dataclass(slots=True)(source)
-        made.name = name
-        made.class_id = class_id
-        made.method_id = method_id
-        made.synchronous = synchronous
-        made.has_content = has_content
-        made.layout = layout
+        method_class = dataclass(slots=True)(source)
+        method_class.name = name
+        method_class.class_id = class_id
+        method_class.method_id = method_id
+        method_class.synchronous = synchronous
+        method_class.has_content = has_content
+        method_class.layout = layout
         key = class_id << 16 | method_id
         assert key not in _METHODS, f"{name} has the ids of {_METHODS[key].name}"
-        _METHODS[key] = made
-        return made
+        _METHODS[key] = method_class
+        return method_class
 
     return decorate
 
@@ -125,15 +125,15 @@ def decode_method(method_id: int, args: bytes) -> Method:
         FrameError: 501, the arguments are malformed.
         AmqpSyntaxError: 502, a table nests too deep.
     """
-    made = _METHODS.get(method_id)
-    if made is None:
+    method_class = _METHODS.get(method_id)
+    if method_class is None:
         msg = "unimplemented method"
         raise CommandInvalid(msg, method_id >> 16, method_id & 0xFFFF)
     try:
-        build: Callable[..., Method] = made
-        return build(*_decode_fields(made.layout, args))
+        build: Callable[..., Method] = method_class
+        return build(*_decode_fields(method_class.layout, args))
     except AmqpError as error:
-        error.class_id, error.method_id = made.class_id, made.method_id
+        error.class_id, error.method_id = method_class.class_id, method_class.method_id
         raise
 
 
@@ -143,7 +143,6 @@ def frame(frame_type: int, channel: int, payload: bytes) -> bytes:
 
 
 def method_frame(channel: int, method: Method) -> bytes:
-    """Return the whole frame for a method."""
     return frame(_METHOD_FRAME, channel, method.encode())
 
 

@@ -10,7 +10,7 @@ import struct
 from typing import Final, Literal
 
 from node.errors import FrameError
-from node.message.content_header import frame_fault, header_adds_up, is_special
+from node.message.content_header import frame_fault, is_special, is_valid_header
 from node.message.reference import RECORD_HEAD, check_range, exrk_end, record_at
 from node.protocols.amqp091.wire.scan_items import (
     ACK,
@@ -62,7 +62,7 @@ _Frame = tuple[int, int, int, int]
 
 
 def scan(data: bytes, frame_max: int, run_bytes_max: int) -> tuple[list[Item], int]:
-    """Make runs and frames of the bytes that a client has sent.
+    """Parse a client's bytes into runs and frames.
 
     Published runs that follow each other on one channel are one item.
 
@@ -90,7 +90,7 @@ def scan(data: bytes, frame_max: int, run_bytes_max: int) -> tuple[list[Item], i
             continue
         method_id = int.from_bytes(data[start : start + 4], "big")
         after = _SINGLE
-        if method_id == _BASIC_PUBLISH and _publish_args_add_up(data, start + 4, end):
+        if method_id == _BASIC_PUBLISH and _are_valid_publish_args(data, start + 4, end):
             after = _scan_run(data, frame, frame_max, run_bytes_max, items)
         elif method_id == _BASIC_ACK and end - start == _ACK_PAYLOAD_BYTES:
             after = _scan_acks(data, frame, items)
@@ -154,9 +154,9 @@ def content_frames(  # noqa: PLR0917 - the hot call of delivery; keywords cost a
 
 
 def _frame_at(data: bytes, pos: int, frame_max: int) -> _Frame | str | None:
-    """The frame at `pos`. None: it is not complete yet. A text: it is malformed, and the text says why.
+    """The frame at `pos`. None if it is incomplete; the reason as text if it is malformed.
 
-    Type and size are checked as soon as they have come. So the node does not wait for a frame that it would refuse.
+    Type and size are checked on arrival, so that the node never waits for a frame that it would reject.
     """
     if len(data) - pos < 7:
         return None
@@ -176,16 +176,16 @@ def _frame_at(data: bytes, pos: int, frame_max: int) -> _Frame | str | None:
     return frame_type, channel, pos + 7, end
 
 
-def _error_item(data: bytes, pos: int, fault: str) -> Item:
+def _error_item(data: bytes, pos: int, problem: str) -> Item:
     frame_type, channel, size = _FRAME_HEAD.unpack_from(data, pos)
     payload = b""
-    if fault.startswith("{invalid") or (fault == "unknown_frame" and frame_type == _FRAME_METHOD):
+    if problem.startswith("{invalid") or (problem == "unknown_frame" and frame_type == _FRAME_METHOD):
         # The text quotes a frame only if all of it has come. So it does not depend on how the network cut the bytes.
         payload = data[pos + 7 : pos + 7 + size]
-    return (ERROR, channel, FrameError.reply_code, frame_fault(frame_type, payload, fault))
+    return (ERROR, channel, FrameError.reply_code, frame_fault(frame_type, payload, problem))
 
 
-def _publish_args_add_up(data: bytes, pos: int, end: int) -> bool:
+def _are_valid_publish_args(data: bytes, pos: int, end: int) -> bool:
     """Whether the arguments are a ticket, an exchange, a routing key and flags, and nothing else."""
     pos += 2
     for _ in range(2):
@@ -210,11 +210,11 @@ def _scan_run(data: bytes, method: _Frame, frame_max: int, run_bytes_max: int, i
     special = False
     after_method = end + 1
     while True:
-        found = _scan_content(data, after_method, channel, frame_max)
-        if isinstance(found, int):
-            after = found
+        content = _scan_content(data, after_method, channel, frame_max)
+        if isinstance(content, int):
+            after = content
             break
-        after, payload, body = found
+        after, payload, body = content
         message_bytes = RECORD_HEAD.size + len(exrk) + len(payload) + len(body)
         if not count:
             special = is_special(payload)
@@ -250,7 +250,7 @@ def _scan_content(data: bytes, pos: int, channel: int, frame_max: int) -> tuple[
     if isinstance(header, str) or header[:2] != (_FRAME_HEADER, channel):
         return _SINGLE
     payload = data[header[2] : header[3]]
-    if not header_adds_up(payload):
+    if not is_valid_header(payload):
         return _SINGLE
     body_size = missing = int.from_bytes(payload[4:12], "big")
     body: list[bytes] = []

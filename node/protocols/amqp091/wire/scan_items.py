@@ -1,6 +1,4 @@
-"""What `scan` makes of the bytes of a client: one tuple for each burst, each range of acks, and each other frame. The
-first member of a tuple says what it is.
-"""
+"""The items that `scan` returns: a tuple for each burst, range of acks, or other frame. Index 0 is its kind."""
 
 from __future__ import annotations
 

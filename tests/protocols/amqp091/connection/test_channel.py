@@ -1,4 +1,4 @@
-"""What frames on a channel mean, and what the session says on it."""
+"""What frames on a channel mean, and what the session sends on it."""
 
 import struct
 
@@ -90,7 +90,7 @@ def test_content_frame_by_frame_makes_the_same_record() -> None:
 
 
 def test_content_frame_by_frame_is_as_special_as_a_whole_one() -> None:
-    """Whether properties ask something must not depend on how the frames arrive."""
+    """Whether a message is special must not depend on how the frames arrive."""
     pair = Pair().opened(1)
     for properties, flag in ((b"\x01\0\x0260", 0x80), (b"\x08\0\x05", 0x80), (b"\x08\0\0", 0), (b"\0\0", 0)):
         whole = publish() + header(1, properties) + frame(3, 1, b"x")
@@ -131,8 +131,8 @@ def test_confirm_numbers_go_up_by_the_message() -> None:
     ]
 
 
-def test_gathered_confirms_go_before_the_goodbye() -> None:
-    """A confirm that is due is told even where the client closes the channel in the same turn."""
+def test_pending_confirms_go_before_the_close() -> None:
+    """A confirm that is due is sent even where the client closes the channel in the same turn."""
     pair = Pair().opened(1)
     pair.client.confirm_select(1)
     pair.client.publish(1, "", "q", b"x")
@@ -167,7 +167,7 @@ def test_acks_settle_runs() -> None:
     assert channel.unacked.count == 0
 
 
-def test_reject_and_nack_say_what_becomes_of_the_message() -> None:
+def test_reject_and_nack_set_the_disposition() -> None:
     pair = Pair().opened(1)
     channel = pair.channel(1)
     channel.unacked.record(7, 1, 4)

@@ -53,8 +53,8 @@ def test_handshake_shows_what_the_server_can() -> None:
     assert pair.server.frame_max == 131_072
 
 
-def test_what_the_client_says_of_itself_is_kept() -> None:
-    """For whoever looks at the connections: it may be anything."""
+def test_client_properties_are_kept() -> None:
+    """For the stats: it may be anything."""
     properties = {"product": "probe", "connection_name": "one", "capabilities": "none", "nested": {"a": [1]}}
     server = Connection(AmqpOptions())
     server.receive_data(b"AMQP\0\0\x09\x01", 0)
@@ -67,7 +67,7 @@ def test_what_the_client_says_of_itself_is_kept() -> None:
     assert server.capabilities == {}
 
 
-def test_bytes_wait_while_the_session_thinks() -> None:
+def test_bytes_wait_until_the_session_answers() -> None:
     """A client may send ahead: everything up to its first publish in one piece."""
     pair = Pair().opened()
     recorded = AmqpClient()
@@ -107,7 +107,7 @@ def test_bytes_that_wait_are_bounded() -> None:
     assert [type(event) for event in events] == [ConnectionClosing]
 
 
-def test_refused_login_is_told_to_clients_that_can_tell() -> None:
+def test_refused_login_is_reported_to_clients_with_the_capability() -> None:
     pair = Pair()
     pair.accept = False
     pair.client.open()
@@ -161,8 +161,8 @@ def test_handshake_times_out() -> None:
     assert server.tick(99_000) == []
 
 
-def _looked(pair: Pair, *times_ms: int) -> list[Event]:
-    """What the server tells when it looks at the clock at these times after the start."""
+def _tick_at(pair: Pair, *times_ms: int) -> list[Event]:
+    """The events of ticks at these times after the start."""
     return [event for time_ms in times_ms for event in pair.server.tick(pair.now_ms + time_ms)]
 
 
@@ -180,18 +180,18 @@ def test_heartbeats_go_out_when_nothing_else_does() -> None:
 def test_silent_client_is_dropped_after_two_intervals() -> None:
     pair = Pair(client=AmqpClient(heartbeat_s=10)).opened(1)
     start = pair.now_ms
-    assert _looked(pair, 10_000, 19_999) == []
+    assert _tick_at(pair, 10_000, 19_999) == []
     pair.server.receive_data(HEARTBEAT, start + 19_999)
-    assert _looked(pair, 29_999, 39_998) == []
-    assert _looked(pair, 39_999) == [ConnectionClosed("missed heartbeats from client, timeout: 10s")]
+    assert _tick_at(pair, 29_999, 39_998) == []
+    assert _tick_at(pair, 39_999) == [ConnectionClosed("missed heartbeats from client, timeout: 10s")]
     assert pair.server.closing
 
 
-def test_silence_is_not_held_against_a_client_when_the_node_stood_still() -> None:
+def test_silence_is_not_held_against_a_client_when_the_node_stalled() -> None:
     """What the client sent meanwhile is still to be read."""
     pair = Pair(client=AmqpClient(heartbeat_s=1)).opened(1)
-    assert _looked(pair, 500, 5_000, 6_000, 6_999) == []
-    assert _looked(pair, 7_000) == [ConnectionClosed("missed heartbeats from client, timeout: 1s")]
+    assert _tick_at(pair, 500, 5_000, 6_000, 6_999) == []
+    assert _tick_at(pair, 7_000) == [ConnectionClosed("missed heartbeats from client, timeout: 1s")]
 
 
 @pytest.mark.parametrize("waits_for", ["open-ok", "close-ok"])
@@ -208,20 +208,20 @@ def test_heartbeats_go_out_while_the_client_waits(waits_for: str) -> None:
         pair.server.state = ConnectionState.OPENED
     pair.server.data_to_send()
     assert pair.server.due_ms == pair.now_ms + 500
-    assert _looked(pair, 500) == []
+    assert _tick_at(pair, 500) == []
     assert pair.server.data_to_send() == [HEARTBEAT]
 
 
 def test_silence_is_not_held_against_a_client_that_is_not_read() -> None:
     pair = Pair(client=AmqpClient(heartbeat_s=10)).opened(1)
     pair.server.reading_paused = True
-    assert _looked(pair, *range(10_000, 100_001, 10_000)) == []
+    assert _tick_at(pair, *range(10_000, 100_001, 10_000)) == []
     pair.server.reading_paused = False
-    assert _looked(pair, 110_000, 119_999) == []
-    assert _looked(pair, 120_000) != []
+    assert _tick_at(pair, 110_000, 119_999) == []
+    assert _tick_at(pair, 120_000) != []
 
 
-def test_client_says_goodbye() -> None:
+def test_client_closes_the_connection() -> None:
     pair = Pair().opened(1)
     channel = pair.channel(1)
     pair.client.close()
@@ -243,7 +243,7 @@ def test_closing_waits_for_close_ok_but_not_for_ever() -> None:
     assert pair.server.closing
 
 
-def test_fail_before_the_header_says_nothing() -> None:
+def test_fail_before_the_header_sends_nothing() -> None:
     server = Connection(AmqpOptions())
     server.fail(ConnectionForced("shutdown"))
     assert server.closing

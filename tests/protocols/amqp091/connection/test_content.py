@@ -44,7 +44,7 @@ def test_run_does_not_depend_on_the_cuts(cuts: set[int]) -> None:
 
 
 def test_tiny_frames_are_no_object_each() -> None:
-    """A body that comes octet by octet takes the memory of its octets."""
+    """A body that comes byte by byte takes no more memory than its bytes."""
     assembly = begun(len(BODY))
     for at in range(len(BODY)):
         assembly.add_body(BODY[at : at + 1])
@@ -55,18 +55,16 @@ names = st.binary(max_size=6) | st.text(max_size=6).map(str.encode) | st.just(b"
 
 
 @given(names, names, st.integers(0, 255))
-def test_arguments_are_wrong_for_the_check_as_for_who_reads_them(
-    exchange: bytes, routing_key: bytes, flags: int
-) -> None:
-    """The check is made for each run, so it looks closer only where something may be wrong."""
+def test_check_publish_agrees_with_parse_publish(exchange: bytes, routing_key: bytes, flags: int) -> None:
+    """The check is made for each run, so it decodes only where something may be wrong."""
     args = b"".join(
         [bytes((len(exchange),)), exchange, bytes((len(routing_key),)), routing_key, bytes((flags,))]
     )
-    assert fault_of(check_publish, args) == fault_of(parse_publish, args)
+    assert error_of(check_publish, args) == error_of(parse_publish, args)
 
 
-def fault_of(read: Callable[[bytes], object], args: bytes) -> str:
-    """What it says is wrong with the arguments."""
+def error_of(read: Callable[[bytes], object], args: bytes) -> str:
+    """The error for the arguments, if any."""
     try:
         read(args)
     except AmqpError as error:

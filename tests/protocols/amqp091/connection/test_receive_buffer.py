@@ -18,7 +18,7 @@ def test_take_waits_for_an_announced_frame() -> None:
     assert buffer.size_bytes == 0
 
 
-def test_take_looks_behind_complete_frames() -> None:
+def test_take_scans_past_complete_frames() -> None:
     """A content may wait for its body: what is needed is the end of the body's frame."""
     waiting = frame(1, 1, b"\0\x3c\0\x28") + frame(2, 1, bytes(14)) + frame(3, 1, bytes(500))[:20]
     buffer = ReceiveBuffer()

@@ -14,7 +14,7 @@ def test_state_has_one_name(state: ConnectionState | ChannelState) -> None:
     assert state.name == state.value.upper()
 
 
-def test_each_state_says_what_may_follow() -> None:
+def test_each_state_has_its_transitions() -> None:
     assert set(CONNECTION_STEPS) == set(ConnectionState)
 
 

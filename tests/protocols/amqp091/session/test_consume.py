@@ -92,7 +92,7 @@ def test_slow_socket_keeps_slices_and_writes_them_later() -> None:
     assert _tags_and_bodies(client) == [(1, b"1", False), (2, b"2", False)]
 
 
-def test_client_that_asks_and_does_not_read_is_not_read() -> None:
+def test_client_that_sends_requests_and_does_not_read_is_not_read() -> None:
     broker = Loopback(connection_bytes_max=10_000)
     client = ready(broker)
     for _ in range(4):
@@ -204,7 +204,7 @@ def test_wrong_argument_of_a_consumer_closes_the_channel(argument: str, value: A
 
 
 def test_missing_queue_counts_before_a_wrong_argument() -> None:
-    """As in RabbitMQ, which looks at the arguments once it has the queue."""
+    """As in RabbitMQ, which checks the arguments once it has the queue."""
     client = ready(Loopback())
     client.send(1, m.BasicConsume(queue="none", arguments={"x-priority": "high"}))
     assert [method.reply_code for method in client.take_methods()] == [404]
@@ -239,15 +239,15 @@ def test_server_makes_a_consumer_tag() -> None:
 
 def test_deleted_queue_cancels_consumers_that_can_be_told() -> None:
     broker = Loopback()
-    told, untold = ready(broker, "consumer_cancel_notify"), ready(broker)
-    for client in (told, untold):
+    capable, incapable = ready(broker, "consumer_cancel_notify"), ready(broker)
+    for client in (capable, incapable):
         client.call(m.BasicConsume(queue="q", consumer_tag="t"), m.BasicConsumeOk)
     watched(broker).call(m.QueueDelete(queue="q"), m.QueueDeleteOk, channel=9)
-    assert [m.BasicCancel("t", no_wait=True)] == told.take_methods()
-    assert untold.take() == []
+    assert [m.BasicCancel("t", no_wait=True)] == capable.take_methods()
+    assert incapable.take() == []
 
 
-def test_who_deletes_a_queue_hears_of_it_before_its_consumers_are_cancelled() -> None:
+def test_delete_ok_precedes_the_cancel_of_own_consumers() -> None:
     """As on RabbitMQ: a client that leaves when its consumer is cancelled has had its answer."""
     client = ready(Loopback(), "consumer_cancel_notify")
     client.call(m.BasicConsume(queue="q", consumer_tag="t"), m.BasicConsumeOk)
@@ -264,7 +264,7 @@ def test_queue_with_single_active_consumer_refuses_an_exclusive_one() -> None:
     assert close.reply_text == "ACCESS_REFUSED - queue 's' in vhost '/' in exclusive use"
 
 
-def test_get_says_how_many_remain_and_when_there_are_none() -> None:
+def test_get_reports_the_remaining_count_or_empty() -> None:
     client = ready(Loopback())
     client.publish("q", b"1", b"2")
     client.send(1, m.BasicGet(queue="q"))
@@ -275,7 +275,7 @@ def test_get_says_how_many_remain_and_when_there_are_none() -> None:
     client.call(m.BasicGet(queue="q"), m.BasicGetEmpty)
 
 
-def test_got_messages_are_settled_by_their_tag() -> None:
+def test_messages_of_basic_get_are_settled_by_their_tag() -> None:
     broker = Loopback()
     client = ready(broker)
     client.publish("q", b"1", b"2")

@@ -15,7 +15,7 @@ def _open(broker: Loopback) -> Client:
     return broker.connect().login().open()
 
 
-def test_declare_again_tells_the_counts() -> None:
+def test_declare_again_reports_the_counts() -> None:
     broker = Loopback()
     client = _open(broker)
     assert m.QueueDeclareOk("q", 0, 0) == client.call(m.QueueDeclare(queue="q"), m.QueueDeclareOk)
@@ -54,7 +54,7 @@ def test_delete_of_missing_queue_is_fine() -> None:
     assert m.QueueDeleteOk(0) == _open(Loopback()).call(m.QueueDelete(queue="q"), m.QueueDeleteOk)
 
 
-def test_delete_tells_the_count_and_makes_room_for_another() -> None:
+def test_delete_reports_the_count_and_frees_the_name() -> None:
     client = _open(Loopback())
     client.call(m.QueueDeclare(queue="q"), m.QueueDeclareOk)
     client.publish("q", b"1", b"2")
@@ -121,7 +121,7 @@ def test_exchanges_are_bound_and_unbound() -> None:
     assert [m.BasicReturn] == [type(method) for method in client.take_methods()]
 
 
-def test_passive_exchange_declare_asks_whether_it_is_there() -> None:
+def test_passive_exchange_declare_checks_existence() -> None:
     client = _open(Loopback())
     client.call(m.ExchangeDeclare(exchange="amq.topic", passive=True), m.ExchangeDeclareOk)
     close = client.call(m.ExchangeDeclare(exchange="none", passive=True), m.ChannelClose)
@@ -160,7 +160,7 @@ def test_exclusive_queue_is_its_connections_own_and_goes_with_it() -> None:
     assert list(broker.machines[TRANSIENT_GROUP + NODE].queue_uids()) == []
 
 
-def test_publish_to_a_queue_in_the_memory_of_a_lost_node_is_done_with() -> None:
+def test_publish_to_a_queue_on_a_lost_node_is_settled() -> None:
     broker = Loopback()
     broker.submit_elsewhere(
         0,
@@ -226,7 +226,7 @@ def test_queue_whose_shard_lacks_it_is_created_before_use() -> None:
     assert client.call(m.QueueDeclare(queue="q", passive=True), m.QueueDeclareOk).message_count == 1
 
 
-def test_declaration_asks_nothing_of_the_shard() -> None:
+def test_declaration_submits_nothing_to_the_shard() -> None:
     """A queue that its shard does not have is empty there, which is what was declared (ADR 8)."""
     broker = Loopback()
     client = _open(broker)
@@ -257,7 +257,7 @@ def test_first_use_of_a_queue_creates_it(use: m.Method, answer: type[m.Method]) 
 
 
 def test_unused_queue_is_deleted_without_a_trace() -> None:
-    """The shard, which may have it from elsewhere, is asked all the same."""
+    """The shard, which may have it from elsewhere, still gets the deletion."""
     broker = Loopback()
     client = _open(broker)
     client.call(m.QueueDeclare(queue="q", durable=True), m.QueueDeclareOk)
@@ -315,7 +315,7 @@ def test_unknown_vhost_is_530() -> None:
     assert (close.failed_class_id, close.failed_method_id) == (10, 40), "connection.open"
 
 
-def test_stopping_node_says_goodbye() -> None:
+def test_stopping_node_sends_connection_close() -> None:
     broker = Loopback()
     client = _open(broker)
     broker.frontend.close_all("broker forced connection closure with reason 'shutdown'")

@@ -22,7 +22,7 @@ def bound_elsewhere(broker: Loopback) -> None:
     broker.submit_elsewhere(0, changes.bind_queue(0, "/", "late", "amq.fanout", "", {}, 0))
 
 
-def test_a_client_of_a_restarted_node_publishes_by_the_routes_of_today() -> None:
+def test_a_client_of_a_restarted_node_publishes_by_the_current_routes() -> None:
     """What was bound while the node was away is bound: its replica catches up before it takes clients."""
     broker = Loopback()
     broker.held[0] = None
@@ -39,7 +39,7 @@ def test_a_client_of_a_restarted_node_publishes_by_the_routes_of_today() -> None
     assert broker.machines[late.group].counts(late.uid)[0] == 1
 
 
-def test_a_node_that_lost_its_place_catches_up_again() -> None:
+def test_a_node_whose_epoch_ended_catches_up_again() -> None:
     """The end of the node's epoch in the metadata means that it was cut off for long."""
     broker = Loopback()
     broker.connect().login().open()
@@ -65,7 +65,7 @@ def test_a_client_that_leaves_while_it_waits_leaves_nothing() -> None:
 
 
 def test_clients_that_come_again_and_again_cost_a_minority_nothing() -> None:
-    """A node without a majority asks for its metadata once, however many clients wait for it."""
+    """A node without a majority queries its metadata once, however many clients wait for it."""
     broker = Loopback()
     broker.held[0] = None
     for _ in range(20):
@@ -81,7 +81,7 @@ def test_clients_that_come_again_and_again_cost_a_minority_nothing() -> None:
 
 
 def test_a_creation_that_ended_with_the_epoch_is_submitted_again() -> None:
-    """What was under way to a shard when the node's epoch ended never comes: messages would meet no queue."""
+    """What was in flight to a shard when the node's epoch ended never comes: messages would meet no queue."""
     broker = Loopback()
     bound_elsewhere(broker)
     broker.run()

@@ -1,4 +1,4 @@
-"""What people are shown of connections, channels and consumers."""
+"""The stats of connections, channels and consumers."""
 
 import json
 from typing import Any
@@ -18,7 +18,7 @@ def _rows(broker: Loopback, client: Client, kind: Any) -> list[Any]:
     return list(session.rows(kind))
 
 
-def test_connection_tells_what_the_client_said_of_itself() -> None:
+def test_connection_reports_the_client_properties() -> None:
     """Whatever a field table may hold becomes JSON. A property without a value is left out."""
     broker = Loopback()
     client = broker.connect()
@@ -35,17 +35,17 @@ def test_connection_tells_what_the_client_said_of_itself() -> None:
     wanted = {"user": "guest", "vhost": "/", "state": "running", "channels": 1, "timeout": 60,
               "auth_mechanism": "PLAIN", "user_provided_name": "me"}  # fmt: skip
     assert {name: row[name] for name in wanted} == wanted
-    told = {
+    expected = {
         "connection_name": "me",
         "d": 2.5,
         "nan": "nan",
         "bytes": "Not UTF-8, base64 is: /w==",
         "list": [{"none": None}],
     }
-    assert json.loads(json.dumps(row["client_properties"])) == told
+    assert json.loads(json.dumps(row["client_properties"])) == expected
 
 
-def test_channel_tells_what_it_waits_for() -> None:
+def test_channel_reports_what_it_waits_for() -> None:
     broker = Loopback()
     client = ready(broker)
     client.call(m.ConfirmSelect(), m.ConfirmSelectOk)
@@ -66,7 +66,7 @@ def test_channel_tells_what_it_waits_for() -> None:
     assert {name: row[name] for name in wanted} == wanted
 
 
-def test_consumer_tells_since_when_it_holds_its_oldest_message() -> None:
+def test_consumer_reports_since_when_it_holds_its_oldest_message() -> None:
     """Also while others are acknowledged, and apart from what another consumer of the channel holds."""
     broker = Loopback()
     client = ready(broker)
@@ -87,7 +87,7 @@ def test_consumer_tells_since_when_it_holds_its_oldest_message() -> None:
     assert "held_since_ms" not in _rows(broker, client, "consumers")[0]
 
 
-def test_transaction_tells_what_is_not_committed() -> None:
+def test_transaction_reports_what_is_not_committed() -> None:
     broker = Loopback()
     client = ready(broker)
     client.publish("q", b"a")

@@ -61,9 +61,9 @@ FIELD_VALUES = st.recursive(
     ),
     max_leaves=6,
 )
-ASKING_NAMES = ("CC", "BCC", "x-delay", "x-deliver-at", "x-dedup-id")
+DIRECTIVE_NAMES = ("CC", "BCC", "x-delay", "x-deliver-at", "x-dedup-id")
 NAMES = st.text(max_size=6) | st.sampled_from(
-    (*ASKING_NAMES, "cc", "x-delaz", "XBCC", "x-dedup-ie", "x-deliver-a")
+    (*DIRECTIVE_NAMES, "cc", "x-delaz", "XBCC", "x-dedup-ie", "x-deliver-a")
 )
 TABLES = st.dictionaries(NAMES, FIELD_VALUES, max_size=4)
 SHORTSTRS = st.text(max_size=8)
@@ -91,14 +91,14 @@ def content_frame_list(channel: int, payload: bytes, body: bytes, piece: int) ->
     return [frame(2, channel, payload), *pieces]
 
 
-def asks(properties: BasicProperties) -> bool:
+def has_directives(properties: BasicProperties) -> bool:
     """Whether a message with these properties is special: the naive model of `is_special`."""
     return (
         bool(properties.priority)
         or properties.expiration is not None
         or properties.user_id is not None
         or properties.reply_to == REPLY_TO.decode()
-        or any(name in (properties.headers or {}) for name in ASKING_NAMES)
+        or any(name in (properties.headers or {}) for name in DIRECTIVE_NAMES)
     )
 
 
@@ -194,13 +194,13 @@ def _run_meant(channel: int, run: PublishedRun) -> Iterator[tuple[object, ...]]:
         yield METHOD, channel, PUBLISH_ID, publish_args(args, special=False)
         yield HEADER, channel, head[len(exrk) :]
         offset += head_bytes
-        yield from _body_octets(channel, packed[offset : offset + body_bytes])
+        yield from _body_bytes(channel, packed[offset : offset + body_bytes])
         offset += body_bytes
     assert offset == len(packed)
 
 
 def frames_meant(items: list[Item]) -> list[tuple[object, ...]]:
-    """Items with runs taken apart into what single frames would have said: the same however cut."""
+    """Items with runs taken apart into what single frames would have given: the same however cut."""
     meant: list[tuple[object, ...]] = []
     for item in items:
         if item[0] == PUBLISH:
@@ -210,18 +210,18 @@ def frames_meant(items: list[Item]) -> list[tuple[object, ...]]:
             _, channel, first, last, multiple = item
             meant.extend((ACK, channel, tag, multiple) for tag in range(first, last + 1))
         elif item[0] == METHOD and item[2] == PUBLISH_ID and len(item[3]) > 2:
-            # Flags that no client may set mean nothing; a run has none, a single frame is not looked into.
+            # Flags that no client may set mean nothing; a run has none, a single frame is not inspected.
             meant.append((METHOD, item[1], PUBLISH_ID, publish_args(item[3][2:], special=False)))
         elif item[0] == BODY:
-            meant.extend(_body_octets(item[1], item[2]))
+            meant.extend(_body_bytes(item[1], item[2]))
         else:
             assert item[0] in (METHOD, HEADER, HEARTBEAT, 6)
             meant.append(item)
     return meant
 
 
-def _body_octets(channel: int, body: bytes) -> list[tuple[object, ...]]:
-    """How a body was cut into frames means nothing: what counts is its octets."""
+def _body_bytes(channel: int, body: bytes) -> list[tuple[object, ...]]:
+    """How a body was cut into frames means nothing: what counts is its bytes."""
     return [(BODY, channel, body)] if body else []
 
 

@@ -1,4 +1,4 @@
-"""The codec: what scan and content_frames say, by both implementations, which must be equal on all bytes."""
+"""The codec: the compiled and the reference implementation must agree on all bytes."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from node.errors import AmqpError, AmqpSyntaxError, FrameError, UnexpectedFrame
-from node.message.content_header import header_adds_up
+from node.message.content_header import is_valid_header
 from node.message.properties import BasicProperties, decode_header, encode_header
 from node.protocols.amqp091.wire import codec, reference
 from node.protocols.amqp091.wire.methods import (
@@ -27,9 +27,9 @@ from tests.protocols.amqp091.wire.streams import (
     CODECS,
     MESSAGE_CODECS,
     PROPERTIES,
-    asks,
     content_frame_list,
     frames_meant,
+    has_directives,
     joined_bodies,
     message,
     publish_frame,
@@ -54,7 +54,7 @@ def record(body: bytes, payload: bytes | None = None, exrk: bytes = EXRK) -> byt
 
 
 def same(call: str, *args: object) -> object:
-    """What all codecs answer, or raise."""
+    """The result or error, which must be the same for all codecs."""
     answers = []
     for module in CODECS if call in {"scan", "content_frames"} else MESSAGE_CODECS:
         try:
@@ -87,7 +87,7 @@ def test_scan_ends_a_burst_where_the_channel_changes_and_a_run_where_the_key_doe
 
 @both
 def test_scan_ends_a_burst_where_something_else_comes(codec: ModuleType) -> None:
-    """What a channel says takes effect in its order (AMQP 4.7)."""
+    """The methods of a channel take effect in order (AMQP 4.7)."""
     stream = message(1, b"a") + method_frame(1, BasicAck(5)) + message(1, b"b")
     assert [item[0] for item in codec.scan(stream, 131072, RUN_MAX)[0]] == [PUBLISH, ACK, PUBLISH]
 
@@ -122,7 +122,7 @@ def test_scan_hands_out_the_frames_of_a_large_message_as_they_come(codec: Module
 
 @both
 def test_scan_does_not_wait_for_many_small_body_frames(codec: ModuleType) -> None:
-    """What a scan looks at again is bounded, or a peer that dribbles costs the square of what it sends."""
+    """Rescanning is bounded, or a peer that sends byte by byte would cost quadratic time."""
     whole = message(1, b"a" * 60000, piece=1)
     items, consumed = codec.scan(whole[:-1], 131072, RUN_MAX)
     assert [item[0] for item in items[:3]] == [METHOD, HEADER, BODY]
@@ -160,7 +160,7 @@ def test_scan_hands_out_single_frames_when_channels_are_mixed(codec: ModuleType)
     ],
 )
 def test_scan_leaves_a_broken_header_to_the_channel(codec: ModuleType, payload: bytes) -> None:
-    """A header that does not add up is handed out alone, before any body; check_header names the fault."""
+    """A header that is malformed is handed out alone, before any body; check_header names the fault."""
     method = method_frame(1, BasicPublish(exchange="x"))
     items, _ = codec.scan(method + frame(2, 1, payload), 131072, RUN_MAX)
     assert [item[0] for item in items] == [METHOD, HEADER]
@@ -219,7 +219,7 @@ def test_scan_hands_out_other_methods_with_their_ids(codec: ModuleType) -> None:
 def test_scan_ends_with_an_error_item_at_a_malformed_frame(
     codec: ModuleType, stream: bytes, text: str
 ) -> None:
-    """AMQP 4.2.3: a frame that cannot be one ends the connection with 501; nothing after it is looked at."""
+    """AMQP 4.2.3: a frame that cannot be one ends the connection with 501; nothing after it is parsed."""
     good = message(1, b"a")
     items, consumed = codec.scan(good + stream + good, 4096, RUN_MAX)
     assert [item[0] for item in items] == [PUBLISH, ERROR]
@@ -344,20 +344,20 @@ def test_content_frames_writes_a_delivery_and_splits_its_body(codec: ModuleType)
 
 
 @both
-def test_are_records_knows_what_scan_makes_from_anything_else(codec: ModuleType) -> None:
-    """One changed octet in a length or in the header, one message more or less, or something behind the last."""
+def test_are_records_accepts_only_what_scan_packs(codec: ModuleType) -> None:
+    """One changed byte in a length or in the header, one message more or less, or something behind the last."""
     data = record(b"0123456789", encode_header(10, BasicProperties(priority=1))) + record(b"abc")
     assert MESSAGE_CODEC[codec].are_records(data, 0, 2, len(data))
     assert not MESSAGE_CODEC[codec].are_records(data, 0, 1, len(data))
     assert not MESSAGE_CODEC[codec].are_records(data, 0, 3, len(data))
     assert not MESSAGE_CODEC[codec].are_records(data + b"x", 0, 2, len(data) + 1)
     body = data.index(b"0123456789")
-    told = [
+    accepted = [
         MESSAGE_CODEC[codec].are_records(data[:at] + b"\xff" + data[at + 1 :], 0, 2, len(data))
         for at in range(body)
     ]
-    allowed = 8 + len(EXRK)  # of the head, names and the value of the priority may be any octets
-    assert not any(told[:8]) and not any(told[allowed : body - 1])
+    allowed = 8 + len(EXRK)  # of the head, names and the value of the priority may be any bytes
+    assert not any(accepted[:8]) and not any(accepted[allowed : body - 1])
 
 
 @both
@@ -375,7 +375,7 @@ def test_content_frames_and_skip_refuse_data_that_ends_early(codec: ModuleType) 
 
 @both
 @pytest.mark.parametrize("head", [b"", b"\0", b"\1x", b"\1x\1", b"\0\xff"])
-def test_content_frames_refuses_a_head_that_does_not_add_up(codec: ModuleType, head: bytes) -> None:
+def test_content_frames_refuses_a_malformed_head(codec: ModuleType, head: bytes) -> None:
     data = struct.pack(">II", len(head), 9) + head + b"\0" * 9
     with pytest.raises(ValueError, match="routing key"):
         codec.content_frames(data, 0, 1, 1, b"", 1, b"", b"", 0)
@@ -395,13 +395,13 @@ def test_content_frames_and_scan_are_inverse(codec: ModuleType) -> None:
 def test_check_header_agrees_with_the_decoder(
     properties: BasicProperties, size: int, data: st.DataObject
 ) -> None:
-    """A header passes exactly when its properties decode, also with an octet changed or the end cut."""
+    """A header passes exactly when its properties decode, also with a byte changed or the end cut."""
     payload = bytearray(encode_header(size, properties))
     assert same("check_header", bytes(payload)) == size
     payload[data.draw(st.integers(12, len(payload) - 1))] = data.draw(st.integers(0, 255))
     broken = bytes(payload[: len(payload) - data.draw(st.sampled_from((0, 0, 1, 4)))])
     same("check_header", broken)
-    adds_up = header_adds_up(broken)
+    adds_up = is_valid_header(broken)
     try:
         decode_header(broken)
     except AmqpError:
@@ -412,19 +412,19 @@ def test_check_header_agrees_with_the_decoder(
 
 @settings(max_examples=500)
 @given(PROPERTIES)
-def test_is_special_says_what_the_decoded_properties_say(properties: BasicProperties) -> None:
+def test_is_special_agrees_with_the_decoded_properties(properties: BasicProperties) -> None:
     """The bit of a run is found without decoding, and is right for all properties."""
     payload = encode_header(0, properties)
-    assert same("is_special", payload) == asks(decode_header(payload)[1])
+    assert same("is_special", payload) == has_directives(decode_header(payload)[1])
     stream = publish_frame(1, "k", 0) + frame(2, 1, payload)
     for module in CODECS:
         ((_, _, [(args, _, _)]),), _ = module.scan(stream, 0, RUN_MAX)
-        assert args == b"\x01x\x01k" + (b"\x80" if asks(properties) else b"\x00")
+        assert args == b"\x01x\x01k" + (b"\x80" if has_directives(properties) else b"\x00")
 
 
 @both
 def test_scan_ends_a_run_where_a_message_is_special_and_the_next_is_not(codec: ModuleType) -> None:
-    """All messages of a run are special or none, so that plain ones never wait for a look into their properties."""
+    """All messages of a run are special or none, so that plain ones never have their properties decoded."""
     timed = BasicProperties(expiration="60000")
     stream = message(1, b"a") + message(1, b"b", properties=timed) * 2 + message(1, b"c")
     ((_, _, runs),), _ = codec.scan(stream, 0, RUN_MAX)

@@ -37,23 +37,23 @@ VALUES: dict[str, st.SearchStrategy[object]] = {
 @settings(max_examples=400)
 @given(st.data())
 def test_method_survives_a_round_trip(data: st.DataObject) -> None:
-    made = data.draw(st.sampled_from(all_methods()))
-    method = made(**{name: data.draw(VALUES[kind]) for name, kind in made.layout})
+    method_class = data.draw(st.sampled_from(all_methods()))
+    method = method_class(**{name: data.draw(VALUES[kind]) for name, kind in method_class.layout})
     payload = method.encode()
-    assert payload[:4] == bytes((0, made.class_id, 0, made.method_id))
+    assert payload[:4] == bytes((0, method_class.class_id, 0, method_class.method_id))
     decoded = decode_method(int.from_bytes(payload[:4], "big"), payload[4:])
-    assert type(decoded) is made
+    assert type(decoded) is method_class
     assert decoded.encode() == payload
 
 
 @settings(max_examples=400)
 @given(st.sampled_from(all_methods()), st.binary(max_size=40))
-def test_method_decodes_or_raises_an_amqp_error(made: type[Method], args: bytes) -> None:
+def test_method_decodes_or_raises_an_amqp_error(method_class: type[Method], args: bytes) -> None:
     try:
-        decode_method(made.class_id << 16 | made.method_id, args)
+        decode_method(method_class.class_id << 16 | method_class.method_id, args)
     except AmqpError as error:
         assert error.reply_code in (501, 502)  # noqa: PT017 - both outcomes are right
-        assert (error.class_id, error.method_id) == (made.class_id, made.method_id)  # noqa: PT017
+        assert (error.class_id, error.method_id) == (method_class.class_id, method_class.method_id)  # noqa: PT017
 
 
 def test_method_bits_share_octets() -> None:

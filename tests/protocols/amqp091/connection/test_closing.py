@@ -37,7 +37,7 @@ UNKNOWN_METHOD = ConnectionGone(503, "COMMAND_INVALID - unimplemented method")
 BAD_FRAME = frame(1, 1, b"abcdef")[:-1] + b"x"
 
 
-def _asked(*methods: Method) -> Pair:
+def _with_pending_declare(*methods: Method) -> Pair:
     """A client that has sent queue.declare and these on channel 1, and a session that has answered nothing."""
     pair = Pair().opened(1)
     pair.accept = False
@@ -47,7 +47,7 @@ def _asked(*methods: Method) -> Pair:
 
 
 def test_answers_go_before_channel_close_ok() -> None:
-    pair = _asked(ChannelClose(200))
+    pair = _with_pending_declare(ChannelClose(200))
     channel = pair.channel(1)
     assert pair.to_server() == [Request(channel, QueueDeclare(queue="q")), ChannelClosing(channel, None)]
     assert pair.to_client() == []
@@ -59,9 +59,9 @@ def test_answers_go_before_channel_close_ok() -> None:
     assert pair.server.channels == {}
 
 
-def test_answers_go_before_the_error_of_a_fault() -> None:
+def test_answers_go_before_a_protocol_error() -> None:
     """What the client sends after its fault is ignored all the while."""
-    pair = _asked(BasicAck(7), QueueDeclare(queue="ignored"))
+    pair = _with_pending_declare(BasicAck(7), QueueDeclare(queue="ignored"))
     channel = pair.channel(1)
     request, closing = pair.to_server()
     assert isinstance(request, Request) and isinstance(closing, ChannelClosing)
@@ -76,8 +76,8 @@ def test_answers_go_before_the_error_of_a_fault() -> None:
     assert pair.server.channels == {}
 
 
-def test_client_may_close_a_channel_whose_fault_it_was_not_told() -> None:
-    pair = _asked(BasicAck(7), ChannelClose(200))
+def test_client_may_close_a_channel_before_it_gets_the_error() -> None:
+    pair = _with_pending_declare(BasicAck(7), ChannelClose(200))
     pair.to_server()
     pair.channel(1).finish()
     assert pair.to_client() == [UNKNOWN_TAG, Replied(1, ChannelCloseOk())]
@@ -85,9 +85,9 @@ def test_client_may_close_a_channel_whose_fault_it_was_not_told() -> None:
     assert pair.server.channels == {}
 
 
-def test_failure_of_an_earlier_method_is_told_to_a_client_that_closes() -> None:
+def test_failure_of_an_earlier_method_is_reported_to_a_client_that_closes() -> None:
     """Both have closed; the number is free when the client has answered."""
-    pair = _asked(ChannelClose(200))
+    pair = _with_pending_declare(ChannelClose(200))
     channel = pair.channel(1)
     pair.to_server()
     channel.fail(NotFound("no queue 'q' in vhost '/'"))
@@ -102,7 +102,7 @@ def test_failure_of_an_earlier_method_is_told_to_a_client_that_closes() -> None:
 
 
 def test_number_may_be_used_again_before_close_is_answered() -> None:
-    pair = _asked(ChannelClose(200), ChannelOpen(), QueueDeclare(queue="other"))
+    pair = _with_pending_declare(ChannelClose(200), ChannelOpen(), QueueDeclare(queue="other"))
     old = pair.channel(1)
     *_, opened, request = pair.to_server()
     new = pair.channel(1)
@@ -117,7 +117,7 @@ def test_number_may_be_used_again_before_close_is_answered() -> None:
 
 def test_channel_follows_the_last_of_its_number_that_has_not_ended() -> None:
     again = (ChannelClose(200), ChannelOpen())
-    pair = _asked(*again, *again)
+    pair = _with_pending_declare(*again, *again)
     first = pair.channel(1)
     second, third = (event for event in pair.to_server() if isinstance(event, ChannelOpened))
     assert (second.before, third.before) == (first, second.channel)
@@ -139,7 +139,7 @@ def test_channel_follows_the_last_of_its_number_that_has_not_ended() -> None:
 
 def test_opening_a_channel_costs_the_same_however_many_are_leaving() -> None:
     """A client may leave thousands behind an answer that is late."""
-    pair = _asked(*(ChannelClose(200), ChannelOpen()) * 2_000)
+    pair = _with_pending_declare(*(ChannelClose(200), ChannelOpen()) * 2_000)
     pair.to_server()
     for number in range(2, 500):
         pair.client.send(number, ChannelOpen())
@@ -163,7 +163,7 @@ def test_opening_a_channel_costs_the_same_however_many_are_leaving() -> None:
 
 
 def test_other_methods_after_close_are_refused() -> None:
-    pair = _asked(ChannelClose(200), QueueDeclare(queue="late"))
+    pair = _with_pending_declare(ChannelClose(200), QueueDeclare(queue="late"))
     *_, closing = pair.to_server()
     assert isinstance(closing, ConnectionClosing)
     pair.server.finish()
@@ -174,7 +174,7 @@ def test_other_methods_after_close_are_refused() -> None:
     ("last", "expected"), [(ChannelClose(200), Replied(1, ChannelCloseOk())), (BasicAck(7), UNKNOWN_TAG)]
 )
 def test_channel_does_not_wait_for_ever(last: Method, expected: object) -> None:
-    pair = _asked(last)
+    pair = _with_pending_declare(last)
     channel = pair.channel(1)
     pair.to_server()
     assert pair.server.tick(pair.now_ms + 9_999) == []
@@ -185,7 +185,7 @@ def test_channel_does_not_wait_for_ever(last: Method, expected: object) -> None:
 
 
 def test_answers_go_before_connection_close_ok() -> None:
-    pair = _asked()
+    pair = _with_pending_declare()
     channel = pair.channel(1)
     pair.client.close()
     pair.client.open_channel(2)
@@ -200,7 +200,7 @@ def test_answers_go_before_connection_close_ok() -> None:
 
 
 def test_answers_go_before_the_error_that_ends_the_connection() -> None:
-    pair = _asked()
+    pair = _with_pending_declare()
     channel = pair.channel(1)
     pair.receive(pair.client.data_to_send() + method_frame(1, DECLARED))
     pair.client.declare(1, "ignored")
@@ -213,8 +213,8 @@ def test_answers_go_before_the_error_that_ends_the_connection() -> None:
     assert pair.server.closing
 
 
-def test_client_may_close_a_connection_whose_fault_it_was_not_told() -> None:
-    pair = _asked()
+def test_client_may_close_a_connection_before_it_gets_the_error() -> None:
+    pair = _with_pending_declare()
     closed = method_frame(0, ConnectionClose(200))
     pair.receive(pair.client.data_to_send() + method_frame(1, DECLARED) + closed)
     pair.server.finish()
@@ -241,20 +241,20 @@ def test_server_closes_the_socket_when_it_gets_close_ok() -> None:
     assert (pair.server.closing, pair.server.client_closes_first) == (True, False)
 
 
-@pytest.mark.parametrize("is_wished", [True, False])
-def test_connection_does_not_wait_for_ever(*, is_wished: bool) -> None:
-    pair = _asked()
-    last = method_frame(0, ConnectionClose(200)) if is_wished else method_frame(1, DECLARED)
+@pytest.mark.parametrize("is_clean", [True, False])
+def test_connection_does_not_wait_for_ever(*, is_clean: bool) -> None:
+    pair = _with_pending_declare()
+    last = method_frame(0, ConnectionClose(200)) if is_clean else method_frame(1, DECLARED)
     pair.receive(pair.client.data_to_send() + last)
     assert pair.server.tick(pair.now_ms + 9_999) == []
     (closed,) = pair.server.tick(pair.now_ms + 10_000)
     assert isinstance(closed, ConnectionClosed)
-    assert pair.to_client() == [ConnectionGone(0, "") if is_wished else UNKNOWN_METHOD]
-    assert pair.server.closing is is_wished
+    assert pair.to_client() == [ConnectionGone(0, "") if is_clean else UNKNOWN_METHOD]
+    assert pair.server.closing is is_clean
 
 
 def test_connection_that_is_about_to_end_may_be_ended_by_the_session() -> None:
-    pair = _asked()
+    pair = _with_pending_declare()
     pair.client.close()
     pair.to_server()
     pair.server.fail(ConnectionForced("shutdown"))
@@ -263,8 +263,8 @@ def test_connection_that_is_about_to_end_may_be_ended_by_the_session() -> None:
 
 
 def test_nothing_is_read_after_a_broken_frame_though_its_error_waits() -> None:
-    """The silence that follows begins when the client was told."""
-    pair = _asked()
+    """The silence that follows begins when close is sent."""
+    pair = _with_pending_declare()
     pair.receive(pair.client.data_to_send() + BAD_FRAME)
     assert pair.receive(method_frame(0, ConnectionClose(200))) == pair.server.tick(pair.now_ms + 9_000) == []
     pair.server.finish()
@@ -277,7 +277,7 @@ def test_nothing_is_read_after_a_broken_frame_though_its_error_waits() -> None:
 
 
 def test_end_of_the_connection_ends_channels_that_are_about_to() -> None:
-    pair = _asked(ChannelClose(200))
+    pair = _with_pending_declare(ChannelClose(200))
     channel = pair.channel(1)
     pair.to_server()
     pair.server.fail(ConnectionForced("shutdown"))

@@ -1,4 +1,4 @@
-"""Ends in the client's order: what it sent before is done and answered when it is told that it may go."""
+"""Closing keeps the client's order: all earlier requests are done and answered before close-ok."""
 
 import pytest
 
@@ -20,7 +20,7 @@ def _frames(channel: int, *methods: m.Method) -> bytes:
 
 
 def _held(broker: Loopback, client: Client, data: bytes, *groups: int) -> list[m.Method]:
-    """What the client hears of this once the groups go on, before which it hears nothing."""
+    """The replies to `data` after the held groups resume. None may come before."""
     broker.held = dict.fromkeys(groups)
     client.write(data)
     assert client.take_methods() == []
@@ -29,7 +29,7 @@ def _held(broker: Loopback, client: Client, data: bytes, *groups: int) -> list[m
     return client.take_methods()
 
 
-def _is_forgotten(broker: Loopback) -> bool:
+def _is_released(broker: Loopback) -> bool:
     return not broker.frontend.open_requests and not broker.frontend.pending_bytes
 
 
@@ -37,10 +37,10 @@ def test_methods_are_answered_before_close_ok() -> None:
     broker = Loopback()
     client = broker.connect().login().open()
     assert _held(broker, client, _frames(1, *DECLARES, CLOSE), METADATA) == [*DECLARED, CLOSE_OK]
-    assert _is_forgotten(broker)
+    assert _is_released(broker)
 
 
-def test_methods_of_all_channels_are_answered_before_the_connection_may_go() -> None:
+def test_methods_of_all_channels_are_answered_before_connection_close_ok() -> None:
     broker = Loopback()
     client = broker.connect().login().open(2).open(1)
     data = _frames(1, *DECLARES) + _frames(2, *DECLARES, CLOSE) + _frames(0, GOODBYE)
@@ -49,7 +49,7 @@ def test_methods_of_all_channels_are_answered_before_the_connection_may_go() -> 
     assert [item.method for item in received if item.channel == 1] == DECLARED
     assert [item.method for item in received if item.channel == 2] == [*DECLARED, CLOSE_OK]
     assert received[-1].method == GOODBYE_OK
-    assert client.is_closed and _is_forgotten(broker)
+    assert client.is_closed and _is_released(broker)
 
 
 @pytest.mark.parametrize(
@@ -62,7 +62,7 @@ def test_methods_are_answered_before_the_error(wrong: m.Method, code: int) -> No
     *answers, close = _held(broker, client, _frames(1, *DECLARES, wrong, *DECLARES), METADATA)
     assert answers == DECLARED
     assert isinstance(close, m.ChannelClose | m.ConnectionClose) and close.reply_code == code
-    assert _is_forgotten(broker)
+    assert _is_released(broker)
 
 
 def test_methods_of_other_channels_are_answered_before_the_error_that_ends_the_connection() -> None:
@@ -74,7 +74,7 @@ def test_methods_of_other_channels_are_answered_before_the_error_that_ends_the_c
     assert isinstance(close, m.ConnectionClose)
 
 
-def test_earlier_failure_is_told_before_close_ok() -> None:
+def test_earlier_failure_is_reported_before_close_ok() -> None:
     broker = Loopback()
     client = broker.connect().login().open()
     data = _frames(1, DECLARES[0], m.QueueDeclare(queue="none", passive=True), DECLARES[1], CLOSE)
@@ -94,7 +94,7 @@ def test_published_messages_are_in_their_queues_at_close_ok(
     data = content(1, "q", b"a") + content(1, "q", b"b") + _frames(channel, close)
     assert _held(broker, client, data, broker.place("/", "q")) == [close_ok]
     assert ready_count(watched(broker)) == 2
-    assert _is_forgotten(broker)
+    assert _is_released(broker)
 
 
 def test_confirms_go_before_close_ok() -> None:
@@ -119,10 +119,10 @@ def test_held_messages_are_ready_again_at_close_ok(channel: int, close: m.Method
     watcher = watched(broker)
     assert ready_count(watcher) == 3
     watcher.call(m.BasicConsume(queue="q", consumer_tag="t"), m.BasicDeliver, channel=9)
-    assert _is_forgotten(broker)
+    assert _is_released(broker)
 
 
-def test_exclusive_queues_are_gone_when_the_connection_may_go() -> None:
+def test_exclusive_queues_are_gone_when_connection_close_ok() -> None:
     broker = Loopback()
     client = broker.connect().login().open()
     client.call(m.QueueDeclare(queue="mine", exclusive=True), m.QueueDeclareOk)
@@ -134,8 +134,8 @@ def test_channel_is_open_again_when_the_old_one_is_closed() -> None:
     broker = Loopback()
     client = broker.connect().login().open()
     data = _frames(1, DECLARES[0], CLOSE, m.ChannelOpen(), DECLARES[1], CLOSE)
-    heard = _held(broker, client, data, METADATA)
-    assert heard == [DECLARED[0], CLOSE_OK, m.ChannelOpenOk(), DECLARED[1], CLOSE_OK]
+    received = _held(broker, client, data, METADATA)
+    assert received == [DECLARED[0], CLOSE_OK, m.ChannelOpenOk(), DECLARED[1], CLOSE_OK]
 
 
 def test_channel_may_be_closed_and_opened_any_number_of_times_ahead() -> None:
@@ -144,11 +144,11 @@ def test_channel_may_be_closed_and_opened_any_number_of_times_ahead() -> None:
     data = _frames(1, DECLARES[0], *(CLOSE, m.ChannelOpen()) * 3000)
     assert _held(broker, client, data, METADATA) == [DECLARED[0], *(CLOSE_OK, m.ChannelOpenOk()) * 3000]
     assert broker.frontend.channel_count == 1
-    assert _is_forgotten(broker)
+    assert _is_released(broker)
 
 
 @pytest.mark.parametrize(("channel", "close", "close_ok"), [(1, CLOSE, CLOSE_OK), (0, GOODBYE, GOODBYE_OK)])
-def test_who_closes_does_not_wait_for_a_majority_for_ever(
+def test_closing_client_does_not_wait_for_a_majority_for_ever(
     channel: int, close: m.Method, close_ok: m.Method
 ) -> None:
     """What was published is done when there is one, as it is without a close."""
@@ -168,7 +168,7 @@ def test_who_closes_does_not_wait_for_a_majority_for_ever(
     broker.run()
     assert client.take_methods() == []
     assert ready_count(watched(broker)) == 1
-    assert _is_forgotten(broker)
+    assert _is_released(broker)
 
 
 def test_declaration_without_a_majority_fails_before_the_client_goes() -> None:
@@ -180,12 +180,12 @@ def test_declaration_without_a_majority_fails_before_the_client_goes() -> None:
     close, goodbye_ok = client.take_methods()
     assert isinstance(close, m.ChannelClose) and close.reply_text.endswith("due to timeout")
     assert goodbye_ok == GOODBYE_OK
-    assert _is_forgotten(broker)
+    assert _is_released(broker)
 
 
 @pytest.mark.parametrize("channel", [1, 0])
 @pytest.mark.parametrize(
-    "keys", [("q",), ("q", "nowhere")], ids=["end under way", "publish before it under way"]
+    "keys", [("q",), ("q", "nowhere")], ids=["end in flight", "publish before it in flight"]
 )
 def test_client_that_is_lost_while_it_closes_leaves_nothing(channel: int, keys: tuple[str, ...]) -> None:
     broker = Loopback()
@@ -199,14 +199,14 @@ def test_client_that_is_lost_while_it_closes_leaves_nothing(channel: int, keys: 
     broker.lose(client)
     broker.held.clear()
     broker.run()
-    assert _is_forgotten(broker)
+    assert _is_released(broker)
     watcher = watched(broker)
     assert ready_count(watcher) == 1
     watcher.call(m.BasicConsume(queue="q", exclusive=True, consumer_tag="t"), m.BasicDeliver, channel=9)
     watcher.call(m.QueueDeclare(queue="mine"), m.QueueDeclareOk, channel=9)
 
 
-def test_group_that_starts_anew_ends_the_wait() -> None:
+def test_group_reset_ends_the_wait() -> None:
     broker = Loopback()
     client = ready(broker)
     group = broker.place("/", "q")
@@ -219,7 +219,7 @@ def test_group_that_starts_anew_ends_the_wait() -> None:
     close, goodbye_ok = client.take_methods()
     assert isinstance(close, m.ConnectionClose) and close.reply_code == 320
     assert goodbye_ok == GOODBYE_OK
-    assert client.is_closed and _is_forgotten(broker)
+    assert client.is_closed and _is_released(broker)
 
 
 def test_what_follows_an_error_that_ends_the_connection_is_ignored() -> None:
