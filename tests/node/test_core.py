@@ -10,7 +10,8 @@ from node.broker.metadata import changes
 from node.broker.metadata.records import OUTSIDE_METADATA
 from node.broker.queues import commands
 from node.broker.version import NEWEST
-from node.core import COMPARED_MAX, NodeCore
+from node.control.reconciler import SYNCED_MAX
+from node.core import NodeCore
 from node.session.context import SessionOptions
 from node.session.ports import Output
 from tests.sim.disk import Disk
@@ -105,12 +106,12 @@ def test_shard_loses_the_queues_that_the_metadata_does_not_have() -> None:
 def test_repair_is_bounded_and_goes_on_until_both_agree() -> None:
     """One look does not hold up the node's clients for long."""
     node = Alone()
-    node.declare(*(f"q{number}" for number in range(COMPARED_MAX + 1)))
+    node.declare(*(f"q{number}" for number in range(SYNCED_MAX + 1)))
     while not node.core.shards[SHARD].queue_uids():
         node.wait(1)
-    assert len(node.core.shards[SHARD].queue_uids()) == COMPARED_MAX
+    assert len(node.core.shards[SHARD].queue_uids()) == SYNCED_MAX
     node.wait(1)
-    assert len(node.core.shards[SHARD].queue_uids()) == COMPARED_MAX + 1
+    assert len(node.core.shards[SHARD].queue_uids()) == SYNCED_MAX + 1
 
 
 def test_agreement_costs_no_command() -> None:
@@ -202,7 +203,7 @@ def test_group_is_asked_for_a_queue_without_an_entry() -> None:
     core.flush(node.now_ms)
     assert sorted(asker.told, key=str) == sorted([QueueState(3, 0), Rejection.NO_QUEUE] * 2, key=str)
     assert core.host.groups[SHARD].applied == applied
-    assert not core._asked
+    assert not core._queue_queries
 
 
 def test_memory_keeps_no_queue_that_the_metadata_has_lost() -> None:

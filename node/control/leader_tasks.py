@@ -1,0 +1,73 @@
+"""The work that a queue machine leaves to the leader of its group, because `apply` cannot submit commands."""
+
+from collections.abc import Mapping
+
+from cluster.host import Host
+from node.broker.backfill import Backfiller
+from node.broker.queues import commands
+from node.broker.queues.machine import QueueMachine
+from node.control.reconciler import Reconciler
+from node.session.dead_lettering import DeadLetterForwarders
+
+
+class LeaderTaskRunner:
+    """Fires timers, deletes expired queues, forwards dead letters, resumes long assignments, and backfills."""
+
+    def __init__(
+        self,
+        host: Host,
+        queues: Mapping[int, QueueMachine],
+        reconciler: Reconciler,
+        dead_lettering: DeadLetterForwarders,
+    ) -> None:
+        self._host = host
+        self._queues = queues
+        self._shards = {group: machine for group, machine in queues.items() if group in host.groups}
+        self._reconciler = reconciler
+        self._dead_lettering = dead_lettering
+        self._backfiller = Backfiller(host.repair.entry, host.submit)
+        self._pending: dict[int, QueueMachine] = {}  # the groups that had tasks when they were last active
+
+    def run(self) -> None:
+        """Run the tasks that applied entries have left. Called in every turn."""
+        for group in self._host.active:
+            if group in self._queues and self._queues[group].has_leader_tasks:
+                self._pending[group] = self._queues[group]
+        for group, machine in list(self._pending.items()):
+            if not machine.has_leader_tasks:
+                del self._pending[group]
+            elif self._host.all[group].leads:
+                self._run_group(group, machine)
+        for group in self._dead_lettering.groups:
+            if not self._host.all[group].leads:
+                self._dead_lettering.leave(group)
+
+    def tick(self) -> None:
+        if self._dead_lettering.groups:
+            self.run()
+        self._fire_queue_timers()
+        for group, machine in self._shards.items():
+            if machine.backfill_pending and self._host.groups[group].leads:
+                self._backfiller.step(group, machine)
+            else:
+                self._backfiller.leave(group)
+
+    def _fire_queue_timers(self) -> None:
+        """A machine takes its time from the log, so a timer fires only with an entry. A busy stream brings one
+        anyway.
+        """
+        host = self._host
+        for group, machine in self._queues.items():
+            is_due = 0 < machine.due_ts <= host.log_time(group)
+            if is_due and host.all[group].leads and not host.stream(group).is_busy:
+                host.submit(group, commands.tick())
+
+    def _run_group(self, group: int, machine: QueueMachine) -> None:
+        tasks = machine.leader_tasks()
+        self._reconciler.delete_expired(group, tasks.expired)
+        if tasks.lettered:
+            self._dead_lettering.forward(group, {uid: machine.dead_letters(uid) for uid in tasks.lettered})
+        else:
+            self._dead_lettering.leave(group)
+        if tasks.unfinished and not self._host.stream(group).is_busy:
+            self._host.submit(group, commands.tick())

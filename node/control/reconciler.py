@@ -1,0 +1,134 @@
+"""Makes the queues in the shards follow the metadata.
+
+The metadata is the desired state. A declaration, deletion or policy change writes to it and to the queue's group in two
+steps, and the node that takes them may die in between. So each node reconciles the shards that it leads, and its own
+transient queues: the end of its epoch removes its exclusive queues from the metadata without notifying it.
+"""
+
+from collections.abc import Mapping
+
+from cluster.host import Host
+from cluster.types import METADATA_GROUP
+from node.broker.metadata import changes
+from node.broker.metadata.machine import MetadataMachine
+from node.broker.metadata.records import OUTSIDE_METADATA, UID_INDEX_SHIFT, QueueRecord
+from node.broker.queues import commands
+from node.broker.queues.machine import QueueMachine
+from node.session.queue_creation import arguments_command, create_command
+
+DELETIONS_MAX = 200
+"""Queues that one pass deletes, in all groups together: some milliseconds of work."""
+SYNCED_MAX = 50
+"""Queues whose existence and arguments are checked in one tick."""
+
+
+class Reconciler:
+    """Creates missing queues, updates stale arguments, and deletes orphans.
+
+    Invariant: a queue counts as an orphan only once this node has applied the metadata entry that created it. Until
+    then, its absence from the local metadata proves nothing.
+
+    Args:
+        queues: the local queue machines by group.
+    """
+
+    def __init__(self, host: Host, metadata: MetadataMachine, queues: Mapping[int, QueueMachine]) -> None:
+        self._host = host
+        self._metadata = metadata
+        self._topology = metadata.topology
+        self._queues = queues
+        self._to_sync: list[int] = []  # uids that `sync_queues` has yet to check
+        self._deleting: set[int] = set()  # uids of expired queues whose deletion is submitted
+        self._last_submitted: dict[
+            int, tuple[int, int]
+        ] = {}  # by group: (epoch, position) in the origin stream
+
+    def start_pass(self) -> None:
+        """Delete orphans and, if the last sweep has ended, give `sync_queues` all queues of the groups led here."""
+        self._deleting.clear()
+        budget = DELETIONS_MAX
+        is_sweep_done = not self._to_sync
+        for group, machine in self._queues.items():
+            if self._host.all[group].leads:
+                self._prune_dead_letter_sources(group, machine)
+                if self._is_caught_up(group):
+                    budget -= self._delete_orphans(group, machine, budget)
+                    self._to_sync.extend(self._topology.uids_in(group) if is_sweep_done else ())
+
+    def sync_queues(self) -> None:
+        """Create the next few queues that their group lacks, or update their arguments. A sweep takes many ticks."""
+        uids = self._to_sync[-SYNCED_MAX:]
+        del self._to_sync[-SYNCED_MAX:]
+        for uid in uids:
+            record = self._topology.queue_by_uid(uid)
+            if record is None or not self._host.all[record.group].leads:
+                continue
+            followed = self._queues[record.group].followed(uid)
+            if followed is None:
+                if record.group in self._host.groups:  # only its owner may create an exclusive queue
+                    self._submit(record.group, create_command(self._metadata, record))
+                continue
+            arguments, revision = followed
+            if arguments != record.effective_arguments and revision < self._metadata.revision:
+                self._submit(record.group, arguments_command(self._metadata, uid, 0))
+
+    def on_queue_deleted(self, record: QueueRecord) -> bool:
+        """The metadata has dropped a queue: delete it in its group too. Returns whether this node leads that group."""
+        self._deleting.discard(record.uid)
+        group = self._host.all.get(
+            record.group
+        )  # None: the transient group of a node that has left the cluster
+        if group is None or not group.leads:
+            return False
+        # Most queues were deleted in their group first. One whose creation arrives late is left to `start_pass`.
+        machine = self._queues.get(record.group)
+        if machine is not None and machine.has_queue(record.uid):
+            self._host.submit(record.group, _delete_command(record.uid))
+        return True
+
+    def delete_expired(self, group: int, uids: list[int]) -> None:
+        """Delete queues that ended by themselves (auto-delete, x-expires): first in the metadata, then in the group."""
+        for uid in uids:
+            if uid in self._deleting or not (uid & OUTSIDE_METADATA or self._is_creation_applied(uid)):
+                continue
+            self._deleting.add(uid)
+            if self._topology.queue_by_uid(uid) is not None:
+                self._host.submit(METADATA_GROUP, changes.delete_queue(0, uid))
+            else:
+                self._host.submit(group, _delete_command(uid))
+
+    def _delete_orphans(self, group: int, machine: QueueMachine, limit: int) -> int:
+        """Returns how many. Without orphans this costs one lookup a queue: an idle node may have very many."""
+        desired, actual = self._topology.uids_in(group), machine.queue_uids()
+        if desired == actual:
+            return 0
+        extra = sorted(actual - desired)
+        orphans = [uid for uid in extra if not uid & OUTSIDE_METADATA and self._is_creation_applied(uid)][
+            :limit
+        ]
+        for uid in orphans:
+            self._submit(group, _delete_command(uid))
+        return len(orphans)
+
+    def _prune_dead_letter_sources(self, group: int, machine: QueueMachine) -> None:
+        """A deleted queue sends no more dead letters, so its deduplication state can go."""
+        for uid in machine.source_uids()[:DELETIONS_MAX]:
+            if self._is_creation_applied(uid) and self._topology.queue_by_uid(uid) is None:
+                self._host.submit(group, commands.forget_source(uid))
+
+    def _is_creation_applied(self, uid: int) -> bool:
+        return uid >> UID_INDEX_SHIFT <= self._host.groups[METADATA_GROUP].applied
+
+    def _is_caught_up(self, group: int) -> bool:
+        """Whether the group has applied all that earlier passes submitted, so that nothing is submitted twice."""
+        stream = self._host.stream(group)
+        return (stream.epoch, stream.applied) >= self._last_submitted.get(group, (0, 0))
+
+    def _submit(self, group: int, command: commands.Parts) -> None:
+        self._host.submit(group, command)
+        stream = self._host.stream(group)
+        self._last_submitted[group] = (stream.epoch, stream.submitted)
+
+
+def _delete_command(uid: int) -> commands.Parts:
+    return commands.delete_queue(0, uid, if_unused=False, if_empty=False)
