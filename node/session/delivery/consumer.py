@@ -10,11 +10,11 @@ others could have these messages, or when they have waited for too long, they go
 If a consumer does not use acks, messages are settled when they are sent. Nobody waits for that, so its group hears of
 many at once.
 
-A consumer knows its client only as a `DeliveryWriter`. Without a writer, assigned messages wait until it gets a new
-one. So a consumer can outlive its connection.
+A consumer knows its client only as a `DeliveryWriter`, so it can outlive its connection. `TRANSITIONS` has its states.
 """
 
-from typing import TYPE_CHECKING, Protocol
+from enum import Enum, auto
+from typing import TYPE_CHECKING, Final, Literal, Protocol
 
 from cluster.ports import LostEntry, RepairPending
 from node.broker.queues import commands
@@ -36,8 +36,34 @@ RETURN_STOCK_MAX = 4_000
 
 The group might need several entries to assign a larger stock again. Meanwhile, a limit of length would drop messages.
 """
-PARKED = -1
-"""The window of a parked consumer, which gets no more messages. No other consumer has this value."""
+
+
+class State(Enum):
+    """The state of a `ClientConsumer`. It has a writer exactly while it is ACTIVE or PARKED.
+
+    A rewind may be in flight in any state. Until the group has applied it, new assignments are ignored.
+    """
+
+    ACTIVE = auto()
+    PARKED = auto()  # its shared prefetch has long been used up, so its window in the group is closed
+    SUSPENDED = auto()  # its client is gone; assigned messages wait for a new writer
+    SUSPENDED_PARKED = auto()
+    ENDED = auto()  # it gets nothing more, but the group still knows which messages its client holds
+
+
+Event = Literal["park", "resize", "suspend", "resume", "end"]
+"""The methods of `ClientConsumer` that change its state."""
+
+ACTIVE, PARKED, SUSPENDED, SUSPENDED_PARKED, ENDED = State
+TRANSITIONS: Final[dict[State, dict[Event, State]]] = {
+    ACTIVE: {"park": PARKED, "suspend": SUSPENDED, "end": ENDED},
+    PARKED: {"resize": ACTIVE, "suspend": SUSPENDED_PARKED, "end": ENDED},
+    SUSPENDED: {"park": SUSPENDED_PARKED, "resume": ACTIVE, "end": ENDED},
+    SUSPENDED_PARKED: {"resize": SUSPENDED, "resume": PARKED, "end": ENDED},
+    ENDED: {},
+}
+"""An event that a state does not list leaves it as it is."""
+_PARKED_STATES: Final = (PARKED, SUSPENDED_PARKED)
 
 
 def window_of(prefetch: int, limit: int) -> int:
@@ -147,7 +173,7 @@ class ClientConsumer:
 
     __slots__ = (
         "_ahead", "_consumers", "_low", "_owed", "_pace", "_rewinds", "_settled_count", "group", "head",
-        "id", "no_ack", "prefetch", "read_ahead", "tag", "unacked", "window", "writer",
+        "id", "no_ack", "prefetch", "read_ahead", "state", "tag", "unacked", "window", "writer",
     )  # fmt: skip
 
     def __init__(  # noqa: PLR0917 - what it is, then how it behaves
@@ -155,7 +181,7 @@ class ClientConsumer:
         consumers: Consumers,
         consumer_id: int,
         group: int,
-        writer: DeliveryWriter | None,
+        writer: DeliveryWriter,
         tag: str,
         head: bytes,
         *,
@@ -166,7 +192,8 @@ class ClientConsumer:
         self._consumers = consumers
         self.id = consumer_id
         self.group = group
-        self.writer = writer
+        self.state = ACTIVE
+        self.writer: DeliveryWriter | None = writer
         self.tag = tag
         self.head = head
         self.no_ack = no_ack
@@ -292,7 +319,7 @@ class ClientConsumer:
             return
         held = self.read_ahead.count + self.unacked + self._owed  # as the group counts them
         # A client that has run dry has a right to what lies ahead of others, so its window alone counts.
-        if held * 2 >= self.window + (self._ahead if left >= 0 else 0):
+        if held * 2 >= self.window + (self._ahead if left >= 0 else 0) or self.state in _PARKED_STATES:
             self._owed, self._low = 0, max(left, 0) // 2
             self._consumers.submit_settlements(self.group, is_deferred=False)
 
@@ -320,7 +347,9 @@ class ClientConsumer:
             is_all: give back all messages that were not sent, also those that the client has room for.
         """
         self._consumers.waiting.pop(self, None)
-        kept = 0 if is_all else max((self.window or UNLIMITED) - self.unacked, 0)
+        kept = (
+            0 if is_all or self.state in _PARKED_STATES else max((self.window or UNLIMITED) - self.unacked, 0)
+        )
         if self.read_ahead.count > kept or is_asked:
             self._submit(self._rewind(kept))
 
@@ -346,13 +375,14 @@ class ClientConsumer:
 
     def resize(self, window: int) -> None:
         """Tell the group a new window. Unsent messages beyond this window go back."""
-        if window != self.window:
+        if self.state in _PARKED_STATES or (window != self.window and self.state is not ENDED):
+            self._transition("resize")
             self.window = window
             self._tell_window(window or commands.UNLIMITED_WINDOW)
 
     def park(self) -> None:
         """Give back all messages that were not sent, and get no new ones until `resize`."""
-        self.window = PARKED
+        self._transition("park")
         self._tell_window(self.unacked)
 
     def _tell_window(self, size: int) -> None:
@@ -366,7 +396,7 @@ class ClientConsumer:
         node = self._consumers.node
         if (
             count == self._ahead
-            or self.window == PARKED
+            or self.state in _PARKED_STATES
             or not node.has_version(self.group, Behaviour.RELEASE_0_3)
         ):
             return
@@ -384,12 +414,24 @@ class ClientConsumer:
         self._consumers.by_id.pop(self.id, None)
         self._consumers.waiting.pop(self, None)
         self.suspend()
+        self._transition("end")
 
     def suspend(self) -> None:
         """Take the writer away. Assigned messages wait for a new writer, or for the end."""
         if self.writer is not None:
             self.writer.session.stalled.pop(self.id, None)
             self.writer = None
+        self._transition("suspend")
+
+    def resume(self, writer: DeliveryWriter) -> None:
+        """Give a suspended consumer a new writer, which gets the messages that have waited."""
+        assert "resume" in TRANSITIONS[self.state], self.state
+        self._transition("resume")
+        self.writer = writer
+        self.flush()
+
+    def _transition(self, event: Event) -> None:
+        self.state = TRANSITIONS[self.state].get(event, self.state)
 
     def closing(self) -> commands.Parts:
         """Make the command that closes the window before the consumer ends.

@@ -6,7 +6,7 @@ from node.broker.effects import Slice
 from node.broker.queues import commands
 from node.protocols.amqp091.wire import methods as m
 from node.session.client import ClientSession
-from node.session.delivery.consumer import ClientConsumer
+from node.session.delivery.consumer import ClientConsumer, State
 from tests.session.loopback import Loopback
 from tests.session.ready import ready, ready_count, watched
 
@@ -68,12 +68,41 @@ def test_consumer_goes_on_with_the_next_writer_where_the_last_one_ended() -> Non
     client.publish("q", b"2")
     consumer.suspend()
     client.publish("q", b"3", b"4")
-    consumer.writer = second
-    consumer.flush()
+    consumer.resume(second)
     client.publish("q", b"5")
     assert (len(first.got), len(second.got)) == (2, 3)
     assert first.got + second.got == sorted({*first.got, *second.got})
     assert ready_count(watched(broker)) == 0
+
+
+def test_parked_consumer_stays_parked_across_writers_until_it_is_resized() -> None:
+    broker = Loopback()
+    client = ready(broker)
+    first, second = Notes(_session(broker)), Notes(_session(broker))
+    client.publish("q", b"0")
+    consumer = _subscribed(broker, first)
+    consumer.park()
+    consumer.suspend()
+    consumer.resume(second)
+    client.publish("q", b"1")
+    assert (consumer.state, second.got) == (State.PARKED, [])
+    consumer.resize(PREFETCH)
+    broker.run()
+    assert (consumer.state, len(second.got)) == (State.ACTIVE, 1)
+
+
+def test_ended_consumer_stays_ended() -> None:
+    """A shared prefetch resizes the consumers that it has parked, also one that was cancelled since."""
+    broker = Loopback()
+    client = ready(broker)
+    client.publish("q", b"0")
+    consumer = _subscribed(broker, Notes(_session(broker)))
+    consumer.park()
+    consumer.end()
+    consumer.resize(PREFETCH + 1)
+    client.publish("q", b"1")
+    assert (consumer.state, consumer.writer) == (State.ENDED, None)
+    assert ready_count(watched(broker)) == 1
 
 
 def test_writer_hears_that_the_queue_is_gone() -> None:
