@@ -4,21 +4,18 @@ The frontend, the bounds and the way of messages know clients only by the classe
 subclass for AMQP 0-9-1. Another protocol needs a protocol core and such a subclass.
 """
 
-from abc import ABC, abstractmethod
-from typing import TYPE_CHECKING, Any, Literal, Protocol
+from abc import abstractmethod
+from typing import TYPE_CHECKING, Any, Literal
 
 from node.limits import NEVER_MS
+from node.session.connection import ClientConnection, ProtocolCore
 from node.session.flow_control.output_budget import AHEAD_BYTES_MAX
 from node.session.ports import NO_SOCKET
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from node.errors import AmqpError
     from node.session.context import SessionContext
-    from node.session.delivery.consumer import ClientConsumer
-    from node.session.flow_control.consumer_lag import Streak
-    from node.session.flow_control.publish_rate_limit import Throttle
     from node.session.token_scopes import Grant, Identity
 
 
@@ -27,148 +24,42 @@ Row = dict[str, Any]
 Kind = Literal["connections", "channels", "consumers"]
 
 
-class ProtocolCore(Protocol):
-    """The code that turns the bytes of a connection into events, and answers into bytes. It does no IO.
-
-    Attributes:
-        reading_paused: True: the node does not read the socket. So the core must not close a silent connection.
-    """
-
-    reading_paused: bool
-
-    @property
-    def partial_bytes(self) -> int:
-        """Bytes of the message that the client has begun to send: its whole length, until the message is complete."""
-
-    @property
-    def closing(self) -> bool:
-        """True: close the socket when all output is sent."""
-
-    @property
-    def client_closes_first(self) -> bool:
-        """True: the client has asked for the end, and should be the one who closes the socket."""
-
-    def data_to_send(self) -> list[bytes]:
-        """Return all output since the last call, in order."""
-
-
-class ClientSession(ABC):
+class ClientSession(ClientConnection):
     """The broker's side of one connection.
 
     Args:
-        context: what all connections of the node share.
-        conn: the shell's number for the socket.
-        peer: address of the client, for the log.
-        is_loopback: True: the client is on this host.
+        is_loopback: the client is on this host.
 
     Attributes:
-        id: the id of this session in the groups. It owns the exclusive queues of the client.
         local: the node's end of its socket.
-        grant: what the token of the client allows; None: it has none, and the metadata say what its user may do.
-        ended: True: all further events of the client are ignored.
-        submitted_bytes: all bytes that the client has ever handed in.
-        pending_bytes: bytes that the client has handed in, and that the groups have not applied yet.
-        transaction_bytes: bytes that its transactions keep.
-        partial_bytes: bytes that the client may take in `InputBudget` for a message that it has begun to send.
-        received_bytes: bytes that the client has sent since `InputBudget` last looked.
-        unread_bytes: bytes that were sent to the client, and that it has not read yet.
-        read_ms: when the client last read some of them.
-        budget_bytes: how many more bytes of deliveries may be made for the client in this turn.
-        writable: True: the client reads fast enough to be sent more.
-        stalled: consumers with deliveries that are not written yet.
-        traffic: the counters of the messages of its vhost.
-        throttle: how fast it may publish; None: as fast as it can.
-        rests: number of rests that its socket is not read for; see `BackPressure.pause_for_a_while`.
-        slowed_until_ms: until when operators are shown that the client goes at the pace of consumers.
-        streak: its last messages without confirms; None: the client has done something else since.
+        grant: what the token of the client allows; None: it has none, and the metadata has its permissions.
+        traffic: the message counters of its vhost.
         connected_ms: when its socket was accepted.
-        may_own: True: the client has asked for an exclusive queue, or counts for a limit of connections.
+        may_own: the client has declared an exclusive queue, or counts for a connection limit.
     """
 
     __slots__ = (
-        "_asked_bytes",
-        "budget_bytes",
-        "conn",
-        "connected_ms",
-        "context",
-        "core",
-        "ended",
-        "grant",
-        "id",
-        "is_loopback",
-        "local",
-        "may_own",
-        "node",
-        "partial_bytes",
-        "peer",
-        "pending_bytes",
-        "plans",
-        "read_ms",
-        "received_bytes",
-        "requests",
-        "rests",
-        "slowed_until_ms",
-        "stalled",
-        "streak",
-        "submitted_bytes",
-        "throttle",
-        "timer_due_ms",
-        "traffic",
-        "transaction_bytes",
-        "unread_bytes",
-        "user",
-        "vhost",
-        "writable",
+        "_asked_bytes", "connected_ms", "context", "grant", "is_loopback", "local", "may_own", "plans", "requests",
+        "timer_due_ms", "traffic",
     )  # fmt: skip
 
     def __init__(
-        self,
-        context: "SessionContext",
-        conn: int,
-        *,
-        peer: str,
-        is_loopback: bool,
-        core: ProtocolCore,
+        self, context: "SessionContext", conn: int, *, peer: str, is_loopback: bool, core: ProtocolCore
     ) -> None:
+        super().__init__(context.node, conn, peer, core, context.options.output_bytes_max)
         self.context = context
-        self.node = context.node
         self.requests = context.requests
-        self.conn = conn
-        self.core = core
-        self.peer = peer
         self.local = NO_SOCKET
         self.is_loopback = is_loopback
-        self.id = context.node.next_id()
-        self.user = ""
-        self.vhost = ""
         self.grant: Grant | None = None
-        self.plans = context.plans_of(self)
+        self.plans = context.plans_of(self, None)
         self.traffic = context.counters.vhost("")
         self.connected_ms = context.node.now_ms()
-        self.ended = False
         self.timer_due_ms = NEVER_MS
         self.may_own = False
-        self.throttle: Throttle | None = None
-        self.rests = self.slowed_until_ms = 0
-        self.streak: Streak | None = None
-        self.submitted_bytes = self.pending_bytes = self.transaction_bytes = 0
-        self.partial_bytes = self.received_bytes = 0
-        self.unread_bytes = self.read_ms = 0
         self._asked_bytes = 0  # bytes of answers that were sent while the client was not `writable`
-        self.budget_bytes = context.options.output_bytes_max
-        self.writable = True
-        self.stalled: dict[int, ClientConsumer] = {}
-
-    @property
-    def is_internal(self) -> bool:
-        """The client is this node itself, on behalf of somebody who uses the HTTP API. No socket has the port 0."""
-        return self.peer.endswith(":0")
 
     # What the subclass of a protocol does
-
-    @abstractmethod
-    def receive(self, data: bytes) -> None:
-        """Handle bytes from the client. With b"", go on with bytes that came while the core waited for an answer."""
 
     @abstractmethod
     def on_timer(self, now_ms: int) -> None:
@@ -187,21 +78,8 @@ class ClientSession(ABC):
         """The client counts for the limits of the vhost, or it is one too many: `refusal` is an AmqpError then."""
 
     @abstractmethod
-    def notify_blocked(self, reason: str | None) -> bool:
-        """Tell the client why its socket is not read, or (None) that this is over. False: the client cannot be told."""
-
-    @abstractmethod
-    def fail(self, error: "AmqpError") -> None:
-        """Close the connection with an error, and give up all that is unfinished."""
-
-    @abstractmethod
     def lose(self) -> None:
         """The client has gone. Do what it asked for before, answer nothing, and free everything."""
-
-    @property
-    @abstractmethod
-    def consumes(self) -> bool:
-        """Whether the client takes messages from queues."""
 
     @abstractmethod
     def is_known_to(self, group: int) -> bool:
@@ -210,6 +88,10 @@ class ClientSession(ABC):
     @abstractmethod
     def rows(self, kind: Kind) -> "Iterable[Row]":
         """What people are shown: one row for the connection, or one for each of its channels or consumers."""
+
+    def reset_plans(self) -> None:
+        """Call this when the vhost, the user or the token has changed."""
+        self.plans = self.context.plans_of(self, self.grant)
 
     # Bounds
 

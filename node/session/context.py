@@ -23,7 +23,10 @@ from node.session.queue_creation import QueueCreator
 from node.session.timers import Timers
 
 if TYPE_CHECKING:
-    from node.session.client import ClientSession
+    from collections.abc import Mapping
+
+    from node.session.connection import ClientConnection
+    from node.session.token_scopes import Grant
 
 
 @dataclass(slots=True, frozen=True)
@@ -77,13 +80,14 @@ class SessionContext:
         "queue_creator",
         "repair_waits",
         "requests",
-        "sessions",
         "stalled",
         "throttles",
         "timers",
     )  # fmt: skip
 
-    def __init__(self, options: SessionOptions, node: NodePort) -> None:
+    def __init__(
+        self, options: SessionOptions, node: NodePort, sessions: "Mapping[int, ClientConnection]"
+    ) -> None:
         self.options = options
         self.node = node
         self.local_transient = (
@@ -93,27 +97,30 @@ class SessionContext:
         self.counters = NodeCounters(node.now_ms(), self._account)
         self.outputs: list[Output] = []
         self.requests = PendingRequests(node, options.request_timeout_ms)
-        self.pressure = BackPressure(options.connection_bytes_max, options.node_bytes_max, self.outputs)
-        self.sessions: dict[int, ClientSession] = {}  # by connection
-        self.throttles = Throttles(node, self.sessions, self.pressure, self.timers)
-        self.metadata_sync = MetadataSync(node, self.timers, self.sessions)
+        self.pressure = BackPressure(
+            options.connection_bytes_max, options.node_bytes_max, sessions, self.outputs
+        )
+        self.throttles = Throttles(node, sessions, self.pressure, self.timers)
+        self.metadata_sync = MetadataSync(node, self.timers, sessions)
         self.channel_counts: dict[str, int] = {}  # open channels of each user
-        self.input_budget = InputBudget(options.budget_bytes_max, self.sessions, self.pressure, self.timers)
-        self.lag_control = LagControl(node.now_ms())
+        self.input_budget = InputBudget(options.budget_bytes_max, sessions, self.pressure, self.timers)
+        self.lag_control = LagControl(self.pressure, node.now_ms())
         self.locator = Locator(node)
-        self.consumers = Consumers(node)
         self.repair_waits: list[int] = []  # request ids of basic.get whose entry must come from another node
-        self.dirty: dict[int, ClientSession] = {}  # connections with something to send
-        self.stalled: dict[int, ClientSession] = {}  # connections whose deliveries go on in the next turn
+        self.dirty: dict[int, ClientConnection] = {}  # connections with something to send
+        self.stalled: dict[int, ClientConnection] = {}  # connections whose deliveries go on in the next turn
         self.output_budget = OutputBudget(options.budget_bytes_max, self.stalled, self.outputs, self.timers)
+        self.consumers = Consumers(node, self.output_budget, self.stalled)
         self.queue_creator = QueueCreator(node)
-        self.events = EventPublisher(self)
+        self.events = EventPublisher(
+            node, self.requests, self.queue_creator, self.metadata_sync, self.pressure, self.outputs
+        )
         self._plans: dict[tuple[str, str], PlanCache] = {}  # by vhost and user; there are few of both
         self._lent: dict[int, PlanCache] = {}  # of the connections with a token
 
-    def plans_of(self, session: "ClientSession") -> PlanCache:
+    def plans_of(self, session: "ClientConnection", grant: "Grant | None") -> PlanCache:
         """The plans for messages that a client publishes. Clients without a token share those of their user."""
-        vhost, grant = session.vhost, session.grant
+        vhost = session.vhost
         account = partial(self.counters.published, vhost)
         if grant is not None:
             self.evict_plans(session)
@@ -126,7 +133,7 @@ class SessionContext:
             self._plans[key] = PlanCache(account)
         return self._plans[key]
 
-    def evict_plans(self, session: "ClientSession") -> None:
+    def evict_plans(self, session: "ClientConnection") -> None:
         """Forget the plans that only this client has."""
         plans = self._lent.pop(session.conn, None)
         if plans is not None:

@@ -21,8 +21,11 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from node.broker.metadata.effects import RowsChanged
-    from node.session.context import SessionContext
-    from node.session.pending_requests import Waiter
+    from node.session.flow_control.backpressure import BackPressure
+    from node.session.metadata_sync import MetadataSync
+    from node.session.pending_requests import PendingRequests, Waiter
+    from node.session.ports import NodePort, Output
+    from node.session.queue_creation import QueueCreator
 
 IN_FLIGHT_BYTES_MAX = 8 << 20
 """Events that are submitted and not stored yet. Changes of the topology wait at half of this, other events are
@@ -98,9 +101,21 @@ class EventPublisher:
         dropped: events that were dropped since the last line of the log.
     """
 
-    def __init__(self, context: "SessionContext") -> None:
-        self._context = context
-        self._node = context.node
+    def __init__(  # noqa: PLR0917 - its collaborators
+        self,
+        node: "NodePort",
+        requests: "PendingRequests",
+        queue_creator: "QueueCreator",
+        metadata_sync: "MetadataSync",
+        pressure: "BackPressure",
+        outputs: "list[Output]",
+    ) -> None:
+        self._node = node
+        self._requests = requests
+        self._queue_creator = queue_creator
+        self._metadata_sync = metadata_sync
+        self._pressure = pressure
+        self._outputs = outputs
         self._plans = PlanCache()
         self._backlog: deque[_Change] = deque()
         self._backlog_rows = 0
@@ -125,11 +140,11 @@ class EventPublisher:
             self.dropped += 1
             return
         for record in queues:
-            self._context.queue_creator.ensure(record)
+            self._queue_creator.ensure(record)
         self._plans.known(node.metadata.routes_version)
         plan = self._plans.to(queues)
         for group, targets in zip(plan.groups, plan.targets, strict=True):
-            request_id = self._context.requests.issue(_InFlight(self, len(packed)), group, has_deadline=False)
+            request_id = self._requests.issue(_InFlight(self, len(packed)), group, has_deadline=False)
             node.submit(group, commands.enqueue(request_id, targets, 1, (packed,)))
 
     def on_rows_changed(self, changed: "RowsChanged") -> None:
@@ -141,7 +156,7 @@ class EventPublisher:
             self.dropped += len(changed.rows)
             return
         events = events_of(changed.rows, node.metadata, node.node_name)
-        actor = _actor(self._context.requests.waiter(changed.request_id))
+        actor = _actor(self._requests.waiter(changed.request_id))
         self._backlog.append(_Change(events, actor, changed.time_ms, len(changed.rows)))
         self._backlog_rows += len(changed.rows)
         self._drain()
@@ -158,16 +173,16 @@ class EventPublisher:
         """A node without clients may not know of the newest bindings, or of deleted queues."""
         if self._node.metadata.topology.has_event_bindings:
             time_ms = self._node.now_ms()
-            self._context.metadata_sync.wait(object(), lambda: self.publish(event, time_ms))
+            self._metadata_sync.wait(object(), lambda: self.publish(event, time_ms))
 
     def tick(self) -> None:
         """Go on with the backlog, and report dropped events."""
         self._steps_left = STEPS_MAX
         self._drain()
-        if self._context.pressure.shortage is None:
+        if self._pressure.shortage is None:
             self._shortage_bytes = 0
         if self.dropped and self._node.now_ms() >= self._report_ms:
-            self._context.outputs.append(EventsDropped(self.dropped))
+            self._outputs.append(EventsDropped(self.dropped))
             self.dropped, self._report_ms = 0, self._node.now_ms() + REPORT_MS
 
     def _drain(self) -> None:
@@ -190,7 +205,7 @@ class EventPublisher:
     def _admit(self, event: Event, size_bytes: int) -> bool:
         if self.in_flight_bytes >= IN_FLIGHT_BYTES_MAX:
             return False
-        if self._context.pressure.shortage is None or event.routing_key.startswith("alarm."):
+        if self._pressure.shortage is None or event.routing_key.startswith("alarm."):
             return True
         self._shortage_bytes += size_bytes
         return self._shortage_bytes <= SHORTAGE_BYTES_MAX

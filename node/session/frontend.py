@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Container, Iterable, Mapping
 
     from node.session.client import ClientSession
+    from node.session.connection import ClientConnection
     from node.session.counters import NodeCounters
     from node.session.metadata_sync import MetadataSync
     from node.session.pending_requests import Waiter
@@ -57,10 +58,10 @@ class Frontend:
 
     def __init__(self, options: SessionOptions, node: NodePort) -> None:
         self._node = node
-        self._context = SessionContext(options, node)
+        self._sessions: dict[int, ClientSession] = {}  # by connection
+        self._context = SessionContext(options, node, self._sessions)
         self.lag_control = self._context.lag_control
         self.dead_lettering = DeadLetterForwarders(self._context)
-        self._sessions = self._context.sessions
         self._holdings = UnlimitedWindows(self._context.consumers, self._context.pressure)
         self._is_cut_off = False
 
@@ -336,7 +337,7 @@ class Frontend:
         if group == METADATA_GROUP:
             self._context.metadata_sync.restart()
         self._context.evict_creations()
-        found: dict[int, ClientSession] = {}
+        found: dict[int, ClientConnection] = {}
         for waiter in self._context.requests.take_group(group):
             waiter.abandoned()
             if waiter.session is not None:
@@ -373,12 +374,13 @@ class Frontend:
         budget_bytes = context.options.output_bytes_max
         context.output_budget.sent()
         context.dirty = {}
-        for conn, session in dirty.items():
-            core = session.core
+        for conn, connection in dirty.items():
+            core = connection.core
             chunks = core.data_to_send()
-            session.budget_bytes = budget_bytes
+            connection.budget_bytes = budget_bytes
             if conn not in self._sessions:
                 continue
+            session = self._sessions[conn]
             if chunks:
                 outputs.append(Write(conn, chunks))
                 if not session.writable:
@@ -415,6 +417,6 @@ class Frontend:
             count_open(session for session in self._sessions.values() if session.vhost)
             self._context.throttles.changed(effect.scope, effect.name)
 
-    def _force(self, sessions: "Iterable[ClientSession]", text: str) -> None:
+    def _force(self, sessions: "Iterable[ClientConnection]", text: str) -> None:
         for session in list(sessions):
             session.fail(ConnectionForced(text))

@@ -16,7 +16,7 @@ from node.limits import NEVER_MS
 if TYPE_CHECKING:
     from collections.abc import Callable, Hashable, Mapping
 
-    from node.session.client import ClientSession
+    from node.session.connection import ClientConnection
     from node.session.ports import NodePort
     from node.session.timers import Timers
 
@@ -32,7 +32,9 @@ class MetadataSync:
         "_is_current", "_needed_ms", "_node", "_sessions", "_ticket", "_timers", "_waiting", "timer_due_ms",
     )  # fmt: skip
 
-    def __init__(self, node: "NodePort", timers: "Timers", sessions: "Mapping[int, ClientSession]") -> None:
+    def __init__(
+        self, node: "NodePort", timers: "Timers", sessions: "Mapping[int, ClientConnection]"
+    ) -> None:
         self._is_current = False
         self._node = node
         self._timers = timers

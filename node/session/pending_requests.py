@@ -8,7 +8,7 @@ from collections import deque
 from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
-    from node.session.client import ClientSession
+    from node.session.connection import ClientConnection
     from node.session.ports import NodePort
 
 
@@ -16,7 +16,7 @@ class Waiter(Protocol):
     """Gets the answer to a question."""
 
     @property
-    def session(self) -> "ClientSession | None":
+    def session(self) -> "ClientConnection | None":
         """The client connection that waits. None: the node itself waits."""
 
     def answered(self, value: object) -> None:

@@ -24,9 +24,8 @@ from node.session.delivery.read_ahead import AckRate, ReadAheadBuffer
 
 if TYPE_CHECKING:
     from node.broker.effects import Recall, Slice
-    from node.session.client import ClientSession
-    from node.session.delivery.getter import Getter
-    from node.session.delivery.shared_prefetch import SharedPrefetch
+    from node.session.connection import ClientConnection
+    from node.session.flow_control.output_budget import OutputBudget
     from node.session.ports import NodePort
 
 UNLIMITED = 1 << 62
@@ -76,15 +75,32 @@ def window_of(prefetch: int, limit: int) -> int:
     return min(prefetch, limit) if prefetch and limit else prefetch or limit
 
 
+class SharedCredit(Protocol):
+    """A prefetch for several consumers together; see `SharedPrefetch`."""
+
+    @property
+    def credit(self) -> int: ...
+
+    def sent(self, consumer: int, count: int) -> None: ...
+
+
+class ReadingAhead(Protocol):
+    """A `Getter` with messages in its read-ahead buffer."""
+
+    def tick(self, now_ms: int) -> None: ...
+
+    def return_read_ahead(self, *, is_asked: bool, is_all: bool) -> None: ...
+
+
 class DeliveryWriter(Protocol):
     """Writes messages to one client, in the words of its protocol."""
 
     @property
-    def session(self) -> "ClientSession":
+    def session(self) -> "ClientConnection":
         """The connection of the client."""
 
     @property
-    def limit(self) -> "SharedPrefetch | None":
+    def limit(self) -> SharedCredit | None:
         """The limit for all consumers of the client together. None: there is none."""
 
     def write(self, consumer: "ClientConsumer", piece: "Slice") -> None:
@@ -113,14 +129,18 @@ class Consumers:
         waiting: consumers that may have messages ahead.
     """
 
-    __slots__ = ("ack_batcher", "awaiting", "by_id", "getters", "node", "waiting")
+    __slots__ = ("ack_batcher", "awaiting", "by_id", "getters", "node", "output_budget", "stalled", "waiting")
 
-    def __init__(self, node: "NodePort") -> None:
+    def __init__(
+        self, node: "NodePort", output_budget: "OutputBudget", stalled: "dict[int, ClientConnection]"
+    ) -> None:
         self.node = node
+        self.output_budget = output_budget
+        self.stalled = stalled
         self.by_id: dict[int, ClientConsumer] = {}
         self.ack_batcher = AckBatcher()
         self.awaiting: dict[int, ClientConsumer] = {}
-        self.getters: dict[int, Getter] = {}
+        self.getters: dict[int, ReadingAhead] = {}
         self.waiting: dict[ClientConsumer, None] = {}
 
     def tick(self) -> None:
@@ -243,7 +263,7 @@ class ClientConsumer:
         if writer is None:
             return False
         session = writer.session
-        if not session.context.output_budget.may_send(session):
+        if not self._consumers.output_budget.may_send(session):
             session.stalled[self.id] = self
             return False
         stock, limit = self.read_ahead, writer.limit
@@ -275,7 +295,7 @@ class ClientConsumer:
         if room > 0 and stock.count:
             session.stalled[self.id] = self
             if session.writable:
-                session.context.stalled[session.conn] = session
+                self._consumers.stalled[session.conn] = session
         elif session.stalled:
             session.stalled.pop(self.id, None)
         return has_sent
@@ -295,7 +315,7 @@ class ClientConsumer:
             is_full
             or session.budget_bytes <= 0
             or not session.writable
-            or not session.context.output_budget.may_send(session)
+            or not self._consumers.output_budget.may_send(session)
         ):
             return False
         writer.write_packed(self, count, packed)

@@ -17,9 +17,9 @@ from typing import TYPE_CHECKING
 from node.session.ports import Output, PauseReading, ResumeReading
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Container, Mapping
 
-    from node.session.client import ClientSession
+    from node.session.connection import ClientConnection
 
 
 class BackPressure:
@@ -28,10 +28,12 @@ class BackPressure:
     Args:
         connection_bytes_max: the bound of one connection.
         node_bytes_max: the bound of all connections together.
+        connected: the connections whose sockets are open.
         outputs: gets PauseReading and ResumeReading.
     """
 
     __slots__ = (
+        "_connected",
         "_connection_bytes_max",
         "_full",
         "_is_short",
@@ -39,6 +41,7 @@ class BackPressure:
         "_outputs",
         "_told",
         "_vhosts",
+        "awaiting_budget",
         "is_low_on_memory",
         "paused",
         "pending_bytes",
@@ -46,12 +49,20 @@ class BackPressure:
         "transaction_bytes",
     )  # fmt: skip
 
-    def __init__(self, connection_bytes_max: int, node_bytes_max: int, outputs: list[Output]) -> None:
+    def __init__(
+        self,
+        connection_bytes_max: int,
+        node_bytes_max: int,
+        connected: "Container[int]",
+        outputs: list[Output],
+    ) -> None:
         self._connection_bytes_max = connection_bytes_max
         self._node_bytes_max = node_bytes_max
+        self._connected = connected
         self._outputs = outputs
+        self.awaiting_budget: dict[int, ClientConnection] = {}  # `InputBudget.waiting`
         self._full = False
-        self._told: dict[int, ClientSession] = {}  # clients that were told of the shortage
+        self._told: dict[int, ClientConnection] = {}  # clients that were told of the shortage
         self.shortage: str | None = None
         self.is_low_on_memory = (
             False  # this node or another one is; every node stores all queues and bindings
@@ -60,9 +71,9 @@ class BackPressure:
         self._is_short = False  # the node or a vhost is
         self.pending_bytes = 0
         self.transaction_bytes = 0
-        self.paused: dict[int, ClientSession] = {}
+        self.paused: dict[int, ClientConnection] = {}
 
-    def charge(self, session: "ClientSession", size_bytes: int) -> None:
+    def charge(self, session: "ClientConnection", size_bytes: int) -> None:
         """Count `size_bytes` that a client has handed in."""
         session.submitted_bytes += size_bytes
         session.pending_bytes += size_bytes
@@ -76,7 +87,7 @@ class BackPressure:
         if over:
             self.stop(session)
 
-    def release(self, session: "ClientSession", size_bytes: int) -> None:
+    def release(self, session: "ClientConnection", size_bytes: int) -> None:
         """Count `size_bytes` of a client no longer: they are applied, or were given up."""
         session.pending_bytes -= size_bytes
         self.pending_bytes -= size_bytes
@@ -87,7 +98,7 @@ class BackPressure:
         elif self.paused:
             self.resume(session)
 
-    def charge_transaction(self, session: "ClientSession", size_bytes: int) -> bool:
+    def charge_transaction(self, session: "ClientConnection", size_bytes: int) -> bool:
         """Count bytes that wait for a commit. False: the transactions of this connection keep too much.
 
         The node goes on reading the socket. If it stopped, it would never read the commit.
@@ -100,7 +111,7 @@ class BackPressure:
         self.transaction_bytes += size_bytes
         return is_room
 
-    def release_transaction(self, session: "ClientSession", size_bytes: int) -> None:
+    def release_transaction(self, session: "ClientConnection", size_bytes: int) -> None:
         """Count bytes no longer that have waited for a commit."""
         session.transaction_bytes -= size_bytes
         self.transaction_bytes -= size_bytes
@@ -128,45 +139,45 @@ class BackPressure:
         for session in list(self.paused.values()):
             self.resume(session)
 
-    def _short_of(self, session: "ClientSession") -> str:
+    def _short_of(self, session: "ClientConnection") -> str:
         """What the node lacks for messages of this client. "": nothing."""
         if self.shortage is not None:
             return self.shortage
         limit = None if session.is_internal else self._vhosts.get(session.vhost)
         return "" if limit is None else f"the virtual host stores the {limit} bytes that it may"
 
-    def notify(self, session: "ClientSession", reason: str) -> None:
+    def notify(self, session: "ClientConnection", reason: str) -> None:
         """Tell a client why its socket is not read, if the client can understand that."""
         if session.conn not in self._told and session.notify_blocked(reason):
             self._told[session.conn] = session
 
-    def remove(self, session: "ClientSession") -> None:
+    def remove(self, session: "ClientConnection") -> None:
         """Forget a connection that has ended. If its socket is still open, read on: the client says goodbye."""
         was_paused = self.paused.pop(session.conn, None) is not None
         self._told.pop(session.conn, None)
-        if was_paused and session.conn in session.context.sessions:
+        if was_paused and session.conn in self._connected:
             session.core.reading_paused = False
             self._outputs.append(ResumeReading(session.conn))
 
-    def is_over(self, session: "ClientSession") -> bool:
+    def is_over(self, session: "ClientConnection") -> bool:
         """Whether a client must wait longer: it has handed in too much or too fast, or all clients have too much."""
         is_much = session.pending_bytes * 2 >= self._connection_bytes_max
         is_early = session.rests > 0 or (session.throttle is not None and session.throttle.waits)
         is_short = self._is_short and self._short_of(session) != ""
         return self._full or is_short or is_much or is_early
 
-    def is_blocked(self, session: "ClientSession") -> bool:
+    def is_blocked(self, session: "ClientConnection") -> bool:
         """Whether the socket of a client is not read, and not just for a rest."""
         return session.conn in self.paused and not session.rests
 
-    def stop(self, session: "ClientSession") -> None:
+    def stop(self, session: "ClientConnection") -> None:
         """Stop reading the socket of a client."""
         if session.conn not in self.paused and not session.ended:
             self.paused[session.conn] = session
             session.core.reading_paused = True
             self._outputs.append(PauseReading(session.conn))
 
-    def pause_for_a_while(self, session: "ClientSession") -> "Callable[[], None]":
+    def pause_for_a_while(self, session: "ClientConnection") -> "Callable[[], None]":
         """Stop reading the socket of a client, until the returned function is called."""
         session.rests += 1
         self.stop(session)
@@ -177,9 +188,9 @@ class BackPressure:
 
         return go_on
 
-    def resume(self, session: "ClientSession") -> None:
+    def resume(self, session: "ClientConnection") -> None:
         """Read the socket of a client again, unless there is another reason not to."""
-        if self.is_over(session) or session.conn in session.context.input_budget.waiting:
+        if self.is_over(session) or session.conn in self.awaiting_budget:
             return
         if self._told.pop(session.conn, None) is not None:
             session.notify_blocked(None)

@@ -18,15 +18,16 @@ the window of a publisher into ever smaller pieces, and each piece costs a round
 
 from collections.abc import Callable, Mapping
 from heapq import heappop, heappush
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from node.broker.effects import QueueFlow
 from node.limits import NEVER_MS
 from node.rate_limit import TokenBucket
+from node.session.flow_control.streak import Streak
 
 if TYPE_CHECKING:
-    from node.session.client import ClientSession
-    from node.session.publishing.publisher import Publisher
+    from node.session.connection import ClientConnection
+    from node.session.flow_control.backpressure import BackPressure
 
 LONG_MS: Final = 100
 """A queue begins to lag when its consumers need longer than this for the messages that wait."""
@@ -62,13 +63,19 @@ PATIENT_MS: Final = 50
 """A patient command waits for a tick at most. That delays no message which would wait longer in its queue."""
 PATIENT_BYTES_MAX: Final = 128 << 10
 """So many bytes of a client are worth a round between the nodes."""
-STREAK_MS: Final = 200
-STREAK_COUNT: Final = 100
-"""A streak is steady if the client has sent at least STREAK_COUNT messages in STREAK_MS."""
 SHOWN_MS: Final = 1_000
 """How long a connection keeps the state `flow` after its last wait."""
 
 _NO_FLOW: Final = QueueFlow(0, 0, is_dry=False)
+
+
+class PacedPublisher(Protocol):
+    """Attributes: free_rate: what it may publish to lagging queues without delay. It is created on demand."""
+
+    free_rate: TokenBucket | None
+
+    @property
+    def session(self) -> "ClientConnection": ...
 
 
 class Hold(NamedTuple):
@@ -168,7 +175,7 @@ class Lag:
         self._own = _faded(self._own)
         self._aim_ms = max(self._aim_ms - 1, AIM_MS_MIN)
 
-    def due_ms(self, publisher: "Publisher", count: int, free_per_s: int) -> int:
+    def due_ms(self, publisher: PacedPublisher, count: int, free_per_s: int) -> int:
         """Count new messages. Returns until when their publisher waits if the queue gets no room; 0: not at all.
 
         Args:
@@ -212,28 +219,6 @@ class Lag:
         return now_ms < self._trial_ms + TRIAL_MS
 
 
-class Streak:
-    """Messages without confirms that a client sends to one queue, with nothing else between them."""
-
-    __slots__ = ("_count", "_handed_bytes", "_is_steady", "_since_ms", "_uid")
-
-    def __init__(self) -> None:
-        self._uid = self._handed_bytes = self._since_ms = self._count = 0
-        self._is_steady = False
-
-    def add(self, session: "ClientSession", uid: int, count: int, size_bytes: int) -> bool:
-        """Add new messages to the streak. Returns whether the streak is steady."""
-        now_ms = session.node.now_ms()
-        goes_on = uid == self._uid and self._handed_bytes + size_bytes == session.submitted_bytes
-        passed_ms = now_ms - self._since_ms
-        if passed_ms >= STREAK_MS or not goes_on:
-            self._is_steady = goes_on and self._count * STREAK_MS >= STREAK_COUNT * passed_ms
-            self._since_ms, self._count = now_ms, 0
-        self._uid, self._handed_bytes = uid, session.submitted_bytes
-        self._count += count
-        return self._is_steady
-
-
 class LagControl:
     """See the module. A node has one object of this class.
 
@@ -241,9 +226,10 @@ class LagControl:
         controlled_uids: uids of the queues that have a level. Call `observe` in each turn while there are any.
     """
 
-    __slots__ = ("_by_uid", "_flows", "_tick_ms", "controlled_uids")
+    __slots__ = ("_by_uid", "_flows", "_pressure", "_tick_ms", "controlled_uids")
 
-    def __init__(self, now_ms: int) -> None:
+    def __init__(self, pressure: "BackPressure", now_ms: int) -> None:
+        self._pressure = pressure
         self.controlled_uids: list[int] = []
         self._by_uid: dict[int, Lag] = {}
         self._flows: dict[int, QueueFlow] = {}  # by uid, since the last tick
@@ -272,7 +258,7 @@ class LagControl:
         self.controlled_uids = [uid for uid, lag in self._by_uid.items() if lag.target_depth]
 
     def confirm_in_time(
-        self, publisher: "Publisher", uid: int, count: int, confirm: Callable[[], None]
+        self, publisher: PacedPublisher, uid: int, count: int, confirm: Callable[[], None]
     ) -> None:
         """Call `confirm` for messages that a queue has taken: now, or when the queue has room for the next ones."""
         lag = self._by_uid.get(uid)
@@ -282,24 +268,24 @@ class LagControl:
         else:
             confirm()
 
-    def apply_backpressure(self, publisher: "Publisher", uid: int, count: int, size_bytes: int) -> bool:
+    def apply_backpressure(self, publisher: PacedPublisher, uid: int, count: int, size_bytes: int) -> bool:
         """Read a publisher without confirms later if its queue is long. Returns whether its messages are patient."""
         session = publisher.session
         streak = session.streak = session.streak or Streak()
-        is_steady = streak.add(session, uid, count, size_bytes)
+        is_steady = streak.add(uid, count, size_bytes, session.submitted_bytes, session.node.now_ms())
         lag = self._by_uid.get(uid)
         if lag is None:
             return False
         due_ms = lag.due_ms(publisher, count, FLOOD_PER_S)
         if due_ms and not session.consumes:  # acks on the same socket would have to wait, too
             session.slowed_until_ms = due_ms + SHOWN_MS
-            lag.hold(due_ms, count, session.context.pressure.pause_for_a_while(session))
+            lag.hold(due_ms, count, self._pressure.pause_for_a_while(session))
             return False
         if session.pending_bytes > PATIENT_BYTES_MAX:
             return False
         # The consumers must not run out of messages before the next tick.
         if is_steady and lag.wait_ms > LONG_MS and not session.consumes:
-            lag.hold(session.node.now_ms(), count, session.context.pressure.pause_for_a_while(session))
+            lag.hold(session.node.now_ms(), count, self._pressure.pause_for_a_while(session))
         return lag.wait_ms > PATIENT_MS
 
     def release_all(self) -> None:

@@ -16,7 +16,7 @@ from node.limits import NEVER_MS
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from node.session.client import ClientSession
+    from node.session.connection import ClientConnection
     from node.session.flow_control.backpressure import BackPressure
     from node.session.timers import Timers
 
@@ -58,7 +58,7 @@ class InputBudget:
     def __init__(
         self,
         bytes_max: int,
-        sessions: "Mapping[int, ClientSession]",
+        sessions: "Mapping[int, ClientConnection]",
         pressure: "BackPressure",
         timers: "Timers",
     ) -> None:
@@ -66,13 +66,13 @@ class InputBudget:
         self._sessions = sessions
         self._pressure = pressure
         self._timers = timers
-        self._holders: dict[int, ClientSession] = {}  # clients with an unfinished message
+        self._holders: dict[int, ClientConnection] = {}  # clients with an unfinished message
         self.timer_due_ms = NEVER_MS
         self._looked_ms = 0  # time of the last check; 0: nobody waited then
         self.taken_bytes = 0
-        self.waiting: dict[int, ClientSession] = {}
+        self.waiting = pressure.awaiting_budget
 
-    def reserve(self, session: "ClientSession", size_bytes: int) -> None:
+    def reserve(self, session: "ClientConnection", size_bytes: int) -> None:
         """Give a client room for `size_bytes` in all. That may be more or less than it had before."""
         if session.conn in self.waiting:
             return  # `_let_in` asks how much the client needs, when its turn comes
@@ -85,7 +85,7 @@ class InputBudget:
             return
         self._set(session, size_bytes)
 
-    def remove(self, session: "ClientSession") -> None:
+    def remove(self, session: "ClientConnection") -> None:
         """Free the room of a connection that has ended."""
         self.waiting.pop(session.conn, None)
         self._set(session, 0)
@@ -113,7 +113,7 @@ class InputBudget:
         """How many bytes each connection may take at any time."""
         return self._bytes_max // 4 // max(len(self._sessions), 1)
 
-    def _idle(self) -> "list[ClientSession]":
+    def _idle(self) -> "list[ClientConnection]":
         """The clients that have much room and have hardly sent since the last check.
 
         If all clients with much room wait for more, they wait for each other. Then it is the one that has most.
@@ -130,11 +130,11 @@ class InputBudget:
             return [max(holders, key=lambda session: session.partial_bytes)]
         return [s for s in going if s.received_bytes < max(SENT_BYTES_MIN, s.partial_bytes // LOOKS_MAX)]
 
-    def _has_room(self, session: "ClientSession", size_bytes: int) -> bool:
+    def _has_room(self, session: "ClientConnection", size_bytes: int) -> bool:
         taken_bytes = self.taken_bytes - session.partial_bytes + size_bytes
         return taken_bytes <= self._bytes_max - self._bytes_max // 4
 
-    def _set(self, session: "ClientSession", size_bytes: int) -> None:
+    def _set(self, session: "ClientConnection", size_bytes: int) -> None:
         is_less = size_bytes < session.partial_bytes
         if not session.partial_bytes:
             session.received_bytes = (
@@ -161,7 +161,7 @@ class InputBudget:
             self._set(session, size_bytes)
             self._pressure.resume(session)
 
-    def _refusal(self, session: "ClientSession") -> ResourceError:
+    def _refusal(self, session: "ClientConnection") -> ResourceError:
         return ResourceError(
             f"unfinished messages fill the {self._bytes_max} bytes that this node has for them (memory_bytes_max "
             f"sets it), and this connection holds {session.partial_bytes} and does not go on"

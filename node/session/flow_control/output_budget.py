@@ -12,7 +12,7 @@ from node.limits import NEVER_MS
 from node.session.ports import Abort
 
 if TYPE_CHECKING:
-    from node.session.client import ClientSession
+    from node.session.connection import ClientConnection
     from node.session.ports import Output
     from node.session.timers import Timers
 
@@ -51,7 +51,7 @@ class OutputBudget:
     def __init__(
         self,
         bytes_max: int,
-        stalled: "dict[int, ClientSession]",
+        stalled: "dict[int, ClientConnection]",
         outputs: "list[Output]",
         timers: "Timers",
     ) -> None:
@@ -59,13 +59,13 @@ class OutputBudget:
         self._stalled = stalled
         self._outputs = outputs
         self._timers = timers
-        self._behind: dict[int, ClientSession] = {}  # clients with unread output
+        self._behind: dict[int, ClientConnection] = {}  # clients with unread output
         self.timer_due_ms = NEVER_MS
-        self._waiting: dict[int, ClientSession] = {}
+        self._waiting: dict[int, ClientConnection] = {}
         self.size_bytes = 0
         self.built_bytes = 0
 
-    def set(self, session: "ClientSession", size_bytes: int, now_ms: int) -> None:
+    def set(self, session: "ClientConnection", size_bytes: int, now_ms: int) -> None:
         """Note that a client has `size_bytes` of unread output now."""
         is_less = size_bytes < session.unread_bytes
         if is_less or not session.unread_bytes:
@@ -87,12 +87,12 @@ class OutputBudget:
         if self._waiting and self.size_bytes <= self._bytes_max:
             self._go_on()
 
-    def remove(self, session: "ClientSession") -> None:
+    def remove(self, session: "ClientConnection") -> None:
         """Forget a connection that has ended."""
         self._waiting.pop(session.conn, None)
         self.set(session, 0, 0)
 
-    def may_send(self, session: "ClientSession") -> bool:
+    def may_send(self, session: "ClientConnection") -> bool:
         """Whether a client may be sent deliveries. If not, it gets into `stalled` as soon as it may."""
         bytes_max = self._bytes_max if session.unread_bytes else 2 * self._bytes_max
         if self.size_bytes + self.built_bytes <= bytes_max:

@@ -11,11 +11,12 @@ from node.broker.metadata.accounts.limits import PUBLISH_RATE
 from node.broker.metadata.records import Scope
 from node.limits import NEVER_MS
 from node.rate_limit import TokenBucket
+from node.session.connection import Throttle
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from node.session.client import ClientSession
+    from node.session.connection import ClientConnection
     from node.session.flow_control.backpressure import BackPressure
     from node.session.ports import NodePort
     from node.session.timers import Timers
@@ -27,35 +28,6 @@ PIECE_BYTES: Final = 8 << 10
 KEPT_BYTES_MAX: Final = 32 << 20
 """If more than this is kept for all clients together, a client's bytes are handled at once. Then it waits longer."""
 POLL_MS: Final = 50
-
-
-class Throttle:
-    """How fast one client may publish.
-
-    Attributes:
-        rates: of its user and its vhost, as far as they have a limit.
-        rest: bytes that came from the client and are not handled yet.
-        count: messages that it has published since it last waited.
-        waits: True: its socket is not read, because it was too fast.
-    """
-
-    __slots__ = ("count", "rates", "rest", "waits")
-
-    def __init__(self) -> None:
-        self.rates: tuple[TokenBucket, ...] = ()
-        self.rest = b""
-        self.count = 0
-        self.waits = False
-
-    def spend(self, count: int, now_ms: int) -> None:
-        """Count messages that the client has published."""
-        self.count += count
-        for rate in self.rates:
-            rate.take(count, now_ms)
-
-    def is_over(self, now_ms: int) -> bool:
-        """Whether the client has published, and must not go on yet."""
-        return self.count > 0 and not all(rate.has_refilled(0, now_ms) for rate in self.rates)
 
 
 class Throttles:
@@ -82,7 +54,7 @@ class Throttles:
     def __init__(
         self,
         node: "NodePort",
-        sessions: "Mapping[int, ClientSession]",
+        sessions: "Mapping[int, ClientConnection]",
         pressure: "BackPressure",
         timers: "Timers",
     ) -> None:
@@ -91,11 +63,11 @@ class Throttles:
         self._pressure = pressure
         self._timers = timers
         self._rates: dict[tuple[Scope, str], TokenBucket] = {}
-        self._waiting: dict[int, ClientSession] = {}  # in the order of their turns
+        self._waiting: dict[int, ClientConnection] = {}  # in the order of their turns
         self._kept_bytes = 0
         self.timer_due_ms = NEVER_MS
 
-    def follow(self, session: "ClientSession") -> None:
+    def follow(self, session: "ClientConnection") -> None:
         """Let a client that is in its vhost follow the limits that are in force. They do not hold for HTTP."""
         if session.is_internal:
             return
@@ -113,7 +85,7 @@ class Throttles:
             if session.vhost and name == (session.user if scope is Scope.USER else session.vhost):
                 self.follow(session)
 
-    def receive(self, session: "ClientSession", throttle: Throttle, data: bytes) -> None:
+    def receive(self, session: "ClientConnection", throttle: Throttle, data: bytes) -> None:
         """Handle bytes of a client that has a throttle, as far as it may go on. With b"", go on with what was kept."""
         now_ms, at = self._node.now_ms(), 0
         if not session.ended:
@@ -147,14 +119,14 @@ class Throttles:
         if self._waiting:
             self._timers.after(POLL_MS, self)
 
-    def remove(self, session: "ClientSession") -> None:
+    def remove(self, session: "ClientConnection") -> None:
         """Forget a connection that has ended. What still comes from it is handled at once."""
         self._waiting.pop(session.conn, None)
         if session.throttle is not None:
             session.throttle.waits, session.throttle.rates = False, ()
             self._kept_bytes -= len(session.throttle.rest)
 
-    def _may_keep(self, session: "ClientSession", size_bytes: int) -> bool:
+    def _may_keep(self, session: "ClientConnection", size_bytes: int) -> bool:
         return not session.ended and self._kept_bytes + size_bytes <= KEPT_BYTES_MAX
 
     def _rate(self, scope: Scope, name: str) -> TokenBucket | None:

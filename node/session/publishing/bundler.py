@@ -10,8 +10,8 @@ they pass it by (ADR 42).
 
 from typing import TYPE_CHECKING
 
-from node.broker.queues import commands
 from node.limits import RUN_BYTES_MAX_DEFAULT
+from node.session.publishing.bundle import Bundle
 from node.session.publishing.receipt import Receipt, RefusableReceipt
 from node.session.publishing.route_cache import BACK
 
@@ -34,7 +34,7 @@ class Bundler:
     def __init__(self, publisher: "Publisher", first_seq: int) -> None:
         self._publisher = publisher
         self._next_seq = first_seq
-        self._bundles: dict[RoutePlan, Bundle] = {}
+        self._bundles: dict[RoutePlan, tuple[Bundle, Receipt]] = {}
         self._receipts: list[Receipt] = []
         self._receipt_by_groups: dict[
             tuple[int, ...], Receipt
@@ -57,15 +57,15 @@ class Bundler:
         if not self._bundles and self._passes(plan, count, packed):
             self._done(count, size_bytes)
             return
-        bundle = self._bundles.get(plan)
-        if bundle is None or bundle.packed_bytes + len(packed) > RUN_BYTES_MAX_DEFAULT:
-            bundle = self._begin(plan)
+        entry = self._bundles.get(plan)
+        if entry is None or entry[0].packed_bytes + len(packed) > RUN_BYTES_MAX_DEFAULT:
+            entry = self._begin(plan)
+        bundle, receipt = entry
         bundle.count += count
         bundle.packed.append(packed)
         bundle.packed_bytes += len(packed)
         if dedup_ids:
             bundle.dedup_ids += dedup_ids
-        receipt = bundle.receipt
         receipt.size_bytes += size_bytes
         first_seq = self._next_seq
         if first_seq:
@@ -112,16 +112,16 @@ class Bundler:
             self._next_seq += count
         self._publisher.session.release(size_bytes)
 
-    def _begin(self, plan: "RoutePlan") -> "Bundle":
+    def _begin(self, plan: "RoutePlan") -> tuple[Bundle, Receipt]:
         if plan.lane is not None:
             if plan.lane not in self._lanes:
                 self._make_way(plan)
                 self._lanes[plan.lane] = None
         elif self._bundles and plan not in self._bundles:
             self._make_way(plan)
-        bundle = self._bundles[plan] = Bundle(plan, self._receipt(plan))
-        bundle.receipt.bundles.append(bundle)
-        return bundle
+        bundle, receipt = self._bundles[plan] = Bundle(plan), self._receipt(plan)
+        receipt.bundles.append(bundle)
+        return bundle, receipt
 
     def _receipt(self, plan: "RoutePlan") -> Receipt:
         """The receipt of all that go to the same groups; a new one where an answer counts the messages of a bundle."""
@@ -137,7 +137,7 @@ class Bundler:
     def _make_way(self, plan: "RoutePlan") -> None:
         """Submit what there is if another bundle has a queue of this plan: its messages came before."""
         if not self._uids:
-            self._uids.update(*[known.plan.uids for known in self._bundles.values()])
+            self._uids.update(*[earlier.uids for earlier in self._bundles])
         if not self._uids.isdisjoint(plan.uids):
             self.submit()
             self._bundles, self._receipts, self._receipt_by_groups, self._uids, self._lanes = (
@@ -148,29 +148,3 @@ class Bundler:
                 {},
             )
         self._uids.update(plan.uids)
-
-
-class Bundle:
-    """Messages of a burst that go to the same queues and ask the same of them.
-
-    Attributes:
-        dedup_ids: of each message, or empty.
-    """
-
-    __slots__ = ("count", "dedup_ids", "packed", "packed_bytes", "plan", "receipt")
-
-    def __init__(self, plan: "RoutePlan", receipt: Receipt) -> None:
-        self.plan = plan
-        self.receipt = receipt
-        self.dedup_ids: list[bytes] = []
-        self.count = 0
-        self.packed: list[bytes] = []
-        self.packed_bytes = 0
-
-    def command(self, request_id: int, position: int) -> commands.Parts:
-        """What puts it into its queues in the group at this position of the plan."""
-        target, options = self.plan.targets[position], self.plan.options
-        if options is None:
-            return commands.enqueue(request_id, target, self.count, self.packed)
-        options = options._replace(dedup_ids=tuple(self.dedup_ids))
-        return commands.enqueue_with(request_id, target, self.count, self.packed, options)

@@ -6,7 +6,7 @@ if TYPE_CHECKING:
     from node.rate_limit import TokenBucket
     from node.session.client import ClientSession
     from node.session.counters import Traffic
-    from node.session.publishing.bundler import Bundle
+    from node.session.publishing.bundle import Bundle
 
 
 class Keeper(Protocol):
@@ -21,7 +21,7 @@ class Publisher(Protocol):
 
     Attributes:
         in_flight: how often a group still has to answer for its messages.
-        free_rate: what it may publish to lagging queues without delay; `LagControl` creates it on demand.
+        free_rate: see `PacedPublisher`.
         traffic: counts its messages.
     """
 

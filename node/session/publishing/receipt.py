@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 from node.broker.effects import Overflowed
 
 if TYPE_CHECKING:
-    from node.session.publishing.bundler import Bundle
+    from node.session.publishing.bundle import Bundle
     from node.session.publishing.publisher import Publisher
     from node.session.publishing.route_cache import RoutePlan
 

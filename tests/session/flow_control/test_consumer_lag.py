@@ -1,6 +1,6 @@
 """Publishers make way for fast consumers of a queue that lags, and only for those."""
 
-from typing import TYPE_CHECKING, cast
+from typing import cast
 
 import pytest
 
@@ -10,9 +10,6 @@ from node.session.flow_control import consumer_lag
 from tests.session.client import content
 from tests.session.loopback import Loopback
 from tests.session.ready import ready
-
-if TYPE_CHECKING:
-    from node.session.publishing.publisher import Publisher
 
 STEP_MS = 10
 STEPS_PER_S = 1000 // STEP_MS
@@ -138,7 +135,7 @@ def test_publisher_saves_up_no_room_for_a_burst() -> None:
 
 def _lag_with_level() -> consumer_lag.Lag:
     lag = consumer_lag.Lag(1000, 0)
-    lag.due_ms(cast("Publisher", None), 1, consumer_lag.FREE_PER_S)
+    lag.due_ms(cast("consumer_lag.PacedPublisher", None), 1, consumer_lag.FREE_PER_S)
     lag.tick(QueueFlow(100, 1000, is_dry=False), 50, 50)
     return lag
 

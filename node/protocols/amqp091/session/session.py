@@ -300,7 +300,7 @@ class AmqpSession(ClientSession):
             self.fail(NotAllowed("New secret was refused by one of the backends", *_UPDATE_SECRET_IDS))
             return
         self.grant = answer.grant
-        self.plans = self.context.plans_of(self)
+        self.reset_plans()
         self.amqp.send(0, ConnectionUpdateSecretOk())
         self.touch()
 
@@ -337,7 +337,7 @@ class AmqpSession(ClientSession):
             self.fail(rejection)
             return
         self.vhost = vhost
-        self.plans = self.context.plans_of(self)
+        self.reset_plans()
         self.traffic = self.context.counters.vhost(vhost)
         self.context.counters.churn.connection_created += 1
         client_events.connection_created(self, self.amqp)

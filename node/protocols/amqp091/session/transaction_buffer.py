@@ -7,7 +7,7 @@ from node.errors import ContentTooLarge
 if TYPE_CHECKING:
     from node.protocols.amqp091.connection.events import Settle
     from node.session.client import ClientSession
-    from node.session.publishing.bundler import Bundle
+    from node.session.publishing.bundle import Bundle
 
 SETTLEMENT_BYTES = 64
 """What a buffered range of deliveries is charged."""

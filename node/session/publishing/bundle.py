@@ -1,0 +1,33 @@
+"""Messages of a burst that become one enqueue command for each of their groups."""
+
+from typing import TYPE_CHECKING
+
+from node.broker.queues import commands
+
+if TYPE_CHECKING:
+    from node.session.publishing.route_cache import RoutePlan
+
+
+class Bundle:
+    """Messages of a burst that go to the same queues and ask the same of them.
+
+    Attributes:
+        dedup_ids: of each message, or empty.
+    """
+
+    __slots__ = ("count", "dedup_ids", "packed", "packed_bytes", "plan")
+
+    def __init__(self, plan: "RoutePlan") -> None:
+        self.plan = plan
+        self.dedup_ids: list[bytes] = []
+        self.count = 0
+        self.packed: list[bytes] = []
+        self.packed_bytes = 0
+
+    def command(self, request_id: int, position: int) -> commands.Parts:
+        """What puts it into its queues in the group at this position of the plan."""
+        target, options = self.plan.targets[position], self.plan.options
+        if options is None:
+            return commands.enqueue(request_id, target, self.count, self.packed)
+        options = options._replace(dedup_ids=tuple(self.dedup_ids))
+        return commands.enqueue_with(request_id, target, self.count, self.packed, options)
