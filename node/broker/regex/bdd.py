@@ -3,6 +3,8 @@
 from collections.abc import Callable
 from typing import Final
 
+from node.broker.regex.trampoline import Call, run
+
 Formula = int
 FALSE: Final[Formula] = 0
 TRUE: Final[Formula] = 1
@@ -34,21 +36,31 @@ class Formulas:
 
     def choose(self, condition: Formula, then: Formula, otherwise: Formula) -> Formula:
         """If-then-else, of which AND, OR and NOT are special cases."""
+        formula = self._lookup(condition, then, otherwise)
+        return formula if formula is not None else run(self._expand((condition, then, otherwise)))
+
+    def _lookup(self, condition: Formula, then: Formula, otherwise: Formula) -> Formula | None:
+        """The result of `choose`, if it is trivial or memoized."""
         if condition == TRUE or then == otherwise:
             return then
         if condition == FALSE:
             return otherwise
         if then == TRUE and otherwise == FALSE:
             return condition
-        key = (condition, then, otherwise)
-        if key not in self._chosen:
-            self._spend()
-            first = max(self.nodes[condition][0], self.nodes[then][0], self.nodes[otherwise][0])
-            a, b, c = [self.nodes[each] if self.nodes[each][0] == first else (0, each, each) for each in key]
-            self._chosen[key] = self._node(
-                first, self.choose(a[1], b[1], c[1]), self.choose(a[2], b[2], c[2])
-            )
-        return self._chosen[key]
+        return self._chosen.get((condition, then, otherwise))
+
+    def _expand(self, key: tuple[Formula, Formula, Formula]) -> Call[Formula]:
+        """Shannon expansion of `choose` on the top variable."""
+        self._spend()
+        nodes = self.nodes
+        top = max(nodes[key[0]][0], nodes[key[1]][0], nodes[key[2]][0])
+        a, b, c = [nodes[each] if nodes[each][0] == top else (0, each, each) for each in key]
+        if (if_true := self._lookup(a[1], b[1], c[1])) is None:
+            if_true = yield self._expand((a[1], b[1], c[1]))
+        if (if_false := self._lookup(a[2], b[2], c[2])) is None:
+            if_false = yield self._expand((a[2], b[2], c[2]))
+        formula = self._chosen[key] = self._node(top, if_true, if_false)
+        return formula
 
     def holds_without_variables(self, formula: Formula) -> bool:
         """Whether it is true if all variables are false."""

@@ -31,8 +31,6 @@ def compile_pattern(pattern: str, *, is_caseless: bool = False) -> bytes:
         return _tabulate(Nfa(parse(pattern, is_caseless=is_caseless))).encode()
     except PatternError as error:
         raise PreconditionFailed(f"invalid pattern '{pattern}': {error}") from None
-    except RecursionError:
-        raise PreconditionFailed(f"invalid pattern '{pattern}': {TOO_COMPLEX}") from None
 
 
 def _tabulate(nfa: Nfa) -> Automaton:

@@ -17,6 +17,7 @@ from typing import Final, NamedTuple
 from node.broker.regex.bdd import FALSE, TRUE, Formula, Formulas
 from node.broker.regex.nfa import Assert, Consume, Goal, Iterate, LoopBack, Nfa, Node, Split
 from node.broker.regex.syntax_tree import TOO_COMPLEX, PatternError
+from node.broker.regex.trampoline import Call, run
 
 WORK_MAX: Final = 100_000
 """Bounds the time of one compilation: steps that no cache has answered."""
@@ -52,7 +53,7 @@ class States:
     def first(self) -> DfaState:
         """The state before the first character."""
         trackers, behind = self._track((FALSE,) * len(self._lookbehinds), 0)
-        return DfaState(self._closure(self._nfa.start, self._nfa.goal, behind), trackers)
+        return DfaState(run(self._closure(self._nfa.start, self._nfa.goal, behind)), trackers)
 
     def after(self, state: DfaState, character: int) -> DfaState:
         """The state after one more character."""
@@ -60,7 +61,7 @@ class States:
             return DfaState(state.formula, ())
         self._spend()
         trackers, behind = self._track(state.trackers, character)
-        formula = self._advance(state.formula, character, behind)
+        formula = run(self._advance(state.formula, character, behind))
         return DfaState(formula, () if formula in (FALSE, TRUE) else trackers)
 
     def charsets_read(self, state: DfaState) -> int:
@@ -80,12 +81,12 @@ class States:
         behind: Behind = ()
         for tracker, (start, goal) in zip(trackers, self._nfa.lookbehinds.values(), strict=True):
             self._spend()
-            running = self._advance(tracker, character, behind)
-            advanced.append(self._formulas.choose(running, TRUE, self._closure(start, goal, behind)))
-            behind += (self._arrival(advanced[-1], goal),)
+            running = run(self._advance(tracker, character, behind))
+            advanced.append(self._formulas.choose(running, TRUE, run(self._closure(start, goal, behind))))
+            behind += (run(self._arrival(advanced[-1], goal)),)
         return tuple(advanced), behind
 
-    def _advance(self, formula: Formula, character: int, behind: Behind) -> Formula:
+    def _advance(self, formula: Formula, character: int, behind: Behind) -> Call[Formula]:
         if formula in (FALSE, TRUE):
             return formula
         key = (formula, character & self._formulas.tags[formula], behind)
@@ -93,16 +94,16 @@ class States:
             self._spend()
             variable, if_true, if_false = self._formulas.nodes[formula]
             node, goal = self._threads[variable]
-            advanced = self._advance(if_false, character, behind)
+            advanced = yield self._advance(if_false, character, behind)
             if isinstance(node, Consume) and character & node.bit:
-                going_on = self._closure(node.following, goal, behind)
+                going_on = yield self._closure(node.following, goal, behind)
                 advanced = self._formulas.choose(
-                    going_on, self._advance(if_true, character, behind), advanced
+                    going_on, (yield self._advance(if_true, character, behind)), advanced
                 )
             self._advanced[key] = advanced
         return self._advanced[key]
 
-    def _arrival(self, tracker: Formula, goal: Goal) -> Formula:
+    def _arrival(self, tracker: Formula, goal: Goal) -> Call[Formula]:
         """Under which condition a thread of a lookbehind stands at its goal."""
         if tracker in (FALSE, TRUE):
             return tracker
@@ -115,13 +116,13 @@ class States:
                 self._variables[node, its_goal] if its_goal is not goal else TRUE if node is goal else FALSE
             )
             self._arrivals[tracker, goal] = self._formulas.choose(
-                value, self._arrival(if_true, goal), self._arrival(if_false, goal)
+                value, (yield self._arrival(if_true, goal)), (yield self._arrival(if_false, goal))
             )
         return self._arrivals[tracker, goal]
 
     def _closure(
         self, node: Node, goal: Goal, behind: Behind, begun: frozenset[Split] = frozenset()
-    ) -> Formula:
+    ) -> Call[Formula]:
         """The formula of "this node leads to the goal". Args: begun: loops whose iteration has read nothing yet."""
         if isinstance(node, Consume):
             return self._variable(node, goal)
@@ -132,29 +133,33 @@ class States:
         choose, formula = self._formulas.choose, FALSE
         match node:
             case Goal(following) if following is not None and node is not goal:
-                formula = self._closure(following, goal, behind, begun)
+                formula = yield self._closure(following, goal, behind, begun)
             case Goal():
                 formula = self._variable(node, goal) if node.is_behind else TRUE
             case Iterate(loop, following):
-                formula = self._closure(following, goal, behind, begun | {loop})
+                formula = yield self._closure(following, goal, behind, begun | {loop})
             case LoopBack(loop, following):
-                formula = self._closure(following if loop in begun else loop, goal, behind, begun - {loop})
+                formula = yield self._closure(
+                    following if loop in begun else loop, goal, behind, begun - {loop}
+                )
             case Assert(start, inner, is_negated, following):
                 holds = (
                     behind[self._lookbehinds[inner]]
                     if inner.is_behind
-                    else self._closure(start, inner, behind)
+                    else (yield self._closure(start, inner, behind))
                 )
                 holds = choose(holds, FALSE, TRUE) if is_negated else holds
-                formula = holds and choose(holds, self._closure(following, goal, behind, begun), FALSE)
+                formula = holds and choose(
+                    holds, (yield self._closure(following, goal, behind, begun)), FALSE
+                )
             case Split(branches, inner):
                 for branch in reversed(branches):
                     self._spend()
-                    taken = self._closure(branch, goal, behind, begun)
+                    taken = yield self._closure(branch, goal, behind, begun)
                     if inner is goal:
                         formula = choose(taken, TRUE, formula)
                     else:  # in an atomic group
-                        formula = choose(self._closure(branch, inner, behind, begun), taken, formula)
+                        formula = choose((yield self._closure(branch, inner, behind, begun)), taken, formula)
         self._closures[key] = formula
         return formula
 

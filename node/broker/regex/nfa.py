@@ -3,12 +3,14 @@
 The pattern, each lookaround and each atomic group ends in a `Goal` of its own. Nodes are equal only to themselves.
 """
 
+from collections.abc import Hashable
 from dataclasses import dataclass
 from typing import Final, TypeAlias
 
 from node.broker.regex import syntax_tree
 from node.broker.regex.charsets import ANY, Charset
 from node.broker.regex.syntax_tree import PatternError, Tree
+from node.broker.regex.trampoline import Call, run
 
 SIZE_MAX: Final = 10_000
 """Parts of a pattern, with its counted repetitions written out."""
@@ -76,7 +78,7 @@ class Nfa:
     """
 
     def __init__(self, tree: Tree) -> None:
-        self.lookbehinds: dict[Tree, tuple[Node, Goal]] = {}
+        self.lookbehinds: dict[Hashable, tuple[Node, Goal]] = {}
         self.charsets: dict[Charset, int] = {}
         self._size = 0
         # By the identity of a tree: to hash a large one again for each repetition would take long.
@@ -84,9 +86,9 @@ class Nfa:
         self._behind: dict[int, tuple[Node, Goal]] = {}
         self.goal = Goal()
         anywhere = syntax_tree.Repeat(syntax_tree.Character(ANY), 0, None)
-        self.start = self._build(syntax_tree.Series((anywhere, tree)), self.goal, self.goal)
+        self.start = run(self._build(syntax_tree.Series((anywhere, tree)), self.goal, self.goal))
 
-    def _build(self, tree: Tree, following: Node, goal: Goal) -> Node:
+    def _build(self, tree: Tree, following: Node, goal: Goal) -> Call[Node]:
         self._size += 1
         if self._size > SIZE_MAX:
             raise PatternError("its repetitions are too long")
@@ -97,38 +99,47 @@ class Nfa:
                 return Consume(self._bits[id(tree)], following)
             case syntax_tree.Series(items):
                 for item in reversed(items):
-                    following = self._build(item, following, goal)
+                    following = yield self._build(item, following, goal)
                 return following
             case syntax_tree.Choice(options):
-                return Split([self._build(option, following, goal) for option in options], goal)
+                branches: list[Node] = []
+                for option in options:
+                    branches.append((yield self._build(option, following, goal)))  # noqa: PERF401 - no yield in a comprehension
+                return Split(branches, goal)
             case syntax_tree.Repeat():
-                return self._repeat(tree, following, goal)
+                return (yield from self._repeat(tree, following, goal))
             case syntax_tree.Atomic(body):
                 end = Goal(following)
-                return self._build(body, end, end)
+                start: Node = yield self._build(body, end, end)
+                return start
             case syntax_tree.Lookaround():
-                return Assert(*self._lookaround(tree), tree.is_negated, following)
+                start, end = yield self._lookaround(tree)
+                return Assert(start, end, tree.is_negated, following)
 
-    def _lookaround(self, tree: syntax_tree.Lookaround) -> tuple[Node, Goal]:
+    def _lookaround(self, tree: syntax_tree.Lookaround) -> Call[tuple[Node, Goal]]:
         if id(tree) in self._behind:
             return self._behind[id(tree)]
         goal = Goal(is_behind=tree.is_behind)
-        built = self._build(tree.body, goal, goal), goal
+        built = (yield self._build(tree.body, goal, goal)), goal
         if tree.is_behind:
-            built = self._behind[id(tree)] = self.lookbehinds.setdefault(tree.body, built)
+            built = self._behind[id(tree)] = self.lookbehinds.setdefault(
+                syntax_tree.flatten(tree.body), built
+            )
         return built
 
-    def _repeat(self, tree: syntax_tree.Repeat, following: Node, goal: Goal) -> Node:
+    def _repeat(self, tree: syntax_tree.Repeat, following: Node, goal: Goal) -> Call[Node]:
         def ordered(more: Node) -> list[Node]:
             return [following, more] if tree.is_lazy else [more, following]
 
         start = following
         if tree.most is None:
             start = loop = Split([], goal)
-            loop.branches = ordered(Iterate(loop, self._build(tree.body, LoopBack(loop, following), goal)))
+            loop.branches = ordered(
+                Iterate(loop, (yield self._build(tree.body, LoopBack(loop, following), goal)))
+            )
         else:
             for _ in range(tree.most - tree.least):
-                start = Split(ordered(self._build(tree.body, start, goal)), goal)
+                start = Split(ordered((yield self._build(tree.body, start, goal))), goal)
         for _ in range(tree.least):
-            start = self._build(tree.body, start, goal)
+            start = yield self._build(tree.body, start, goal)
         return start

@@ -18,6 +18,7 @@ from node.broker.regex.syntax_tree import (
     Series,
     Tree,
 )
+from node.broker.regex.trampoline import Call, run
 
 NESTING_MAX: Final = 100
 """Groups inside each other."""
@@ -65,7 +66,7 @@ class _Parser:
         self._is_quoting = False  # between \Q and \E
 
     def parse(self) -> Tree:
-        tree = self._choice()
+        tree = run(self._choice())
         if self._at < len(self._pattern):
             raise PatternError("unmatched )")
         return tree
@@ -95,20 +96,20 @@ class _Parser:
         while self._take(r"\(\?#[^)]*\)") or ("x" in self._flags and self._take(r"[\t-\r ]+|#[^\n]*")):
             self._skip_quotes()
 
-    def _choice(self) -> Tree:
-        options = [self._series()]
+    def _choice(self) -> Call[Tree]:
+        options = [(yield self._series())]
         while self._take(r"\|"):
-            options.append(self._series())
+            options.append((yield self._series()))
         return options[0] if len(options) == 1 else Choice(tuple(options))
 
-    def _series(self) -> Tree:
+    def _series(self) -> Call[Tree]:
         items: list[Tree] = []
         self._skip_ignored()
         while self._at < len(self._pattern) and not self._peek(r"[|)]"):
             if flags := self._take(r"\(\?([imsxJUX]*)(?:-([imsxJUX]*))?\)"):
                 self._set_flags(flags)
             else:
-                items.append(self._quantified(self._item()))
+                items.append(self._quantified((yield self._item())))
             self._skip_ignored()
         return items[0] if len(items) == 1 else Series(tuple(items))
 
@@ -137,7 +138,7 @@ class _Parser:
             raise PatternError("numbers out of order in {}")
         return least, most
 
-    def _item(self) -> Tree:
+    def _item(self) -> Call[Tree]:
         if not self._peek(r"[\\(\[.^$*+?]"):
             return Character(self._cased(charsets.single(self._literal())))
         for token, reason in _UNSUPPORTED:
@@ -146,7 +147,7 @@ class _Parser:
         if self._peek("[*+?]"):
             raise PatternError("nothing to repeat: for any text, write .* and not *")
         if self._take(r"\("):
-            return self._group()
+            return (yield from self._group())
         if special := self._take(r"[.^$]|\[\[:[<>]:\]\]|\\[" + "".join(_ESCAPED) + "]"):
             return self._special(special[0])
         if self._take(r"\["):
@@ -164,7 +165,7 @@ class _Parser:
         }
         return meanings[token] if token in meanings else _ESCAPED[token[1]]
 
-    def _group(self) -> Tree:
+    def _group(self) -> Call[Tree]:
         outer_flags = self._flags
         kind = self._take(r"\?(<?[=!]|>|\||P?<\w+>|'\w+')")
         if not kind and (flags := self._take(r"\?([imsxJUX]*)(?:-([imsxJUX]*))?:")):
@@ -174,7 +175,7 @@ class _Parser:
         self._depth += 1
         if self._depth > NESTING_MAX:
             raise PatternError(f"more than {NESTING_MAX} groups inside each other")
-        body = self._choice()
+        body = yield self._choice()
         if not self._take(r"\)"):
             raise PatternError("missing )")
         self._depth -= 1

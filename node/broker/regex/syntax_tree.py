@@ -1,6 +1,6 @@
 """The syntax tree of a pattern. Anchors and word boundaries need no nodes of their own: they are lookarounds."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final, TypeAlias
 
 from node.broker.regex.charsets import ANY, ESCAPED, NEWLINE, Charset, complement, single
@@ -60,6 +60,24 @@ class Lookaround:
 
 
 Tree: TypeAlias = Character | Series | Choice | Repeat | Atomic | Lookaround
+
+
+def flatten(tree: Tree) -> tuple[object, ...]:
+    """A key that is equal for equal trees. Unlike a deep tree, it hashes and compares without recursion."""
+    key: list[object] = []
+    work: list[object] = [tree]
+    while work:
+        match item := work.pop():
+            case Series(children) | Choice(children):
+                key.append((type(item), len(children)))
+                work += children
+            case Repeat() | Atomic() | Lookaround():
+                key.append(replace(item, body=EMPTY))
+                work.append(item.body)
+            case _:
+                key.append(item)
+    return tuple(key)
+
 
 EMPTY: Final = Series(())
 START: Final = Lookaround(Character(ANY), is_behind=True, is_negated=True)

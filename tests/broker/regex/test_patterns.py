@@ -1,12 +1,17 @@
 """Patterns of policies: they find the same names as Perl's, and take no longer than a name is long."""
 
+import inspect
 import re
+import sys
+from collections.abc import Callable
 from random import Random
 
 import pytest
 
+from node.broker.metadata.accounts.permissions import allows, check_pattern
 from node.broker.regex.automaton import decode_automaton
 from node.broker.regex.compiler import PATTERN_SIZE_MAX, compile_pattern
+from node.broker.regex.parser import NESTING_MAX
 from node.broker.regex.syntax_tree import TOO_COMPLEX
 from node.errors import PreconditionFailed
 from tests.broker.regex.random_patterns import random_name, random_pattern
@@ -126,3 +131,31 @@ def test_damaged_table_is_refused(data: bytes) -> None:
     """`apply` must not raise anything else on it."""
     with pytest.raises(PreconditionFailed):
         decode_automaton(data)
+
+
+def with_stack_left(frames: int, function: Callable[[], bool]) -> bool:
+    """Call a function so many frames below the recursion limit."""
+
+    def descend(levels: int) -> bool:
+        return descend(levels - 1) if levels > 0 else function()
+
+    return descend(sys.getrecursionlimit() - len(inspect.stack(0)) - frames)
+
+
+DEEP_PATTERNS = {
+    "optional groups": "^(){0,900}b",
+    "more optional groups than Python has frames": "^(){0,1500}b",
+    "optional characters": "^(a?){150}b",
+    "nested groups": "^" + "(x|" * NESTING_MAX + "b" + ")" * NESTING_MAX,
+    "stacked quantifiers": "^b" + "{1}" * 600,
+    "stacked quantifiers in a lookbehind": "(?<=^b" + "{1}" * 600 + ")",
+}
+
+
+@pytest.mark.parametrize("pattern", DEEP_PATTERNS.values(), ids=DEEP_PATTERNS)
+def test_accepted_permission_works_whatever_the_stack_depth(pattern: str) -> None:
+    """One node checks a pattern in a fresh thread; another compiles it deep inside the handling of a frame."""
+    check_pattern(pattern)
+    compile_pattern.cache_clear()
+    assert with_stack_left(100, lambda: allows(pattern, "b"))
+    assert not allows(pattern, "c")
