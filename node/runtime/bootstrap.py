@@ -101,6 +101,11 @@ class Bootstrap:
         return DiscoveryReply(store, founding, known.mark, known.boot)
 
     @property
+    def marks(self) -> dict[int, int]:
+        """The high-water mark of each peer's store, as this node last saw it."""
+        return {node: peer.mark for node, peer in self.known.items()}
+
+    @property
     def endpoint(self) -> tuple[str, int]:
         """Where the other nodes call this one."""
         return self._config.cluster.host, self._config.cluster.port

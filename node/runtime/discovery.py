@@ -112,9 +112,7 @@ class Discoverer:
     def _compare(self, answers: Answers) -> None:
         for node, answer in answers.items():
             if isinstance(answer, DiscoveryReply) and answer.mark > self._identity.mark():
-                raise DamagedStore(
-                    f"the data of this node are older than what it has acknowledged to {self._peers[node].name}"
-                )
+                raise stale_store_error(self._peers[node].name)
 
     def _awaited(self, answers: Answers) -> str:
         """Whom the node waits for."""
@@ -138,6 +136,10 @@ class Discoverer:
         if former:
             return f"founds no new cluster: {'; '.join(former)}; the log of that node says what to do"
         return f"waits for {self._peers[1].name} to found the cluster"
+
+
+def stale_store_error(peer: str) -> DamagedStore:
+    return DamagedStore(f"the data of this node are older than what it has acknowledged to {peer}")
 
 
 def _place(founding: BootstrapRecord, answers: Answers) -> DiscoveryResult:

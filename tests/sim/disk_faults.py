@@ -63,7 +63,7 @@ class DiskFaults:
 
     def _fill_disks(self) -> None:
         """Any disk fills up or gets space. While one is full, all nodes compact their logs
-        (node/runtime/disk_alarm.py).
+        (node/runtime/resource_alarms.py).
         """
         sims = list(self._world.nodes.values())
         for sim in sims:

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from cluster.ports import GroupWrite
-from node.runtime.disk_alarm import disk_alarm
+from node.runtime.resource_alarms import disk_alarm
 from node.storage import flusher, writer
 from node.storage.disk_space import RESERVE_SEGMENTS, release_reserve
 from node.storage.errors import DiskFull

@@ -1,0 +1,78 @@
+"""The disk and memory alarms of a node, and how it frees disk space while any node is low on it."""
+
+import asyncio
+from collections.abc import Iterable
+
+from cluster.host import Host
+from cluster.replication.envelope import Health
+from cluster.replication.group import Group
+from node.config.settings import Config
+from node.storage.environment import Environment
+from node.storage.quarantine import quarantined
+from node.storage.writer import Writer
+from node.system.memory import MemoryAlarm, usable_bytes
+
+POLL_S = 0.25
+"""At 200 MB/s, a fifth of the default minimum of free disk space is written between two polls."""
+
+
+class ResourceAlarms:
+    """Blocks publishers early enough that consuming and deleting, which write too, still work.
+
+    Attributes:
+        disk, memory: the text of the alarm; None while it is off.
+    """
+
+    def __init__(self, config: Config, host: Host, environment: Environment, writer: Writer) -> None:
+        self._free_bytes_min = config.disk_free_bytes_min
+        self._host = host
+        self._environment = environment
+        self._writer = writer
+        self._memory_alarm = MemoryAlarm(config.memory_bytes_max or usable_bytes())
+        self._timer: asyncio.TimerHandle | None = None
+        self.disk: str | None = None
+        self.memory: str | None = None
+
+    def start(self) -> None:
+        """Measure now, and then every `POLL_S`."""
+        self.disk = disk_alarm(self._environment, self._free_bytes_min)
+        self.memory = self._memory_alarm.poll()
+        shortage = Health.LOW_ON_DISK if self.disk else Health(0)
+        self._host.shortage = shortage | Health.LOW_ON_MEMORY if self.memory else shortage
+        self._timer = asyncio.get_running_loop().call_later(POLL_S, self.start)
+
+    def stop(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+
+    def reclaim_if_low_on_disk(self) -> None:
+        """Also for a peer: a full node may wait for a snapshot of this one that omits the removed messages."""
+        of_peers = self._host.failure_detector.shortages().values()
+        if self.disk is not None or any(shortage & Health.LOW_ON_DISK for shortage in of_peers):
+            reclaim_disk_space(self._host.groups.values(), self._environment, self._writer)
+
+
+def disk_alarm(environment: Environment, free_bytes_min: int) -> str | None:
+    """Measure the space of a store. Returns what is wrong, in words; None if there is enough."""
+    free, space = environment.free_bytes(), environment.space
+    wanted = max(free_bytes_min, space.low_bytes)
+    if free >= wanted:
+        return None
+    text = f"{free >> 20} MiB are free for {environment.path}, less than {wanted >> 20} MiB"
+    if space.stalled:
+        text += "; writes of this node wait for space"
+    elif space.is_full:
+        text += "; this node does not catch up until queues are emptied or its disk has space"
+    return text + "".join(f"; {place} takes space, too" for place in quarantined(environment.path))
+
+
+def reclaim_disk_space(groups: Iterable[Group], environment: Environment, writer: Writer) -> None:
+    """Force a step of compaction and a WAL flush. Call this about once a second.
+
+    Normally new messages trigger both. While publishers are blocked none come, so an emptied queue would never free
+    its space.
+    """
+    for group in groups:
+        group.compact_soon()
+    if not environment.space.stalled:  # else each call would use up a segment that a purge may need
+        writer.flush_soon()
