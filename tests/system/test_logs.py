@@ -3,12 +3,57 @@
 import json
 import logging
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
 
 from node.errors import PreconditionFailed
 from node.system import logs
+
+ROOT = Path(__file__).parents[2]
+LOGGERS = {
+    "changes": [
+        "node.management.administration",
+        "node.management.definitions.importer",
+        "node.management.stats.cluster",
+        "node.runtime.default_user",
+        "node.runtime.load_definitions",
+    ],
+    "clients": ["node.net.listener"],
+    "cluster": [
+        "cluster.driver",
+        "cluster.transport.dialer",
+        "cluster.transport.link",
+        "cluster.transport.servicer",
+        "node.runtime.bootstrap_status",
+        "node.runtime.monitor",
+    ],
+    "disk": [
+        "node.runtime.recovery",
+        "node.storage.crash_marker",
+        "node.storage.journal.aio",
+        "node.storage.salvage",
+    ],
+    "logins": [
+        "node.auth.authenticator",
+        "node.auth.failed_logins",
+        "node.auth.oauth.key_ring",
+        "node.auth.oauth.tokens",
+    ],
+    "node": [
+        "node.app",
+        "node.management.http.malformed_requests",
+        "node.net.sockets",
+        "node.runtime.bootstrap",
+        "node.runtime.rabbitmq_compat.image",
+        "node.runtime.startup",
+        "node.storage.data_directory",
+        "node.system.file_descriptors",
+    ],
+    "tls": ["node.net.tls.contexts"],
+}
+"""Every module that logs, by area."""
 
 
 @pytest.fixture(autouse=True)
@@ -33,6 +78,18 @@ def usual_levels() -> Iterator[None]:
 )
 def test_area_of_a_line_is_that_of_its_module(module: str, area: str) -> None:
     assert logs.area_of(module) == area
+
+
+def test_every_logger_keeps_its_area() -> None:
+    """Operators filter by area, and an area follows from the module's name: moving a module must not change it."""
+    files = [file for package in ("node", "cluster") for file in (ROOT / package).rglob("*.py")]
+    modules = [
+        ".".join(file.relative_to(ROOT).with_suffix("").parts)
+        for file in files
+        if "getLogger(__name__)" in file.read_text()
+    ]
+    expected = {module: area for area, members in LOGGERS.items() for module in members}
+    assert {module: logs.area_of(module) for module in modules} == expected
 
 
 def test_level_of_an_area_changes_and_comes_back() -> None:
