@@ -18,7 +18,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from weakref import WeakValueDictionary
 
-from node.auth.failed_logins import network_of
+from node.auth.client_address import network_of
 from node.auth.login_throttle import WAIT_S_MAX, LoginThrottle
 from node.auth.oauth.tokens import TokenVerifier
 from node.broker.metadata.accounts.passwords import uses_scrypt, verify_password

@@ -11,7 +11,7 @@ from typing import Final
 
 from aiohttp import web
 
-from node.auth.failed_logins import is_loopback
+from node.auth.client_address import is_loopback
 from node.auth.forwarded_headers import forwarded_host, is_forwarded
 
 BY_DOMAIN: Final = "this machine, by a name of the Internet"

@@ -14,7 +14,7 @@ from cluster.replication.checksums import Divergence
 from cluster.replication.group import Group
 from cluster.replication.histogram import Histogram
 from cluster.types import owner_of
-from node.auth.failed_logins import is_loopback
+from node.auth.client_address import is_loopback
 from node.broker.metadata.records import QueueRecord
 from node.config.settings import Config
 from node.core import NodeCore

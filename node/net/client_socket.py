@@ -2,16 +2,14 @@
 
 import asyncio
 from time import perf_counter
-from typing import TYPE_CHECKING, cast
+from typing import Protocol, cast
 
-from node.auth.failed_logins import PROXY_SIGNATURES, UNTRUSTED_PROXY, is_loopback
+from node.auth.client_address import is_loopback
 from node.config.addresses import Address
 from node.net.byte_counter import ByteCounter
+from node.net.proxy_header import PROXY_SIGNATURES, UNTRUSTED_PROXY
+from node.session.client import Row
 from node.session.ports import NO_SOCKET, LocalEnd
-
-if TYPE_CHECKING:
-    from node.net.listener import Listener
-    from node.session.client import Row
 
 READ_BYTES_MAX = 1 << 20
 """Most bytes that are read from one client in a turn. It is less than one client may be sent in a turn
@@ -28,6 +26,18 @@ LINGER_S = 5.0
 """After a close, the client has so much time to read the output and to close its side. Then the socket is cut."""
 
 
+class SocketEvents(Protocol):
+    """What a socket reports to its listener."""
+
+    def opened(
+        self, client: "ClientSocket", peer: str, *, loopback: bool, certified_user: str | None
+    ) -> None: ...
+    def refuse(self, client: "ClientSocket", reason: str) -> None: ...
+    def received(self, conn: int, data: bytes) -> None: ...
+    def unread(self, client: "ClientSocket", size_bytes: int) -> None: ...
+    def closed(self, conn: int) -> None: ...
+
+
 class ClientSocket(asyncio.Protocol):
     """The socket of one client, as a protocol of asyncio."""
 
@@ -36,7 +46,7 @@ class ClientSocket(asyncio.Protocol):
         "_waiting", "conn", "is_paused", "local", "name", "peer",
     )  # fmt: skip
 
-    def __init__(self, listener: "Listener", conn: int) -> None:
+    def __init__(self, listener: SocketEvents, conn: int) -> None:
         self._listener = listener
         self._transport: asyncio.Transport | None = None
         self._is_ending = False  # True: the node sends no more, and drops what still comes
@@ -89,7 +99,7 @@ class ClientSocket(asyncio.Protocol):
         if self._read_bytes >= READ_BYTES_MAX or self._read_s >= READ_S_MAX:
             self._rest(spent_s if spent_s >= READ_S_MAX else 0.0)
 
-    def socket_stats(self) -> "Row | None":
+    def socket_stats(self) -> Row | None:
         """What people are shown of the socket, by RabbitMQ's names; None: it is gone, or the client is this node."""
         if self._transport is None:
             return None

@@ -8,9 +8,13 @@ import struct
 from ipaddress import IPv4Address, IPv6Address
 from typing import Final, NamedTuple
 
-from node.auth.failed_logins import PROXY_SIGNATURES
 from node.config.addresses import Address
 
+PROXY_SIGNATURES = (b"PROXY ", b"\r\n\r\n\x00\r\nQUIT\n")
+"""How a header of the PROXY protocol begins, in version 1 and in version 2."""
+UNTRUSTED_PROXY = (
+    "it sends a PROXY protocol header: if it is a proxy of yours, add its address to proxy_protocol_from"
+)
 V1_BYTES_MAX: Final = 107
 V2_BYTES_MAX: Final = 16 << 10
 """The format allows 64 KiB. Proxies send some hundred bytes at most, unless they add a certificate."""

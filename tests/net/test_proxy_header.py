@@ -7,9 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node.auth.failed_logins import PROXY_SIGNATURES
 from node.config.addresses import Address, parse_networks
-from node.net.proxy_header import V2_BYTES_MAX, BadHeaderError, parse_header
+from node.net.proxy_header import PROXY_SIGNATURES, V2_BYTES_MAX, BadHeaderError, parse_header
 
 FOUR = (Address("192.0.2.7", 4000), Address("192.0.2.1", 5672))
 SIX = (Address("2001:db8::7", 4000), Address("2001:db8::1", 5672))

@@ -9,8 +9,8 @@ from typing import Final, Protocol
 import aiohttp
 
 from node.auth.oauth.keys import Key, KeysError, read_keys
+from node.config.pem import as_file, clean_pem, read_pem
 from node.config.textfile import TextError
-from node.net.tls.pem import as_file, clean_pem, read_pem
 
 KEYS_BYTES_MAX: Final = 256 << 10
 FETCH_S_MAX: Final = 5.0

@@ -10,7 +10,8 @@ from collections.abc import Awaitable, Callable, Set
 from aiohttp import web
 from aiohttp.typedefs import Middleware
 
-from node.auth.failed_logins import FailedLoginLog, is_loopback
+from node.auth.client_address import is_loopback
+from node.auth.failed_logins import FailedLoginLog
 from node.auth.forwarded_headers import is_forwarded
 from node.auth.http_login import address_of, is_asked_by_own_name, is_asked_here_by_domain, parse_login
 from node.management.api.request import ApiRequest, ManagedNode, Tag

@@ -7,8 +7,8 @@ from pathlib import Path
 
 from cryptography import x509
 
+from node.config.pem import as_file, read_pem
 from node.config.textfile import TextError
-from node.net.tls.pem import as_file, read_pem
 
 WARN_DAYS = 14
 """An operator is told so long before a certificate expires, but not before two thirds of its time are over."""

@@ -9,7 +9,7 @@ from collections import OrderedDict, deque
 from collections.abc import Callable
 from typing import NamedTuple
 
-from node.auth.failed_logins import network_of
+from node.auth.client_address import network_of
 
 STEPS_MAX = 10_000
 """As many clients may come at once after the failure of another node."""

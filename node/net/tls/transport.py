@@ -9,8 +9,8 @@ import ssl
 from collections.abc import Callable, Iterable
 from typing import Any, cast
 
-from node.auth.failed_logins import PROXY_SIGNATURES, UNTRUSTED_PROXY
 from node.config.addresses import Address
+from node.net.proxy_header import PROXY_SIGNATURES, UNTRUSTED_PROXY
 from node.net.tls.handshakes import TIMEOUT_S, Handshakes, TooBusyError, describe
 
 Make = Callable[[], asyncio.Protocol]
