@@ -1,6 +1,6 @@
 """Reads the entries of messages again whose queue has new settings. The leader of the queue's shard does it.
 
-`node.broker.queues.reconfigure` says why. The leader puts what it has read into the command `backfill`, which every
+`node.broker.queues.handlers.reconfigure` says why. The leader puts what it has read into the command `backfill`, which every
 member applies. After a change of leader, the new leader goes on from what was applied.
 """
 
@@ -11,8 +11,8 @@ from cluster.ports import RepairPending
 from cluster.types import Entry
 from node.broker.queues import commands, commands_read
 from node.broker.queues.commands import EntryTraits
+from node.broker.queues.handlers.reconfigure import Backfill
 from node.broker.queues.machine import QueueMachine
-from node.broker.queues.reconfigure import Backfill
 
 ENTRIES_MAX = 16_384
 """Entries of which one command tells. Each command has all members go through the whole queue."""

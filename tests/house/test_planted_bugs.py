@@ -46,7 +46,7 @@ def private_names(source: str) -> list[tuple[int, str]]:
             'patch.setattr("cluster.replication.group.Group._save", save)',
             ["cluster.replication.group.Group._save"],
         ),
-        ("from node.broker.queues.admission import _note", ["_note"]),
+        ("from node.broker.queues.handlers.admission import _note", ["_note"]),
         ('after(patch, Raft, "__init__", _own)', []),
         ("meta._replace(term=0).last_term", []),
     ],

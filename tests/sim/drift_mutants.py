@@ -13,9 +13,10 @@ from cluster.replication.group import Group
 from cluster.replication.state_machine import Meta
 from node.broker.metadata import machine as topology
 from node.broker.metadata.changes import ChangeKind
-from node.broker.queues import commands_read, lane
+from node.broker.queues import commands_read
 from node.broker.queues.commands import CommandKind
 from node.broker.queues.machine import QueueMachine
+from node.broker.queues.state import lane
 from tests.sim.queue_checks import QueueChecks
 
 Patch = pytest.MonkeyPatch

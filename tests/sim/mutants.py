@@ -28,9 +28,10 @@ from cluster.replication.transient_group import TransientLink
 from cluster.types import Configuration, EntryKind, SnapshotMeta
 from node.broker.errors import UnknownCommand
 from node.broker.metadata.machine import MetadataMachine
-from node.broker.queues import base, commands_read, consumer
+from node.broker.queues import base, commands_read
 from node.broker.queues.machine import QueueMachine
-from node.broker.queues.queue import Queue
+from node.broker.queues.state import consumer
+from node.broker.queues.state.queue import Queue
 from node.protocols.amqp091.session.channel import ChannelSession
 from node.session.metadata_sync import MetadataSync
 from node.session.publishing.receipt import Receipt

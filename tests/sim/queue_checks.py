@@ -5,10 +5,10 @@ from typing import Any
 
 from cluster.replication.group import Group
 from node.broker.queues import read_ahead
-from node.broker.queues.consumer import ConsumerKey
 from node.broker.queues.machine import QueueMachine
-from node.broker.queues.queue import Queue
-from node.broker.queues.runs import size_of
+from node.broker.queues.state.consumer import ConsumerKey
+from node.broker.queues.state.queue import Queue
+from node.broker.queues.state.runs import size_of
 from node.core import NodeCore
 from tests.sim.history import Violation
 from tests.sim.log_model import LogModel

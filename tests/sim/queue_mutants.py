@@ -6,13 +6,15 @@ from typing import Any
 import pytest
 
 from node.broker.queues import checkpoint as saving
-from node.broker.queues import commands, lane, machine, message_ops, pause, reconfigure
+from node.broker.queues import commands, machine, pause
 from node.broker.queues.base import QueueBase
-from node.broker.queues.consumer import Consumer
-from node.broker.queues.dead_letter_sources import DeadLetterSource
-from node.broker.queues.dedup import DedupWindow
+from node.broker.queues.handlers import message_ops, reconfigure
 from node.broker.queues.machine import QueueMachine
-from node.broker.queues.queue import DeathReason, Queue
+from node.broker.queues.state import lane
+from node.broker.queues.state.consumer import Consumer
+from node.broker.queues.state.dead_letter_sources import DeadLetterSource
+from node.broker.queues.state.dedup import DedupWindow
+from node.broker.queues.state.queue import DeathReason, Queue
 from node.protocols.amqp091.session import session as amqp_session
 from node.protocols.amqp091.session import transaction as tx
 from node.protocols.amqp091.session.settle import settle

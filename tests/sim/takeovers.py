@@ -4,9 +4,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from unittest.mock import patch
 
-from node.broker.queues.consumer import Consumer
-from node.broker.queues.queue import Queue
-from node.broker.queues.runs import COUNT, FIRST, LOG_INDEX, OFFSET, Run
+from node.broker.queues.state.consumer import Consumer
+from node.broker.queues.state.queue import Queue
+from node.broker.queues.state.runs import COUNT, FIRST, LOG_INDEX, OFFSET, Run
 from tests.sim.log_model import Place
 
 

@@ -1,6 +1,6 @@
 """x-delayed-message: an exchange that routes like another type. Its argument x-delayed-type names that type.
 
-Queues delay messages, whatever exchange the messages came through (node/broker/queues/delayed.py).
+Queues delay messages, whatever exchange the messages came through (node/broker/queues/state/delayed.py).
 """
 
 from collections.abc import Collection

@@ -7,10 +7,10 @@ ahead of a fast consumer; see `ahead`. bench/micro/queue.py measures this module
 
 from collections.abc import Callable
 
-from node.broker.queues.consumer import Consumer
-from node.broker.queues.queue import Queue
 from node.broker.queues.read_ahead import may_read_ahead
-from node.broker.queues.runs import COUNT, FAILURES, Run
+from node.broker.queues.state.consumer import Consumer
+from node.broker.queues.state.queue import Queue
+from node.broker.queues.state.runs import COUNT, FAILURES, Run
 
 Assigned = Callable[[Consumer, Run, int, int], None]
 """Called for each assignment with: the consumer, the run, its first delivery id, and the number of failed deliveries

@@ -23,16 +23,7 @@ from node.broker.effects import (
     Reply,
     Slice,
 )
-from node.broker.queues import (
-    basic_get,
-    checkpoint,
-    checksums,
-    columns,
-    packed,
-    read_ahead,
-    reconfigure,
-    restore,
-)
+from node.broker.queues import basic_get, checkpoint, checksums, read_ahead, restore
 from node.broker.queues.assignment import assign
 from node.broker.queues.browse import (
     BrowsedRun,
@@ -43,12 +34,14 @@ from node.broker.queues.browse import (
     browse,
     first_waiting,
 )
-from node.broker.queues.consumer import Consumer, ConsumerKey
+from node.broker.queues.handlers import reconfigure
+from node.broker.queues.handlers.reconfigure import Backfill
 from node.broker.queues.pause import Pause
-from node.broker.queues.queue import DeadLetter, Queue
-from node.broker.queues.reconfigure import Backfill
-from node.broker.queues.refcounts import EntryRefCounts
-from node.broker.queues.runs import COUNT, FIRST, LOG_INDEX, OFFSET, RETURNS, Run, size_of
+from node.broker.queues.state import columns, packed
+from node.broker.queues.state.consumer import Consumer, ConsumerKey
+from node.broker.queues.state.queue import DeadLetter, Queue
+from node.broker.queues.state.refcounts import EntryRefCounts
+from node.broker.queues.state.runs import COUNT, FIRST, LOG_INDEX, OFFSET, RETURNS, Run, size_of
 from node.broker.version import Behaviour
 
 ASSIGN_SLICES_MAX = 8192

@@ -1,10 +1,10 @@
 """basic.get: a client gets one message. If it asks again and again, some more lie ahead of it."""
 
 from node.broker.effects import GetResult, Slice
-from node.broker.queues.consumer import Consumer
-from node.broker.queues.queue import Queue
 from node.broker.queues.read_ahead import may_read_ahead
-from node.broker.queues.runs import COUNT, FAILURES, FIRST, LOG_INDEX, OFFSET, RETURNS
+from node.broker.queues.state.consumer import Consumer
+from node.broker.queues.state.queue import Queue
+from node.broker.queues.state.runs import COUNT, FAILURES, FIRST, LOG_INDEX, OFFSET, RETURNS
 
 
 def take(queue: Queue, holder: Consumer, more: int, now: int) -> GetResult:

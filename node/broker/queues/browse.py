@@ -11,12 +11,12 @@ from heapq import nsmallest
 from typing import NamedTuple
 
 from node.broker.queues.commands import UNLIMITED_WINDOW
-from node.broker.queues.consumer import HELD_SHIFT, Consumer
-from node.broker.queues.delayed import Item, Remainder
-from node.broker.queues.lane import Lane
-from node.broker.queues.queue import TIME_MAX, Queue
 from node.broker.queues.read_ahead import read_ahead_count
-from node.broker.queues.runs import (
+from node.broker.queues.state.consumer import HELD_SHIFT, Consumer
+from node.broker.queues.state.delayed import Item, Remainder
+from node.broker.queues.state.lane import Lane
+from node.broker.queues.state.queue import TIME_MAX, Queue
+from node.broker.queues.state.runs import (
     COUNT,
     EXPIRES_AT,
     FIRST,

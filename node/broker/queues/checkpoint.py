@@ -33,14 +33,14 @@ from collections.abc import Iterable, Iterator, Mapping
 from itertools import islice
 
 from cluster.replication.state_machine import Row
-from node.broker.queues import packed
-from node.broker.queues.consumer import Consumer, ConsumerKey, Held
-from node.broker.queues.dead_letter_sources import DeadLetterSource
-from node.broker.queues.lane import Lane, SavedLane
 from node.broker.queues.pause import Pause
-from node.broker.queues.queue import DeadLetter, DelayedKey, Queue
-from node.broker.queues.refcounts import EntryRefCounts
-from node.broker.queues.runs import COUNT, LOG_INDEX, TRAITS, Run
+from node.broker.queues.state import packed
+from node.broker.queues.state.consumer import Consumer, ConsumerKey, Held
+from node.broker.queues.state.dead_letter_sources import DeadLetterSource
+from node.broker.queues.state.lane import Lane, SavedLane
+from node.broker.queues.state.queue import DeadLetter, DelayedKey, Queue
+from node.broker.queues.state.refcounts import EntryRefCounts
+from node.broker.queues.state.runs import COUNT, LOG_INDEX, TRAITS, Run
 
 ROW_VERSION = 2
 CHUNK_SHIFT = 8

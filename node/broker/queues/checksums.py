@@ -13,10 +13,10 @@ import zlib
 from bisect import bisect_left
 from collections.abc import Mapping
 
-from node.broker.queues import packed
-from node.broker.queues.lane import Lane
-from node.broker.queues.queue import Queue
-from node.broker.queues.runs import LOG_INDEX, PLAIN, TRAITS, Run
+from node.broker.queues.state import packed
+from node.broker.queues.state.lane import Lane
+from node.broker.queues.state.queue import Queue
+from node.broker.queues.state.runs import LOG_INDEX, PLAIN, TRAITS, Run
 
 _MASK = (1 << 63) - 1
 _IDLE = struct.Struct("<7q")

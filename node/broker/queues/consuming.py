@@ -5,9 +5,9 @@ from node.broker.effects import Recall, Rejection
 from node.broker.queues import commands, commands_read, pause, read_ahead
 from node.broker.queues.base import QueueBase
 from node.broker.queues.commands import UNLIMITED_WINDOW
-from node.broker.queues.consumer import Consumer, ConsumerKey
-from node.broker.queues.queue import Queue
-from node.broker.queues.runs import COUNT, Run
+from node.broker.queues.state.consumer import Consumer, ConsumerKey
+from node.broker.queues.state.queue import Queue
+from node.broker.queues.state.runs import COUNT, Run
 from node.broker.version import Behaviour
 
 

@@ -17,8 +17,7 @@ from itertools import chain
 
 from cluster.replication.state_machine import Meta
 from node.broker.effects import Overflowed, QueueEffect, QueueFlow, Recall, Rejection, Rewound
-from node.broker.queues import basic_get, commands_read, message_ops, reconfigure
-from node.broker.queues.admission import admit, forget_dead_letters, merged, sizes_for
+from node.broker.queues import basic_get, commands_read
 from node.broker.queues.base import LeaderTasks
 from node.broker.queues.commands import (
     ALL_IDS,
@@ -28,12 +27,14 @@ from node.broker.queues.commands import (
     MalformedCommand,
     MessageOptions,
 )
-from node.broker.queues.consumer import Consumer
 from node.broker.queues.consuming import ConsumerCommands
-from node.broker.queues.dead_letter_sources import DeadLetterSource, Range
-from node.broker.queues.queue import DeathReason, Queue
+from node.broker.queues.handlers import message_ops, reconfigure
+from node.broker.queues.handlers.admission import admit, forget_dead_letters, merged, sizes_for
 from node.broker.queues.read_ahead import needs_more
-from node.broker.queues.runs import COUNT, PLAIN, Run
+from node.broker.queues.state.consumer import Consumer
+from node.broker.queues.state.dead_letter_sources import DeadLetterSource, Range
+from node.broker.queues.state.queue import DeathReason, Queue
+from node.broker.queues.state.runs import COUNT, PLAIN, Run
 from node.broker.version import NEWEST, Behaviour
 
 __all__ = ["UNLIMITED_WINDOW", "LeaderTasks", "QueueMachine"]

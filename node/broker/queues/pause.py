@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from node.broker.queues.commands import HEAD, CommandKind, MalformedCommand, Parts
 
 if TYPE_CHECKING:
-    from node.broker.queues.queue import Queue
+    from node.broker.queues.state.queue import Queue
 
 _PAUSE: Final = struct.Struct(">QQB")
 BY_BYTES_MAX: Final = 255

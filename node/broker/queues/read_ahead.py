@@ -14,11 +14,11 @@ ready messages and drops the oldest, so the group must know exactly which they a
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from node.broker.queues.consumer import Consumer
-from node.broker.queues.runs import EXPIRES_AT, TRAITS
+from node.broker.queues.state.consumer import Consumer
+from node.broker.queues.state.runs import EXPIRES_AT, TRAITS
 
 if TYPE_CHECKING:
-    from node.broker.queues.queue import Queue
+    from node.broker.queues.state.queue import Queue
 
 READ_AHEAD_MAX = 2000
 """The most messages that lie ahead of one consumer."""

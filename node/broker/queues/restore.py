@@ -4,14 +4,14 @@ from collections import deque
 from collections.abc import Iterable
 
 from node.broker.queues import checkpoint as rows_
-from node.broker.queues import columns, dead_letter_outbox, packed
 from node.broker.queues.commands import QueueConfig
-from node.broker.queues.consumer import Consumer, ConsumerKey
-from node.broker.queues.dead_letter_sources import DeadLetterSource
-from node.broker.queues.delayed import DUE, Remainder
 from node.broker.queues.pause import Pause
-from node.broker.queues.queue import DeadLetter, DeathReason, Queue
-from node.broker.queues.runs import COUNT, EXPIRES_AT, PLAIN, TRAITS, Run, Traits, size_of
+from node.broker.queues.state import columns, dead_letter_outbox, packed
+from node.broker.queues.state.consumer import Consumer, ConsumerKey
+from node.broker.queues.state.dead_letter_sources import DeadLetterSource
+from node.broker.queues.state.delayed import DUE, Remainder
+from node.broker.queues.state.queue import DeadLetter, DeathReason, Queue
+from node.broker.queues.state.runs import COUNT, EXPIRES_AT, PLAIN, TRAITS, Run, Traits, size_of
 
 State = tuple[dict[int, Queue], list[int]]
 """The queues by uid, and the uids of expired queues."""

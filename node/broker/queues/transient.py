@@ -11,10 +11,10 @@ from itertools import chain
 from cluster.replication.state_machine import Meta, RemoteReply
 from node.broker.effects import GetResult, Overflowed, Probed, QueueState, Rejection, Reply
 from node.broker.queues import commands_read
-from node.broker.queues.admission import merged
 from node.broker.queues.commands import CommandKind
-from node.broker.queues.dead_letter_sources import Range
+from node.broker.queues.handlers.admission import merged
 from node.broker.queues.machine import QueueMachine
+from node.broker.queues.state.dead_letter_sources import Range
 
 _NUMBER = struct.Struct(">Q")
 

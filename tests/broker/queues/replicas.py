@@ -7,7 +7,7 @@ from node.broker.effects import QueueEffect, Slice
 from node.broker.queues import commands, commands_read
 from node.broker.queues.commands import Parts
 from node.broker.queues.machine import QueueMachine
-from node.broker.queues.runs import Run
+from node.broker.queues.state.runs import Run
 from node.message import codec
 from tests.broker.queues.driver import HEADER_BYTES
 

@@ -21,7 +21,7 @@ from node.broker.queues.browse import START, MessageState, cursor_after
 from node.broker.queues.commands import MessageOptions, Parts, QueueConfig
 from node.broker.queues.pause import pause_queue
 from node.broker.queues.read_ahead import read_ahead_count
-from node.broker.queues.runs import Run
+from node.broker.queues.state.runs import Run
 from tests.broker.queues.replicas import Effects, Replicas
 
 REQUEST_ID = 9

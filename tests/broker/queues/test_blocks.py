@@ -7,22 +7,12 @@ from collections.abc import Iterator
 import pytest
 
 from cluster.replication.state_machine import Meta
-from node.broker.queues import (
-    admission,
-    base,
-    browse,
-    checkpoint,
-    commands,
-    dead_letter_outbox,
-    delayed,
-    lane,
-    queue,
-    reconfigure,
-    refcounts,
-)
+from node.broker.queues import base, browse, checkpoint, commands
 from node.broker.queues.browse import START, MessageState
 from node.broker.queues.commands import MessageAction, MessageRange, Parts, QueueConfig
+from node.broker.queues.handlers import admission, reconfigure
 from node.broker.queues.machine import QueueMachine
+from node.broker.queues.state import dead_letter_outbox, delayed, lane, queue, refcounts
 from node.broker.version import Behaviour
 from tests.broker.queues.driver import HEADER_BYTES, Driver, config, enqueue, enqueue_with, packed
 

@@ -4,9 +4,9 @@ import pytest
 
 from node.broker.queues import base, commands
 from node.broker.queues.commands import QueueConfig
-from node.broker.queues.consumer import HELD_SHIFT, Consumer
-from node.broker.queues.queue import Queue
-from node.broker.queues.runs import ATTEMPTS_MAX, PLAIN, Run
+from node.broker.queues.state.consumer import HELD_SHIFT, Consumer
+from node.broker.queues.state.queue import Queue
+from node.broker.queues.state.runs import ATTEMPTS_MAX, PLAIN, Run
 from tests.broker.queues.driver import config, enqueue
 from tests.broker.queues.replicas import Replicas
 

@@ -11,7 +11,9 @@ from cluster.types import METADATA_GROUP, GroupId
 from node.broker.metadata import changes
 from node.broker.metadata.effects import PolicyChanged
 from node.broker.metadata.records import QueueRecord
-from node.broker.queues import commands_read, packed, reconfigure
+from node.broker.queues import commands_read
+from node.broker.queues.handlers import reconfigure
+from node.broker.queues.state import packed
 from node.core import NodeCore
 from node.errors import AmqpError
 from node.session.queue_creation import arguments_command

@@ -5,9 +5,9 @@ from typing import Any
 import hypothesis.strategies as st
 from hypothesis import given
 
-from node.broker.queues import packed
-from node.broker.queues.lane import Lane
-from node.broker.queues.runs import PLAIN, Run, size_of
+from node.broker.queues.state import packed
+from node.broker.queues.state.lane import Lane
+from node.broker.queues.state.runs import PLAIN, Run, size_of
 
 counts = st.lists(st.integers(1, 3) | st.integers(1, 2**32 - 1), max_size=8)
 

@@ -11,17 +11,22 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from node.broker.queue_arguments import Settings, settings_of
-from node.broker.queues import packed
 from node.broker.queues.commands import QueueConfig
-from node.broker.queues.consumer import Consumer, ConsumerKey
-from node.broker.queues.dead_letter_outbox import DeadLetter, DeadLetterOutbox, DeathReason, dead_letters_of
-from node.broker.queues.dead_letter_sources import DeadLetterSource
-from node.broker.queues.dedup import DedupWindow
-from node.broker.queues.delayed import DelayedRuns
-from node.broker.queues.lane import BLOCK_RUNS, Lane, returned_runs
 from node.broker.queues.pause import Pause
 from node.broker.queues.read_ahead import read_ahead_count
-from node.broker.queues.runs import (
+from node.broker.queues.state import packed
+from node.broker.queues.state.consumer import Consumer, ConsumerKey
+from node.broker.queues.state.dead_letter_outbox import (
+    DeadLetter,
+    DeadLetterOutbox,
+    DeathReason,
+    dead_letters_of,
+)
+from node.broker.queues.state.dead_letter_sources import DeadLetterSource
+from node.broker.queues.state.dedup import DedupWindow
+from node.broker.queues.state.delayed import DelayedRuns
+from node.broker.queues.state.lane import BLOCK_RUNS, Lane, returned_runs
+from node.broker.queues.state.runs import (
     COUNT,
     EXPIRES_AT,
     FAILURES,

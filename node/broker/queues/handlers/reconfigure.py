@@ -12,12 +12,12 @@ from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from cluster.replication.state_machine import Meta
-from node.broker.queues import columns, packed
-from node.broker.queues.admission import by_size
 from node.broker.queues.commands import EntryTraits
-from node.broker.queues.lane import Lane
-from node.broker.queues.queue import TIME_MAX, DeathReason, Queue
-from node.broker.queues.runs import (
+from node.broker.queues.handlers.admission import by_size
+from node.broker.queues.state import columns, packed
+from node.broker.queues.state.lane import Lane
+from node.broker.queues.state.queue import TIME_MAX, DeathReason, Queue
+from node.broker.queues.state.runs import (
     COUNT,
     FAILURES,
     FIRST,

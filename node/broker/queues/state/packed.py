@@ -11,8 +11,8 @@ from collections.abc import Iterable, Sequence
 from operator import mul
 from typing import Final
 
-from node.broker.queues import columns
-from node.broker.queues.runs import COUNT, EXPIRES_AT, LOG_INDEX, PLAIN, SIZE, TRAITS, Run
+from node.broker.queues.state import columns
+from node.broker.queues.state.runs import COUNT, EXPIRES_AT, LOG_INDEX, PLAIN, SIZE, TRAITS, Run
 
 FIELDS: Final = 9
 """Log index, command offset, first record, count, returns, failures, then the three traits."""

@@ -9,8 +9,8 @@ from collections.abc import Iterator, Sequence
 from enum import IntEnum
 from typing import Final, NamedTuple
 
-from node.broker.queues import columns, packed
-from node.broker.queues.runs import COUNT, Run, first_part, last_part
+from node.broker.queues.state import columns, packed
+from node.broker.queues.state.runs import COUNT, Run, first_part, last_part
 
 BLOCK_LETTERS = 256
 """Letters that are packed into one block."""

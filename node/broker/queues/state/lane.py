@@ -10,8 +10,8 @@ from dataclasses import dataclass, field
 from itertools import chain, islice
 from typing import Any
 
-from node.broker.queues import columns, packed
-from node.broker.queues.runs import (
+from node.broker.queues.state import columns, packed
+from node.broker.queues.state.runs import (
     COUNT,
     FIRST,
     LOG_INDEX,

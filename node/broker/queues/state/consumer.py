@@ -5,7 +5,7 @@ from collections import deque
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from node.broker.queues.runs import COUNT, PLAIN, Run, first_part, last_part
+from node.broker.queues.state.runs import COUNT, PLAIN, Run, first_part, last_part
 
 Held = tuple[int, Run]
 """The first delivery id, and the run. Delivery `first_id + k` is message `first_record + k` of the command."""

@@ -12,8 +12,8 @@ from collections.abc import Container, Iterator, Sequence
 from heapq import heapify, heappop, heappush, heapreplace
 from typing import Final, NamedTuple
 
-from node.broker.queues import columns, packed
-from node.broker.queues.runs import COUNT, LOG_INDEX, Run
+from node.broker.queues.state import columns, packed
+from node.broker.queues.state.runs import COUNT, LOG_INDEX, Run
 
 Item = tuple[int, Run]
 """When a run is due, in ms since the epoch, and the run."""

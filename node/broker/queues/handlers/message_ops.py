@@ -11,12 +11,12 @@ from bisect import bisect_left
 from collections import deque
 from collections.abc import Iterable, Sequence
 
-from node.broker.queues import columns, packed
 from node.broker.queues.commands import MessageAction, MessageRange, Range
-from node.broker.queues.delayed import Item
-from node.broker.queues.lane import Lane
-from node.broker.queues.queue import TIME_MAX, DeathReason, Queue
-from node.broker.queues.runs import COUNT, FIRST, LOG_INDEX, SIZE, TRAITS, Run, first_part, last_part
+from node.broker.queues.state import columns, packed
+from node.broker.queues.state.delayed import Item
+from node.broker.queues.state.lane import Lane
+from node.broker.queues.state.queue import TIME_MAX, DeathReason, Queue
+from node.broker.queues.state.runs import COUNT, FIRST, LOG_INDEX, SIZE, TRAITS, Run, first_part, last_part
 
 Picked = dict[tuple[int, int], list[Range]]
 """By log index and command offset: ranges of records, ascending."""

@@ -7,7 +7,7 @@ from tests.broker.queues.driver import Driver, enqueue_with
 
 def test_dedup_window_forgets_the_oldest(monkeypatch: pytest.MonkeyPatch) -> None:
     """The window is bounded, and its rows with it."""
-    monkeypatch.setattr("node.broker.queues.dedup.IDS_MAX", 300)
+    monkeypatch.setattr("node.broker.queues.state.dedup.IDS_MAX", 300)
     driver = Driver()
     driver.queue()
     for number in range(0, 1200, 4):

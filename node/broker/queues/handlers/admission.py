@@ -7,10 +7,10 @@ from collections.abc import Callable, Sequence
 
 from node.broker.queues import commands_read
 from node.broker.queues.commands import MessageOptions
-from node.broker.queues.dead_letter_sources import Range
-from node.broker.queues.lane import BLOCK_RUNS
-from node.broker.queues.queue import DeathReason, Queue
-from node.broker.queues.runs import (
+from node.broker.queues.state.dead_letter_sources import Range
+from node.broker.queues.state.lane import BLOCK_RUNS
+from node.broker.queues.state.queue import DeathReason, Queue
+from node.broker.queues.state.runs import (
     COUNT,
     FIRST,
     PLAIN,

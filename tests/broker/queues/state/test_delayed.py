@@ -3,8 +3,8 @@
 import hypothesis.strategies as st
 from hypothesis import given
 
-from node.broker.queues.delayed import DelayedRuns
-from node.broker.queues.runs import PLAIN, Run
+from node.broker.queues.state.delayed import DelayedRuns
+from node.broker.queues.state.runs import PLAIN, Run
 
 
 def run(index: int) -> Run:
