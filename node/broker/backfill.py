@@ -1,6 +1,6 @@
 """Reads the entries of messages again whose queue has new settings. The leader of the queue's shard does it.
 
-`node.broker.queues.handlers.reconfigure` says why. The leader puts what it has read into the command `backfill`, which every
+`handlers.reconfigure` says why. The leader puts what it has read into the command `backfill`, which every
 member applies. After a change of leader, the new leader goes on from what was applied.
 """
 
@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from cluster.ports import RepairPending
 from cluster.types import Entry
-from node.broker.queues import commands, commands_read
+from node.broker.queues import commands
 from node.broker.queues.commands import EntryTraits
 from node.broker.queues.handlers.reconfigure import Backfill
 from node.broker.queues.machine import QueueMachine
@@ -82,8 +82,6 @@ class Backfiller:
                 left_bytes -= len(entry.data)
             wanted.commands.pop()
             facts.append(
-                commands_read.read_traits(
-                    entry.data, index, command_offset, entry.ts, has_sizes=wanted.has_sizes
-                )
+                commands.read_traits(entry.data, index, command_offset, entry.ts, has_sizes=wanted.has_sizes)
             )
         return not wanted.commands

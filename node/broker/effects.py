@@ -34,7 +34,7 @@ class Slice(NamedTuple):
 
     Args:
         index: log index of the entry whose data holds the messages.
-        command_offset: where their enqueue command begins in that data. `commands_read.enqueue_layout` finds record 0
+        command_offset: where their enqueue command begins in that data. `commands.enqueue_layout` finds record 0
             from there, and `message.codec.skip` finds record `first_record`.
         first_record: number of the first message within the command, from 0.
         count: number of messages, at least 1.

@@ -16,7 +16,7 @@ from cluster.types import METADATA_GROUP
 from node.broker.effects import Overflowed
 from node.broker.events import is_event_exchange
 from node.broker.exchanges.routable import DecodedMessage
-from node.broker.queues import commands, commands_read
+from node.broker.queues import commands
 from node.broker.queues.commands import MessageOptions
 from node.broker.queues.death_headers import is_cycle, moved, routing_keys_of, with_death_headers
 from node.broker.queues.state.queue import DeathReason
@@ -218,9 +218,9 @@ class DeadLetterForwarder:
             lost.last = first + count - 1
             self._submit(lost, low)
             return True
-        start, _ = commands_read.enqueue_layout(data, command_offset)
+        start, _ = commands.enqueue_layout(data, command_offset)
         arrival = Arrival(
-            commands_read.is_dead_letter(data, command_offset), commands_read.bcc_of(data, command_offset)
+            commands.is_dead_letter(data, command_offset), commands.bcc_of(data, command_offset)
         )
         offset = codec.skip(data, start, first_record + number - first)
         parcel: DeadLetterBatch | None = None
@@ -297,7 +297,7 @@ class DeadLetterForwarder:
         before = message.properties
         came_by = routing_keys_of(message.routing_key, before)
         bcc = arrival.bcc if own_key is None else b""
-        keys = [own_key] if own_key is not None else came_by + commands_read.unpack_keys(bcc)
+        keys = [own_key] if own_key is not None else came_by + commands.unpack_keys(bcc)
         properties = with_death_headers(
             before,
             letter,

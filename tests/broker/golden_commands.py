@@ -18,8 +18,8 @@ from node.broker.queues.commands import (
     MessageRange,
     Parts,
     QueueConfig,
+    pause_queue,
 )
-from node.broker.queues.pause import pause_queue
 from node.message.field_types import Table
 
 QUEUES: dict[int, Table] = {

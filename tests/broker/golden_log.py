@@ -27,7 +27,7 @@ from cluster.types import (
 from node.broker.metadata.changes import ChangeKind, decode_commands
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.queues.commands import CommandKind
-from node.broker.queues.commands_read import frames
+from node.broker.queues.commands.framing import frames
 from node.broker.queues.machine import QueueMachine
 from node.broker.version import NEWEST
 from tests.broker.golden_commands import make_change, make_command

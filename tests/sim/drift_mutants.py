@@ -13,8 +13,7 @@ from cluster.replication.group import Group
 from cluster.replication.state_machine import Meta
 from node.broker.metadata import machine as topology
 from node.broker.metadata.changes import ChangeKind
-from node.broker.queues import commands_read
-from node.broker.queues.commands import CommandKind
+from node.broker.queues.commands import CommandKind, framing
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state import lane
 from tests.sim.queue_checks import QueueChecks
@@ -43,13 +42,13 @@ def _plant(patch: Patch, owner: Any, name: str, mutated: Callable[..., Any]) -> 
 
 def _pass_over(patch: Patch, kind: CommandKind, is_passed_over: Callable[[Meta], bool]) -> None:
     """The node that is wrong does not carry out some commands."""
-    original, frames = QueueMachine.apply, commands_read.frames
+    original, frames = QueueMachine.apply, framing.frames
 
     def apply(machine: Any, meta: Meta, *data: Any) -> Any:
         with pytest.MonkeyPatch.context() as once:
             if is_passed_over(meta):
                 once.setattr(
-                    commands_read, "frames", lambda *data: [each for each in frames(*data) if each[0] != kind]
+                    framing, "frames", lambda *data: [each for each in frames(*data) if each[0] != kind]
                 )
             return original(machine, meta, *data)
 

@@ -28,7 +28,8 @@ from cluster.replication.transient_group import TransientLink
 from cluster.types import Configuration, EntryKind, SnapshotMeta
 from node.broker.errors import UnknownCommand
 from node.broker.metadata.machine import MetadataMachine
-from node.broker.queues import base, commands_read
+from node.broker.queues import base
+from node.broker.queues.commands import framing
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state import consumer
 from node.broker.queues.state.queue import Queue
@@ -331,7 +332,7 @@ def apply_looks_at_the_clock(patch: Patch) -> None:
 
 def unknown_commands_are_passed_over(patch: Patch) -> None:
     """A replica that does not know a newer command goes on without it."""
-    original = commands_read.frames
+    original = framing.frames
 
     def frames(data: bytes, offset: int) -> Any:
         try:
@@ -339,7 +340,7 @@ def unknown_commands_are_passed_over(patch: Patch) -> None:
         except UnknownCommand:
             return []
 
-    patch.setattr(commands_read, "frames", frames)
+    patch.setattr(framing, "frames", frames)
 
 
 def returned_messages_go_to_the_end(patch: Patch) -> None:

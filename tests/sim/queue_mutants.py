@@ -8,6 +8,7 @@ import pytest
 from node.broker.queues import checkpoint as saving
 from node.broker.queues import commands, machine, pause
 from node.broker.queues.base import QueueBase
+from node.broker.queues.commands.framing import HEAD
 from node.broker.queues.handlers import message_ops, reconfigure
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state import lane
@@ -263,7 +264,7 @@ def commits_come_in_pieces(patch: Patch) -> None:
                 if left == 0:
                     if piece:
                         submit(group, tuple(piece))
-                    piece, left = [], commands.HEAD.unpack_from(part)[1] + commands.HEAD.size
+                    piece, left = [], HEAD.unpack_from(part)[1] + HEAD.size
                 piece.append(part)
                 left -= len(part)
             submit(group, tuple(piece))

@@ -2,9 +2,12 @@
 
 from cluster.replication.state_machine import Meta
 from node.broker.effects import Recall, Rejection
-from node.broker.queues import commands, commands_read, pause, read_ahead
+from node.broker.queues import commands, pause, read_ahead
 from node.broker.queues.base import QueueBase
 from node.broker.queues.commands import UNLIMITED_WINDOW
+from node.broker.queues.commands.admin import decode_pause
+from node.broker.queues.commands.consuming import decode_attach
+from node.broker.queues.commands.framing import decode_pair
 from node.broker.queues.state.consumer import Consumer, ConsumerKey
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, Run
@@ -15,7 +18,7 @@ class ConsumerCommands(QueueBase):
     """A part of the queue machine; see `machine`."""
 
     def _attach(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        request_id, session, number, uid, prefetch, flags, priority, timeout_ms = commands_read.decode_attach(
+        request_id, session, number, uid, prefetch, flags, priority, timeout_ms = decode_attach(
             data, body, end
         )
         no_ack, exclusive = bool(flags & 1), bool(flags & 2)
@@ -48,7 +51,7 @@ class ConsumerCommands(QueueBase):
             self._follow_up(queue)
 
     def _resize(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        number, window = commands_read.decode_pair(data, body, end)
+        number, window = decode_pair(data, body, end)
         consumer, queue = self._consumers.get((meta.origin, number), (None, None))
         if consumer is not None and queue is not None and consumer.attached and not consumer.no_ack:
             queue.drop_read_ahead(consumer)
@@ -57,7 +60,7 @@ class ConsumerCommands(QueueBase):
             self._follow_up(queue)
 
     def _set_ahead(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        number, count = commands_read.decode_pair(data, body, end)
+        number, count = decode_pair(data, body, end)
         consumer, queue = self._consumers.get((meta.origin, number), (None, None))
         if consumer is not None and queue is not None and consumer.attached and not consumer.no_ack:
             consumer.ahead = min(count, read_ahead.READ_AHEAD_MAX)
@@ -66,7 +69,7 @@ class ConsumerCommands(QueueBase):
             self._follow_up(queue)
 
     def _detach(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        request_id, number = commands_read.decode_pair(data, body, end)
+        request_id, number = decode_pair(data, body, end)
         consumer, queue = self._consumers.get((meta.origin, number), (None, None))
         if consumer is not None and queue is not None and consumer.attached:
             queue.detach(consumer)
@@ -80,7 +83,7 @@ class ConsumerCommands(QueueBase):
         self._reply(meta, request_id)
 
     def _close_session(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        request_id, session = commands_read.decode_pair(data, body, end)
+        request_id, session = decode_pair(data, body, end)
         # Perhaps the client ended because of a message that it held. So this is a failed delivery, as in RabbitMQ.
         self._end_sessions([(meta.origin, session)], failed=True)
         self._reply(meta, request_id)
@@ -120,7 +123,7 @@ class ConsumerCommands(QueueBase):
             queue.serve_next()
 
     def _pause(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        request_id, uid, is_paused, by = pause.decode_pause(data, body, end)
+        request_id, uid, is_paused, by = decode_pause(data, body, end)
         queue = self._queues.get(uid)
         if queue is not None and is_paused != (queue.pause is not None):
             if is_paused:

@@ -17,16 +17,33 @@ from itertools import chain
 
 from cluster.replication.state_machine import Meta
 from node.broker.effects import Overflowed, QueueEffect, QueueFlow, Recall, Rejection, Rewound
-from node.broker.queues import basic_get, commands_read
+from node.broker.queues import basic_get
 from node.broker.queues.base import LeaderTasks
 from node.broker.queues.commands import (
     ALL_IDS,
     UNLIMITED_WINDOW,
-    UNSENT,
     CommandKind,
     MalformedCommand,
     MessageOptions,
+    framing,
 )
+from node.broker.queues.commands.admin import (
+    decode_backfill,
+    decode_change_queue,
+    decode_create_queue,
+    decode_delete_queue,
+    decode_message_op,
+)
+from node.broker.queues.commands.consuming import (
+    UNSENT,
+    decode_get,
+    decode_get_some,
+    decode_requeue,
+    decode_settle,
+    pairs,
+)
+from node.broker.queues.commands.framing import decode_one, decode_pair
+from node.broker.queues.commands.publishing import are_valid, decode_enqueue, decode_enqueue_with
 from node.broker.queues.consuming import ConsumerCommands
 from node.broker.queues.handlers import message_ops, reconfigure
 from node.broker.queues.handlers.admission import admit, forget_dead_letters, merged, sizes_for
@@ -85,8 +102,8 @@ class QueueMachine(ConsumerCommands):
         return type(self)(self._local_node)
 
     def understands(self, data: bytes, offset: int) -> bool:
-        """Whether `data[offset:]` may get into a log; see `commands_read.are_valid`."""
-        return commands_read.are_valid(data, offset)
+        """Whether `data[offset:]` may get into a log; see `are_valid`."""
+        return are_valid(data, offset)
 
     def apply(self, meta: Meta, data: bytes, offset: int) -> list[QueueEffect]:
         """Run the commands in `data[offset:]`. Returns the effects for the local node, in order.
@@ -94,7 +111,7 @@ class QueueMachine(ConsumerCommands):
         Raises:
             UnknownCommand: a command has an unknown kind. Nothing was changed.
         """
-        batch = commands_read.frames(data, offset)
+        batch = framing.frames(data, offset)
         self._begin(meta)
         for kind, command_offset, body, end in batch:
             try:
@@ -129,7 +146,7 @@ class QueueMachine(ConsumerCommands):
     # --- messages ---
 
     def _enqueue(self, meta: Meta, data: bytes, command_offset: int, body: int, end: int) -> None:
-        request_id, count, uids = commands_read.decode_enqueue(data, body, end)
+        request_id, count, uids = decode_enqueue(data, body, end)
         if len(uids) > 1:
             uids = tuple(dict.fromkeys(uids))
         queues = [queue for uid in uids if (queue := self._queues.get(uid)) is not None]
@@ -154,7 +171,7 @@ class QueueMachine(ConsumerCommands):
             self._reply(meta, request_id, len(uids) - len(queues))
 
     def _enqueue_with(self, meta: Meta, data: bytes, command_offset: int, body: int, end: int) -> None:
-        request_id, count, uids, options = commands_read.decode_enqueue_with(data, body, end)
+        request_id, count, uids, options = decode_enqueue_with(data, body, end)
         if options.bcc and self.version < Behaviour.RABBITMQ_4:
             raise MalformedCommand
         uids = tuple(dict.fromkeys(uids))
@@ -202,7 +219,7 @@ class QueueMachine(ConsumerCommands):
         ]
 
     def _settle(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        number, ranges = commands_read.decode_settle(data, body, end)
+        number, ranges = decode_settle(data, body, end)
         found = self._consumers.get((meta.origin, number))
         if found is None:
             return
@@ -217,7 +234,7 @@ class QueueMachine(ConsumerCommands):
         self._late = None
 
     def _discard(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        number, ranges = commands_read.decode_settle(data, body, end)
+        number, ranges = decode_settle(data, body, end)
         found = self._consumers.get((meta.origin, number))
         if found is None:
             return
@@ -227,14 +244,14 @@ class QueueMachine(ConsumerCommands):
         self._follow_up(queue)
 
     def _give_back(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        number, failed, ranges = commands_read.decode_requeue(data, body, end)
+        number, failed, ranges = decode_requeue(data, body, end)
         found = self._consumers.get((meta.origin, number))
         if found is None:
             return
         consumer, queue = found
         if failed == UNSENT:
             if consumer.purged:
-                purged = [(first, min(last, consumer.purged)) for first, last in commands_read.pairs(ranges)]
+                purged = [(first, min(last, consumer.purged)) for first, last in pairs(ranges)]
                 self._unrefer(queue, self._release(consumer, queue, tuple(chain.from_iterable(purged))))
             queue.drop_read_ahead(consumer)
             self._changes.touch(queue.uid)
@@ -254,7 +271,7 @@ class QueueMachine(ConsumerCommands):
         before = consumer.unacked
         runs = consumer.release(ranges[0], ranges[1]) if len(ranges) == 2 else []
         if len(ranges) > 2:
-            for first, last in commands_read.pairs(ranges):
+            for first, last in pairs(ranges):
                 runs += consumer.release(first, last)
         if runs:
             queue.unacked_count -= before - consumer.unacked
@@ -265,10 +282,10 @@ class QueueMachine(ConsumerCommands):
         return runs
 
     def _get(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        self._serve_get(meta, *commands_read.decode_get(data, body, end), more=0)
+        self._serve_get(meta, *decode_get(data, body, end), more=0)
 
     def _get_some(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        *asked, more = commands_read.decode_get_some(data, body, end)
+        *asked, more = decode_get_some(data, body, end)
         self._serve_get(meta, *asked, more=more)
 
     def _serve_get(
@@ -310,7 +327,7 @@ class QueueMachine(ConsumerCommands):
     # --- queues ---
 
     def _create_queue(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        request_id, uid, config = commands_read.decode_create_queue(data, body, end)
+        request_id, uid, config = decode_create_queue(data, body, end)
         # An expired queue is not created again: it is on its way out of the topology.
         if uid not in self._queues and uid not in self._expired:
             self._queues[uid] = Queue(uid, config, is_in_blocks=self.version >= Behaviour.BLOCKS)
@@ -323,7 +340,7 @@ class QueueMachine(ConsumerCommands):
         self._reply(meta, request_id)
 
     def _change_queue(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        request_id, uid, revision, arguments = commands_read.decode_change_queue(data, body, end)
+        request_id, uid, revision, arguments = decode_change_queue(data, body, end)
         queue = self._queues.get(uid)
         if queue is not None and revision > queue.revision:
             reconfigure.change(queue, revision, arguments, meta)
@@ -331,7 +348,7 @@ class QueueMachine(ConsumerCommands):
         self._reply(meta, request_id, Rejection.NO_QUEUE if queue is None else None)
 
     def _review(self, _meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        uid, revision, last, facts = commands_read.decode_backfill(data, body, end)
+        uid, revision, last, facts = decode_backfill(data, body, end)
         queue = self._queues.get(uid)
         if queue is not None and revision == queue.revision:
             reconfigure.backfill(queue, last, facts)
@@ -346,7 +363,7 @@ class QueueMachine(ConsumerCommands):
         self._follow_up(queue)
 
     def _delete_queue(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        request_id, uid, if_unused, if_empty = commands_read.decode_delete_queue(data, body, end)
+        request_id, uid, if_unused, if_empty = decode_delete_queue(data, body, end)
         queue = self._queues.get(uid)
         if uid in self._expired:
             del self._expired[uid]
@@ -364,7 +381,7 @@ class QueueMachine(ConsumerCommands):
             self._reply(meta, request_id, waiting)
 
     def _purge(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        request_id, uid = commands_read.decode_pair(data, body, end)
+        request_id, uid = decode_pair(data, body, end)
         queue = self._queues.get(uid)
         if queue is None:
             self._reply(meta, request_id, Rejection.NO_QUEUE)
@@ -381,7 +398,7 @@ class QueueMachine(ConsumerCommands):
         self._reply(meta, request_id, purged)
 
     def _pick(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        request_id, uid, deed, value, picks = commands_read.decode_message_op(data, body, end)
+        request_id, uid, deed, value, picks = decode_message_op(data, body, end)
         queue = self._queues.get(uid)
         if queue is None:
             self._reply(meta, request_id, Rejection.NO_QUEUE)
@@ -392,7 +409,7 @@ class QueueMachine(ConsumerCommands):
         self._reply(meta, request_id, found)
 
     def _letters_done(self, _meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        uid, last = commands_read.decode_pair(data, body, end)
+        uid, last = decode_pair(data, body, end)
         queue = self._queues.get(uid)
         if queue is None:
             return
@@ -404,7 +421,7 @@ class QueueMachine(ConsumerCommands):
         self._follow_up(queue)
 
     def _forget_source(self, _meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        uid = commands_read.decode_one(data, body, end)
+        uid = decode_one(data, body, end)
         for target in self._fed.pop(uid, {}):
             queue = self._queues[target]
             del queue.sources[uid]
@@ -412,7 +429,7 @@ class QueueMachine(ConsumerCommands):
             self._changes.touch(target)
 
     def _fence(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        self._reply(meta, commands_read.decode_one(data, body, end))
+        self._reply(meta, decode_one(data, body, end))
 
     def _tick(self, _meta: Meta, _data: bytes, _offset: int, _body: int, _end: int) -> None:
         """Do nothing: `_begin` has done already what a tick is for."""

@@ -10,8 +10,8 @@ from itertools import chain
 
 from cluster.replication.state_machine import Meta, RemoteReply
 from node.broker.effects import GetResult, Overflowed, Probed, QueueState, Rejection, Reply
-from node.broker.queues import commands_read
 from node.broker.queues.commands import CommandKind
+from node.broker.queues.commands.framing import decode_pair
 from node.broker.queues.handlers.admission import merged
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state.dead_letter_sources import Range
@@ -70,13 +70,13 @@ class TransientQueueMachine(QueueMachine):
             self._effects.append(reply)  # type: ignore[arg-type]  # the memory group takes it out; no session sees it
 
     def _probe(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        request_id, uid = commands_read.decode_pair(data, body, end)
+        request_id, uid = decode_pair(data, body, end)
         if meta.origin == self._local_node:
             self._effects.append(Reply(request_id, self.state(uid)))
         else:
             self._effects.append(Probed(meta.origin, request_id, self.has_queue(uid)))
 
     def _answer(self, _meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        request_id, is_here = commands_read.decode_pair(data, body, end)
+        request_id, is_here = decode_pair(data, body, end)
         # Other nodes ask only about queues for direct replies. Such a queue has one consumer, and ends with it.
         self._effects.append(Reply(request_id, QueueState(0, 1) if is_here else Rejection.NO_QUEUE))

@@ -7,7 +7,7 @@ next slice of the run usually begins there.
 from typing import TYPE_CHECKING
 
 from cluster.ports import RepairPending
-from node.broker.queues import commands_read
+from node.broker.queues import commands
 from node.message import codec
 from node.message.field_types import Long
 from node.message.records import with_header
@@ -61,7 +61,7 @@ class Locator:
         key = (group, index, command_offset)
         place = self._runs.get(key)
         if place is None:
-            start, total = commands_read.enqueue_layout(data, command_offset)
+            start, total = commands.enqueue_layout(data, command_offset)
             if count == total and not attempts:
                 return data, start
             at, offset = 0, start

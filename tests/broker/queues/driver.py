@@ -6,7 +6,7 @@ from typing import Any
 from cluster.replication.state_machine import Meta
 from node.broker.argument_tables import encode_table
 from node.broker.effects import Deliver, QueueEffect, Reply, Slice
-from node.broker.queues import commands, commands_read
+from node.broker.queues import commands
 from node.broker.queues.commands import MessageOptions, Parts, QueueConfig
 from node.broker.queues.machine import QueueMachine
 
@@ -131,7 +131,7 @@ class Driver:
         for index, offset in wanted.commands:
             meta, data = self.log[index - 1]
             assert data is not None
-            facts.append(commands_read.read_traits(data, index, offset, meta.ts, has_sizes=wanted.has_sizes))
+            facts.append(commands.read_traits(data, index, offset, meta.ts, has_sizes=wanted.has_sizes))
         return commands.backfill(uid, wanted.revision, wanted.last, facts)
 
     def queue(self, uid: int = 7, config: bytes = CONFIG) -> None:

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator
 
 from cluster.replication.state_machine import Meta
 from node.broker.effects import QueueEffect, Slice
-from node.broker.queues import commands, commands_read
+from node.broker.queues import commands
 from node.broker.queues.commands import Parts
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state.runs import Run
@@ -64,7 +64,7 @@ class Replicas:
         while uid in self.machine.backfill_pending:
             wanted = self.machine.to_backfill(uid, ENTRIES_MAX)
             facts = [
-                commands_read.read_traits(
+                commands.read_traits(
                     self._log[index], index, offset, self._times[index], has_sizes=wanted.has_sizes
                 )
                 for index, offset in wanted.commands
@@ -76,7 +76,7 @@ class Replicas:
         """The bodies of messages, from the log."""
         index, command_offset, first_record, count = run[:4]
         data = self._log[index]
-        start, _ = commands_read.enqueue_layout(data, command_offset)
+        start, _ = commands.enqueue_layout(data, command_offset)
         start = codec.skip(data, start, first_record)
         for _ in range(count):
             end = codec.skip(data, start, 1)

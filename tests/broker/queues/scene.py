@@ -18,8 +18,7 @@ from node.broker.effects import (
 )
 from node.broker.queues import commands
 from node.broker.queues.browse import START, MessageState, cursor_after
-from node.broker.queues.commands import MessageOptions, Parts, QueueConfig
-from node.broker.queues.pause import pause_queue
+from node.broker.queues.commands import MessageOptions, Parts, QueueConfig, pause_queue
 from node.broker.queues.read_ahead import read_ahead_count
 from node.broker.queues.state.runs import Run
 from tests.broker.queues.replicas import Effects, Replicas

@@ -8,15 +8,15 @@ from hypothesis import given, settings
 
 from node.broker.argument_tables import encode_table
 from node.broker.errors import UnknownCommand
-from node.broker.queues import commands, commands_read
+from node.broker.queues import commands
 from node.broker.queues.commands import (
     CommandKind,
     EntryTraits,
     MalformedCommand,
     MessageAction,
     MessageRange,
+    pause_queue,
 )
-from node.broker.queues.pause import pause_queue
 from tests.broker.queues.driver import (
     HEADER_BYTES,
     NODES,
@@ -135,7 +135,7 @@ def test_apply_of_any_bytes_raises_nothing_but_unknown_command(data: bytes) -> N
 def test_enqueue_layout_of_other_bytes_raises_malformed_command(data: bytes, offset: int) -> None:
     """The reader of an entry never gets a layout that does not add up."""
     try:
-        records, count = commands_read.enqueue_layout(data, offset)
+        records, count = commands.enqueue_layout(data, offset)
     except MalformedCommand:
         return
     assert records + 8 * count <= offset + 5 + int.from_bytes(data[offset + 1 : offset + 5], "big")

@@ -6,7 +6,7 @@ import pytest
 
 from node.broker.effects import Deliver, Rejection, Reply, Slice
 from node.broker.errors import UnknownCommand
-from node.broker.queues import base, commands, commands_read
+from node.broker.queues import base, commands
 from node.broker.queues.commands import NO_ACK_WINDOW, QueueConfig
 from node.broker.queues.machine import QueueMachine
 from node.message import codec
@@ -70,7 +70,7 @@ def test_slice_names_the_records_in_the_entry(driver: Driver) -> None:
     assert (slice_.index, slice_.first_record, slice_.count, slice_.first_id) == (3, 2, 2, 4)
     data = driver.log[slice_.index - 1][1]
     assert data is not None
-    start, count = commands_read.enqueue_layout(data, slice_.command_offset)
+    start, count = commands.enqueue_layout(data, slice_.command_offset)
     assert count == 5
     start = codec.skip(data, start, slice_.first_record)
     assert data[start : codec.skip(data, start, slice_.count)] == records[18:36]

@@ -13,8 +13,7 @@ from node.broker.argument_tables import encode_table
 from node.broker.effects import Cancelled, Deliver, GetResult, Rejection, Reply
 from node.broker.queues import base, checkpoint, commands
 from node.broker.queues.browse import START, MessageState, cursor_after
-from node.broker.queues.commands import Parts, QueueConfig
-from node.broker.queues.pause import pause_queue
+from node.broker.queues.commands import Parts, QueueConfig, pause_queue
 from node.broker.queues.read_ahead import read_ahead_count
 from node.broker.queues.state import consumer, lane
 from tests.broker.queues.driver import HEADER_BYTES, NODES, REQUEST_ID, Driver, enqueue

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from node.broker.queues.pause import pause_queue
+from node.broker.queues.commands import pause_queue
 from node.protocols.amqp091.wire import methods as m
 from tests.session.client import Client
 from tests.session.loopback import Loopback

@@ -4,8 +4,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from node.broker.effects import Overflowed, Reply
-from node.broker.queues import commands_read
 from node.broker.queues.commands import CommandKind
+from node.broker.queues.commands.publishing import decode_enqueue
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods as m
 from node.session.publishing.receipt import _told_apart
@@ -25,7 +25,7 @@ def _held_up(broker: Loopback, client: Client, frames: bytes) -> dict[int, list[
     tickets: dict[int, list[int]] = {}
     for group, data in broker.commands:
         if data[0] in (CommandKind.ENQUEUE, CommandKind.ENQUEUE_WITH):
-            request_id, _, _ = commands_read.decode_enqueue(data, 5, len(data))
+            request_id, _, _ = decode_enqueue(data, 5, len(data))
             tickets.setdefault(group, []).append(request_id)
     for group in (1, 2):
         broker.drop_held(group)

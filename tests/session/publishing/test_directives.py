@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from node.broker.metadata import changes
-from node.broker.queues import commands_read
 from node.broker.queues.commands import CommandKind, MessageOptions
+from node.broker.queues.commands.publishing import decode_enqueue, decode_enqueue_with
 from node.message.field_types import (
     Byte,
     Decimal,
@@ -38,9 +38,9 @@ def _runs(broker: Loopback) -> list[tuple[int, MessageOptions | None]]:
     found: list[tuple[int, MessageOptions | None]] = []
     for _, data in broker.commands:
         if data[0] == CommandKind.ENQUEUE:
-            found.append((commands_read.decode_enqueue(data, 5, len(data))[1], None))
+            found.append((decode_enqueue(data, 5, len(data))[1], None))
         elif data[0] == CommandKind.ENQUEUE_WITH:
-            _, count, _, options = commands_read.decode_enqueue_with(data, 5, len(data))
+            _, count, _, options = decode_enqueue_with(data, 5, len(data))
             found.append((count, options))
     broker.commands.clear()
     return found

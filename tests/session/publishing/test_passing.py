@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from cluster.types import transient_group_of
-from node.broker.queues import pause
+from node.broker.queues import commands
 from node.protocols.amqp091.wire import methods as m
 from tests.session.client import Client, content
 from tests.session.loopback import NODE, Loopback
@@ -64,7 +64,7 @@ def _heard(broker: Loopback, seed: int) -> list[Any]:
             case 2:  # not applied before the next message comes
                 broker.submit(
                     transient_group_of(NODE),
-                    pause.pause_queue(0, record.uid, is_paused=chance.random() < 0.3, by=""),
+                    commands.pause_queue(0, record.uid, is_paused=chance.random() < 0.3, by=""),
                 )
             case 3:
                 broker.tick(50)

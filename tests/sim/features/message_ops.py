@@ -4,7 +4,7 @@ import random
 from typing import TYPE_CHECKING, Any
 
 from cluster.types import GroupId
-from node.broker.queues import commands, commands_read
+from node.broker.queues import commands
 from node.broker.queues.browse import START, MessageState, cursor_after
 from node.broker.queues.commands import MessageAction, MessageRange
 from node.broker.version import Behaviour
@@ -102,7 +102,7 @@ class Operator(Actor):
             data = core.host.repair.entry(group, pick.index).data
         except Exception:  # the row is damaged, or the last message has gone
             return None
-        start, _ = commands_read.enqueue_layout(data, pick.command_offset)
+        start, _ = commands.enqueue_layout(data, pick.command_offset)
         offset = codec.skip(data, start, pick.first_record)
         found = []
         for _ in range(pick.messages):

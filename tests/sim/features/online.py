@@ -11,7 +11,7 @@ from cluster.types import METADATA_GROUP, GroupId
 from node.broker.metadata import changes
 from node.broker.metadata.effects import PolicyChanged
 from node.broker.metadata.records import QueueRecord
-from node.broker.queues import commands_read
+from node.broker.queues import commands
 from node.broker.queues.handlers import reconfigure
 from node.broker.queues.state import packed
 from node.core import NodeCore
@@ -111,9 +111,7 @@ class Administrator(Actor):
                 entry = core.host.repair.entry(record.group, run[0])
             except Exception:  # its row is damaged, and comes from another node
                 continue
-            said = commands_read.read_traits(
-                entry.data, run[0], run[1], entry.ts, has_sizes=queue.counts_bytes
-            )
+            said = commands.read_traits(entry.data, run[0], run[1], entry.ts, has_sizes=queue.counts_bytes)
             judged = reconfigure._judged(queue, run, said)
             expected = [(part[6][1], part[6][2] if queue.counts_bytes else 0) for part in judged]
             if expected != [(run[6][1], run[6][2] if queue.counts_bytes else 0)]:

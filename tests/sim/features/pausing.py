@@ -3,7 +3,7 @@
 from typing import Any
 
 from cluster.types import GroupId
-from node.broker.queues.pause import pause_queue
+from node.broker.queues.commands import pause_queue
 from node.broker.version import Behaviour
 from node.core import NodeCore
 from tests.sim.actors import Actor, Consumer

@@ -5,8 +5,9 @@ Plain messages for a queue without such rules do not pass through this module.
 
 from collections.abc import Callable, Sequence
 
-from node.broker.queues import commands_read
+from node.broker.queues import commands
 from node.broker.queues.commands import MessageOptions
+from node.broker.queues.commands.publishing import body_sizes
 from node.broker.queues.state.dead_letter_sources import Range
 from node.broker.queues.state.lane import BLOCK_RUNS
 from node.broker.queues.state.queue import DeathReason, Queue
@@ -82,7 +83,7 @@ def sizes_for(queues: list[Queue], data: bytes, command_offset: int) -> list[int
     """The bytes of the body of each message of a command. Empty if no queue counts them."""
     for queue in queues:
         if queue.counts_bytes:
-            return commands_read.body_sizes(data, *commands_read.enqueue_layout(data, command_offset))
+            return body_sizes(data, *commands.enqueue_layout(data, command_offset))
     return []
 
 

@@ -14,7 +14,7 @@ from pydantic import BeforeValidator, Field
 from cluster.ports import LostEntry, RepairPending
 from cluster.types import Entry
 from node.broker.metadata.records import QueueRecord
-from node.broker.queues import commands_read
+from node.broker.queues import commands
 from node.broker.queues.browse import START, BrowsedRun, MessageState, Position, cursor_after
 from node.core import NodeCore
 from node.management.api import errors
@@ -271,9 +271,9 @@ class Search:
             yield None
             return
         command_offset, record = seen.position[4:]
-        start, _ = commands_read.enqueue_layout(entry.data, command_offset)
+        start, _ = commands.enqueue_layout(entry.data, command_offset)
         offset = codec.skip(entry.data, start, record + skipped)
-        is_dead_letter = commands_read.is_dead_letter(entry.data, command_offset)
+        is_dead_letter = commands.is_dead_letter(entry.data, command_offset)
         for at in range(skipped, seen.messages):
             if self._left <= 0:
                 return

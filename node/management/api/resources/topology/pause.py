@@ -1,7 +1,7 @@
 """`.../pause`: the consumers of a queue get no messages until somebody lets them go on."""
 
 from node.broker.effects import Rejection
-from node.broker.queues.pause import pause_queue
+from node.broker.queues.commands import pause_queue
 from node.broker.version import Behaviour
 from node.errors import ResourceLocked
 from node.management.api import errors

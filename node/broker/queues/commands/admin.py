@@ -1,0 +1,239 @@
+"""The commands that create, change, pause, purge and delete a queue, or act on single messages in it."""
+
+import struct
+from collections.abc import Iterable, Sequence
+from enum import IntEnum
+from typing import NamedTuple
+
+from node.broker.queues.commands.framing import (
+    U64_PAIR,
+    CommandKind,
+    MalformedCommand,
+    Parts,
+    frame,
+)
+from node.broker.queues.commands.publishing import EntryTraits
+
+CONFIG_VERSION = 1
+USER_BYTES_MAX = 255
+"""A longer name of a user is cut."""
+
+DELETE = struct.Struct(">QQB")
+CHANGE = struct.Struct(">QQQ")
+BACKFILL = struct.Struct(">QQQ")
+ENTRY_TRAITS = struct.Struct(">QIQqI")
+MESSAGE_OP = struct.Struct(">QQBQ")
+MESSAGE_RANGE = struct.Struct(">QIIIQ")
+PAUSE = struct.Struct(">QQB")
+
+
+class QueueConfig(NamedTuple):
+    """What the machine is told when a queue is created.
+
+    Args:
+        durable: as declared. The machine treats durable queues like all others.
+        exclusive: as declared. The topology checks who owns the queue.
+        auto_delete: the queue ends when its last consumer goes.
+        arguments: the arguments in force, as an encoded field table; see `node.broker.queue_arguments`.
+    """
+
+    durable: bool = True
+    exclusive: bool = False
+    auto_delete: bool = False
+    arguments: bytes = b""
+
+    def encode(self) -> bytes:
+        """Return the canonical bytes for `create_queue`."""
+        flags = self.durable | self.exclusive << 1 | self.auto_delete << 2
+        return bytes((CONFIG_VERSION, flags)) + self.arguments
+
+    @classmethod
+    def decode(cls, data: bytes) -> "QueueConfig":
+        """Read what `encode` wrote.
+
+        Raises:
+            MalformedCommand: the bytes are too short or of another version.
+        """
+        if len(data) < 2 or data[0] != CONFIG_VERSION or data[1] > 7:
+            msg = "not a queue configuration"
+            raise MalformedCommand(msg)
+        flags = data[1]
+        return cls(bool(flags & 1), bool(flags & 2), bool(flags & 4), data[2:])
+
+
+class MessageAction(IntEnum):
+    """What happens to picked messages."""
+
+    DELETE = 1
+    MOVE = 2  # to another queue, by the way of dead letters
+    REDRIVE = 3  # the same, with the exchange and routing key that they had before they died
+    DELAY = 4  # until another time
+
+
+class MessageRange(NamedTuple):
+    """Consecutive messages of one enqueue command that somebody has picked.
+
+    Args:
+        index: log index of the command.
+        command_offset: where it begins in the entry.
+        first_record, messages: which of its messages.
+        due_ms: when they are due, as far as the picker knows. 0: they were ready.
+    """
+
+    index: int  # type: ignore[assignment]  # the word of the log; tuple.index is not used
+    command_offset: int
+    first_record: int
+    messages: int
+    due_ms: int = 0
+
+
+def create_queue(request_id: int, uid: int, config: bytes) -> Parts:
+    """Create a queue, unless the uid exists already. The reply is None.
+
+    Args:
+        request_id: names the reply.
+        uid: of the queue.
+        config: `QueueConfig.encode()`.
+    """
+    return frame(CommandKind.CREATE_QUEUE, U64_PAIR.pack(request_id, uid) + config)
+
+
+def decode_create_queue(data: bytes, body: int, end: int) -> tuple[int, int, QueueConfig]:
+    """Return (ticket, uid, config)."""
+    if end - body < U64_PAIR.size:
+        raise MalformedCommand
+    request_id, uid = U64_PAIR.unpack_from(data, body)
+    return request_id, uid, QueueConfig.decode(data[body + U64_PAIR.size : end])
+
+
+def change_queue(request_id: int, uid: int, revision: int, arguments: bytes) -> Parts:
+    """Let a queue follow other arguments from now on. The reply is None or a `Rejection`.
+
+    Args:
+        request_id: names the reply.
+        uid: of the queue.
+        revision: of the arguments. The command changes nothing if the queue has this revision or a newer one.
+        arguments: all arguments that are then in force, as an encoded field table.
+    """
+    return frame(CommandKind.CHANGE_QUEUE, CHANGE.pack(request_id, uid, revision) + arguments)
+
+
+def decode_change_queue(data: bytes, body: int, end: int) -> tuple[int, int, int, bytes]:
+    """Return (ticket, uid, revision, arguments)."""
+    if end - body < CHANGE.size:
+        raise MalformedCommand
+    request_id, uid, revision = CHANGE.unpack_from(data, body)
+    return request_id, uid, revision, data[body + CHANGE.size : end]
+
+
+def backfill(uid: int, revision: int, last: int, facts: Sequence[EntryTraits]) -> Parts:
+    """Apply the present settings of a queue to messages that are older than the settings; see `online`.
+
+    Args:
+        uid: of the queue.
+        revision: of the settings for which the leader has read the entries.
+        last: log index. With this command, all messages up to this entry are reviewed.
+        facts: what the entries tell about the messages.
+    """
+    parts = [BACKFILL.pack(uid, revision, last)]
+    for one in facts:
+        parts.append(ENTRY_TRAITS.pack(*one[:4], len(one.sizes)))
+        parts.append(struct.pack(f">{len(one.sizes)}I", *one.sizes))
+    return frame(CommandKind.BACKFILL, b"".join(parts))
+
+
+def decode_backfill(data: bytes, body: int, end: int) -> tuple[int, int, int, list[EntryTraits]]:
+    """Return (uid, revision, last, facts)."""
+    if end - body < BACKFILL.size:
+        raise MalformedCommand
+    uid, revision, last = BACKFILL.unpack_from(data, body)
+    facts = []
+    at = body + BACKFILL.size
+    while at < end:
+        start = at + ENTRY_TRAITS.size
+        if start > end:
+            raise MalformedCommand
+        *fixed, count = ENTRY_TRAITS.unpack_from(data, at)
+        at = start + 4 * count
+        if at > end:
+            raise MalformedCommand
+        facts.append(EntryTraits._make((*fixed, struct.unpack_from(f">{count}I", data, start))))
+    return uid, revision, last, facts
+
+
+def delete_queue(request_id: int, uid: int, *, if_unused: bool, if_empty: bool) -> Parts:
+    """Delete a queue. The reply is its number of ready messages or a `Rejection`."""
+    return frame(CommandKind.DELETE_QUEUE, DELETE.pack(request_id, uid, if_unused | if_empty << 1))
+
+
+def decode_delete_queue(data: bytes, body: int, end: int) -> tuple[int, int, bool, bool]:
+    """Return (ticket, uid, if_unused, if_empty)."""
+    if end - body != DELETE.size:
+        raise MalformedCommand
+    request_id, uid, flags = DELETE.unpack_from(data, body)
+    return request_id, uid, bool(flags & 1), bool(flags & 2)
+
+
+def purge(request_id: int, uid: int) -> Parts:
+    """Drop all ready messages, but not those that clients hold. The reply is their number or a `Rejection`."""
+    return frame(CommandKind.PURGE, U64_PAIR.pack(request_id, uid))
+
+
+def pause_queue(request_id: int, uid: int, *, is_paused: bool, by: str) -> Parts:
+    """Pause the consumers of a queue, or let them go on. Reply: None, or NO_QUEUE. Only for `Behaviour.RELEASE_0_3`.
+
+    If the queue is paused already, nothing changes, and the first user is remembered.
+
+    Args:
+        ticket, uid: as in all commands.
+        is_paused: False: the consumers go on.
+        by: the user who wants it.
+    """
+    body = PAUSE.pack(request_id, uid, is_paused) + by.encode(errors="replace")[:USER_BYTES_MAX]
+    return frame(CommandKind.PAUSE, body)
+
+
+def decode_pause(data: bytes, body: int, end: int) -> tuple[int, int, bool, bytes]:
+    """Return (ticket, uid, is_paused, by)."""
+    start = body + PAUSE.size
+    if not start <= end <= start + USER_BYTES_MAX:
+        raise MalformedCommand
+    request_id, uid, is_paused = PAUSE.unpack_from(data, body)
+    return request_id, uid, bool(is_paused), data[start:end]
+
+
+def message_op(
+    request_id: int, uid: int, deed: MessageAction, value: int, picks: Iterable[MessageRange]
+) -> Parts:
+    """Apply an action to single messages (`Behaviour.RELEASE_0_3`). The reply is their number or a `Rejection`.
+
+    Messages that a consumer has, or that have left the queue, are passed over.
+
+    Args:
+        request_id: names the reply.
+        uid: of the queue.
+        deed: what to do.
+        value: the uid of the queue that they go to, or the time at which delayed messages are ready; else 0.
+        picks: the messages. Only DELETE and DELAY find delayed ones.
+    """
+    picked = b"".join([MESSAGE_RANGE.pack(*each) for each in picks])
+    return frame(CommandKind.MESSAGE_OP, MESSAGE_OP.pack(request_id, uid, deed, value) + picked)
+
+
+def decode_message_op(
+    data: bytes, body: int, end: int
+) -> tuple[int, int, MessageAction, int, list[MessageRange]]:
+    """Return (ticket, uid, deed, value, picks)."""
+    start = body + MESSAGE_OP.size
+    if start > end or (end - start) % MESSAGE_RANGE.size:
+        raise MalformedCommand
+    request_id, uid, deed, value = MESSAGE_OP.unpack_from(data, body)
+    if not MessageAction.DELETE <= deed <= MessageAction.DELAY:
+        raise MalformedCommand
+    return (
+        request_id,
+        uid,
+        MessageAction(deed),
+        value,
+        list(map(MessageRange._make, MESSAGE_RANGE.iter_unpack(data[start:end]))),
+    )

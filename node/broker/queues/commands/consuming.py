@@ -1,0 +1,192 @@
+"""The commands of consumers and their sessions: subscriptions, acks and basic.get."""
+
+import struct
+from collections.abc import Iterable, Sequence
+
+from node.broker.queues.commands.framing import (
+    U64_PAIR,
+    CommandKind,
+    MalformedCommand,
+    Parts,
+    Range,
+    frame,
+)
+
+ATTACH = struct.Struct(">QQQQIBiQ")
+GET = struct.Struct(">QQQQ")
+GET_SOME = struct.Struct(">QQQQI")
+SETTLE = struct.Struct(">QI")
+REQUEUE = struct.Struct(">QBI")
+_PREFETCH_MAX = 0xFFFFFFFF
+
+UNSENT = 2
+"""The value of `failed` in a GIVE_BACK of deliveries that were never sent."""
+ALL_IDS = 1 << 62
+"""A delivery id that no consumer reaches."""
+UNLIMITED_WINDOW = 1 << 62
+"""The window of a consumer that may hold any number of messages. Nobody can reach it."""
+NO_ACK_WINDOW = 2000
+"""Most messages that may be on their way to the socket of a consumer without acks."""
+
+
+def attach(
+    request_id: int,
+    session: int,
+    consumer: int,
+    uid: int,
+    *,
+    prefetch: int,
+    no_ack: bool,
+    exclusive: bool,
+    priority: int,
+    timeout_ms: int = 0,
+) -> Parts:
+    """Start a consumer. The reply is None or a `Rejection`.
+
+    Args:
+        request_id: names the reply.
+        session: when it ends, the consumer ends too.
+        consumer: a new id.
+        uid: of the queue.
+        prefetch: most messages that the client may hold, 0: no limit. Not used with `no_ack`.
+        no_ack: the window is always `NO_ACK_WINDOW` messages. The session settles messages when it has written them.
+        exclusive: the queue may have no other consumer, now or later.
+        priority: x-priority. Consumers with a higher one are served first.
+        timeout_ms: how long the consumer may hold a message; 0: as the queue says.
+    """
+    flags = no_ack | exclusive << 1
+    limit = min(prefetch, _PREFETCH_MAX)
+    clamped = max(-(1 << 31), min(priority, (1 << 31) - 1))
+    return frame(
+        CommandKind.ATTACH, ATTACH.pack(request_id, session, consumer, uid, limit, flags, clamped, timeout_ms)
+    )
+
+
+def decode_attach(data: bytes, body: int, end: int) -> tuple[int, int, int, int, int, int, int, int]:
+    """Return (ticket, session, consumer, uid, prefetch, flags, priority, timeout_ms). Flags: 1 no_ack, 2 exclusive."""
+    if end - body != ATTACH.size:
+        raise MalformedCommand
+    request_id, session, consumer, uid, prefetch, flags, priority, timeout_ms = ATTACH.unpack_from(data, body)
+    return request_id, session, consumer, uid, prefetch, flags & 3, priority, timeout_ms
+
+
+def detach(request_id: int, consumer: int) -> Parts:
+    """Give a consumer no more messages. It keeps those that it holds until it settles them. The reply is None."""
+    return frame(CommandKind.DETACH, U64_PAIR.pack(request_id, consumer))
+
+
+def resize(consumer: int, window: int) -> Parts:
+    """Change how many messages a consumer may hold. If it holds more, it keeps them. With 0 it gets no new ones."""
+    return frame(CommandKind.RESIZE, U64_PAIR.pack(consumer, window))
+
+
+def set_read_ahead(consumer: int, count: int) -> Parts:
+    """Change how many messages may lie ahead of a consumer, beyond its window (`Behaviour.RELEASE_0_3`)."""
+    return frame(CommandKind.SET_READ_AHEAD, U64_PAIR.pack(consumer, count))
+
+
+def close_session(request_id: int, session: int) -> Parts:
+    """End a session. Its consumers go, and the messages that they hold are ready again. The reply is None."""
+    return frame(CommandKind.CLOSE_SESSION, U64_PAIR.pack(request_id, session))
+
+
+def settle(consumer: int, ranges: Sequence[Range]) -> Parts:
+    """Settle deliveries of a consumer. Ids that the consumer does not hold are ignored."""
+    return frame(CommandKind.SETTLE, SETTLE.pack(consumer, len(ranges)) + _pack_ranges(ranges))
+
+
+def discard(consumer: int, ranges: Sequence[Range]) -> Parts:
+    """Reject deliveries for good (basic.reject or basic.nack without requeue)."""
+    return frame(CommandKind.DISCARD, SETTLE.pack(consumer, len(ranges)) + _pack_ranges(ranges))
+
+
+def decode_settle(data: bytes, body: int, end: int) -> tuple[int, tuple[int, ...]]:
+    """Return (consumer, ranges) of settle and discard. `ranges` is flat: first id, last id, first id, ..."""
+    if end - body < SETTLE.size:
+        raise MalformedCommand
+    consumer, count = SETTLE.unpack_from(data, body)
+    return consumer, _unpack_ranges(data, body + SETTLE.size, end, count)
+
+
+def requeue(consumer: int, ranges: Sequence[Range], *, failed: bool) -> Parts:
+    """Make deliveries ready again, in their old place. They count as redelivered.
+
+    Args:
+        consumer: the consumer that holds them.
+        ranges: delivery ids.
+        failed: each delivery counts as a failed one, and so towards the delivery limit.
+    """
+    return frame(
+        CommandKind.REQUEUE,
+        REQUEUE.pack(consumer, failed, len(ranges)) + _pack_ranges(ranges),
+    )
+
+
+def unsent(consumer: int, ranges: Sequence[Range]) -> Parts:
+    """Make deliveries ready again that were never sent to the client. They do not count as attempts.
+
+    The consumer gets no more messages ahead, until its acks have shown again how fast it is.
+    """
+    return frame(CommandKind.REQUEUE, REQUEUE.pack(consumer, UNSENT, len(ranges)) + _pack_ranges(ranges))
+
+
+def rewind(consumer: int, first_id: int) -> Parts:
+    """Like `unsent`, for all deliveries from `first_id` on, also those that the node has not heard of yet."""
+    return unsent(consumer, [(first_id, ALL_IDS)])
+
+
+def decode_requeue(data: bytes, body: int, end: int) -> tuple[int, int, tuple[int, ...]]:
+    """Return (consumer, failed or UNSENT, ranges). `ranges` is flat: first id, last id, first id, ..."""
+    if end - body < REQUEUE.size:
+        raise MalformedCommand
+    consumer, failed, count = REQUEUE.unpack_from(data, body)
+    return consumer, failed, _unpack_ranges(data, body + REQUEUE.size, end, count)
+
+
+def _pack_ranges(ranges: Sequence[Range]) -> bytes:
+    return b"".join([U64_PAIR.pack(first, last) for first, last in ranges])
+
+
+def _unpack_ranges(data: bytes, offset: int, end: int, count: int) -> tuple[int, ...]:
+    if end - offset != 16 * count:
+        raise MalformedCommand
+    return struct.unpack_from(f">{2 * count}Q", data, offset)
+
+
+def pairs(ranges: tuple[int, ...]) -> Iterable[Range]:
+    """First and last id of each range."""
+    return zip(ranges[::2], ranges[1::2], strict=True)
+
+
+def get_one(request_id: int, session: int, consumer: int, uid: int) -> Parts:
+    """Take one message (basic.get). The reply is None (the queue is empty), a `GetResult` or a `Rejection`.
+
+    Args:
+        request_id: names the reply.
+        session: when it ends, the message is ready again.
+        consumer: an id that holds the message until it is settled. It must not be the id of an attached consumer. When
+            it holds nothing any more, the machine forgets it, and its delivery ids start from 1 again.
+        uid: of the queue.
+    """
+    return frame(CommandKind.GET, GET.pack(request_id, session, consumer, uid))
+
+
+def decode_get(data: bytes, body: int, end: int) -> tuple[int, int, int, int]:
+    """Return (ticket, session, consumer, uid)."""
+    if end - body != GET.size:
+        raise MalformedCommand
+    request_id, session, consumer, uid = GET.unpack_from(data, body)
+    return request_id, session, consumer, uid
+
+
+def get_some(request_id: int, session: int, consumer: int, uid: int, more: int) -> Parts:
+    """Like `get_one`, but up to `more` messages then lie ahead, for the next basic.gets (`Behaviour.RELEASE_0_3`)."""
+    return frame(CommandKind.GET_SOME, GET_SOME.pack(request_id, session, consumer, uid, more))
+
+
+def decode_get_some(data: bytes, body: int, end: int) -> tuple[int, int, int, int, int]:
+    """Return (ticket, session, consumer, uid, more)."""
+    if end - body != GET_SOME.size:
+        raise MalformedCommand
+    request_id, session, consumer, uid, more = GET_SOME.unpack_from(data, body)
+    return request_id, session, consumer, uid, more

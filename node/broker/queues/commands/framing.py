@@ -1,0 +1,144 @@
+"""The frame of a queue command, and the kinds of commands. All integers are big-endian.
+
+    kind u8 | body length u32 | body
+
+A command is identified by the offset of its kind in the entry's data. The machine ignores a malformed body. It halts at
+an unknown kind (`UnknownCommand`), because the group must then be at a newer version.
+"""
+
+import struct
+from enum import IntEnum
+
+from node.broker.errors import UnknownCommand
+
+Parts = tuple[bytes, ...]
+"""A command in pieces. Joined, they are the bytes of the command."""
+Range = tuple[int, int]
+"""First and last delivery id, both inclusive."""
+
+HEAD = struct.Struct(">BI")
+U64 = struct.Struct(">Q")
+U64_PAIR = struct.Struct(">QQ")
+
+
+class CommandKind(IntEnum):
+    """The first octet of a command. A number is never used again for another kind.
+
+    Number 1 was an enqueue command whose messages all had the same exchange and routing key.
+    """
+
+    CREATE_QUEUE = 2
+    DELETE_QUEUE = 3
+    PURGE = 4
+    ATTACH = 5
+    DETACH = 6
+    SETTLE = 7
+    REQUEUE = 8
+    DISCARD = 9
+    GET = 10
+    CLOSE_SESSION = 11
+    TICK = 12
+    ENQUEUE = 13
+    ENQUEUE_WITH = 14
+    FENCE = 15
+    DEAD_LETTERS_DONE = 16
+    FORGET_SOURCE = 17
+    RESIZE = 18
+    PROBE = 19
+    ANSWER = 20
+    CHANGE_QUEUE = 21
+    BACKFILL = 22
+    GET_SOME = 23
+    SET_READ_AHEAD = 24
+    MESSAGE_OP = 25
+    PAUSE = 26
+
+
+# Read for each command. A constant is faster than an attribute of an enum.
+KIND_MIN = int(min(CommandKind))
+KIND_MAX = int(max(CommandKind))
+
+_WITHOUT_REPLY = frozenset(
+    (
+        CommandKind.SETTLE,
+        CommandKind.REQUEUE,
+        CommandKind.DISCARD,
+        CommandKind.RESIZE,
+        CommandKind.TICK,
+        CommandKind.DEAD_LETTERS_DONE,
+        CommandKind.FORGET_SOURCE,
+        CommandKind.BACKFILL,
+        CommandKind.SET_READ_AHEAD,
+        CommandKind.PROBE,  # these two have a request id, but another group replies to it
+        CommandKind.ANSWER,
+    )
+)
+
+
+class MalformedCommand(ValueError):
+    """The body does not fit the kind of the command. The machine ignores such a command."""
+
+
+def frame(kind: CommandKind, body: bytes) -> Parts:
+    return (HEAD.pack(kind, len(body)) + body,)
+
+
+def frames(data: bytes, offset: int) -> list[tuple[int, int, int, int]]:
+    """Split the data of an entry into commands: (kind, command offset, body offset, end), in order.
+
+    If the last command is cut off, it is left out.
+
+    Raises:
+        UnknownCommand: the kind of a command is not in `CommandKind`.
+    """
+    found = []
+    size = len(data)
+    unpack = HEAD.unpack_from
+    while offset < size:
+        if not KIND_MIN <= data[offset] <= KIND_MAX:
+            msg = f"command kind {data[offset]} at offset {offset}"
+            raise UnknownCommand(msg)
+        if size - offset < HEAD.size:
+            break
+        kind, length = unpack(data, offset)
+        body = offset + 5
+        end = body + length
+        if end > size:
+            break
+        found.append((kind, offset, body, end))
+        offset = end
+    return found
+
+
+def request_ids(parts: Parts) -> list[int]:
+    """Return the tickets of several commands, without those that are 0. Each command must begin with a new part."""
+    found = []
+    left = 0
+    for part in parts:
+        if left == 0:
+            kind, length = HEAD.unpack_from(part)
+            left = HEAD.size + length
+            if kind not in _WITHOUT_REPLY and (request_id := U64.unpack_from(part, HEAD.size)[0]):
+                found.append(request_id)
+        left -= len(part)
+    return found
+
+
+def decode_one(data: bytes, body: int, end: int) -> int:
+    """Return the number that is the body of some commands. fence: the ticket; forget_source: the uid."""
+    if end - body != U64.size:
+        raise MalformedCommand
+    (value,) = U64.unpack_from(data, body)
+    return int(value)
+
+
+def decode_pair(data: bytes, body: int, end: int) -> tuple[int, int]:
+    """Return the two numbers that are the body of some commands.
+
+    - purge, probe: (ticket, uid); detach: (ticket, consumer); close_session: (ticket, session); answer: (ticket, value)
+    - letters_done: (uid, last); resize: (consumer, window); set_ahead: (consumer, count)
+    """
+    if end - body != U64_PAIR.size:
+        raise MalformedCommand
+    request_id, subject = U64_PAIR.unpack_from(data, body)
+    return request_id, subject

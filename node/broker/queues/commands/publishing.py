@@ -1,0 +1,264 @@
+"""The enqueue commands, and how to find the messages in a log entry."""
+
+import struct
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+from node.broker.errors import UnknownCommand
+from node.broker.queues.commands.framing import (
+    HEAD,
+    U64,
+    CommandKind,
+    MalformedCommand,
+    Parts,
+    frames,
+)
+from node.message import codec
+
+ENQUEUE = struct.Struct(">BIQIH")
+ENQUEUE_BODY = struct.Struct(">QIH")
+OPTIONS = struct.Struct(">BqqqQQQH")
+OPTIONS_LENGTH = struct.Struct(">I")
+KEY_LENGTH = struct.Struct(">I")
+UID_BYTES = 8
+RECORD = struct.Struct(">II")  # bytes of head and body of a packed record
+RECORD_BYTES_MIN = RECORD.size
+KIND_ENQUEUE = int(CommandKind.ENQUEUE)
+KIND_ENQUEUE_WITH = int(CommandKind.ENQUEUE_WITH)
+
+
+class MessageOptions(NamedTuple):
+    """What the properties of messages ask of their queues. All messages of a command ask the same.
+
+    Args:
+        priority: 0 to 255; a queue without priorities ignores it.
+        ttl_ms: the message's own time to live, -1: none.
+        delay_ms: how long the message is kept back, 0: not at all.
+        deliver_at_ms: when it may be delivered, in ms since 1970, 0: at once. If `delay_ms` is later, that counts.
+        source_uid: the queue that sends the message as a dead letter; 0: the message is no dead letter.
+        source_low: all dead letters of that queue with a number below this one are settled.
+        source_seq: number of the first message among the dead letters of that queue. The others follow without gaps.
+        dedup_ids: x-dedup-id of each message, at most 255 bytes each. Empty if no message has one.
+        bcc: the routing keys of the header BCC, encoded by `pack_keys` (`Behaviour.RABBITMQ_4`). Consumers must not see
+            them, so the messages are stored without them. Dead letters are routed by them.
+    """
+
+    priority: int = 0
+    ttl_ms: int = -1
+    delay_ms: int = 0
+    deliver_at_ms: int = 0
+    source_uid: int = 0
+    source_low: int = 0
+    source_seq: int = 0
+    dedup_ids: tuple[bytes, ...] = ()
+    bcc: bytes = b""
+
+
+class EntryTraits(NamedTuple):
+    """What an entry tells about the messages of one enqueue command.
+
+    Args:
+        index: of the entry.
+        command_offset: where the command begins in the entry.
+        begins_ms: when the time to live of the messages begins: when they came, or when their delay ends.
+        ttl_ms: their own time to live, -1: none.
+        sizes: bytes of each body. Empty if the queue does not count them.
+    """
+
+    index: int  # type: ignore[assignment]  # the word of the log; tuple.index is not used
+    command_offset: int
+    begins_ms: int
+    ttl_ms: int
+    sizes: tuple[int, ...]
+
+
+def targets(uids: Sequence[int]) -> bytes:
+    """Encode the queues of an enqueue command. Each is named once, and all are in the same group."""
+    return struct.pack(f">{len(uids)}Q", *uids)
+
+
+def enqueue(request_id: int, uids: bytes, count: int, packed: Iterable[bytes]) -> Parts:
+    """Put a run into queues. The reply is the number of queues in `uids` that do not exist (0: all took the run).
+
+    All messages of the run go to the same queues. Their exchanges and routing keys may differ, so each record has both.
+
+    Args:
+        request_id: names the reply. The publisher's confirm follows from it.
+        uids: the queues, encoded by `targets`.
+        count: messages in the run, at least 1.
+        packed: the messages as records (`node.message.records`), in pieces.
+    """
+    body_bytes = ENQUEUE_BODY.size + len(uids)
+    for piece in packed:
+        body_bytes += len(piece)
+    head = ENQUEUE.pack(KIND_ENQUEUE, body_bytes, request_id, count, len(uids) // UID_BYTES)
+    return head + uids, *packed
+
+
+def decode_enqueue(data: bytes, body: int, end: int) -> tuple[int, int, tuple[int, ...]]:
+    """Return (ticket, count, uids).
+
+    Args:
+        data: of the entry.
+        body: where the body of the command starts.
+        end: where it ends.
+
+    Raises:
+        MalformedCommand: the body does not fit this kind of command. All decoders below raise it too.
+    """
+    if end - body < ENQUEUE_BODY.size:
+        raise MalformedCommand
+    request_id, count, queues = ENQUEUE_BODY.unpack_from(data, body)
+    first_uid = body + ENQUEUE_BODY.size
+    # Each record has at least its two lengths. So a count that is too high shows here, before any record is read.
+    if first_uid + UID_BYTES * queues + count * RECORD_BYTES_MIN > end or not count:
+        raise MalformedCommand
+    if queues == 1:
+        return request_id, count, U64.unpack_from(data, first_uid)
+    return request_id, count, struct.unpack_from(f">{queues}Q", data, first_uid)
+
+
+def enqueue_with(
+    request_id: int, uids: bytes, count: int, packed: Iterable[bytes], options: MessageOptions
+) -> Parts:
+    """Like `enqueue`, for messages that ask something of their queues.
+
+    If a full queue refused messages, the reply to both commands is `effects.Overflowed`.
+    """
+    dedup = b"".join([bytes((len(name),)) + name for name in options.dedup_ids])
+    extra = OPTIONS.pack(*options[:7], len(options.dedup_ids)) + dedup + options.bcc
+    body_bytes = ENQUEUE_BODY.size + len(uids) + OPTIONS_LENGTH.size + len(extra)
+    for piece in packed:
+        body_bytes += len(piece)
+    head = ENQUEUE.pack(KIND_ENQUEUE_WITH, body_bytes, request_id, count, len(uids) // UID_BYTES)
+    return head + uids + OPTIONS_LENGTH.pack(len(extra)) + extra, *packed
+
+
+def decode_enqueue_with(data: bytes, body: int, end: int) -> tuple[int, int, tuple[int, ...], MessageOptions]:
+    """Return (ticket, count, uids, options)."""
+    request_id, count, uids = decode_enqueue(data, body, end)
+    at = body + ENQUEUE_BODY.size + UID_BYTES * len(uids)
+    start = at + OPTIONS_LENGTH.size
+    if start + OPTIONS.size > end:
+        raise MalformedCommand
+    stop = start + OPTIONS_LENGTH.unpack_from(data, at)[0]
+    *fixed, names = OPTIONS.unpack_from(data, start)
+    at = start + OPTIONS.size
+    dedup_ids = []
+    if names not in (0, count) or stop + count * RECORD_BYTES_MIN > end:
+        raise MalformedCommand
+    for _ in range(names):
+        first = at + 1
+        at = first + data[at] if at < stop else end
+        dedup_ids.append(data[first:at])
+    if at > stop or not fixed[6] + count < 1 << 63:
+        raise MalformedCommand
+    return request_id, count, uids, MessageOptions._make((*fixed, tuple(dedup_ids), data[at:stop]))
+
+
+def pack_keys(keys: Iterable[str]) -> bytes:
+    """Encode routing keys for `MessageOptions.bcc`."""
+    encoded = [key.encode("utf-8", "surrogateescape") for key in keys]
+    return b"".join([KEY_LENGTH.pack(len(key)) + key for key in encoded])
+
+
+def unpack_keys(packed: bytes) -> list[str]:
+    """Decode what `pack_keys` wrote. `apply` does not check these bytes, so nothing is raised for wrong ones."""
+    keys, at = [], 0
+    while at + KEY_LENGTH.size <= len(packed):
+        start = at + KEY_LENGTH.size
+        at = start + KEY_LENGTH.unpack_from(packed, at)[0]
+        keys.append(packed[start:at].decode("utf-8", "surrogateescape"))
+    return keys
+
+
+# --- reading the messages of an entry ---
+
+
+def are_valid(data: bytes, offset: int) -> bool:
+    """Whether all commands in `data[offset:]` have a known kind, and whether their messages can be read.
+
+    `apply` ignores other bodies that make no sense. But it does not look at messages, and later somebody delivers them.
+    """
+    try:
+        for kind, command_offset, _, end in frames(data, offset):
+            if kind in (KIND_ENQUEUE, KIND_ENQUEUE_WITH):
+                records, count = enqueue_layout(data, command_offset)
+                if not codec.are_records(data, records, count, end):
+                    return False
+    except (UnknownCommand, MalformedCommand, struct.error):
+        return False
+    return True
+
+
+def enqueue_layout(data: bytes, command_offset: int) -> tuple[int, int]:
+    """Find the messages of an enqueue command. Returns (offset of record 0, number of records).
+
+    Args:
+        data: data of the entry that `Slice.index` names.
+        command_offset: `Slice.command_offset`.
+
+    Raises:
+        MalformedCommand: there is no enqueue command at that offset.
+    """
+    kind = data[command_offset] if len(data) - command_offset >= ENQUEUE.size else 0
+    if kind not in (KIND_ENQUEUE, KIND_ENQUEUE_WITH):
+        msg = f"no enqueue command at offset {command_offset}"
+        raise MalformedCommand(msg)
+    _, length, _, count, queues = ENQUEUE.unpack_from(data, command_offset)
+    records = command_offset + ENQUEUE.size + UID_BYTES * queues
+    if kind == KIND_ENQUEUE_WITH:
+        records += OPTIONS_LENGTH.size + OPTIONS_LENGTH.unpack_from(data, records)[0]
+    if records + count * RECORD_BYTES_MIN > command_offset + HEAD.size + length or not count:
+        msg = f"enqueue command at offset {command_offset} does not add up"
+        raise MalformedCommand(msg)
+    return records, count
+
+
+def is_dead_letter(data: bytes, command_offset: int) -> bool:
+    """Whether the messages of an enqueue command are dead letters of another queue."""
+    if data[command_offset] != KIND_ENQUEUE_WITH:
+        return False
+    *_, queues = ENQUEUE.unpack_from(data, command_offset)
+    at = command_offset + ENQUEUE.size + UID_BYTES * queues + OPTIONS_LENGTH.size
+    return bool(OPTIONS.unpack_from(data, at)[4])
+
+
+def bcc_of(data: bytes, command_offset: int) -> bytes:
+    """Return `MessageOptions.bcc` of an enqueue command that was applied."""
+    kind, length = HEAD.unpack_from(data, command_offset)
+    body = command_offset + HEAD.size
+    return decode_enqueue_with(data, body, body + length)[3].bcc if kind == KIND_ENQUEUE_WITH else b""
+
+
+def body_sizes(data: bytes, offset: int, count: int) -> list[int]:
+    """Return the bytes of the bodies of `count` records, the first at `offset`.
+
+    Raises:
+        MalformedCommand: the data ends before the records do.
+    """
+    sizes = []
+    for _ in range(count):
+        if offset + RECORD.size > len(data):
+            raise MalformedCommand
+        head_bytes, body_bytes = RECORD.unpack_from(data, offset)
+        sizes.append(body_bytes)
+        offset += RECORD.size + head_bytes + body_bytes
+    if offset > len(data):
+        raise MalformedCommand
+    return sizes
+
+
+def read_traits(
+    entry_data: bytes, index: int, command_offset: int, ts: int, *, has_sizes: bool
+) -> EntryTraits:
+    """Return what an entry tells about the messages of an enqueue command. `ts` is the time of the entry."""
+    begins_ms, ttl_ms = ts, -1
+    kind, length = HEAD.unpack_from(entry_data, command_offset)
+    if kind == KIND_ENQUEUE_WITH:
+        body = command_offset + HEAD.size
+        *_, options = decode_enqueue_with(entry_data, body, body + length)
+        begins_ms, ttl_ms = max(options.deliver_at_ms, ts + options.delay_ms), options.ttl_ms
+    layout = enqueue_layout(entry_data, command_offset)
+    sizes = body_sizes(entry_data, *layout) if has_sizes else ()
+    return EntryTraits(index, command_offset, max(begins_ms, ts), ttl_ms, tuple(sizes))
