@@ -19,7 +19,7 @@ from node.broker.exchanges.routable import DecodedMessage
 from node.broker.queues import commands
 from node.broker.queues.commands import MessageOptions
 from node.broker.queues.death_headers import is_cycle, moved, routing_keys_of, with_death_headers
-from node.broker.queues.state.queue import DeathReason
+from node.broker.queues.state.dead_letter_outbox import DeathReason
 from node.limits import NAME_BYTES_MAX
 from node.message import codec
 from node.message.records import Record, joined_record, pack_record, parts_of, read_record
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
     from node.broker.metadata.records import QueueRecord
-    from node.broker.queues.state.queue import DeadLetter
+    from node.broker.queues.state.dead_letter_outbox import DeadLetter
     from node.session.context import SessionContext
 
     Letters = Iterable[tuple[int, DeadLetter]]

@@ -313,8 +313,10 @@ def consumers_stand_in_no_order(patch: Patch) -> None:
     original = base.assign
 
     def assign(which: Queue, slices_max: int, now: int, assigned: Any, *, may_fill: bool) -> int:
-        for priority, line in which.service.items():
-            which.service[priority] = deque(sorted(line, key=lambda consumer: hash(id(consumer)) % 997))
+        for priority, line in which.consumers.with_credit.items():
+            which.consumers.with_credit[priority] = deque(
+                sorted(line, key=lambda consumer: hash(id(consumer)) % 997)
+            )
         return original(which, slices_max, now, assigned, may_fill=may_fill)
 
     patch.setattr(base, "assign", assign)
@@ -358,7 +360,7 @@ def windows_are_passed_by_one(patch: Patch) -> None:
     original = base.assign
 
     def assign(which: Queue, *rest: Any, may_fill: bool) -> int:
-        handlers = [taker for line in which.service.values() for taker in line]
+        handlers = [taker for line in which.consumers.with_credit.values() for taker in line]
         for taker in handlers:
             taker.window += 1
         given = original(which, *rest, may_fill=may_fill)

@@ -102,7 +102,7 @@ def audit(who: str, machine: QueueMachine) -> None:
         if delayed != queue.delayed.count:
             raise Violation("counts", f"{who} queue {uid}: {delayed} delayed, not {queue.delayed.count}")
         held = 0
-        for consumer in queue.consumers.values():
+        for consumer in queue.consumers.by_key.values():
             runs = [run for chunk in consumer.chunks.values() for _, run in chunk]
             count = _place(who, uid, runs, seen)
             if count != consumer.unacked:
@@ -113,11 +113,13 @@ def audit(who: str, machine: QueueMachine) -> None:
                 "counts",
                 f"{who} queue {uid}: {ready}, {held}, not {queue.ready_count}, {queue.unacked_count}",
             )
-        if queue.attached_count != sum(consumer.attached for consumer in queue.consumers.values()):
-            raise Violation("counts", f"{who} queue {uid}: {queue.attached_count} attached")
+        if queue.consumers.attached_count != sum(
+            consumer.attached for consumer in queue.consumers.by_key.values()
+        ):
+            raise Violation("counts", f"{who} queue {uid}: {queue.consumers.attached_count} attached")
         everything = [run for _, run in queue.delayed] + [letter.run for _, letter in queue.outbox]
         everything += [run for lane in queue.lanes.values() for run in (*lane.runs(), *lane.returned)]
-        for consumer in queue.consumers.values():
+        for consumer in queue.consumers.by_key.values():
             everything += [run for chunk in consumer.chunks.values() for _, run in chunk]
         if size_of(everything) != queue.stored_bytes:
             raise Violation(
@@ -150,36 +152,42 @@ def _rules(who: str, queue: Queue) -> None:
     count = sum(run[3] for run in ready)
     if 0 <= settings.length_max < count:
         raise Violation("limit exceeded", f"{who}: {count} ready, not {settings.length_max}")
-    serving = [consumer for line in queue.service.values() for consumer in line]
-    if settings.single_active and any(consumer is not queue.active for consumer in serving):
+    serving = [consumer for line in queue.consumers.with_credit.values() for consumer in line]
+    if settings.single_active and any(consumer is not queue.consumers.active for consumer in serving):
         raise Violation("two active consumers", f"{who}: {[consumer.key for consumer in serving]}")
-    if any(
-        not taker.attached or not taker.is_in_service or taker.unacked >= taker.window for taker in serving
-    ):
+    if any(not taker.attached or not taker.has_credit or taker.unacked >= taker.window for taker in serving):
         raise Violation("service", f"{who}: {[consumer.key for consumer in serving]}")
-    reserve = [consumer for line in queue.reserve.values() for consumer in line]
+    reserve = [consumer for line in queue.consumers.with_read_ahead_credit.values() for consumer in line]
     if any(
-        not taker.attached or not taker.is_in_reserve or taker.unacked >= taker.window + taker.ahead
+        not taker.attached
+        or not taker.has_read_ahead_credit
+        or taker.unacked >= taker.window + taker.read_ahead
         for taker in reserve
     ):
         raise Violation("reserve", f"{who}: {[consumer.key for consumer in reserve]}")
-    loaded = {key for key, taker in queue.consumers.items() if taker.ahead and taker.unacked > taker.window}
-    if loaded != queue.loaded.keys():
-        raise Violation("loaded", f"{who}: {sorted(queue.loaded)}, not {sorted(loaded)}")
+    loaded = {
+        key
+        for key, taker in queue.consumers.by_key.items()
+        if taker.read_ahead and taker.unacked > taker.window
+    }
+    if loaded != queue.consumers.reading_ahead.keys():
+        raise Violation("loaded", f"{who}: {sorted(queue.consumers.reading_ahead)}, not {sorted(loaded)}")
     numbers = [(first, first + letter.run[3]) for first, letter in queue.outbox]
-    if [end for _, end in numbers] != [*[first for first, _ in numbers[1:]], queue.next_dead_letter][
+    if [end for _, end in numbers] != [*[first for first, _ in numbers[1:]], queue.outbox.next_number][
         : len(numbers)
     ]:
-        raise Violation("letters", f"{who}: {numbers}, next {queue.next_dead_letter}")
+        raise Violation("letters", f"{who}: {numbers}, next {queue.outbox.next_number}")
 
 
 def _service(who: str, queue: Queue) -> None:
     """Nobody is served while the queue is paused, and otherwise everybody who has room."""
-    if queue.pause is not None and (queue.service or queue.reserve):
+    if queue.consumers.pause is not None and (
+        queue.consumers.with_credit or queue.consumers.with_read_ahead_credit
+    ):
         raise Violation("pause", f"{who} serves consumers although it is paused")
-    if queue.pause is None and not queue.settings.single_active:
-        for taker in queue.consumers.values():
-            if taker.attached and taker.unacked < taker.window and not taker.is_in_service:
+    if queue.consumers.pause is None and not queue.settings.single_active:
+        for taker in queue.consumers.by_key.values():
+            if taker.attached and taker.unacked < taker.window and not taker.has_credit:
                 raise Violation("service", f"{who}: {taker.key} gets nothing")
 
 

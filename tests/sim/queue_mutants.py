@@ -6,16 +6,18 @@ from typing import Any
 import pytest
 
 from node.broker.queues import checkpoint as saving
-from node.broker.queues import commands, machine, pause
+from node.broker.queues import commands, machine
 from node.broker.queues.base import QueueBase
 from node.broker.queues.commands.framing import HEAD
 from node.broker.queues.handlers import message_ops, reconfigure
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state import lane
 from node.broker.queues.state.consumer import Consumer
+from node.broker.queues.state.consumer_set import ConsumerSet
+from node.broker.queues.state.dead_letter_outbox import DeathReason
 from node.broker.queues.state.dead_letter_sources import DeadLetterSource
 from node.broker.queues.state.dedup import DedupWindow
-from node.broker.queues.state.queue import DeathReason, Queue
+from node.broker.queues.state.queue import Queue
 from node.protocols.amqp091.session import session as amqp_session
 from node.protocols.amqp091.session import transaction as tx
 from node.protocols.amqp091.session.settle import settle
@@ -123,19 +125,26 @@ def _expire_by_another_clock(patch: Patch, ahead_ms: int) -> None:
 
 def two_consumers_are_active(patch: Patch) -> None:
     """Whoever has credit is served, the only active consumer or not."""
-    _with_settings(patch, "serve", single_active=lambda _: False)
+    original = ConsumerSet.serve
+
+    def serve(consumers: ConsumerSet, consumer: Consumer) -> None:
+        was_single_active, consumers.is_single_active = consumers.is_single_active, False
+        original(consumers, consumer)
+        consumers.is_single_active = was_single_active
+
+    patch.setattr(ConsumerSet, "serve", serve)
 
 
 def a_new_consumer_takes_over(patch: Patch) -> None:
     """A new consumer becomes the active one, though there is one."""
-    original = Queue.attach
+    original = ConsumerSet.attach
 
-    def attach(queue: Any, consumer: Any) -> None:
-        if queue.settings.single_active and queue.active is not None:
-            queue.active = consumer
-        original(queue, consumer)
+    def attach(consumers: Any, consumer: Any) -> None:
+        if consumers.is_single_active and consumers.active is not None:
+            consumers.active = consumer
+        original(consumers, consumer)
 
-    patch.setattr(Queue, "attach", attach)
+    patch.setattr(ConsumerSet, "attach", attach)
 
 
 def delays_are_over_twice(patch: Patch) -> None:
@@ -318,14 +327,14 @@ def moved_messages_are_forgotten(patch: Patch) -> None:
     def send(queue: Any, runs: Any, reason: Any, target: int, now: int) -> None:
         original(queue, runs, reason, target, now)
         if target:
-            queue.dead_letters_done(queue.next_dead_letter - 1)
+            queue.dead_letters_done(queue.outbox.next_number - 1)
 
     patch.setattr(Queue, "send", send)
 
 
 def consumers_stay_paused(patch: Patch) -> None:
     """When a pause ends, only new consumers get messages."""
-    patch.setattr(pause, "resume", lambda queue: setattr(queue, "pause", None))
+    patch.setattr(ConsumerSet, "resume", lambda consumers: setattr(consumers, "pause", None))
 
 
 MUTANTS: list[tuple[Any, int]] = [

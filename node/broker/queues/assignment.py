@@ -28,7 +28,7 @@ def assign(queue: Queue, slices_max: int, now: int, assigned: Assigned, *, may_f
         may_fill: messages may lie ahead of consumers.
     """
     given = 0
-    service, reserve = queue.service, queue.reserve
+    service, reserve = queue.consumers.with_credit, queue.consumers.with_read_ahead_credit
     counts_attempts = queue.settings.counts_attempts
     while queue.ready_count and given < slices_max:
         is_ahead = not service
@@ -43,7 +43,7 @@ def assign(queue: Queue, slices_max: int, now: int, assigned: Assigned, *, may_f
             consumer = line[0]
             room = consumer.window - consumer.unacked
             if is_ahead:
-                room += consumer.ahead
+                room += consumer.read_ahead
             run = queue.take(min(share, left, room))
             count = run[COUNT]
             left -= count
@@ -52,18 +52,18 @@ def assign(queue: Queue, slices_max: int, now: int, assigned: Assigned, *, may_f
             if consumer.timeout_ms:
                 consumer.mark(first_id, now)
             assigned(consumer, run, first_id, run[FAILURES] if counts_attempts else 0)
-            queue.dirty_consumers[consumer.key] = None
+            queue.consumers.dirty[consumer.key] = None
             given += 1
             if count < room:
                 line.rotate(-1)
             else:
                 line.popleft()
                 if is_ahead:
-                    consumer.is_in_reserve = False
+                    consumer.has_read_ahead_credit = False
                 else:
-                    consumer.is_in_service = False
+                    consumer.has_credit = False
             if is_ahead:
-                queue.loaded[consumer.key] = consumer
+                queue.consumers.reading_ahead[consumer.key] = consumer
         if not line:
             del lines[priority]
         if queue.is_timed:

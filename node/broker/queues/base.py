@@ -36,10 +36,11 @@ from node.broker.queues.browse import (
 )
 from node.broker.queues.handlers import reconfigure
 from node.broker.queues.handlers.reconfigure import Backfill
-from node.broker.queues.pause import Pause
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.consumer import Consumer, ConsumerKey
-from node.broker.queues.state.queue import DeadLetter, Queue
+from node.broker.queues.state.consumer_set import Pause
+from node.broker.queues.state.dead_letter_outbox import DeadLetter
+from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.refcounts import EntryRefCounts
 from node.broker.queues.state.runs import COUNT, FIRST, LOG_INDEX, OFFSET, RETURNS, Run, size_of
 from node.broker.version import Behaviour
@@ -150,13 +151,13 @@ class QueueBase:
             for uid in queue.sources:
                 self._fed.setdefault(uid, {})[queue.uid] = None
             queue.due_ts = queue.next_due() if queue.is_timed else 0
-            for consumer in queue.consumers.values():
+            for consumer in queue.consumers.by_key.values():
                 self._remember(consumer, queue)
         self._begin_timers()
         self._all_live = checkpoint.live_counts(queues.values())
         self._live = self._all_live.recent
         self._unfinished = {
-            queue.uid: None for queue in queues.values() if queue.ready_count and queue.service
+            queue.uid: None for queue in queues.values() if queue.ready_count and queue.consumers.with_credit
         }
         self._changes = checkpoint.DirtyQueues(is_started=bool(stored))
         self.has_leader_tasks = bool(self._expired or self._unfinished or self._lettered)
@@ -206,7 +207,7 @@ class QueueBase:
         if queue is None:
             return 0, 0, 0
         waiting = queue.waiting_count
-        return waiting, queue.unacked_count + queue.ready_count - waiting, queue.attached_count
+        return waiting, queue.unacked_count + queue.ready_count - waiting, queue.consumers.attached_count
 
     def stored_bytes(self, uid: int) -> int:
         """Return the bytes of all messages of a queue, wherever they wait. 0: the queue does not count them."""
@@ -232,7 +233,7 @@ class QueueBase:
         queue = self._queues.get(uid)
         if queue is None:
             return 0, 0
-        return queue.delayed.count, queue.dead_letter_count
+        return queue.delayed.count, queue.outbox.message_count
 
     def queue_uids(self) -> KeysView[int]:
         """Return the uids of all queues but the expired ones, as a live view in no order."""
@@ -251,7 +252,7 @@ class QueueBase:
     def pause(self, uid: int) -> Pause | None:
         """Since when the consumers of a queue are paused, and by whom. None: they are not."""
         queue = self._queues.get(uid)
-        return queue.pause if queue is not None else None
+        return queue.consumers.pause if queue is not None else None
 
     def browse(self, uid: int, state: MessageState, start: Position) -> Iterator[list[BrowsedRun]]:
         """Find the messages of a queue in steps; see `browse`."""
@@ -343,13 +344,13 @@ class QueueBase:
         self._changes.touch(queue.uid)
         self._retimed[queue.uid] = None
         unused_ms = queue.settings.expires_ms
-        if unused_ms and not queue.attached_count and queue.used_ts + unused_ms <= now:
+        if unused_ms and not queue.consumers.attached_count and queue.used_ts + unused_ms <= now:
             self._end_queue(queue)
             return
         self._note_moved(queue.release_delayed(now, self._releasable(queue)))
         overdue = [
             consumer
-            for consumer in queue.consumers.values()
+            for consumer in queue.consumers.by_key.values()
             if consumer.timeout_ms and 0 < consumer.deadline() <= now
         ]
         for consumer in sorted(overdue, key=lambda found: found.key):
@@ -368,14 +369,14 @@ class QueueBase:
     def time_out(self, consumer: Consumer, queue: Queue) -> None:
         """Cancel a consumer that held a message for too long, and take all its messages back."""
         if consumer.attached:
-            queue.detach(consumer)
+            queue.consumers.detach(consumer)
             if consumer.key[0] == self._local_node:
                 self._effects.append(Cancelled(consumer.key[1]))
         runs = consumer.release(1, consumer.next_id)
         queue.unacked_count -= sum([run[COUNT] for run in runs])
         self._forget(consumer, queue)
         queue.requeue(runs, failed=False, now=self._now)
-        queue.serve_next()
+        queue.consumers.activate_next()
 
     def _reply(
         self, meta: Meta, request_id: int, value: int | Rejection | Overflowed | GetResult | None = None
@@ -387,11 +388,15 @@ class QueueBase:
         """Ask the consumers of this node for the messages ahead that others could have at once."""
         for uid in self._wanted:
             queue = self._queues.get(uid)
-            if queue is None or queue.ready_count or not (queue.service or queue.getting):
+            if (
+                queue is None
+                or queue.ready_count
+                or not (queue.consumers.with_credit or queue.consumers.pending_gets)
+            ):
                 continue
-            for origin, number in sorted(queue.loaded):
+            for origin, number in sorted(queue.consumers.reading_ahead):
                 if origin == self._local_node:
-                    self._effects.append(Recall(number, bool(queue.getting)))
+                    self._effects.append(Recall(number, bool(queue.consumers.pending_gets)))
         self._wanted = {}
 
     # --- what follows from a change ---
@@ -408,14 +413,14 @@ class QueueBase:
             queue.expire(now, is_served=False)
             self._retimed[queue.uid] = None
         uid = queue.uid
-        if queue.getting:
+        if queue.consumers.pending_gets:
             self._answer_gets(queue)
-        if queue.ready_count and (queue.service or queue.reserve):
+        if queue.ready_count and (queue.consumers.with_credit or queue.consumers.with_read_ahead_credit):
             self._changes.touch(uid)
             if self._slices_left > 0:
                 may_fill = may_fill and read_ahead.is_worth_filling(queue)
                 self._slices_left -= assign(queue, self._slices_left, now, self._assigned, may_fill=may_fill)
-        if queue.ready_count and queue.service:
+        if queue.ready_count and queue.consumers.with_credit:
             self._unfinished[uid] = None
         else:
             self._unfinished.pop(uid, None)
@@ -424,7 +429,7 @@ class QueueBase:
                 queue.enforce_length_limits(now)
             if queue.is_timed:
                 queue.expire(now, is_served=True)
-        elif queue.loaded and (queue.service or queue.getting):
+        elif queue.consumers.reading_ahead and (queue.consumers.with_credit or queue.consumers.pending_gets):
             self._wanted[uid] = None
         if queue.gone:
             self._unrefer(queue, queue.gone)
@@ -437,21 +442,21 @@ class QueueBase:
 
     def _answer_gets(self, queue: Queue) -> None:
         """Answer the basic.gets that wait for messages ahead of others: one came back, or none is left."""
-        for key in sorted(queue.getting):
-            holder = queue.getting[key]
-            if queue.pause is not None:
+        for key in sorted(queue.consumers.pending_gets):
+            holder = queue.consumers.pending_gets[key]
+            if queue.consumers.pause is not None:
                 value = None
             elif queue.ready_count:
                 value = basic_get.take(queue, holder, 0, self._now)
-            elif any(other != key for other in queue.loaded):
+            elif any(other != key for other in queue.consumers.reading_ahead):
                 break
             else:
                 value = None
             if key[0] == self._local_node:
                 self._effects.append(Reply(holder.request_id, value))
             holder.request_id = 0
-            del queue.getting[key]
-            queue.dirty_consumers[key] = None
+            del queue.consumers.pending_gets[key]
+            queue.consumers.dirty[key] = None
             if not holder.unacked:
                 self._forget(holder, queue)
 
@@ -464,7 +469,7 @@ class QueueBase:
             slices = self._deliveries[number] = []
             is_ending = read_ahead.is_near_timeout(consumer, self._now)
             self._effects.append(Deliver(number, slices, consumer is self._late and not is_ending))
-            if is_ending and consumer.ahead:
+            if is_ending and consumer.read_ahead:
                 self._effects.append(Recall(number, is_asked=True))
         again = run[RETURNS] > 0
         slices.append(Slice(run[LOG_INDEX], run[OFFSET], run[FIRST], run[COUNT], first_id, again, attempts))
@@ -517,7 +522,7 @@ class QueueBase:
         session[consumer.key] = None
 
     def _forget(self, consumer: Consumer, queue: Queue) -> None:
-        queue.remove_consumer(consumer)
+        queue.consumers.remove(consumer)
         del self._consumers[consumer.key]
         session = self._sessions[consumer.session]
         del session[consumer.key]
@@ -528,7 +533,7 @@ class QueueBase:
     def _ends_unused(self, queue: Queue) -> bool:
         """End the queue if it is auto-delete and has just lost its last consumer. Returns whether it ended."""
         queue.used_ts = self._now
-        if queue.attached_count or not queue.config.auto_delete:
+        if queue.consumers.attached_count or not queue.config.auto_delete:
             return False
         self._end_queue(queue)
         return True
@@ -542,8 +547,8 @@ class QueueBase:
     def _drop(self, queue: Queue) -> None:
         self._unrefer(queue, queue.gone + queue.loose_runs())
         self._unrefer_blocks(queue, chain(queue.gone_blocks, queue.blocks()))
-        for key in sorted(queue.consumers):
-            consumer = queue.consumers[key]
+        for key in sorted(queue.consumers.by_key):
+            consumer = queue.consumers.by_key[key]
             consumer.release(1, consumer.next_id)
             if consumer.attached and key[0] == self._local_node:
                 self._effects.append(Cancelled(key[1]))

@@ -9,17 +9,17 @@ from node.broker.queues.state.runs import COUNT, FAILURES, FIRST, LOG_INDEX, OFF
 
 def take(queue: Queue, holder: Consumer, more: int, now: int) -> GetResult:
     """Take the next message, and let up to `more` lie ahead of the holder. The queue must have a ready message."""
-    if more or holder.ahead:
+    if more or holder.read_ahead:
         holder.window = holder.unacked
     first = _take_slice(queue, holder, 1)
     ahead: list[Slice] = []
     while more and queue.settings.is_plain_line and may_read_ahead(queue, now):
         ahead.append(_take_slice(queue, holder, more))
         more -= ahead[-1].count
-    holder.ahead = sum([piece.count for piece in ahead])
-    queue.note_load(holder)
-    queue.dirty_consumers[holder.key] = None
-    return GetResult(first, queue.waiting_count - holder.ahead, tuple(ahead))
+    holder.read_ahead = sum([piece.count for piece in ahead])
+    queue.consumers.update_reading_ahead(holder)
+    queue.consumers.dirty[holder.key] = None
+    return GetResult(first, queue.waiting_count - holder.read_ahead, tuple(ahead))
 
 
 def _take_slice(queue: Queue, holder: Consumer, count_max: int) -> Slice:

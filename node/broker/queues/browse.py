@@ -11,8 +11,7 @@ from heapq import nsmallest
 from typing import NamedTuple
 
 from node.broker.queues.commands import UNLIMITED_WINDOW
-from node.broker.queues.read_ahead import read_ahead_count
-from node.broker.queues.state.consumer import HELD_SHIFT, Consumer
+from node.broker.queues.state.consumer import HELD_SHIFT, Consumer, read_ahead_count
 from node.broker.queues.state.delayed import Item, Remainder
 from node.broker.queues.state.lane import Lane
 from node.broker.queues.state.queue import TIME_MAX, Queue
@@ -120,7 +119,7 @@ def first_waiting(queue: Queue) -> int:
     """
     if queue.ready_count:
         return min([index for lane in queue.in_order if (index := lane.first_index)])
-    return min([_first_ahead(consumer)[1] for consumer in queue.loaded.values()], default=0)
+    return min([_first_ahead(consumer)[1] for consumer in queue.consumers.reading_ahead.values()], default=0)
 
 
 def attached(queue: Queue) -> list[ConsumerInfo]:
@@ -135,11 +134,11 @@ def attached(queue: Queue) -> list[ConsumerInfo]:
             exclusive=consumer.exclusive,
             priority=consumer.priority,
             unacked=consumer.unacked - read_ahead_count([consumer])
-            if key in queue.loaded
+            if key in queue.consumers.reading_ahead
             else consumer.unacked,
-            is_active=not queue.settings.single_active or queue.active is consumer,
+            is_active=not queue.settings.single_active or queue.consumers.active is consumer,
         )
-        for key, consumer in sorted(queue.consumers.items(), key=lambda item: item[0])
+        for key, consumer in sorted(queue.consumers.by_key.items(), key=lambda item: item[0])
         if consumer.attached
     ]
 
@@ -211,12 +210,12 @@ def _is_behind(lane: Lane, place: int, message: tuple[int, int, int]) -> bool:
 
 
 def _held(queue: Queue, start: Position) -> list[BrowsedRun]:
-    for key in sorted(queue.consumers):
+    for key in sorted(queue.consumers.by_key):
         if key < start[:2]:
             continue
         first_id = start[2] if key == start[:2] else 0
-        consumer = queue.consumers[key]
-        ahead_id = _first_ahead(consumer)[0] if key in queue.loaded else consumer.next_id
+        consumer = queue.consumers.by_key[key]
+        ahead_id = _first_ahead(consumer)[0] if key in queue.consumers.reading_ahead else consumer.next_id
         for number, chunk in consumer.chunks.items():
             found: list[BrowsedRun] = []
             for run_id, run in chunk if number >= first_id >> HELD_SHIFT else ():

@@ -33,12 +33,13 @@ from collections.abc import Iterable, Iterator, Mapping
 from itertools import islice
 
 from cluster.replication.state_machine import Row
-from node.broker.queues.pause import Pause
 from node.broker.queues.state import packed
 from node.broker.queues.state.consumer import Consumer, ConsumerKey, Held
+from node.broker.queues.state.consumer_set import Pause
+from node.broker.queues.state.dead_letter_outbox import DeadLetter
 from node.broker.queues.state.dead_letter_sources import DeadLetterSource
 from node.broker.queues.state.lane import Lane, SavedLane
-from node.broker.queues.state.queue import DeadLetter, DelayedKey, Queue
+from node.broker.queues.state.queue import DelayedKey, Queue
 from node.broker.queues.state.refcounts import EntryRefCounts
 from node.broker.queues.state.runs import COUNT, LOG_INDEX, TRAITS, Run
 
@@ -184,7 +185,7 @@ def _rows_of(queue: Queue) -> Iterator[tuple[bytes, bytes]]:
     yield QUEUE_KEY.pack(b"Q", uid, HEADER), _header_value(queue)
     for lane in queue.lanes.values():
         yield from _returned_rows(uid, lane, 0)
-    for key, consumer in queue.consumers.items():
+    for key, consumer in queue.consumers.by_key.items():
         yield CONSUMER_KEY.pack(b"Q", uid, CONSUMER, *key), _consumer_value(consumer)
         for number, chunk in consumer.chunks.items():
             yield HELD_KEY.pack(b"Q", uid, HELD, *key, number), _held_value(chunk)
@@ -192,8 +193,8 @@ def _rows_of(queue: Queue) -> Iterator[tuple[bytes, bytes]]:
         yield NUMBER_KEY.pack(b"Q", uid, DEDUP, number), queue.dedup_window.chunk(number)
     for source_uid, source in queue.sources.items():
         yield NUMBER_KEY.pack(b"Q", uid, SOURCE, source_uid), _source_value(source)
-    if queue.pause is not None:
-        yield QUEUE_KEY.pack(b"Q", uid, PAUSE), _pause_value(queue.pause)
+    if queue.consumers.pause is not None:
+        yield QUEUE_KEY.pack(b"Q", uid, PAUSE), _pause_value(queue.consumers.pause)
 
 
 def _run_rows(queue: Queue) -> Iterator[tuple[bytes, bytes]]:
@@ -225,13 +226,15 @@ def _queue_changes(queue: Queue, rows: Rows) -> None:
         _block_changes(queue, rows)
     else:
         _run_changes(queue, rows)
-    for key in queue.dirty_consumers:
+    for key in queue.consumers.dirty:
         _consumer_changes(queue, key, rows)
     for source_uid in queue.dirty_sources:
         source = queue.sources.get(source_uid)
         rows[NUMBER_KEY.pack(b"Q", uid, SOURCE, source_uid)] = _source_value(source) if source else None
-    if queue.pause != queue.saved_pause:
-        rows[QUEUE_KEY.pack(b"Q", uid, PAUSE)] = _pause_value(queue.pause) if queue.pause else None
+    if queue.consumers.pause != queue.saved_pause:
+        rows[QUEUE_KEY.pack(b"Q", uid, PAUSE)] = (
+            _pause_value(queue.consumers.pause) if queue.consumers.pause else None
+        )
     _dedup_changes(queue, rows)
     _mark_saved_parts(queue)
 
@@ -304,7 +307,7 @@ def _ready_changes(uid: int, lane: Lane, rows: Rows) -> None:
 
 
 def _consumer_changes(queue: Queue, key: ConsumerKey, rows: Rows) -> None:
-    consumer = queue.consumers.get(key)
+    consumer = queue.consumers.by_key.get(key)
     chunks = consumer.chunks if consumer is not None else {}
     saved = queue.saved_consumers.get(key)
     for number in saved or ():
@@ -338,25 +341,25 @@ def _dedup_changes(queue: Queue, rows: Rows) -> None:
 
 def _header_value(queue: Queue) -> bytes:
     config = queue.config.encode()
-    active = queue.active.key if queue.active is not None else (0, 0)
+    active = queue.consumers.active.key if queue.consumers.active is not None else (0, 0)
     parts = [
         HEADER_VALUE.pack(
             ROW_VERSION,
-            queue.attached_ever,
-            queue.next_dead_letter,
+            queue.consumers.attached_ever,
+            queue.outbox.next_number,
             queue.used_ts,
             *active,
             len(config),
             len(queue.lanes) - 1,
-            len(queue.service),
+            len(queue.consumers.with_credit),
         ),
         config,
     ]
     parts += [LANE_HEAD.pack(lane.priority, lane.head) for lane in queue.in_order]
-    parts += _lines(queue.service)
-    if queue.revision or queue.reserve:
+    parts += _lines(queue.consumers.with_credit)
+    if queue.revision or queue.consumers.with_read_ahead_credit:
         parts.append(ONLINE.pack(queue.revision, *queue.backfill_pending))
-        parts += _lines(queue.reserve)
+        parts += _lines(queue.consumers.with_read_ahead_credit)
     return b"".join(parts)
 
 
@@ -398,9 +401,9 @@ def _runs_value(runs: Iterable[Run]) -> bytes:
 def _consumer_value(consumer: Consumer) -> bytes:
     flags = consumer.attached | consumer.no_ack << 1 | consumer.exclusive << 2
     ahead = b""
-    if consumer.ahead or consumer.purged or consumer.request_id:
+    if consumer.read_ahead or consumer.purged or consumer.request_id:
         flags |= HAS_AHEAD
-        ahead = AHEAD.pack(consumer.ahead, consumer.purged, consumer.request_id)
+        ahead = AHEAD.pack(consumer.read_ahead, consumer.purged, consumer.request_id)
     head = CONSUMER_VALUE.pack(
         consumer.session[1],
         consumer.window,
@@ -455,14 +458,14 @@ def _mark_saved_parts(queue: Queue) -> None:
         lane.is_head_taken = False
         lane.changed_end = 0
     queue.dedup_window.mark_saved()
-    queue.saved_pause = queue.pause
-    queue.dirty_consumers, queue.dirty_dead_letters, queue.dirty_delayed, queue.dirty_sources = {}, {}, {}, {}
+    queue.saved_pause = queue.consumers.pause
+    queue.consumers.dirty, queue.dirty_dead_letters, queue.dirty_delayed, queue.dirty_sources = {}, {}, {}, {}
 
 
 def mark_saved(queue: Queue) -> None:
     """Note that the store has exactly the present state of this queue."""
     queue.saved_consumers = {}
-    for key, consumer in queue.consumers.items():
+    for key, consumer in queue.consumers.by_key.items():
         consumer.dirty_chunks = {}
         queue.saved_consumers[key] = dict.fromkeys(consumer.chunks)
     for lane in queue.lanes.values():

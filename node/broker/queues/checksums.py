@@ -42,9 +42,9 @@ def _checksum(queue: Queue) -> int:
             queue.uid,
             ready,
             queue.unacked_count,
-            queue.attached_ever,
+            queue.consumers.attached_ever,
             queue.used_ts,
-            queue.next_dead_letter,
+            queue.outbox.next_number,
             base.head,
         )
     )
@@ -53,7 +53,7 @@ def _checksum(queue: Queue) -> int:
         numbers.append(queue.ready_bytes)
         for lane in queue.in_order:
             _add_lane(lane, numbers)
-    if queue.consumers:
+    if queue.consumers.by_key:
         _add_consumers(queue, numbers)
     if queue.delayed.count or queue.outbox.run_count or queue.sources or queue.dedup_window.ids:
         taken = sum(
@@ -62,8 +62,8 @@ def _checksum(queue: Queue) -> int:
         numbers += (queue.delayed.count, queue.outbox.run_count, taken & _MASK, queue.dedup_window.tail)
     if queue.revision:
         numbers += (queue.revision & _MASK, queue.backfill_pending[0] & _MASK)
-    if queue.pause is not None:
-        numbers.append(queue.pause.ts & _MASK)
+    if queue.consumers.pause is not None:
+        numbers.append(queue.consumers.pause.ts & _MASK)
     return zlib.crc32(struct.pack(f"<{len(numbers)}q", *numbers), value) if numbers else value
 
 
@@ -90,14 +90,14 @@ def _add_run(run: Run, numbers: list[int]) -> None:
 def _add_consumers(queue: Queue, numbers: list[int]) -> None:
     """Add up what consumers hold. A sum does not depend on their order, which a restart changes."""
     total = 0
-    for consumer in queue.consumers.values():
+    for consumer in queue.consumers.by_key.values():
         held = consumer.next_id
         if consumer.unacked:
             first_id, run = next(iter(consumer.chunks.values()))[0]
             held += consumer.unacked + first_id + run[LOG_INDEX]
         total += held * (consumer.number + 1)
-    for priority, line in queue.service.items():
+    for priority, line in queue.consumers.with_credit.items():
         total += line[0].number * (priority + 1)
-    numbers += (queue.attached_count, total & _MASK)
-    if queue.active is not None:
-        numbers.append(queue.active.number)
+    numbers += (queue.consumers.attached_count, total & _MASK)
+    if queue.consumers.active is not None:
+        numbers.append(queue.consumers.active.number)

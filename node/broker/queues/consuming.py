@@ -2,13 +2,14 @@
 
 from cluster.replication.state_machine import Meta
 from node.broker.effects import Recall, Rejection
-from node.broker.queues import commands, pause, read_ahead
+from node.broker.queues import commands, read_ahead
 from node.broker.queues.base import QueueBase
 from node.broker.queues.commands import UNLIMITED_WINDOW
 from node.broker.queues.commands.admin import decode_pause
 from node.broker.queues.commands.consuming import decode_attach
 from node.broker.queues.commands.framing import decode_pair
 from node.broker.queues.state.consumer import Consumer, ConsumerKey
+from node.broker.queues.state.consumer_set import Pause
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, Run
 from node.broker.version import Behaviour
@@ -28,7 +29,7 @@ class ConsumerCommands(QueueBase):
             self._reply(meta, request_id, Rejection.NO_QUEUE)
         elif key in self._consumers:
             self._reply(meta, request_id, Rejection.DUPLICATE)
-        elif queue.has_exclusive() or (exclusive and queue.attached_count):
+        elif queue.consumers.has_exclusive() or (exclusive and queue.consumers.attached_count):
             self._reply(meta, request_id, Rejection.EXCLUSIVE_USE)
         else:
             window = commands.NO_ACK_WINDOW if no_ack else prefetch or UNLIMITED_WINDOW
@@ -47,15 +48,15 @@ class ConsumerCommands(QueueBase):
             self._changes.touch(uid)
             self._remember(consumer, queue)
             self._reply(meta, request_id)
-            queue.attach(consumer)
+            queue.consumers.attach(consumer)
             self._follow_up(queue)
 
     def _resize(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
         number, window = decode_pair(data, body, end)
         consumer, queue = self._consumers.get((meta.origin, number), (None, None))
         if consumer is not None and queue is not None and consumer.attached and not consumer.no_ack:
-            queue.drop_read_ahead(consumer)
-            queue.resize(consumer, min(window, UNLIMITED_WINDOW))
+            queue.consumers.drop_read_ahead(consumer)
+            queue.consumers.resize(consumer, min(window, UNLIMITED_WINDOW))
             self._changes.touch(queue.uid)
             self._follow_up(queue)
 
@@ -63,8 +64,8 @@ class ConsumerCommands(QueueBase):
         number, count = decode_pair(data, body, end)
         consumer, queue = self._consumers.get((meta.origin, number), (None, None))
         if consumer is not None and queue is not None and consumer.attached and not consumer.no_ack:
-            consumer.ahead = min(count, read_ahead.READ_AHEAD_MAX)
-            queue.resize(consumer, consumer.window)
+            consumer.read_ahead = min(count, read_ahead.READ_AHEAD_MAX)
+            queue.consumers.resize(consumer, consumer.window)
             self._changes.touch(queue.uid)
             self._follow_up(queue)
 
@@ -72,13 +73,13 @@ class ConsumerCommands(QueueBase):
         request_id, number = decode_pair(data, body, end)
         consumer, queue = self._consumers.get((meta.origin, number), (None, None))
         if consumer is not None and queue is not None and consumer.attached:
-            queue.detach(consumer)
-            if self.version < Behaviour.RELEASE_0_3 and consumer.key not in queue.loaded:
-                queue.end_turn(consumer)
+            queue.consumers.detach(consumer)
+            if self.version < Behaviour.RELEASE_0_3 and consumer.key not in queue.consumers.reading_ahead:
+                queue.consumers.deactivate(consumer)
             self._changes.touch(queue.uid)
             if not self._ends_unused(queue):
                 self._let_go(consumer, queue)
-                queue.serve_next()
+                queue.consumers.activate_next()
                 self._follow_up(queue)
         self._reply(meta, request_id)
 
@@ -100,39 +101,39 @@ class ConsumerCommands(QueueBase):
             touched.setdefault(queue.uid, []).append(consumer)
         for uid in sorted(touched):
             queue = self._queues[uid]
-            had_consumers = queue.attached_count > 0
+            had_consumers = queue.consumers.attached_count > 0
             runs: list[Run] = []
             for consumer in touched[uid]:
                 if consumer.attached:
-                    queue.detach(consumer)
+                    queue.consumers.detach(consumer)
                 runs += consumer.release(1, consumer.next_id)
                 self._forget(consumer, queue)
             queue.unacked_count -= sum(run[COUNT] for run in runs)
             queue.requeue(runs, failed=failed, now=self._now)
             self._changes.touch(uid)
             if not (had_consumers and self._ends_unused(queue)):
-                queue.serve_next()
+                queue.consumers.activate_next()
                 self._follow_up(queue)
 
     def _let_go(self, consumer: Consumer, queue: Queue) -> None:
         """Serve a consumer again after it has released messages, or forget it if nothing is left of it."""
         if consumer.attached:
-            queue.serve(consumer)
+            queue.consumers.serve(consumer)
         elif not (consumer.unacked or consumer.request_id):
             self._forget(consumer, queue)
-            queue.serve_next()
+            queue.consumers.activate_next()
 
     def _pause(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
         request_id, uid, is_paused, by = decode_pause(data, body, end)
         queue = self._queues.get(uid)
-        if queue is not None and is_paused != (queue.pause is not None):
+        if queue is not None and is_paused != (queue.consumers.pause is not None):
             if is_paused:
-                pause.pause(queue, meta.ts, by)
-                for origin, number in sorted(queue.consumers):
+                queue.consumers.suspend(Pause(meta.ts, by))
+                for origin, number in sorted(queue.consumers.by_key):
                     if origin == self._local_node:
                         self._effects.append(Recall(number, is_asked=False, is_all=True))
             else:
-                pause.resume(queue)
+                queue.consumers.resume()
             self._changes.touch(uid)
             self._follow_up(queue)
         self._reply(meta, request_id, Rejection.NO_QUEUE if queue is None else None)

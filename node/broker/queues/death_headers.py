@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
-from node.broker.queues.state.queue import DeadLetter, DeathReason
+from node.broker.queues.state.dead_letter_outbox import DeadLetter, DeathReason
 from node.message.field_types import FieldValue, Long, LongstrBytes, Table, Timestamp
 from node.message.properties import BasicProperties
 

@@ -49,8 +49,9 @@ from node.broker.queues.handlers import message_ops, reconfigure
 from node.broker.queues.handlers.admission import admit, forget_dead_letters, merged, sizes_for
 from node.broker.queues.read_ahead import needs_more
 from node.broker.queues.state.consumer import Consumer
+from node.broker.queues.state.dead_letter_outbox import DeathReason
 from node.broker.queues.state.dead_letter_sources import DeadLetterSource, Range
-from node.broker.queues.state.queue import DeathReason, Queue
+from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, PLAIN, Run
 from node.broker.version import NEWEST, Behaviour
 
@@ -140,7 +141,7 @@ class QueueMachine(ConsumerCommands):
         for uid, count in settled.items():
             queue = self._queues.get(uid)
             if queue is not None and queue.settings.is_plain_line:
-                flows[uid] = QueueFlow(count, queue.waiting_count, bool(queue.service))
+                flows[uid] = QueueFlow(count, queue.waiting_count, bool(queue.consumers.with_credit))
         return flows
 
     # --- messages ---
@@ -161,7 +162,11 @@ class QueueMachine(ConsumerCommands):
                 touch(queue.uid)
                 if queue.takes_as_is:
                     queue.put(run)
-                    if queue.service or queue.reserve or queue.is_timed:
+                    if (
+                        queue.consumers.with_credit
+                        or queue.consumers.with_read_ahead_credit
+                        or queue.is_timed
+                    ):
                         self._follow_up(queue)
                 else:
                     refused += admit(queue, run, None, sizes, meta.ts, self._follow_up)
@@ -253,11 +258,11 @@ class QueueMachine(ConsumerCommands):
             if consumer.purged:
                 purged = [(first, min(last, consumer.purged)) for first, last in pairs(ranges)]
                 self._unrefer(queue, self._release(consumer, queue, tuple(chain.from_iterable(purged))))
-            queue.drop_read_ahead(consumer)
+            queue.consumers.drop_read_ahead(consumer)
             self._changes.touch(queue.uid)
             is_marked = self.version < Behaviour.RELEASE_0_3
             queue.undo(self._release(consumer, queue, ranges), meta.ts, is_marked=is_marked)
-            queue.serve_next()
+            queue.consumers.activate_next()
             if meta.origin == self._local_node and ranges[-1:] == (ALL_IDS,):
                 self._deliveries.pop(number, None)
                 self._effects.append(Rewound(number))
@@ -275,9 +280,9 @@ class QueueMachine(ConsumerCommands):
                 runs += consumer.release(first, last)
         if runs:
             queue.unacked_count -= before - consumer.unacked
-            queue.dirty_consumers[consumer.key] = None
-            if queue.loaded:
-                queue.note_load(consumer)
+            queue.consumers.dirty[consumer.key] = None
+            if queue.consumers.reading_ahead:
+                queue.consumers.update_reading_ahead(consumer)
             self._changes.touch(queue.uid)
         return runs
 
@@ -303,25 +308,25 @@ class QueueMachine(ConsumerCommands):
         queue.used_ts = meta.ts
         self._changes.touch(uid)
         self._follow_up(queue)
-        is_empty = not (queue.ready_count or any(other != key for other in queue.loaded))
-        if is_empty or queue.pause is not None:
+        is_empty = not (queue.ready_count or any(other != key for other in queue.consumers.reading_ahead))
+        if is_empty or queue.consumers.pause is not None:
             self._reply(meta, request_id)
             return
         if holder is None:
             holder = Consumer(key, (meta.origin, session), window=0, attached=False)
-            queue.consumers[key] = holder
+            queue.consumers.by_key[key] = holder
             self._remember(holder, queue)
         if queue.ready_count:
             found = basic_get.take(queue, holder, more, meta.ts)
             # Expired messages behind this one are next now. They go, and are not counted.
             self._follow_up(queue)
-            remaining = queue.waiting_count - holder.ahead
+            remaining = queue.waiting_count - holder.read_ahead
             self._reply(meta, request_id, found._replace(remaining=remaining))
         else:
             # Messages lie ahead of other consumers. The queue is empty only if all of those were sent: ask for them.
             holder.request_id = request_id
-            queue.getting[key] = holder
-            queue.dirty_consumers[key] = None
+            queue.consumers.pending_gets[key] = holder
+            queue.consumers.dirty[key] = None
             self._follow_up(queue)
 
     # --- queues ---
@@ -371,7 +376,7 @@ class QueueMachine(ConsumerCommands):
             self._reply(meta, request_id, 0)
         elif queue is None:
             self._reply(meta, request_id, Rejection.NO_QUEUE)
-        elif if_unused and queue.attached_count:
+        elif if_unused and queue.consumers.attached_count:
             self._reply(meta, request_id, Rejection.IN_USE)
         elif if_empty and queue.waiting_count:
             self._reply(meta, request_id, Rejection.NOT_EMPTY)
@@ -388,9 +393,9 @@ class QueueMachine(ConsumerCommands):
             return
         purged = queue.waiting_count
         queue.drop_ready()
-        for key, consumer in sorted(queue.loaded.items()):
+        for key, consumer in sorted(queue.consumers.reading_ahead.items()):
             consumer.purged = consumer.next_id - 1
-            queue.dirty_consumers[key] = None
+            queue.consumers.dirty[key] = None
             if key[0] == self._local_node:
                 self._effects.append(Recall(key[1], is_asked=True))
         self._changes.touch(uid)

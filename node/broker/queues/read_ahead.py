@@ -11,14 +11,9 @@ Only a plain FIFO queue reads ahead. With priorities, a more urgent message may 
 ready messages and drops the oldest, so the group must know exactly which they are.
 """
 
-from collections.abc import Iterable
-from typing import TYPE_CHECKING
-
 from node.broker.queues.state.consumer import Consumer
+from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import EXPIRES_AT, TRAITS
-
-if TYPE_CHECKING:
-    from node.broker.queues.state.queue import Queue
 
 READ_AHEAD_MAX = 2000
 """The most messages that lie ahead of one consumer."""
@@ -37,7 +32,8 @@ NEAR_TIMEOUT_MS = 2000
 def needs_more(consumer: Consumer) -> bool:
     """Whether a consumer has all the messages that it may have, so that its node should ask for more ahead."""
     return (
-        consumer.unacked >= consumer.window + consumer.ahead and not 0 < consumer.timeout_ms < TIMEOUT_MS_MIN
+        consumer.unacked >= consumer.window + consumer.read_ahead
+        and not 0 < consumer.timeout_ms < TIMEOUT_MS_MIN
     )
 
 
@@ -46,26 +42,24 @@ def is_near_timeout(consumer: Consumer, now: int) -> bool:
     return consumer.timeout_ms > 0 and consumer.deadline() <= now + NEAR_TIMEOUT_MS
 
 
-def is_worth_filling(queue: "Queue") -> bool:
+def is_worth_filling(queue: Queue) -> bool:
     """Whether a consumer in `reserve` should get messages ahead now.
 
     In a short queue, a job is better off if it waits for whichever worker is free first. That costs the worker a round,
     which matters only to a fast one.
     """
-    if not (queue.reserve and queue.settings.is_plain_line):
+    if not (queue.consumers.with_read_ahead_credit and queue.settings.is_plain_line):
         return False
     if queue.settings.single_active:
         return True
-    is_fast = queue.reserve[max(queue.reserve)][0].ahead >= FAST_READ_AHEAD
-    return is_fast or queue.ready_count > SHORT_COUNT * (queue.attached_count - 1)
+    is_fast = (
+        queue.consumers.with_read_ahead_credit[max(queue.consumers.with_read_ahead_credit)][0].read_ahead
+        >= FAST_READ_AHEAD
+    )
+    return is_fast or queue.ready_count > SHORT_COUNT * (queue.consumers.attached_count - 1)
 
 
-def may_read_ahead(queue: "Queue", now: int) -> bool:
+def may_read_ahead(queue: Queue, now: int) -> bool:
     """Whether there is a next message, and it does not expire soon."""
     run = queue.base.next_run()
     return run is not None and not 0 < run[TRAITS][EXPIRES_AT] < now + EXPIRY_MS_MIN
-
-
-def read_ahead_count(consumers: Iterable[Consumer]) -> int:
-    """How many messages lie ahead of these consumers, as far as the group knows."""
-    return sum([min(consumer.unacked - consumer.window, consumer.ahead) for consumer in consumers])

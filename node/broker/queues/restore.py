@@ -5,12 +5,13 @@ from collections.abc import Iterable
 
 from node.broker.queues import checkpoint as rows_
 from node.broker.queues.commands import QueueConfig
-from node.broker.queues.pause import Pause
 from node.broker.queues.state import columns, dead_letter_outbox, packed
 from node.broker.queues.state.consumer import Consumer, ConsumerKey
+from node.broker.queues.state.consumer_set import Pause
+from node.broker.queues.state.dead_letter_outbox import DeadLetter, DeathReason
 from node.broker.queues.state.dead_letter_sources import DeadLetterSource
 from node.broker.queues.state.delayed import DUE, Remainder
-from node.broker.queues.state.queue import DeadLetter, DeathReason, Queue
+from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, EXPIRES_AT, PLAIN, TRAITS, Run, Traits, size_of
 
 State = tuple[dict[int, Queue], list[int]]
@@ -45,18 +46,20 @@ class RowReader:
             else:
                 raise _not_ours(key)
         for queue, is_reserve, priority, members in self._lines:
-            line = deque([queue.consumers[member] for member in members])
-            (queue.reserve if is_reserve else queue.service)[priority] = line
+            line = deque([queue.consumers.by_key[member] for member in members])
+            (queue.consumers.with_read_ahead_credit if is_reserve else queue.consumers.with_credit)[
+                priority
+            ] = line
             for consumer in line:
                 if is_reserve:
-                    consumer.is_in_reserve = True
+                    consumer.has_read_ahead_credit = True
                 else:
-                    consumer.is_in_service = True
+                    consumer.has_credit = True
         for queue, active in self._active:
-            queue.active = queue.consumers[active]
+            queue.consumers.active = queue.consumers.by_key[active]
         for queue in self._queues.values():
-            for consumer in queue.consumers.values():
-                queue.note_load(consumer)
+            for consumer in queue.consumers.by_key.values():
+                queue.consumers.update_reading_ahead(consumer)
             _restore_blocks(queue)
             rows_.mark_saved(queue)
         return self._queues, self._expired
@@ -98,7 +101,7 @@ class RowReader:
                 queue.sources[rows_.NUMBER_KEY.unpack(key)[3]] = _source(value)
             case rows_.PAUSE:
                 (since,) = rows_.SINCE.unpack_from(value)
-                queue.pause = Pause(since, value[rows_.SINCE.size :])
+                queue.consumers.pause = Pause(since, value[rows_.SINCE.size :])
             case _:
                 raise _not_ours(key)
 
@@ -114,7 +117,11 @@ class RowReader:
             uid, QueueConfig.decode(value[rows_.HEADER_VALUE.size : at]), is_in_blocks=self._in_blocks
         )
         self._queues[uid] = queue
-        queue.attached_ever, queue.next_dead_letter, queue.used_ts = ever, next_dead_letter, used_ts
+        queue.consumers.attached_ever, queue.outbox.next_number, queue.used_ts = (
+            ever,
+            next_dead_letter,
+            used_ts,
+        )
         if origin:
             self._active.append((queue, (origin, active)))
         for _ in range(lanes + 1):
@@ -151,7 +158,7 @@ class RowReader:
 
     def _read_held(self, queue: Queue, key: bytes, value: bytes) -> None:
         _, _, _, origin, number, chunk = rows_.HELD_KEY.unpack(key)
-        consumer = queue.consumers[origin, number]
+        consumer = queue.consumers.by_key[origin, number]
         held = [(fields[0], self._run(fields[1:])) for fields in rows_.HELD_VALUE.iter_unpack(value)]
         consumer.chunks[chunk] = held
         for _, run in held:
@@ -252,12 +259,12 @@ def _read_consumer(queue: Queue, key: bytes, value: bytes) -> None:
     )
     at = rows_.CONSUMER_VALUE.size
     if flags & rows_.HAS_AHEAD:
-        consumer.ahead, consumer.purged, consumer.request_id = rows_.AHEAD.unpack_from(value, at)
+        consumer.read_ahead, consumer.purged, consumer.request_id = rows_.AHEAD.unpack_from(value, at)
         at += rows_.AHEAD.size
     consumer.given.extend((first_id, ts) for first_id, ts in rows_.GIVEN.iter_unpack(value[at:]))
-    queue.consumers[consumer.key] = consumer
+    queue.consumers.by_key[consumer.key] = consumer
     if consumer.request_id:
-        queue.getting[consumer.key] = consumer
-    queue.attached_count += consumer.attached
+        queue.consumers.pending_gets[consumer.key] = consumer
+    queue.consumers.attached_count += consumer.attached
     if timeout_ms:
         queue.is_timed = queue.has_timeouts = True

@@ -46,10 +46,10 @@ class TransientQueueMachine(QueueMachine):
     def idle_consumer(self, uid: int) -> tuple[int, int] | None:
         """Who would get a plain message of a queue at once and for good; see `NodePort.idle_consumer`."""
         queue = self._queues.get(uid)
-        if queue is None or queue.ready_count or not queue.takes_as_is or len(queue.consumers) != 1:
+        if queue is None or queue.ready_count or not queue.takes_as_is or len(queue.consumers.by_key) != 1:
             return None
-        (consumer,) = queue.consumers.values()
-        return (consumer.key[1], consumer.next_id) if consumer.no_ack and consumer.is_in_service else None
+        (consumer,) = queue.consumers.by_key.values()
+        return (consumer.key[1], consumer.next_id) if consumer.no_ack and consumer.has_credit else None
 
     def _reply_refused(self, meta: Meta, request_id: int, refused: list[Range]) -> None:
         if meta.origin == self._local_node:

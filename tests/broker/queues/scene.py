@@ -19,7 +19,7 @@ from node.broker.effects import (
 from node.broker.queues import commands
 from node.broker.queues.browse import START, MessageState, cursor_after
 from node.broker.queues.commands import MessageOptions, Parts, QueueConfig, pause_queue
-from node.broker.queues.read_ahead import read_ahead_count
+from node.broker.queues.state.consumer import read_ahead_count
 from node.broker.queues.state.runs import Run
 from tests.broker.queues.replicas import Effects, Replicas
 
@@ -235,9 +235,9 @@ class Scene:
         queue = machine._queues[uid]
         ready = [run for lane in queue.in_order for run in (*lane.returned[::-1], *lane.runs())]
         places = {"ready": self._listed(ready)}
-        for key, consumer in sorted(queue.consumers.items()):
+        for key, consumer in sorted(queue.consumers.by_key.items()):
             held = self._listed([run for _, chunk in sorted(consumer.chunks.items()) for _, run in chunk])
-            sent = len(held) - (read_ahead_count([consumer]) if key in queue.loaded else 0)
+            sent = len(held) - (read_ahead_count([consumer]) if key in queue.consumers.reading_ahead else 0)
             places[f"{self._name_of(*key)} has"] = held[:sent]
             places[f"ahead of {self._name_of(*key)}"] = held[sent:]
         places["delayed"] = self._listed([run for _, run in sorted(queue.delayed)])
@@ -246,7 +246,7 @@ class Scene:
         parts += [
             f"letters {' '.join(self._listed(one.run for _, one in same))} ({why})" for why, same in letters
         ]
-        if queue.pause is not None:
+        if queue.consumers.pause is not None:
             parts.append("paused")
         consumers = machine.consumers(uid)
         if not all(info.is_active for info in consumers):

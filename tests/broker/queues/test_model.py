@@ -14,8 +14,8 @@ from node.broker.effects import Cancelled, Deliver, GetResult, Rejection, Reply
 from node.broker.queues import base, checkpoint, commands
 from node.broker.queues.browse import START, MessageState, cursor_after
 from node.broker.queues.commands import Parts, QueueConfig, pause_queue
-from node.broker.queues.read_ahead import read_ahead_count
 from node.broker.queues.state import consumer, lane
+from node.broker.queues.state.consumer import read_ahead_count
 from tests.broker.queues.driver import HEADER_BYTES, NODES, REQUEST_ID, Driver, enqueue
 
 Message = tuple[int, int, int]  # log index, command offset, record
@@ -368,7 +368,7 @@ class QueueRules(RuleBasedStateMachine):
 
     def ahead(self, uid: int) -> int:
         """Messages that lie ahead of consumers. The model has them there, and the machine counts them as ready."""
-        return read_ahead_count(self.driver.machine._queues[uid].loaded.values())
+        return read_ahead_count(self.driver.machine._queues[uid].consumers.reading_ahead.values())
 
     def waiting(self, uid: int) -> int:
         """Messages that no client has."""
@@ -401,8 +401,8 @@ class QueueRules(RuleBasedStateMachine):
                     places = [turns[taker.uid].index(message) for message in order]
                     assert places == sorted(places)  # FIFO for each consumer
                     assert taker.attached
-                    known = self.driver.machine._queues[taker.uid].consumers[node, effect.consumer]
-                    assert len(taker.held) <= taker.window + known.ahead
+                    known = self.driver.machine._queues[taker.uid].consumers.by_key[node, effect.consumer]
+                    assert len(taker.held) <= taker.window + known.read_ahead
                     taken[taker.uid] += len(order)
                 elif isinstance(effect, Cancelled):
                     assert (node, effect.consumer) not in self.model.handlers

@@ -318,7 +318,7 @@ def test_unsent_messages_are_back_with_the_entry_that_detaches_their_consumer(
 
     def apply(*arguments: Any) -> Any:
         effects = original(*arguments)
-        if not queue.attached_count:
+        if not queue.consumers.attached_count:
             held_counts.add(queue.unacked_count)
         return effects
 

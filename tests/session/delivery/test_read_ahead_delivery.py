@@ -3,7 +3,7 @@
 import pytest
 
 from node.broker.queues.commands import CommandKind
-from node.broker.queues.read_ahead import read_ahead_count
+from node.broker.queues.state.consumer import read_ahead_count
 from node.protocols.amqp091.wire import methods as m
 from node.session.delivery.read_ahead import AGE_MS_MAX
 from tests.session.client import Client
@@ -31,7 +31,7 @@ def _fast(broker: Loopback, published: int) -> Client:
 
 def ahead_count(broker: Loopback) -> int:
     queues = [queue for machine in broker.machines.values() for queue in machine._queues.values()]
-    return sum(read_ahead_count(queue.loaded.values()) for queue in queues)
+    return sum(read_ahead_count(queue.consumers.reading_ahead.values()) for queue in queues)
 
 
 def test_what_lies_ahead_never_passes_the_prefetch() -> None:

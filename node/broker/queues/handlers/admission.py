@@ -8,9 +8,10 @@ from collections.abc import Callable, Sequence
 from node.broker.queues import commands
 from node.broker.queues.commands import MessageOptions
 from node.broker.queues.commands.publishing import body_sizes
+from node.broker.queues.state.dead_letter_outbox import DeathReason
 from node.broker.queues.state.dead_letter_sources import Range
 from node.broker.queues.state.lane import BLOCK_RUNS
-from node.broker.queues.state.queue import DeathReason, Queue
+from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import (
     COUNT,
     FIRST,

@@ -13,9 +13,10 @@ from collections.abc import Iterable, Sequence
 
 from node.broker.queues.commands import MessageAction, MessageRange, Range
 from node.broker.queues.state import columns, packed
+from node.broker.queues.state.dead_letter_outbox import DeathReason
 from node.broker.queues.state.delayed import Item
 from node.broker.queues.state.lane import Lane
-from node.broker.queues.state.queue import TIME_MAX, DeathReason, Queue
+from node.broker.queues.state.queue import TIME_MAX, Queue
 from node.broker.queues.state.runs import COUNT, FIRST, LOG_INDEX, SIZE, TRAITS, Run, first_part, last_part
 
 Picked = dict[tuple[int, int], list[Range]]

@@ -15,8 +15,9 @@ from cluster.replication.state_machine import Meta
 from node.broker.queues.commands import EntryTraits
 from node.broker.queues.handlers.admission import by_size
 from node.broker.queues.state import columns, packed
+from node.broker.queues.state.dead_letter_outbox import DeathReason
 from node.broker.queues.state.lane import Lane
-from node.broker.queues.state.queue import TIME_MAX, DeathReason, Queue
+from node.broker.queues.state.queue import TIME_MAX, Queue
 from node.broker.queues.state.runs import (
     COUNT,
     FAILURES,
@@ -174,7 +175,7 @@ def _review_lane(lane: Lane, anew: Rejudge, first: int, last: int) -> int:
 
 def _review_held(queue: Queue, anew: Rejudge) -> None:
     """Review the messages that consumers hold, because they may come back."""
-    for key, consumer in queue.consumers.items():
+    for key, consumer in queue.consumers.by_key.items():
         for number, chunk in consumer.chunks.items():
             judged = [
                 (first_id + part[FIRST] - run[FIRST], part) for first_id, run in chunk for part in anew(run)
@@ -182,4 +183,4 @@ def _review_held(queue: Queue, anew: Rejudge) -> None:
             if judged != chunk:
                 consumer.chunks[number] = judged
                 consumer.dirty_chunks[number] = None
-                queue.dirty_consumers[key] = None
+                queue.consumers.dirty[key] = None

@@ -37,9 +37,9 @@ class Consumer:
     number: int = 0  # the queue numbers its consumers from 1, in the order in which they came
     next_id: int = 1
     unacked: int = 0
-    is_in_service: bool = False  # it is in the queue's `service`
-    ahead: int = 0  # how many messages may lie ahead of it, beyond `window`; see `queues.ahead`
-    is_in_reserve: bool = False  # it is in the queue's `reserve`
+    has_credit: bool = False  # it is in the queue's `service`
+    read_ahead: int = 0  # how many messages may lie ahead of it, beyond `window`; see `queues.ahead`
+    has_read_ahead_credit: bool = False  # it is in the queue's `reserve`
     purged: int = 0  # a purge drops the messages up to this delivery id, if they come back unsent
     request_id: int = 0  # of a basic.get that waits until messages ahead of others come back; 0: none waits
     chunks: dict[int, list[Held]] = field(default_factory=dict)  # ascending numbers, each list ascending ids
@@ -112,6 +112,11 @@ class Consumer:
             self.chunks[number] = [(first_id, run)]
         else:
             chunk.append((first_id, run))
+
+
+def read_ahead_count(consumers: Iterable[Consumer]) -> int:
+    """How many messages lie ahead of these consumers, as far as the group knows."""
+    return sum([min(consumer.unacked - consumer.window, consumer.read_ahead) for consumer in consumers])
 
 
 def _cut(held: list[Held], first: int, last: int) -> list[Run]:

@@ -54,10 +54,11 @@ class DeadLetterOutbox:
         blocks: each with the number of its first message.
     """
 
-    __slots__ = ("_front", "_tail", "blocks", "run_count")
+    __slots__ = ("_front", "_tail", "blocks", "next_number", "run_count")
 
     def __init__(self) -> None:
         self.run_count = 0
+        self.next_number = 1
         self._front: list[Numbered] = []  # last first, so that the next is popped from the end
         self.blocks: deque[tuple[int, bytes]] = deque()
         self._tail: list[Numbered] = []
@@ -72,6 +73,22 @@ class DeadLetterOutbox:
     def loose_runs(self) -> list[Run]:
         """Return the runs of the letters that are not packed."""
         return [letter.run for _, letter in (*self._front, *self._tail)]
+
+    @property
+    def message_count(self) -> int:
+        return self.next_number - self.peek()[0] if self.run_count else 0
+
+    def append(self, letter: DeadLetter) -> int:
+        """Add new dead letters. Returns the number of the first."""
+        first = self.next_number
+        self.add(first, letter)
+        self.next_number += letter.run[COUNT]
+        return first
+
+    def append_block(self, block: bytes, reason: DeathReason, ts: int) -> None:
+        """Add packed runs as new dead letters for the dead letter exchange, without unpacking them."""
+        self.add_block(self.next_number, columns.extended(block, (reason, ts, 0)))
+        self.next_number += packed.message_count(block)
 
     def add(self, first: int, letter: DeadLetter) -> None:
         """Add a letter at the end."""
@@ -125,11 +142,6 @@ class DeadLetterOutbox:
         if self._tail:
             self.blocks.append(_pack(self._tail))
             self._tail = []
-
-
-def dead_letters_of(block: bytes, reason: DeathReason, ts: int) -> bytes:
-    """Make packed letters of packed runs. They go by the dead letter exchange."""
-    return columns.extended(block, (reason, ts, 0))
 
 
 def _pack(letters: Sequence[Numbered]) -> tuple[int, bytes]:

@@ -6,21 +6,18 @@ that leave the queue for good go to `gone` or `gone_blocks`, and the machine tak
 Nothing here makes effects. `assignment` moves runs to consumers, and `checkpoint` makes rows of them for the store.
 """
 
-from collections import deque
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from node.broker.queue_arguments import Settings, settings_of
 from node.broker.queues.commands import QueueConfig
-from node.broker.queues.pause import Pause
-from node.broker.queues.read_ahead import read_ahead_count
 from node.broker.queues.state import packed
-from node.broker.queues.state.consumer import Consumer, ConsumerKey
+from node.broker.queues.state.consumer import ConsumerKey, read_ahead_count
+from node.broker.queues.state.consumer_set import ConsumerSet, Pause
 from node.broker.queues.state.dead_letter_outbox import (
     DeadLetter,
     DeadLetterOutbox,
     DeathReason,
-    dead_letters_of,
 )
 from node.broker.queues.state.dead_letter_sources import DeadLetterSource
 from node.broker.queues.state.dedup import DedupWindow
@@ -40,8 +37,6 @@ from node.broker.queues.state.runs import (
     TRAITS,
     Run,
 )
-
-__all__ = ["TIME_MAX", "DeadLetter", "DeathReason", "DelayedKey", "Queue"]
 
 TIME_MAX = (1 << 63) - 1
 """A time that never comes. It is the highest one that fits into a row."""
@@ -71,46 +66,27 @@ class Queue:
     ready_bytes: int = 0  # bytes of their bodies; 0 if the queue does not count bytes
     stored_bytes: int = 0  # bytes of all bodies that the queue still needs, as far as it has counted them
     unacked_count: int = 0
-    consumers: dict[ConsumerKey, Consumer] = field(
-        default_factory=dict
-    )  # also detached ones and holders of a get
-    attached_count: int = 0
-    attached_ever: int = 0
-    pause: Pause | None = None  # None: consumers get messages
-    active: Consumer | None = None  # the single active consumer, if the queue serves one at a time
-    service: dict[int, deque[Consumer]] = field(default_factory=dict)
-    """Attached consumers with credit, by priority. Those of one priority take turns. No deque is empty."""
-    reserve: dict[int, deque[Consumer]] = field(default_factory=dict)
-    """Consumers that may get more messages ahead, in the same form. They are served when `service` is empty."""
-    loaded: dict[ConsumerKey, Consumer] = field(default_factory=dict)  # consumers with messages ahead
-    getting: dict[ConsumerKey, Consumer] = field(default_factory=dict)  # holders whose basic.get waits
+    consumers: ConsumerSet = field(default_factory=ConsumerSet)
     delayed: DelayedRuns = field(default_factory=DelayedRuns)
     outbox: DeadLetterOutbox = field(default_factory=DeadLetterOutbox)
-    next_dead_letter: int = 1
-    sources: dict[int, DeadLetterSource] = field(
-        default_factory=dict
-    )  # by the uid of the queue that sends dead letters here
+    sources: dict[int, DeadLetterSource] = field(default_factory=dict)  # by the uid of the sending queue
     dedup_window: DedupWindow = field(default_factory=DedupWindow)
-    used_ts: int = 0  # when somebody last used the queue; x-expires counts from here
-    due_ts: int = 0  # the time of its timer in the machine; 0: it has none
+    used_ts: int = 0  # the last use of the queue; x-expires counts from here
+    due_ts: int = 0  # when its timer fires; 0: it has none
     is_timed: bool = False  # time may change something in the queue
     has_timeouts: bool = False  # it has or had a consumer with a timeout
     gone: list[Run] = field(default_factory=list)
     gone_blocks: list[bytes] = field(default_factory=list)
     revision: int = 0  # of the arguments; 0: as declared
-    backfill_pending: tuple[int, int] = (
-        0,
-        0,
-    )  # first and last log index, see `online`; (0, 0): all is reviewed
-    dirty_consumers: dict[ConsumerKey, None] = field(default_factory=dict)
+    backfill_pending: tuple[int, int] = (0, 0)  # first and last log index, see `reconfigure`; (0, 0): none
     dirty_dead_letters: dict[int, DeadLetter | None] = field(default_factory=dict)
     dirty_sources: dict[int, None] = field(default_factory=dict)
     dirty_delayed: dict[DelayedKey, Run | None] = field(default_factory=dict)
     saved_consumers: dict[ConsumerKey, dict[int, None]] = field(default_factory=dict)
-    """The consumers that the store has, each with the numbers of its chunks."""
+    """The consumers in the last checkpoint, each with the numbers of its chunks."""
     saved_blocks: dict[tuple[int, int], dict[int, bytes]] = field(default_factory=dict)
-    """The rows with blocks that the store has: by section and priority, then by number."""
-    saved_pause: Pause | None = None  # as the store has it
+    """The blocks in the last checkpoint: by section and priority, then by number."""
+    saved_pause: Pause | None = None
 
     def __post_init__(self) -> None:
         self.base = self.lane(0)
@@ -124,13 +100,15 @@ class Queue:
         self.takes_as_is = settings.ttl_ms < 0 and not settings.is_limited
         self.is_timed = self.is_timed or settings.ttl_ms >= 0 or settings.expires_ms > 0
         self.counts_bytes = settings.bytes_max >= 0
+        self.consumers.is_single_active = settings.single_active
 
     # --- ready messages ---
 
     @property
     def waiting_count(self) -> int:
         """Number of messages that no client has: those that are ready here, and those that lie ahead of consumers."""
-        return self.ready_count + read_ahead_count(self.loaded.values()) if self.loaded else self.ready_count
+        holders = self.consumers.reading_ahead
+        return self.ready_count + read_ahead_count(holders.values()) if holders else self.ready_count
 
     def lane(self, priority: int) -> Lane:
         """Return the lane of a priority."""
@@ -204,7 +182,7 @@ class Queue:
         """Return the runs that are not packed, wherever they wait or whoever holds them, in no order."""
         runs = [run for lane in self.in_order for run in lane.loose_runs()]
         runs += [run for _, run in self.delayed.fresh]
-        for consumer in self.consumers.values():
+        for consumer in self.consumers.by_key.values():
             runs += [run for chunk in consumer.chunks.values() for _, run in chunk]
         return runs + self.outbox.loose_runs() if has_letters else runs
 
@@ -382,8 +360,7 @@ class Queue:
         if not self.settings.dead_letters:
             self.gone_blocks.append(block)
         elif self.is_in_blocks:
-            self.outbox.add_block(self.next_dead_letter, dead_letters_of(block, reason, now))
-            self.next_dead_letter += packed.message_count(block)
+            self.outbox.append_block(block, reason, now)
         else:
             self.send(packed.unpack(block), reason, 0, now)
 
@@ -391,15 +368,9 @@ class Queue:
         """Let runs wait to be forwarded; see `DeadLetter`."""
         for run in runs:
             letter = DeadLetter(reason, now, run, target)
-            self.outbox.add(self.next_dead_letter, letter)
+            number = self.outbox.append(letter)
             if not self.is_in_blocks:
-                self.dirty_dead_letters[self.next_dead_letter] = letter
-            self.next_dead_letter += run[COUNT]
-
-    @property
-    def dead_letter_count(self) -> int:
-        """Number of messages that wait to be forwarded."""
-        return self.next_dead_letter - self.outbox.peek()[0] if self.outbox.run_count else 0
+                self.dirty_dead_letters[number] = letter
 
     def dead_letters_done(self, last: int) -> None:
         """Forget the dead letters up to number `last`: they have reached their queues, or no queue takes them."""
@@ -425,112 +396,6 @@ class Queue:
                 break
             self.dead_letters_done(first + letter.run[COUNT] - 1)
 
-    # --- consumers ---
-
-    def serve(self, consumer: Consumer) -> None:
-        """Put an attached consumer into `service` if it has credit, and into `reserve` if it may get messages ahead."""
-        is_passive = self.settings.single_active and self.active is not consumer
-        if not consumer.attached or is_passive or self.pause is not None:
-            return
-        credit = consumer.window - consumer.unacked
-        if credit > 0 and not consumer.is_in_service:
-            consumer.is_in_service = True
-            self.service.setdefault(consumer.priority, deque()).append(consumer)
-        if consumer.ahead and credit + consumer.ahead > 0 and not consumer.is_in_reserve:
-            consumer.is_in_reserve = True
-            self.reserve.setdefault(consumer.priority, deque()).append(consumer)
-
-    def attach(self, consumer: Consumer) -> None:
-        """Add a new consumer."""
-        self.attached_ever += 1
-        consumer.number = self.attached_ever
-        self.consumers[consumer.key] = consumer
-        self.attached_count += 1
-        self.dirty_consumers[consumer.key] = None
-        self.serve_next()
-        self.serve(consumer)
-
-    def detach(self, consumer: Consumer) -> None:
-        """Give an attached consumer no more messages.
-
-        The single active consumer stays active until its node has given back the unsent messages, or until it holds
-        none. So the next one gets the messages in their order.
-        """
-        consumer.attached = False
-        self.attached_count -= 1
-        self.dirty_consumers[consumer.key] = None
-        self.leave_line(consumer)
-
-    def end_turn(self, consumer: Consumer) -> None:
-        """If this consumer is the single active consumer, make it inactive. `serve_next` chooses the next one."""
-        if self.active is consumer:
-            self.active = None
-
-    def resize(self, consumer: Consumer, window: int) -> None:
-        """Let an attached consumer hold `dedup_window` messages from now on."""
-        consumer.window = window
-        self.dirty_consumers[consumer.key] = None
-        if consumer.unacked >= window:
-            self._leave_service(consumer)
-        if consumer.unacked >= window + consumer.ahead:
-            self._leave_reserve(consumer)
-        self.serve(consumer)
-        self.note_load(consumer)
-
-    def drop_read_ahead(self, consumer: Consumer) -> None:
-        """Let no more messages lie ahead of a consumer, until its acks have shown again how fast it is."""
-        consumer.ahead = 0
-        self.dirty_consumers[consumer.key] = None
-        self.loaded.pop(consumer.key, None)
-        if not consumer.attached:
-            self.end_turn(consumer)
-        self._leave_reserve(consumer)
-
-    def note_load(self, consumer: Consumer) -> None:
-        """Note whether messages lie ahead of a consumer. Call this when its window or its messages have changed."""
-        if consumer.ahead and consumer.unacked > consumer.window:
-            self.loaded[consumer.key] = consumer
-        elif self.loaded:
-            self.loaded.pop(consumer.key, None)
-
-    def remove_consumer(self, consumer: Consumer) -> None:
-        """Forget a consumer that is not attached and holds nothing."""
-        del self.consumers[consumer.key]
-        self.end_turn(consumer)
-        self.loaded.pop(consumer.key, None)
-        self.getting.pop(consumer.key, None)
-        self.dirty_consumers[consumer.key] = None
-
-    def leave_line(self, consumer: Consumer) -> None:
-        """Assign no more messages to a consumer."""
-        self._leave_service(consumer)
-        self._leave_reserve(consumer)
-
-    def _leave_service(self, consumer: Consumer) -> None:
-        if consumer.is_in_service:
-            consumer.is_in_service = False
-            _leave(self.service, consumer)
-
-    def _leave_reserve(self, consumer: Consumer) -> None:
-        if consumer.is_in_reserve:
-            consumer.is_in_reserve = False
-            _leave(self.reserve, consumer)
-
-    def serve_next(self) -> None:
-        """Choose the next single active consumer if there is none: the highest priority, and of those the oldest."""
-        if not self.settings.single_active or self.active is not None:
-            return
-        attached = [consumer for consumer in self.consumers.values() if consumer.attached]
-        if attached:
-            self.active = min(attached, key=lambda consumer: (-consumer.priority, consumer.number))
-            self.serve(self.active)
-
-    def has_exclusive(self) -> bool:
-        """Whether an exclusive consumer is attached. An exclusive consumer is always the only one."""
-        return self.attached_count == 1 and any(
-            consumer.exclusive for consumer in self.consumers.values() if consumer.attached
-        )
-
     # --- time ---
 
     def next_due(self) -> int:
@@ -540,18 +405,11 @@ class Queue:
             run = lane.next_run()
             if run is not None and run[TRAITS][EXPIRES_AT]:
                 due = min(due or run[TRAITS][EXPIRES_AT], run[TRAITS][EXPIRES_AT])
-        if self.settings.expires_ms and not self.attached_count:
+        if self.settings.expires_ms and not self.consumers.attached_count:
             unused = self.used_ts + self.settings.expires_ms
             due = min(due or unused, unused)
-        for consumer in self.consumers.values() if self.has_timeouts else ():
+        for consumer in self.consumers.by_key.values() if self.has_timeouts else ():
             deadline = consumer.deadline() if consumer.timeout_ms else 0
             if deadline:
                 due = min(due or deadline, deadline)
         return due
-
-
-def _leave(lines: dict[int, deque[Consumer]], consumer: Consumer) -> None:
-    line = lines[consumer.priority]
-    line.remove(consumer)
-    if not line:
-        del lines[consumer.priority]

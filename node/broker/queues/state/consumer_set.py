@@ -1,0 +1,162 @@
+"""The consumers of one queue, and which of them may be assigned messages now."""
+
+from collections import deque
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from node.broker.queues.state.consumer import Consumer, ConsumerKey
+
+RoundRobin = dict[int, deque[Consumer]]
+"""Consumers by priority. Those of one priority are served in rotation. No deque is empty."""
+
+
+class Pause(NamedTuple):
+    """Who paused a queue, and when.
+
+    Args:
+        ts: in ms since 1970.
+        by: the user's name in UTF-8. The last character may be truncated.
+    """
+
+    ts: int
+    by: bytes
+
+
+@dataclass(slots=True, eq=False)
+class ConsumerSet:
+    """Invariant: `with_credit` holds exactly the eligible consumers whose window is not full.
+
+    A consumer is eligible if it is attached, the queue is not paused, and no other is the single active consumer.
+    `with_read_ahead_credit` holds the eligible ones that may be assigned messages beyond their window. It is served
+    when `with_credit` is empty. The assignment removes a consumer from either when it uses up its credit.
+    """
+
+    by_key: dict[ConsumerKey, Consumer] = field(default_factory=dict)  # also detached ones, and basic.get
+    attached_count: int = 0
+    attached_ever: int = 0
+    is_single_active: bool = False
+    active: Consumer | None = None  # the single active consumer
+    pause: Pause | None = None
+    with_credit: RoundRobin = field(default_factory=dict)
+    with_read_ahead_credit: RoundRobin = field(default_factory=dict)
+    reading_ahead: dict[ConsumerKey, Consumer] = field(default_factory=dict)  # hold more than their window
+    pending_gets: dict[ConsumerKey, Consumer] = field(default_factory=dict)  # holders whose basic.get waits
+    dirty: dict[ConsumerKey, None] = field(default_factory=dict)  # changed since the last checkpoint
+
+    def serve(self, consumer: Consumer) -> None:
+        """Put an eligible consumer into the rotations for which it has credit."""
+        is_passive = self.is_single_active and self.active is not consumer
+        if not consumer.attached or is_passive or self.pause is not None:
+            return
+        credit = consumer.window - consumer.unacked
+        if credit > 0 and not consumer.has_credit:
+            consumer.has_credit = True
+            self.with_credit.setdefault(consumer.priority, deque()).append(consumer)
+        if consumer.read_ahead and credit + consumer.read_ahead > 0 and not consumer.has_read_ahead_credit:
+            consumer.has_read_ahead_credit = True
+            self.with_read_ahead_credit.setdefault(consumer.priority, deque()).append(consumer)
+
+    def attach(self, consumer: Consumer) -> None:
+        self.attached_ever += 1
+        consumer.number = self.attached_ever
+        self.by_key[consumer.key] = consumer
+        self.attached_count += 1
+        self.dirty[consumer.key] = None
+        self.activate_next()
+        self.serve(consumer)
+
+    def detach(self, consumer: Consumer) -> None:
+        """Assign no more messages to an attached consumer.
+
+        The single active consumer stays active until its node has returned the unsent messages, or until it holds
+        none. So the next one gets the messages in order.
+        """
+        consumer.attached = False
+        self.attached_count -= 1
+        self.dirty[consumer.key] = None
+        self._revoke_credit(consumer)
+        self._revoke_read_ahead_credit(consumer)
+
+    def remove(self, consumer: Consumer) -> None:
+        """Remove a consumer that is detached and holds nothing."""
+        del self.by_key[consumer.key]
+        self.deactivate(consumer)
+        self.reading_ahead.pop(consumer.key, None)
+        self.pending_gets.pop(consumer.key, None)
+        self.dirty[consumer.key] = None
+
+    def resize(self, consumer: Consumer, window: int) -> None:
+        """Set the window of an attached consumer."""
+        consumer.window = window
+        self.dirty[consumer.key] = None
+        if consumer.unacked >= window:
+            self._revoke_credit(consumer)
+        if consumer.unacked >= window + consumer.read_ahead:
+            self._revoke_read_ahead_credit(consumer)
+        self.serve(consumer)
+        self.update_reading_ahead(consumer)
+
+    def drop_read_ahead(self, consumer: Consumer) -> None:
+        """End a consumer's read-ahead, until its acks have shown again how fast it is."""
+        consumer.read_ahead = 0
+        self.dirty[consumer.key] = None
+        self.reading_ahead.pop(consumer.key, None)
+        if not consumer.attached:
+            self.deactivate(consumer)
+        self._revoke_read_ahead_credit(consumer)
+
+    def update_reading_ahead(self, consumer: Consumer) -> None:
+        """Call this when the window of a consumer or its messages have changed."""
+        if consumer.read_ahead and consumer.unacked > consumer.window:
+            self.reading_ahead[consumer.key] = consumer
+        elif self.reading_ahead:
+            self.reading_ahead.pop(consumer.key, None)
+
+    def activate_next(self) -> None:
+        """Choose the single active consumer if there is none: the highest priority, and of those the oldest."""
+        if not self.is_single_active or self.active is not None:
+            return
+        attached = [consumer for consumer in self.by_key.values() if consumer.attached]
+        if attached:
+            self.active = min(attached, key=lambda consumer: (-consumer.priority, consumer.number))
+            self.serve(self.active)
+
+    def deactivate(self, consumer: Consumer) -> None:
+        if self.active is consumer:
+            self.active = None
+
+    def suspend(self, pause: Pause) -> None:
+        """Assign no more messages. The consumers stay attached, and keep what they hold."""
+        self.pause = pause
+        for consumer in self.by_key.values():
+            self._revoke_credit(consumer)
+            self._revoke_read_ahead_credit(consumer)
+
+    def resume(self) -> None:
+        """Serve the consumers again, the oldest first."""
+        self.pause = None
+        for consumer in sorted(self.by_key.values(), key=lambda each: each.number):
+            self.serve(consumer)
+
+    def has_exclusive(self) -> bool:
+        """Whether an exclusive consumer is attached. It is always the only one."""
+        return self.attached_count == 1 and any(
+            consumer.exclusive for consumer in self.by_key.values() if consumer.attached
+        )
+
+    def _revoke_credit(self, consumer: Consumer) -> None:
+        if consumer.has_credit:
+            consumer.has_credit = False
+            _leave(self.with_credit, consumer)
+
+    def _revoke_read_ahead_credit(self, consumer: Consumer) -> None:
+        if consumer.has_read_ahead_credit:
+            consumer.has_read_ahead_credit = False
+            _leave(self.with_read_ahead_credit, consumer)
+
+
+def _leave(rotations: RoundRobin, consumer: Consumer) -> None:
+    rotation = rotations[consumer.priority]
+    rotation.remove(consumer)
+    if not rotation:
+        del rotations[consumer.priority]
