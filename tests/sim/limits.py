@@ -24,7 +24,7 @@ import cluster.replication.origin
 import cluster.replication.read_barriers
 import cluster.replication.transient_group
 import node.broker.queues.base
-import node.broker.queues.checkpoint
+import node.broker.queues.checkpoint.layout
 import node.broker.queues.commands
 import node.broker.queues.state.consumer
 import node.session.delivery.consumer
@@ -56,7 +56,7 @@ CONSTANTS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
     (node.broker.queues.commands, "NO_ACK_WINDOW", (1, 10, 2_000)),
     (node.broker.queues.base, "ASSIGN_SLICES_MAX", (1, 4, 8_192)),
     (node.broker.queues.state.consumer, "HELD_SHIFT", (1, 3, 10)),
-    (node.broker.queues.checkpoint, "CHUNK_SHIFT", (1, 3, 8)),
+    (node.broker.queues.checkpoint.layout, "CHUNK_SHIFT", (1, 3, 8)),
     (node.broker.queues.read_ahead, "READ_AHEAD_MAX", (1, 5, 2_000)),
     (node.session.publishing.route_cache, "PLANS_MAX", (1, 16_384)),
     (node.session.delivery.locator, "RUNS_MAX", (1, 1024)),

@@ -5,9 +5,9 @@ from typing import Any
 
 import pytest
 
-from node.broker.queues import checkpoint as saving
 from node.broker.queues import commands, machine
 from node.broker.queues.base import QueueBase
+from node.broker.queues.checkpoint import layout
 from node.broker.queues.commands.framing import HEAD
 from node.broker.queues.handlers import message_ops, reconfigure
 from node.broker.queues.machine import QueueMachine
@@ -152,7 +152,7 @@ def delays_are_over_twice(patch: Patch) -> None:
     original = QueueMachine.checkpoint
 
     def checkpoint(machine: Any, *, full: bool) -> list[Any]:
-        sections = (saving.DELAYED, saving.DELAYED_BLOCK, saving.DELAYED_TAKEN)
+        sections = (layout.DELAYED, layout.DELAYED_BLOCK, layout.DELAYED_TAKEN)
         return [
             (key, value)
             for key, value in original(machine, full=full)

@@ -23,7 +23,7 @@ from node.broker.effects import (
     Reply,
     Slice,
 )
-from node.broker.queues import basic_get, checkpoint, checksums, read_ahead, restore
+from node.broker.queues import basic_get, checksums, read_ahead
 from node.broker.queues.assignment import assign
 from node.broker.queues.browse import (
     BrowsedRun,
@@ -34,6 +34,7 @@ from node.broker.queues.browse import (
     browse,
     first_waiting,
 )
+from node.broker.queues.checkpoint import machine_rows
 from node.broker.queues.handlers import reconfigure
 from node.broker.queues.handlers.reconfigure import Backfill
 from node.broker.queues.state import columns, packed
@@ -41,7 +42,7 @@ from node.broker.queues.state.consumer import Consumer, ConsumerKey
 from node.broker.queues.state.consumer_set import Pause
 from node.broker.queues.state.dead_letter_outbox import DeadLetter
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.refcounts import EntryRefCounts
+from node.broker.queues.state.refcounts import EntryRefCounts, live_counts
 from node.broker.queues.state.runs import COUNT, FIRST, LOG_INDEX, OFFSET, RETURNS, Run, size_of
 from node.broker.version import Behaviour
 
@@ -116,7 +117,7 @@ class QueueBase:
         self._effects: list[QueueEffect] = []
         self._deliveries: dict[int, list[Slice]] = {}
         self._slices_left = 0
-        self._changes = checkpoint.DirtyQueues()
+        self._changes = machine_rows.DirtyQueues()
 
     # --- saved state ---
 
@@ -136,7 +137,7 @@ class QueueBase:
             ValueError: a row is of another version, or was not made by this machine.
         """
         stored = list(rows)
-        queues, expired = restore.read(stored, in_blocks=self.version >= Behaviour.BLOCKS)
+        queues, expired = machine_rows.restore(stored, in_blocks=self.version >= Behaviour.BLOCKS)
         self._queues, self._expired = queues, dict.fromkeys(expired)
         self._consumers, self._sessions, self._dead = {}, {}, array("Q")
         self._unsaved_runs, self.is_save_due = 0, False
@@ -154,17 +155,17 @@ class QueueBase:
             for consumer in queue.consumers.by_key.values():
                 self._remember(consumer, queue)
         self._begin_timers()
-        self._all_live = checkpoint.live_counts(queues.values())
+        self._all_live = live_counts(queues.values())
         self._live = self._all_live.recent
         self._unfinished = {
             queue.uid: None for queue in queues.values() if queue.ready_count and queue.consumers.with_credit
         }
-        self._changes = checkpoint.DirtyQueues(is_started=bool(stored))
+        self._changes = machine_rows.DirtyQueues(is_started=bool(stored))
         self.has_leader_tasks = bool(self._expired or self._unfinished or self._lettered)
 
     def state_bytes(self) -> bytes:
         """Return the whole state as bytes. They are equal on all replicas that applied the same log."""
-        return checkpoint.state_bytes(self._queues, self._expired)
+        return machine_rows.state_bytes(self._queues, self._expired)
 
     def checksums(self, start: int, size: int) -> tuple[dict[int, int], int]:
         """Make checksums of `size` queues, from the uid `start` on; see `sums`."""
@@ -179,7 +180,7 @@ class QueueBase:
         wanted = list(indexes)
         found = {}
         for uid, queue in self._queues.items():
-            live = checkpoint.live_counts([queue])
+            live = live_counts([queue])
             if count := sum([live.get(index, 0) for index in wanted]):
                 found[uid] = count
         return found

@@ -7,8 +7,9 @@ from collections.abc import Iterator
 import pytest
 
 from cluster.replication.state_machine import Meta
-from node.broker.queues import base, browse, checkpoint, commands
+from node.broker.queues import base, browse, commands
 from node.broker.queues.browse import START, MessageState
+from node.broker.queues.checkpoint import layout
 from node.broker.queues.commands import MessageAction, MessageRange, Parts, QueueConfig
 from node.broker.queues.handlers import admission, reconfigure
 from node.broker.queues.machine import QueueMachine
@@ -18,10 +19,10 @@ from tests.broker.queues.driver import HEADER_BYTES, Driver, config, enqueue, en
 
 Q = 7
 BLOCK_SECTIONS = {
-    checkpoint.READY_BLOCK,
-    checkpoint.DELAYED_BLOCK,
-    checkpoint.DELAYED_TAKEN,
-    checkpoint.LETTER_BLOCK,
+    layout.READY_BLOCK,
+    layout.DELAYED_BLOCK,
+    layout.DELAYED_TAKEN,
+    layout.DEAD_LETTER_BLOCK,
 }
 CONFIGS = (
     config(x_dead_letter_exchange="dead", x_max_priority=2),
@@ -124,7 +125,7 @@ def test_replicas_agree_however_their_runs_are_packed(seed: int, monkeypatch: py
     assert view(driver.machine) == view(driver.machines[2])
     driver.run(commands.delete_queue(1, Q, if_unused=False, if_empty=False))
     driver.checkpoint()
-    assert (list(driver.store), dict(driver.machine.live())) == ([checkpoint.VERSION_KEY], {})
+    assert (list(driver.store), dict(driver.machine.live())) == ([layout.VERSION_KEY], {})
 
 
 MANY = 4096

@@ -11,8 +11,9 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, ru
 
 from node.broker.argument_tables import encode_table
 from node.broker.effects import Cancelled, Deliver, GetResult, Rejection, Reply
-from node.broker.queues import base, checkpoint, commands
+from node.broker.queues import base, commands
 from node.broker.queues.browse import START, MessageState, cursor_after
+from node.broker.queues.checkpoint import layout
 from node.broker.queues.commands import Parts, QueueConfig, pause_queue
 from node.broker.queues.state import consumer, lane
 from node.broker.queues.state.consumer import read_ahead_count
@@ -108,13 +109,13 @@ class QueueRules(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
         # Teardown also follows an example that ended before `start`.
-        self.limits = checkpoint.CHUNK_SHIFT, consumer.HELD_SHIFT, base.ASSIGN_SLICES_MAX, lane.BLOCK_RUNS
+        self.limits = layout.CHUNK_SHIFT, consumer.HELD_SHIFT, base.ASSIGN_SLICES_MAX, lane.BLOCK_RUNS
 
     @initialize(shifts=st.tuples(st.integers(0, 3), st.integers(0, 4)), slices=st.sampled_from([2, 999]))
     def start(self, shifts: tuple[int, int], slices: int) -> None:
-        checkpoint.CHUNK_SHIFT, consumer.HELD_SHIFT = shifts
+        layout.CHUNK_SHIFT, consumer.HELD_SHIFT = shifts
         base.ASSIGN_SLICES_MAX = slices
-        lane.BLOCK_RUNS = 1 << checkpoint.CHUNK_SHIFT
+        lane.BLOCK_RUNS = 1 << layout.CHUNK_SHIFT
         self.steps, self.checkpoint_every = 0, 1 + shifts[0]
         self.driver = Driver()
         self.model = Model()
@@ -123,7 +124,7 @@ class QueueRules(RuleBasedStateMachine):
             self.create(uid, auto_delete=uid == 3)
 
     def teardown(self) -> None:
-        checkpoint.CHUNK_SHIFT, consumer.HELD_SHIFT, base.ASSIGN_SLICES_MAX, lane.BLOCK_RUNS = self.limits
+        layout.CHUNK_SHIFT, consumer.HELD_SHIFT, base.ASSIGN_SLICES_MAX, lane.BLOCK_RUNS = self.limits
 
     @rule(uid=st.sampled_from(UIDS), auto_delete=st.booleans())
     def create(self, uid: int, auto_delete: bool) -> None:

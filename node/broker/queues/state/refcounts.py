@@ -9,6 +9,10 @@ from array import array
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 
+from node.broker.queues.state import packed
+from node.broker.queues.state.queue import Queue
+from node.broker.queues.state.runs import COUNT, LOG_INDEX
+
 PAGE_SHIFT = 8
 """A page has the counts of 2 ** PAGE_SHIFT entries."""
 PAGE_ENTRIES_MIN = 16
@@ -105,3 +109,13 @@ class EntryRefCounts(Mapping[int, int]):
     def _count(self, index: int) -> int:
         page = self.recent.pages.get(index >> PAGE_SHIFT)
         return self.recent.get(index) or (page[index & _SLOT_MASK] if page is not None else 0)
+
+
+def live_counts(queues: Iterable[Queue]) -> EntryRefCounts:
+    """Count the messages of queues: log index -> number of live messages."""
+    live = EntryRefCounts()
+    for queue in queues:
+        live.add([(run[LOG_INDEX], run[COUNT]) for run in queue.loose_runs()])
+        for block in queue.blocks():
+            live.add(packed.references(block))
+    return live

@@ -1,0 +1,103 @@
+"""The rows of ready runs, delayed runs and dead letters since version 14: the packed blocks that are in memory.
+
+Replicas may cut the same runs into different blocks.
+"""
+
+import struct
+from collections.abc import Iterator
+
+from node.broker.queues.checkpoint.layout import (
+    DEAD_LETTER_BLOCK,
+    DELAYED_BLOCK,
+    DELAYED_TAKEN,
+    LANE_KEY,
+    READY_BLOCK,
+    Rows,
+)
+from node.broker.queues.state import columns, dead_letter_outbox, packed
+from node.broker.queues.state.delayed import DUE, Remainder
+from node.broker.queues.state.queue import Queue
+
+TAKEN = struct.Struct(">I")
+
+
+def all_rows(queue: Queue) -> Iterator[tuple[bytes, bytes]]:
+    for place, values in queue.saved_blocks.items():
+        for number, value in values.items():
+            yield LANE_KEY.pack(b"Q", queue.uid, *place, number), value
+
+
+def add_changes(queue: Queue, rows: Rows) -> None:
+    """Compare all blocks with those in the store. That is quick: a block that has not changed is the same object."""
+    saved, present = queue.saved_blocks, pack(queue)
+    for place in {**saved, **present}:
+        before, now = saved.get(place, {}), present.get(place, {})
+        changed = [number for number in before if number not in now]
+        changed += [number for number, value in now.items() if before.get(number) != value]
+        for number in changed:
+            rows[LANE_KEY.pack(b"Q", queue.uid, *place, number)] = now.get(number)
+    queue.saved_blocks = present
+
+
+def saved_keys(queue: Queue) -> list[bytes]:
+    return [key for key, _ in all_rows(queue)]
+
+
+def pack(queue: Queue) -> dict[tuple[int, int], dict[int, bytes]]:
+    """Pack the runs of a queue. Returns the values of the rows with blocks, in the form of `Queue.saved_blocks`."""
+    values = {}
+    for lane in queue.lanes.values():
+        lane.pack()
+        values[READY_BLOCK, lane.priority] = dict(lane.packed)
+    if queue.delayed.count:
+        queue.delayed.pack()
+        delayed = queue.delayed.blocks.items()
+        values[DELAYED_BLOCK, 0] = {number: block for number, (block, _) in delayed}
+        values[DELAYED_TAKEN, 0] = {number: TAKEN.pack(taken) for number, (_, taken) in delayed if taken}
+    if queue.outbox.run_count:
+        queue.outbox.pack()
+        values[DEAD_LETTER_BLOCK, 0] = dict(queue.outbox.blocks)
+    return {place: found for place, found in values.items() if found}
+
+
+def read_block(queue: Queue, key: bytes, value: bytes) -> None:
+    """Collect a row. `restore` builds the queue when it has all of them."""
+    _, _, section, priority, number = LANE_KEY.unpack(key)
+    queue.saved_blocks.setdefault((section, priority), {})[number] = value
+
+
+def restore(queue: Queue) -> None:
+    """Give a queue the blocks of its rows. They are not copied, so a start takes no more memory than the queue did."""
+    saved = queue.saved_blocks
+    if saved and not queue.is_in_blocks:
+        raise ValueError(f"queue {queue.uid} has blocks, and is of a version without them")
+    for (section, priority), values in saved.items():
+        for number, block in values.items():
+            if section == READY_BLOCK:
+                put_ready(queue, priority, number, _checked(block, packed.FIELDS))
+            elif section == DELAYED_BLOCK:
+                taken = saved.get((DELAYED_TAKEN, 0), {}).get(number)
+                remainder = Remainder(_checked(block, DUE + 1), TAKEN.unpack(taken)[0] if taken else 0)
+                if remainder.run_count <= 0:
+                    raise ValueError(f"queue {queue.uid} has taken all of its delayed block {number}")
+                queue.delayed.restore(number, remainder)
+                queue.stored_bytes += packed.size_of(remainder.as_block())
+                queue.is_timed = True
+            elif section == DEAD_LETTER_BLOCK:
+                queue.outbox.add_block(number, _checked(block, dead_letter_outbox.FIELDS))
+                queue.stored_bytes += packed.size_of(block)
+
+
+def _checked(block: bytes, fields: int) -> bytes:
+    if not columns.is_valid(block, fields):
+        raise ValueError(f"a row of {len(block)} bytes is not a block of {fields} columns")
+    return block
+
+
+def put_ready(queue: Queue, priority: int, number: int, block: bytes) -> None:
+    queue.lane(priority).put_packed(number, block)
+    size_bytes = packed.size_of(block)
+    queue.ready_count += packed.message_count(block)
+    queue.ready_bytes += size_bytes
+    queue.stored_bytes += size_bytes
+    queue.is_timed = queue.is_timed or packed.expiries(block)[1] > 0

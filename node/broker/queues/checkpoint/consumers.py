@@ -1,0 +1,144 @@
+"""The rows of a queue's consumers, of their unacked deliveries, and of a pause."""
+
+import struct
+from collections.abc import Iterator
+
+from node.broker.queues.checkpoint.layout import (
+    CONSUMER,
+    CONSUMER_KEY,
+    HELD,
+    HELD_KEY,
+    PAUSE,
+    QUEUE_KEY,
+    Rows,
+    RunDecoder,
+)
+from node.broker.queues.state.consumer import Consumer, ConsumerKey, Held
+from node.broker.queues.state.consumer_set import Pause
+from node.broker.queues.state.queue import Queue
+from node.broker.queues.state.runs import COUNT, EXPIRES_AT, TRAITS, size_of
+
+CONSUMER_VALUE = struct.Struct(">QQBiQQQ")  # session, window, flags, priority, next id, timeout, number
+READ_AHEAD = struct.Struct(">QQQ")  # read-ahead, purged, request id
+HAS_READ_AHEAD = 8
+"""Flags a consumer whose row has the `READ_AHEAD` part, because one of its three values is not 0."""
+GIVEN = struct.Struct(">QQ")  # first delivery id, time of assignment
+HELD_VALUE = struct.Struct(">QQIIIHHBQI")
+SINCE = struct.Struct(">Q")  # before the name of the user who has paused the queue
+
+
+def all_rows(queue: Queue) -> Iterator[tuple[bytes, bytes]]:
+    for key, consumer in queue.consumers.by_key.items():
+        yield CONSUMER_KEY.pack(b"Q", queue.uid, CONSUMER, *key), _consumer_value(consumer)
+        for number, chunk in consumer.chunks.items():
+            yield HELD_KEY.pack(b"Q", queue.uid, HELD, *key, number), _held_value(chunk)
+    if queue.consumers.pause is not None:
+        yield QUEUE_KEY.pack(b"Q", queue.uid, PAUSE), _pause_value(queue.consumers.pause)
+
+
+def add_changes(queue: Queue, rows: Rows) -> None:
+    for key in queue.consumers.dirty:
+        _consumer_changes(queue, key, rows)
+    pause = queue.consumers.pause
+    if pause != queue.saved_pause:
+        rows[QUEUE_KEY.pack(b"Q", queue.uid, PAUSE)] = _pause_value(pause) if pause else None
+
+
+def _consumer_changes(queue: Queue, key: ConsumerKey, rows: Rows) -> None:
+    consumer = queue.consumers.by_key.get(key)
+    chunks = consumer.chunks if consumer is not None else {}
+    saved = queue.saved_consumers.get(key)
+    for number in saved or ():
+        if number not in chunks:
+            rows[HELD_KEY.pack(b"Q", queue.uid, HELD, *key, number)] = None
+    if consumer is not None:
+        rows[CONSUMER_KEY.pack(b"Q", queue.uid, CONSUMER, *key)] = _consumer_value(consumer)
+        for number in consumer.dirty_chunks:
+            if number in chunks:
+                rows[HELD_KEY.pack(b"Q", queue.uid, HELD, *key, number)] = _held_value(chunks[number])
+        consumer.dirty_chunks = {}
+        queue.saved_consumers[key] = dict.fromkeys(chunks)
+    elif saved is not None:
+        rows[CONSUMER_KEY.pack(b"Q", queue.uid, CONSUMER, *key)] = None
+        del queue.saved_consumers[key]
+
+
+def saved_keys(queue: Queue) -> Iterator[bytes]:
+    for key, chunks in queue.saved_consumers.items():
+        yield CONSUMER_KEY.pack(b"Q", queue.uid, CONSUMER, *key)
+        for number in chunks:
+            yield HELD_KEY.pack(b"Q", queue.uid, HELD, *key, number)
+    if queue.saved_pause is not None:
+        yield QUEUE_KEY.pack(b"Q", queue.uid, PAUSE)
+
+
+def _consumer_value(consumer: Consumer) -> bytes:
+    flags = consumer.attached | consumer.no_ack << 1 | consumer.exclusive << 2
+    ahead = b""
+    if consumer.read_ahead or consumer.purged or consumer.request_id:
+        flags |= HAS_READ_AHEAD
+        ahead = READ_AHEAD.pack(consumer.read_ahead, consumer.purged, consumer.request_id)
+    head = CONSUMER_VALUE.pack(
+        consumer.session[1],
+        consumer.window,
+        flags,
+        consumer.priority,
+        consumer.next_id,
+        consumer.timeout_ms,
+        consumer.number,
+    )
+    consumer.deadline()  # this also removes old times from `given`, so that equal states give equal rows
+    return head + ahead + b"".join([GIVEN.pack(*mark) for mark in consumer.given])
+
+
+def read_consumer(queue: Queue, key: bytes, value: bytes) -> None:
+    _, _, _, origin, number = CONSUMER_KEY.unpack(key)
+    session, window, flags, priority, next_id, timeout_ms, order = CONSUMER_VALUE.unpack_from(value)
+    consumer = Consumer(
+        (origin, number),
+        (origin, session),
+        window,
+        attached=bool(flags & 1),
+        no_ack=bool(flags & 2),
+        exclusive=bool(flags & 4),
+        priority=priority,
+        timeout_ms=timeout_ms,
+        number=order,
+        next_id=next_id,
+    )
+    at = CONSUMER_VALUE.size
+    if flags & HAS_READ_AHEAD:
+        consumer.read_ahead, consumer.purged, consumer.request_id = READ_AHEAD.unpack_from(value, at)
+        at += READ_AHEAD.size
+    consumer.given.extend((first_id, ts) for first_id, ts in GIVEN.iter_unpack(value[at:]))
+    queue.consumers.by_key[consumer.key] = consumer
+    if consumer.request_id:
+        queue.consumers.pending_gets[consumer.key] = consumer
+    queue.consumers.attached_count += consumer.attached
+    if timeout_ms:
+        queue.is_timed = queue.has_timeouts = True
+
+
+def _held_value(chunk: list[Held]) -> bytes:
+    pack_one = HELD_VALUE.pack
+    return b"".join([pack_one(first_id, *run[:6], *run[TRAITS]) for first_id, run in chunk])
+
+
+def read_held(queue: Queue, key: bytes, value: bytes, decoder: RunDecoder) -> None:
+    _, _, _, origin, number, chunk = HELD_KEY.unpack(key)
+    consumer = queue.consumers.by_key[origin, number]
+    held = [(fields[0], decoder.decode(fields[1:])) for fields in HELD_VALUE.iter_unpack(value)]
+    consumer.chunks[chunk] = held
+    for _, run in held:
+        consumer.unacked += run[COUNT]
+        queue.unacked_count += run[COUNT]
+        queue.is_timed = queue.is_timed or run[TRAITS][EXPIRES_AT] > 0
+    queue.stored_bytes += size_of(run for _, run in held)
+
+
+def _pause_value(pause: Pause) -> bytes:
+    return SINCE.pack(pause.ts) + pause.by
+
+
+def read_pause(queue: Queue, value: bytes) -> None:
+    queue.consumers.pause = Pause(SINCE.unpack_from(value)[0], value[SINCE.size :])

@@ -1,0 +1,59 @@
+"""The rows by which a queue detects duplicates: its x-dedup-ids, and the dead letters that it has accepted."""
+
+import struct
+from collections.abc import Iterator
+
+from node.broker.queues.checkpoint.layout import (
+    DEDUP,
+    NUMBER_KEY,
+    SOURCE,
+    Rows,
+)
+from node.broker.queues.state.dead_letter_sources import DeadLetterSource
+from node.broker.queues.state.queue import Queue
+
+RANGE = struct.Struct(">QQ")
+
+
+def all_rows(queue: Queue) -> Iterator[tuple[bytes, bytes]]:
+    for number in range(*queue.dedup_window.chunk_range()):
+        yield NUMBER_KEY.pack(b"Q", queue.uid, DEDUP, number), queue.dedup_window.chunk(number)
+    for source_uid, source in queue.sources.items():
+        yield NUMBER_KEY.pack(b"Q", queue.uid, SOURCE, source_uid), _source_value(source)
+
+
+def add_changes(queue: Queue, rows: Rows) -> None:
+    for source_uid in queue.dirty_sources:
+        source = queue.sources.get(source_uid)
+        rows[NUMBER_KEY.pack(b"Q", queue.uid, SOURCE, source_uid)] = _source_value(source) if source else None
+    window = queue.dedup_window
+    if window.tail == window.saved_tail:
+        return
+    low, high = window.chunk_range()
+    for number in range(window.saved_low, min(window.saved_high, low)):
+        rows[NUMBER_KEY.pack(b"Q", queue.uid, DEDUP, number)] = None
+    for number in range(max(low, window.saved_high - 1), high):
+        rows[NUMBER_KEY.pack(b"Q", queue.uid, DEDUP, number)] = window.chunk(number)
+
+
+def saved_keys(queue: Queue) -> Iterator[bytes]:
+    for source_uid in {**queue.sources, **queue.dirty_sources}:
+        yield NUMBER_KEY.pack(b"Q", queue.uid, SOURCE, source_uid)
+    for number in range(queue.dedup_window.saved_low, queue.dedup_window.saved_high):
+        yield NUMBER_KEY.pack(b"Q", queue.uid, DEDUP, number)
+
+
+def read_dedup(queue: Queue, key: bytes, value: bytes) -> None:
+    queue.dedup_window.read_chunk(NUMBER_KEY.unpack(key)[3], value)
+
+
+def _source_value(source: DeadLetterSource) -> bytes:
+    return b"".join(
+        [RANGE.pack(source.low, len(source.taken)), *[RANGE.pack(*pair) for pair in source.taken]]
+    )
+
+
+def read_source(queue: Queue, key: bytes, value: bytes) -> None:
+    low, count = RANGE.unpack_from(value)
+    pairs = [RANGE.unpack_from(value, RANGE.size * (number + 1)) for number in range(count)]
+    queue.sources[NUMBER_KEY.unpack(key)[3]] = DeadLetterSource(low, [(first, last) for first, last in pairs])

@@ -1,0 +1,113 @@
+"""The header row of a queue: its counters, configuration, lanes, and the order of its consumers."""
+
+import struct
+from collections import deque
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from node.broker.queues.checkpoint.layout import (
+    ROW_VERSION,
+)
+from node.broker.queues.commands import QueueConfig
+from node.broker.queues.state.consumer import ConsumerKey
+from node.broker.queues.state.consumer_set import RoundRobin
+from node.broker.queues.state.queue import Queue
+
+HEADER_VALUE = struct.Struct(">BQQQHQIBI")
+"""Version, consumers ever attached, next dead letter, last use, origin and id of the active consumer, bytes of the
+config, number of lanes, number of priorities in `with_credit`."""
+LANE_HEAD = struct.Struct(">BQ")  # priority, head position
+ROTATION = struct.Struct(">iI")  # priority, consumers
+MEMBER = struct.Struct(">HQ")
+EXTENSION = struct.Struct(">QQQ")
+"""Revision, first and last entry to backfill; `with_read_ahead_credit` follows. A header has this part only if the
+queue's arguments were changed online, or if consumers have read-ahead credit."""
+
+
+class ConsumerOrder(NamedTuple):
+    """The consumers that a header refers to. Their own rows come later, so `link` resolves the keys at the end."""
+
+    active: ConsumerKey | None
+    with_credit: dict[int, list[ConsumerKey]]
+    with_read_ahead_credit: dict[int, list[ConsumerKey]]
+
+
+def encode(queue: Queue) -> bytes:
+    config, consumers = queue.config.encode(), queue.consumers
+    active = consumers.active.key if consumers.active is not None else (0, 0)
+    parts = [
+        HEADER_VALUE.pack(
+            ROW_VERSION,
+            consumers.attached_ever,
+            queue.outbox.next_number,
+            queue.used_ts,
+            *active,
+            len(config),
+            len(queue.lanes) - 1,
+            len(consumers.with_credit),
+        ),
+        config,
+    ]
+    parts += [LANE_HEAD.pack(lane.priority, lane.head) for lane in queue.in_order]
+    parts += _encode_rotations(consumers.with_credit)
+    if queue.revision or consumers.with_read_ahead_credit:
+        parts.append(EXTENSION.pack(queue.revision, *queue.backfill_pending))
+        parts += _encode_rotations(consumers.with_read_ahead_credit)
+    return b"".join(parts)
+
+
+def decode(uid: int, value: bytes, *, in_blocks: bool) -> tuple[Queue, ConsumerOrder]:
+    version, ever, next_number, used_ts, origin, active, config_bytes, lanes, rotations = (
+        HEADER_VALUE.unpack_from(value)
+    )
+    if version != ROW_VERSION:
+        raise ValueError(f"row of queue {uid} has version {version}, this is {ROW_VERSION}")
+    at = HEADER_VALUE.size + config_bytes
+    queue = Queue(uid, QueueConfig.decode(value[HEADER_VALUE.size : at]), is_in_blocks=in_blocks)
+    queue.consumers.attached_ever, queue.outbox.next_number, queue.used_ts = ever, next_number, used_ts
+    order = ConsumerOrder((origin, active) if origin else None, {}, {})
+    for _ in range(lanes + 1):
+        priority, head = LANE_HEAD.unpack_from(value, at)
+        queue.lane(priority).head = head
+        at += LANE_HEAD.size
+    for _ in range(rotations):
+        at = _decode_rotation(value, at, order.with_credit)
+    if at < len(value):
+        queue.revision, first, last = EXTENSION.unpack_from(value, at)
+        queue.backfill_pending = (first, last)
+        at += EXTENSION.size
+    while at < len(value):
+        at = _decode_rotation(value, at, order.with_read_ahead_credit)
+    return queue, order
+
+
+def link(queue: Queue, order: ConsumerOrder) -> None:
+    """Put the restored consumers of a queue in their order."""
+    consumers, by_key = queue.consumers, queue.consumers.by_key
+    for priority, keys in order.with_credit.items():
+        consumers.with_credit[priority] = deque([by_key[key] for key in keys])
+        for key in keys:
+            by_key[key].has_credit = True
+    for priority, keys in order.with_read_ahead_credit.items():
+        consumers.with_read_ahead_credit[priority] = deque([by_key[key] for key in keys])
+        for key in keys:
+            by_key[key].has_read_ahead_credit = True
+    if order.active is not None:
+        consumers.active = by_key[order.active]
+    for consumer in by_key.values():
+        consumers.update_reading_ahead(consumer)
+
+
+def _encode_rotations(rotations: RoundRobin) -> Iterator[bytes]:
+    for priority in sorted(rotations, reverse=True):
+        yield ROTATION.pack(priority, len(rotations[priority]))
+        yield from [MEMBER.pack(*consumer.key) for consumer in rotations[priority]]
+
+
+def _decode_rotation(value: bytes, at: int, rotations: dict[int, list[ConsumerKey]]) -> int:
+    """Add the consumers of one priority to `rotations`. Returns the offset after them."""
+    priority, size = ROTATION.unpack_from(value, at)
+    start = at + ROTATION.size
+    stop: int = start + size * MEMBER.size
+    rotations[priority] = list(MEMBER.iter_unpack(value[start:stop]))
+    return stop

@@ -1,0 +1,73 @@
+"""The layout of the queue machine's rows.
+
+Keys, all big-endian:
+
+    0                                        version of the layout
+    X uid                                    an expired queue
+    Q uid 0                                  queue: version, numbers, config, lanes, consumers with credit
+    Q uid 1 priority u8 chunk u64            ready runs at positions chunk * 256 ...
+    Q uid 2 priority u8 chunk u64            returned runs, newest first
+    Q uid 3 origin u16 consumer u64          a consumer
+    Q uid 4 origin u16 consumer u64 chunk    what it holds: delivery ids chunk * 1024 ...
+    Q uid 5 due u64 index u64 offset first   a delayed run
+    Q uid 6 number u64                       dead letters that wait to be forwarded
+    Q uid 7 chunk u64                        deduplication ids at positions chunk * 256 ...
+    Q uid 8 source u64                       which dead letters of another queue have arrived
+    Q uid 9                                  its consumers are paused: since when, and by whom
+    Q uid 10 priority u8 number u64          a block of ready runs
+    Q uid 11 0 number u64                    a block of delayed runs
+    Q uid 12 0 number u64                    how many runs of that block were released; no row: none
+    Q uid 13 0 number u64                    a block of dead letters, by the number of its first message
+
+Version 14 has sections 10 to 13 in place of 1, 5 and 6. A queue converts at its first checkpoint in that version.
+
+If a long queue changes at both ends, only its header and the chunks at the ends are rewritten. Counters, reference
+counts, timers and sessions are not stored: they are derived from the rows.
+"""
+
+import struct
+from collections.abc import Iterable
+
+from node.broker.queues.state.runs import EXPIRES_AT, PLAIN, TRAITS, Run, Traits
+
+ROW_VERSION = 2
+CHUNK_SHIFT = 8
+"""A chunk has 2 ** CHUNK_SHIFT runs (10 KiB). Chunks are small, because each checkpoint of a busy queue writes some."""
+
+VERSION_KEY = b"0"  # it comes before all other keys
+HEADER, READY, RETURNED, CONSUMER, HELD, DELAYED, DEAD_LETTER, DEDUP, SOURCE, PAUSE = range(10)
+READY_BLOCK, DELAYED_BLOCK, DELAYED_TAKEN, DEAD_LETTER_BLOCK = range(10, 14)
+EXPIRED_KEY = struct.Struct(">cQ")
+QUEUE_KEY = struct.Struct(">cQB")
+LANE_KEY = struct.Struct(">cQBBQ")  # also the key of a block
+NUMBER_KEY = struct.Struct(">cQBQ")  # key of a letter, a chunk of deduplication ids, or a source
+CONSUMER_KEY = struct.Struct(">cQBHQ")
+HELD_KEY = struct.Struct(">cQBHQQ")
+DELAYED_KEY = struct.Struct(">cQBQQII")
+RUN = struct.Struct(">QIIIHHBQI")
+"""Log index, command offset, first record, count, returns, failures, then the traits."""
+
+Rows = dict[bytes, bytes | None]
+"""Changed rows by key. None deletes a row."""
+
+
+def chunk_count(runs: int) -> int:
+    return (runs + (1 << CHUNK_SHIFT) - 1) >> CHUNK_SHIFT
+
+
+def encode_runs(runs: Iterable[Run]) -> bytes:
+    pack_one = RUN.pack
+    return b"".join([pack_one(*run[:6], *run[TRAITS]) for run in runs])
+
+
+class RunDecoder:
+    """Makes runs of the fields of `RUN`. Runs share equal traits, to save memory."""
+
+    def __init__(self) -> None:
+        self._traits: dict[Traits, Traits] = {PLAIN: PLAIN}
+
+    def decode(self, fields: tuple[int, ...]) -> Run:
+        traits = (fields[6], fields[7], fields[8])
+        if not traits[EXPIRES_AT]:
+            traits = self._traits.setdefault(traits, traits)
+        return (fields[0], fields[1], fields[2], fields[3], fields[4], fields[5], traits)

@@ -1,0 +1,207 @@
+"""Writes all rows or the changed rows of a queue machine, and restores its queues from them."""
+
+from collections.abc import Iterable, Iterator, Mapping
+
+from cluster.replication.state_machine import Row
+from node.broker.queues.checkpoint import blocks, consumers, duplicates, header, layout, returned, unpacked
+from node.broker.queues.checkpoint.layout import (
+    EXPIRED_KEY,
+    HEADER,
+    QUEUE_KEY,
+    ROW_VERSION,
+    VERSION_KEY,
+    Rows,
+    RunDecoder,
+)
+from node.broker.queues.state.lane import SavedLane
+from node.broker.queues.state.queue import Queue
+
+
+class DirtyQueues:
+    """Knows which queues have changed since the last checkpoint. Each queue knows what has changed in it."""
+
+    def __init__(self, *, is_started: bool = False) -> None:
+        self._is_started = is_started  # the store has the row of the version
+        self._touched: dict[int, None] = {}
+        self._expired: dict[int, None] = {}
+        self._gone: dict[bytes, None] = {}
+
+    def touch(self, uid: int) -> None:
+        """Note a change in a queue."""
+        self._touched[uid] = None
+
+    def expire(self, uid: int) -> None:
+        """Note that a queue has expired, or that an expired queue was forgotten."""
+        self._expired[uid] = None
+
+    def drop(self, queue: Queue) -> None:
+        """Note that a queue is gone, with all its rows."""
+        self._gone.update(dict.fromkeys(_saved_keys(queue)))
+        self._touched.pop(queue.uid, None)
+
+    def changed_rows(
+        self, queues: Mapping[int, Queue], expired: Mapping[int, None], *, in_blocks: bool
+    ) -> list[Row]:
+        """Return the rows that differ from the store. The caller must write them.
+
+        Args:
+            in_blocks: every member of the group can read blocks.
+        """
+        # If a uid was dropped and created again, its new rows replace the deletions: each key is there once.
+        rows: Rows = dict.fromkeys(self._gone)
+        if not self._is_started:
+            rows[VERSION_KEY] = bytes((ROW_VERSION,))
+        for uid in self._expired:
+            rows[EXPIRED_KEY.pack(b"X", uid)] = b"" if uid in expired else None
+        for uid in self._touched:
+            queue = queues[uid]
+            if in_blocks and not queue.is_in_blocks:
+                rows.update(dict.fromkeys(unpacked.saved_keys(queue)))
+                queue.is_in_blocks = True
+            _add_changes(queue, rows)
+        self._reset()
+        return list(rows.items())
+
+    def all_rows(
+        self, queues: Mapping[int, Queue], expired: Mapping[int, None], *, in_blocks: bool
+    ) -> list[tuple[bytes, bytes]]:
+        """Return all rows in the order of their keys. The caller must replace the rows in the store by them."""
+        for queue in queues.values():
+            queue.is_in_blocks = in_blocks
+            queue.saved_blocks = blocks.pack(queue) if in_blocks else {}
+            _mark_saved(queue)
+        rows = _all_rows(queues, expired, in_blocks=in_blocks)
+        self._reset()
+        return rows
+
+    def _reset(self) -> None:
+        self._is_started = True
+        self._touched, self._expired, self._gone = {}, {}, {}
+
+
+def state_bytes(queues: Mapping[int, Queue], expired: Mapping[int, None]) -> bytes:
+    """Return all rows as one string of bytes. Each key and each value has its length before it."""
+    parts: list[bytes] = []
+    for row in _all_rows(queues, expired, in_blocks=False):
+        for part in row:
+            parts.append(len(part).to_bytes(4, "big"))
+            parts.append(part)
+    return b"".join(parts)
+
+
+def restore(rows: Iterable[tuple[bytes, bytes]], *, in_blocks: bool) -> tuple[dict[int, Queue], list[int]]:
+    """Return the queues by uid, and the uids of expired queues.
+
+    Args:
+        in_blocks: the group is at a version with blocks. Some queues may still have older rows.
+
+    Raises:
+        ValueError: a row is of another version, or not of a queue machine.
+    """
+    queues: dict[int, Queue] = {}
+    orders: dict[int, header.ConsumerOrder] = {}
+    expired: list[int] = []
+    decoder = RunDecoder()
+    # In key order, a queue comes before its runs, and a consumer before its deliveries.
+    for number, (key, value) in enumerate(sorted(rows)):
+        if not number:
+            if key != VERSION_KEY or value != bytes((ROW_VERSION,)):
+                raise ValueError(f"rows of a queue machine of version {value!r}, this is {ROW_VERSION}")
+        elif key[:1] == b"X":
+            expired.append(EXPIRED_KEY.unpack(key)[1])
+        elif key[:1] == b"Q":
+            _, uid, section = QUEUE_KEY.unpack_from(key)
+            if section == HEADER:
+                queues[uid], orders[uid] = header.decode(uid, value, in_blocks=in_blocks)
+            else:
+                _read_section(queues[uid], section, key, value, decoder)
+        else:
+            raise _foreign_row(key)
+    for uid, queue in queues.items():
+        header.link(queue, orders[uid])
+        blocks.restore(queue)
+        _mark_saved(queue)
+    return queues, expired
+
+
+def _read_section(queue: Queue, section: int, key: bytes, value: bytes, decoder: RunDecoder) -> None:
+    if section in (layout.READY, layout.DELAYED, layout.DEAD_LETTER):
+        queue.is_in_blocks = False
+    match section:
+        case layout.READY_BLOCK | layout.DELAYED_BLOCK | layout.DELAYED_TAKEN | layout.DEAD_LETTER_BLOCK:
+            blocks.read_block(queue, key, value)
+        case layout.READY:
+            unpacked.read_ready(queue, key, value)
+        case layout.DELAYED:
+            unpacked.read_delayed(queue, key, value, decoder)
+        case layout.DEAD_LETTER:
+            unpacked.read_dead_letter(queue, key, value, decoder)
+        case layout.RETURNED:
+            returned.read_returned(queue, key, value, decoder)
+        case layout.CONSUMER:
+            consumers.read_consumer(queue, key, value)
+        case layout.HELD:
+            consumers.read_held(queue, key, value, decoder)
+        case layout.PAUSE:
+            consumers.read_pause(queue, value)
+        case layout.DEDUP:
+            duplicates.read_dedup(queue, key, value)
+        case layout.SOURCE:
+            duplicates.read_source(queue, key, value)
+        case _:
+            raise _foreign_row(key)
+
+
+def _foreign_row(key: bytes) -> ValueError:
+    return ValueError(f"row {key!r} is not of a queue machine")
+
+
+def _all_rows(
+    queues: Mapping[int, Queue], expired: Mapping[int, None], *, in_blocks: bool
+) -> list[tuple[bytes, bytes]]:
+    rows = [(VERSION_KEY, bytes((ROW_VERSION,)))]
+    rows += [(EXPIRED_KEY.pack(b"X", uid), b"") for uid in expired]
+    for queue in queues.values():
+        rows.append((QUEUE_KEY.pack(b"Q", queue.uid, HEADER), header.encode(queue)))
+        for part in (returned, blocks if in_blocks else unpacked, consumers, duplicates):
+            rows += part.all_rows(queue)
+    rows.sort()
+    return rows
+
+
+def _add_changes(queue: Queue, rows: Rows) -> None:
+    rows[QUEUE_KEY.pack(b"Q", queue.uid, HEADER)] = header.encode(queue)
+    for part in (returned, blocks if queue.is_in_blocks else unpacked, consumers, duplicates):
+        part.add_changes(queue, rows)
+    _mark_saved_parts(queue)
+
+
+def _saved_keys(queue: Queue) -> Iterator[bytes]:
+    """Yield the keys of all rows that the store may have of a queue."""
+    yield QUEUE_KEY.pack(b"Q", queue.uid, HEADER)
+    for part in (returned, blocks if queue.is_in_blocks else unpacked, consumers, duplicates):
+        yield from part.saved_keys(queue)
+
+
+def _mark_saved(queue: Queue) -> None:
+    """Note that the store has exactly the present state of this queue."""
+    queue.saved_consumers = {}
+    for key, consumer in queue.consumers.by_key.items():
+        consumer.dirty_chunks = {}
+        queue.saved_consumers[key] = dict.fromkeys(consumer.chunks)
+    for lane in queue.lanes.values():
+        lane.saved = SavedLane()
+    _mark_saved_parts(queue)
+
+
+def _mark_saved_parts(queue: Queue) -> None:
+    for lane in queue.lanes.values():
+        saved = lane.saved
+        saved.ready_low, saved.ready_high = unpacked.ready_chunks(lane)
+        saved.tail = lane.end
+        saved.returned = lane.returned_kept = len(lane.returned)
+        lane.is_head_taken = False
+        lane.changed_end = 0
+    queue.dedup_window.mark_saved()
+    queue.saved_pause = queue.consumers.pause
+    queue.consumers.dirty, queue.dirty_dead_letters, queue.dirty_delayed, queue.dirty_sources = {}, {}, {}, {}

@@ -1,0 +1,58 @@
+"""The rows of the runs that came back from consumers. These are never packed."""
+
+from collections.abc import Iterator
+
+from node.broker.queues.checkpoint import layout
+from node.broker.queues.checkpoint.layout import (
+    LANE_KEY,
+    RETURNED,
+    RUN,
+    Rows,
+    RunDecoder,
+    chunk_count,
+    encode_runs,
+)
+from node.broker.queues.state.lane import Lane
+from node.broker.queues.state.queue import Queue
+from node.broker.queues.state.runs import COUNT, EXPIRES_AT, TRAITS, size_of
+
+
+def all_rows(queue: Queue) -> Iterator[tuple[bytes, bytes]]:
+    for lane in queue.lanes.values():
+        yield from _returned_rows(queue.uid, lane, 0)
+
+
+def add_changes(queue: Queue, rows: Rows) -> None:
+    for lane in queue.lanes.values():
+        for number in range(chunk_count(len(lane.returned)), chunk_count(lane.saved.returned)):
+            rows[LANE_KEY.pack(b"Q", queue.uid, RETURNED, lane.priority, number)] = None
+        if lane.returned_kept < max(lane.saved.returned, len(lane.returned)):
+            rows.update(_returned_rows(queue.uid, lane, lane.returned_kept >> layout.CHUNK_SHIFT))
+
+
+def saved_keys(queue: Queue) -> Iterator[bytes]:
+    for lane in queue.lanes.values():
+        for number in range(chunk_count(lane.saved.returned)):
+            yield LANE_KEY.pack(b"Q", queue.uid, RETURNED, lane.priority, number)
+
+
+def _returned_rows(uid: int, lane: Lane, first: int) -> list[tuple[bytes, bytes]]:
+    returned, size = lane.returned, 1 << layout.CHUNK_SHIFT
+    return [
+        (
+            LANE_KEY.pack(b"Q", uid, RETURNED, lane.priority, number),
+            encode_runs(returned[number * size : number * size + size]),
+        )
+        for number in range(first, chunk_count(len(returned)))
+    ]
+
+
+def read_returned(queue: Queue, key: bytes, value: bytes, decoder: RunDecoder) -> None:
+    runs = [decoder.decode(fields) for fields in RUN.iter_unpack(value)]
+    queue.lane(LANE_KEY.unpack(key)[3]).returned.extend(runs)
+    for run in runs:
+        queue.ready_count += run[COUNT]
+        queue.is_timed = queue.is_timed or run[TRAITS][EXPIRES_AT] > 0
+    size_bytes = size_of(runs)
+    queue.ready_bytes += size_bytes
+    queue.stored_bytes += size_bytes
