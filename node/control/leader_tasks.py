@@ -65,8 +65,10 @@ class LeaderTaskRunner:
     def _run_group(self, group: int, machine: QueueMachine) -> None:
         tasks = machine.leader_tasks()
         self._reconciler.delete_expired(group, tasks.expired)
-        if tasks.lettered:
-            self._dead_lettering.forward(group, {uid: machine.dead_letters(uid) for uid in tasks.lettered})
+        if tasks.with_dead_letters:
+            self._dead_lettering.forward(
+                group, {uid: machine.dead_letters(uid) for uid in tasks.with_dead_letters}
+            )
         else:
             self._dead_lettering.leave(group)
         if tasks.unfinished and not self._host.stream(group).is_busy:

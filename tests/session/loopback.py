@@ -213,7 +213,7 @@ class Loopback:
         """What the leader's node does for dead letters."""
         before = (self.submitted, len(self._barriers))
         for group, machine in self.machines.items():
-            if lettered := machine.leader_tasks().lettered:
+            if lettered := machine.leader_tasks().with_dead_letters:
                 self.frontend.dead_lettering.forward(
                     group, {uid: machine.dead_letters(uid) for uid in lettered}
                 )

@@ -23,9 +23,9 @@ import cluster.replication.group
 import cluster.replication.origin
 import cluster.replication.read_barriers
 import cluster.replication.transient_group
-import node.broker.queues.base
 import node.broker.queues.checkpoint.layout
 import node.broker.queues.commands
+import node.broker.queues.engine
 import node.broker.queues.state.consumer
 import node.session.delivery.consumer
 import node.session.delivery.locator
@@ -54,7 +54,7 @@ CONSTANTS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
     (cluster.repair.snapshot_transfers, "SENDERS_MAX", (1, 2)),
     (cluster.raft.log, "TAIL_BYTES_MAX", (0, 300, 4 << 20)),
     (node.broker.queues.commands, "NO_ACK_WINDOW", (1, 10, 2_000)),
-    (node.broker.queues.base, "ASSIGN_SLICES_MAX", (1, 4, 8_192)),
+    (node.broker.queues.engine, "ASSIGN_SLICES_MAX", (1, 4, 8_192)),
     (node.broker.queues.state.consumer, "HELD_SHIFT", (1, 3, 10)),
     (node.broker.queues.checkpoint.layout, "CHUNK_SHIFT", (1, 3, 8)),
     (node.broker.queues.read_ahead, "READ_AHEAD_MAX", (1, 5, 2_000)),

@@ -28,7 +28,7 @@ from cluster.replication.transient_group import TransientLink
 from cluster.types import Configuration, EntryKind, SnapshotMeta
 from node.broker.errors import UnknownCommand
 from node.broker.metadata.machine import MetadataMachine
-from node.broker.queues import base
+from node.broker.queues import engine
 from node.broker.queues.commands import framing
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state import consumer
@@ -310,7 +310,7 @@ def memory_batches_are_not_sent_again(patch: Patch) -> None:
 
 def consumers_stand_in_no_order(patch: Patch) -> None:
     """A set instead of a line: which consumer is served depends on where objects lie in memory."""
-    original = base.assign
+    original = engine.assign
 
     def assign(which: Queue, slices_max: int, now: int, assigned: Any, *, may_fill: bool) -> int:
         for priority, line in which.consumers.with_credit.items():
@@ -319,7 +319,7 @@ def consumers_stand_in_no_order(patch: Patch) -> None:
             )
         return original(which, slices_max, now, assigned, may_fill=may_fill)
 
-    patch.setattr(base, "assign", assign)
+    patch.setattr(engine, "assign", assign)
 
 
 def apply_looks_at_the_clock(patch: Patch) -> None:
@@ -357,7 +357,7 @@ def returned_messages_go_to_the_end(patch: Patch) -> None:
 
 def windows_are_passed_by_one(patch: Patch) -> None:
     """A consumer is assigned one message more than its window."""
-    original = base.assign
+    original = engine.assign
 
     def assign(which: Queue, *rest: Any, may_fill: bool) -> int:
         handlers = [taker for line in which.consumers.with_credit.values() for taker in line]
@@ -368,7 +368,7 @@ def windows_are_passed_by_one(patch: Patch) -> None:
             taker.window -= 1
         return given
 
-    patch.setattr(base, "assign", assign)
+    patch.setattr(engine, "assign", assign)
 
 
 def a_settled_range_is_one_too_long(patch: Patch) -> None:

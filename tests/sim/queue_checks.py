@@ -54,7 +54,7 @@ class QueueChecks:
 
     def _prefetch(self, who: str, machine: QueueMachine) -> None:
         """Check that no consumer holds more than its window. During a cancel, the window before the cancel counts."""
-        for consumer, queue in machine._consumers.values():
+        for consumer, queue in machine._engine.consumers.by_key.values():
             key = (queue.uid, consumer.key, consumer.number)
             if consumer.window:
                 self._open_windows[key] = consumer.window
@@ -201,7 +201,7 @@ def _timer(who: str, machine: QueueMachine, queue: Queue) -> None:
         raise Violation("timers", f"{who} is due and not timed")
     if queue.is_timed and due and (not queue.due_ts or queue.due_ts > due):
         raise Violation("timers", f"{who} is due at {due}, known for {queue.due_ts}")
-    if queue.due_ts and (queue.due_ts, queue.uid) not in machine._timers:
+    if queue.due_ts and (queue.due_ts, queue.uid) not in machine._engine.timers.heap:
         raise Violation("timers", f"{who} is due at {queue.due_ts}, and in no timer")
 
 

@@ -5,11 +5,11 @@ from typing import Any
 
 import pytest
 
-from node.broker.queues import commands, machine
-from node.broker.queues.base import QueueBase
+from node.broker.queues import commands
 from node.broker.queues.checkpoint import layout
 from node.broker.queues.commands.framing import HEAD
-from node.broker.queues.handlers import message_ops, reconfigure
+from node.broker.queues.engine import Engine
+from node.broker.queues.handlers import message_ops, publishing, reconfigure
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state import lane
 from node.broker.queues.state.consumer import Consumer
@@ -175,12 +175,12 @@ def dedup_ids_are_forgotten_at_restore(patch: Patch) -> None:
 
 def dedup_ids_are_not_looked_at(patch: Patch) -> None:
     """What is sent again is there twice."""
-    original = machine.admit
+    original = publishing.admit
 
     def admit(queue: Any, run: Any, options: Any, *rest: Any) -> Any:
         return original(queue, run, options and options._replace(dedup_ids=()), *rest)
 
-    patch.setattr(machine, "admit", admit)
+    patch.setattr(publishing, "admit", admit)
 
 
 def what_returns_has_no_priority(patch: Patch) -> None:
@@ -230,14 +230,14 @@ def one_more_failure_is_allowed(patch: Patch) -> None:
 
 def timers_are_forgotten_at_restore(patch: Patch) -> None:
     """A replica that restarts does not know what is due."""
-    original = QueueBase.restore
+    original = QueueMachine.restore
 
     def restore(machine: Any, rows: Any) -> None:
         with pytest.MonkeyPatch.context() as once:
             once.setattr(Queue, "next_due", lambda _: 0)
             original(machine, rows)
 
-    patch.setattr(QueueBase, "restore", restore)
+    patch.setattr(QueueMachine, "restore", restore)
 
 
 def consumers_time_out_early(patch: Patch) -> None:
@@ -248,14 +248,14 @@ def consumers_time_out_early(patch: Patch) -> None:
 
 def what_times_out_is_lost(patch: Patch) -> None:
     """What is taken from a slow consumer counts as settled."""
-    original = QueueBase.time_out
+    original = Engine.time_out
 
     def time_out(machine: Any, consumer: Any, queue: Any) -> None:
         with pytest.MonkeyPatch.context() as once:
             once.setattr(Queue, "requeue", lambda queue, runs, **_: queue.gone.extend(runs))
             original(machine, consumer, queue)
 
-    patch.setattr(QueueBase, "time_out", time_out)
+    patch.setattr(Engine, "time_out", time_out)
 
 
 def commits_come_in_pieces(patch: Patch) -> None:
@@ -300,7 +300,7 @@ def settlements_do_not_wait_for_the_commit(patch: Patch) -> None:
 
 def changes_are_not_brought(patch: Patch) -> None:
     """A queue's group hears of other arguments only from the node that changed them."""
-    patch.setattr(QueueBase, "followed", lambda *_: None)
+    patch.setattr(QueueMachine, "followed", lambda *_: None)
 
 
 def messages_keep_their_time_to_live(patch: Patch) -> None:

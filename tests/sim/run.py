@@ -424,7 +424,7 @@ class Run:
         for core in cores:
             if core.frontend.open_requests or core.frontend.connection_count or core.frontend.pending_bytes:
                 return False
-            if any(machine._consumers for machine in core.queues.values()):
+            if any(machine._engine.consumers.by_key for machine in core.queues.values()):
                 return False
             wanted = sorted(record.uid for record in core.metadata.topology.queues())
             if wanted != sorted(uid for machine in core.shards.values() for uid in machine.queue_uids()):

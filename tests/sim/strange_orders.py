@@ -270,7 +270,7 @@ def play(seed: int, *, nodes: int = 1, acts: int = 150) -> None:
         for machine in machines:
             audit(f"n{node}", machine)
         left: dict[str, Any] = {
-            "consumers": [key for machine in machines for key in machine._consumers],
+            "consumers": [key for machine in machines for key in machine._engine.consumers.by_key],
             "exclusive queues": list(core.queues[core.host.transient.id].queue_uids()),
             "their entries": list(core.host.transient.entries),
             "tickets": core.frontend.open_requests,

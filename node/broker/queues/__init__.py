@@ -1,1 +1,11 @@
-"""The state machine of a group of queues, and the commands that it takes."""
+"""The replicated state machine of a group of queues.
+
+From the outside in:
+
+commands/        what sessions submit, as bytes
+machine.py       `QueueMachine`: applies entries and answers queries; transient.py is its variant without a log
+handlers/        what each command does
+engine.py        what follows from every change, and from time; it uses assignment, basic_get and read_ahead
+checkpoint/      the state as rows
+state/           the data structures
+"""

@@ -1,142 +1,290 @@
 """The queue machine: all queues of one group, as a pure function of the group's log.
 
 A message passes here twice. The command `enqueue` puts its run into queues. If a consumer has credit, the machine
-assigns the run at once, and the node of that consumer gets the delivery as an effect. Later, `settle` removes the
-message.
+assigns the run at once, and that consumer's node gets the delivery as an effect. Later, `settle` removes the message.
 
-The machine never looks at bodies. The name of a message is its log index, command offset and record number. `live` says
-which entries of the log must be kept. The commands of each node arrive exactly once and in order, so the machine does
-not look for doubles.
+The machine never reads bodies. A message is identified by its log index, command offset and record number, and `live`
+lists the entries that must be kept. The commands of each node arrive exactly once and in order.
 
-`apply` never raises on what a client can cause: it answers with a `Rejection`, or ignores the command. It raises only
-if the kind of a command belongs to a newer version.
+`apply` never raises on what a client can cause: it replies with a `Rejection`, or ignores the command.
 """
 
-from collections.abc import Callable
-from itertools import chain
+from collections.abc import Callable, Iterable, Iterator, KeysView, Mapping
+from typing import NamedTuple
 
-from cluster.replication.state_machine import Meta
-from node.broker.effects import Overflowed, QueueEffect, QueueFlow, Recall, Rejection, Rewound
-from node.broker.queues import basic_get
-from node.broker.queues.base import LeaderTasks
-from node.broker.queues.commands import (
-    ALL_IDS,
-    UNLIMITED_WINDOW,
-    CommandKind,
-    MalformedCommand,
-    MessageOptions,
-    framing,
+from cluster.replication.state_machine import Meta, Row
+from node.broker.effects import QueueEffect, QueueFlow, QueueState, Rejection
+from node.broker.queues import checksums
+from node.broker.queues.browse import (
+    BrowsedRun,
+    ConsumerInfo,
+    MessageState,
+    Position,
+    attached,
+    browse,
+    first_waiting,
 )
-from node.broker.queues.commands.admin import (
-    decode_backfill,
-    decode_change_queue,
-    decode_create_queue,
-    decode_delete_queue,
-    decode_message_op,
-)
-from node.broker.queues.commands.consuming import (
-    UNSENT,
-    decode_get,
-    decode_get_some,
-    decode_requeue,
-    decode_settle,
-    pairs,
-)
-from node.broker.queues.commands.framing import decode_one, decode_pair
-from node.broker.queues.commands.publishing import are_valid, decode_enqueue, decode_enqueue_with
-from node.broker.queues.consuming import ConsumerCommands
-from node.broker.queues.handlers import message_ops, reconfigure
-from node.broker.queues.handlers.admission import admit, forget_dead_letters, merged, sizes_for
-from node.broker.queues.read_ahead import needs_more
-from node.broker.queues.state.consumer import Consumer
-from node.broker.queues.state.dead_letter_outbox import DeathReason
-from node.broker.queues.state.dead_letter_sources import DeadLetterSource, Range
-from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import COUNT, PLAIN, Run
+from node.broker.queues.checkpoint import machine_rows
+from node.broker.queues.commands import CommandKind, MalformedCommand, framing
+from node.broker.queues.commands.publishing import are_valid
+from node.broker.queues.effect_buffer import EffectBuffer
+from node.broker.queues.engine import Engine
+from node.broker.queues.handlers import acks, admin, consuming, gets, internal, publishing, reconfigure
+from node.broker.queues.handlers.reconfigure import Backfill
+from node.broker.queues.state.consumer_set import Pause
+from node.broker.queues.state.dead_letter_outbox import DeadLetter
+from node.broker.queues.state.refcounts import live_counts
 from node.broker.version import NEWEST, Behaviour
 
-__all__ = ["UNLIMITED_WINDOW", "LeaderTasks", "QueueMachine"]
+UNSAVED_RUNS_MAX = 65_536
+"""Runs that move without a command each keep their old blocks in memory until a checkpoint. So many make one due."""
+
+Handler = Callable[[Engine, Meta, bytes, int, int], None]
+"""Applies a command. The last arguments are the entry's data, and the start and end of the command's body in it."""
+
+HANDLERS: Mapping[int, Handler] = {
+    CommandKind.ENQUEUE: publishing.enqueue,
+    CommandKind.ENQUEUE_WITH: publishing.enqueue_with,
+    CommandKind.ATTACH: consuming.attach,
+    CommandKind.DETACH: consuming.detach,
+    CommandKind.RESIZE: consuming.resize,
+    CommandKind.SET_READ_AHEAD: consuming.set_read_ahead,
+    CommandKind.CLOSE_SESSION: consuming.close_session,
+    CommandKind.SETTLE: acks.settle,
+    CommandKind.REQUEUE: acks.requeue,
+    CommandKind.DISCARD: acks.discard,
+    CommandKind.GET: gets.get_one,
+    CommandKind.GET_SOME: gets.get_some,
+    CommandKind.CREATE_QUEUE: admin.create_queue,
+    CommandKind.CHANGE_QUEUE: admin.change_queue,
+    CommandKind.BACKFILL: admin.backfill,
+    CommandKind.DELETE_QUEUE: admin.delete_queue,
+    CommandKind.PURGE: admin.purge,
+    CommandKind.PAUSE: admin.pause,
+    CommandKind.MESSAGE_OP: admin.message_op,
+    CommandKind.TICK: internal.tick,
+    CommandKind.FENCE: internal.fence,
+    CommandKind.DEAD_LETTERS_DONE: internal.dead_letters_done,
+    CommandKind.FORGET_SOURCE: internal.forget_source,
+    # Only transient groups act on these two.
+    CommandKind.PROBE: internal.tick,
+    CommandKind.ANSWER: internal.tick,
+}
 
 
-class QueueMachine(ConsumerCommands):
-    """See the module. Implements `cluster.replication.state_machine.StateMachine`."""
+class LeaderTasks(NamedTuple):
+    """Work for the leader of the group.
+
+    Args:
+        expired: queues that ended by auto-delete or x-expires. They are empty and reject every command. The leader
+            deletes each from the metadata, and then sends `delete_queue`.
+        unfinished: `ASSIGN_SLICES_MAX` has stopped an assignment. The leader proposes `commands.tick()` to resume it.
+            Any other command does so too.
+        with_dead_letters: queues whose dead letters the leader must forward.
+    """
+
+    expired: list[int]
+    unfinished: bool
+    with_dead_letters: list[int]
+
+
+class QueueMachine:
+    """Implements `StateMachine`, and answers queries. Only the effects depend on `local_node`.
+
+    Attributes:
+        has_leader_tasks: whether `leader_tasks` has any. It is stored, because each turn reads it for all groups.
+        backfill_pending: see `Engine`.
+        is_needed: publishers of this node are under back-pressure from queues here. Not replicated.
+    """
 
     version: int = NEWEST
 
     def __init__(self, local_node: int) -> None:
-        super().__init__(local_node)
-        self._settled: dict[int, int] = {}  # by uid, since `take_flows`; no part of the replicated state
-        self.is_needed = False  # whether publishers of this node wait for acks here; not replicated
-        self._handlers: dict[int, Callable[[Meta, bytes, int, int, int], None]] = {
-            CommandKind.ENQUEUE: self._enqueue,
-            CommandKind.ENQUEUE_WITH: self._enqueue_with,
-            CommandKind.CREATE_QUEUE: self._create_queue,
-            CommandKind.DELETE_QUEUE: self._delete_queue,
-            CommandKind.PURGE: self._purge,
-            CommandKind.ATTACH: self._attach,
-            CommandKind.DETACH: self._detach,
-            CommandKind.SETTLE: self._settle,
-            CommandKind.REQUEUE: self._give_back,
-            CommandKind.DISCARD: self._discard,
-            CommandKind.GET: self._get,
-            CommandKind.GET_SOME: self._get_some,
-            CommandKind.SET_READ_AHEAD: self._set_ahead,
-            CommandKind.CLOSE_SESSION: self._close_session,
-            CommandKind.TICK: self._tick,
-            CommandKind.FENCE: self._fence,
-            CommandKind.DEAD_LETTERS_DONE: self._letters_done,
-            CommandKind.FORGET_SOURCE: self._forget_source,
-            CommandKind.RESIZE: self._resize,
-            CommandKind.CHANGE_QUEUE: self._change_queue,
-            CommandKind.BACKFILL: self._review,
-            CommandKind.MESSAGE_OP: self._pick,
-            CommandKind.PAUSE: self._pause,
-            # Only the memory groups of nodes handle these two: see `transient`.
-            CommandKind.PROBE: self._tick,
-            CommandKind.ANSWER: self._tick,
-        }
+        self._handlers = HANDLERS
+        self.is_needed = False
+        self._use(Engine(EffectBuffer(local_node), {}, ()))
 
-    # --- StateMachine ---
+    def _use(self, engine: Engine) -> None:
+        self._engine = engine
+        self._queues = engine.queues
+        self.backfill_pending = engine.backfill_pending
+        self.has_leader_tasks = bool(engine.expired or engine.unfinished or engine.with_dead_letters)
+        self.is_save_due = False
 
     def blank(self) -> "QueueMachine":
-        """Return a new machine without queues."""
-        return type(self)(self._local_node)
+        return type(self)(self._engine.effects.local_node)
+
+    # --- entries ---
 
     def understands(self, data: bytes, offset: int) -> bool:
-        """Whether `data[offset:]` may get into a log; see `are_valid`."""
+        """Whether `data[offset:]` may be appended to a log; see `are_valid`."""
         return are_valid(data, offset)
 
     def apply(self, meta: Meta, data: bytes, offset: int) -> list[QueueEffect]:
         """Run the commands in `data[offset:]`. Returns the effects for the local node, in order.
 
         Raises:
-            UnknownCommand: a command has an unknown kind. Nothing was changed.
+            UnknownCommand: a command is of a newer version. Nothing was changed.
         """
-        batch = framing.frames(data, offset)
-        self._begin(meta)
-        for kind, command_offset, body, end in batch:
+        batch, engine = framing.frames(data, offset), self._engine
+        engine.begin(meta.ts, self.version)
+        for kind, _, body, end in batch:
             try:
-                self._handlers[kind](meta, data, command_offset, body, end)
+                self._handlers[kind](engine, meta, data, body, end)
             except MalformedCommand:  # decoding comes first, so nothing has changed
                 continue
         return self._end()
 
     def origin_gone(self, meta: Meta) -> list[QueueEffect]:
         """End all sessions of the node `meta.origin`, because its process has ended."""
-        self._begin(meta)
-        self._end_sessions(sorted(key for key in self._sessions if key[0] == meta.origin), failed=False)
+        engine = self._engine
+        engine.begin(meta.ts, self.version)
+        sessions = sorted(key for key in engine.consumers.by_session if key[0] == meta.origin)
+        consuming.end_sessions(engine, sessions, meta.ts, failed=False)
         return self._end()
 
+    def _end(self) -> list[QueueEffect]:
+        engine = self._engine
+        if engine.starved:
+            engine.recall_read_ahead()
+        if engine.timers.changed:
+            engine.timers.rearm()
+        if engine.unsaved_runs >= UNSAVED_RUNS_MAX:
+            self.is_save_due = True
+        self.has_leader_tasks = bool(engine.expired or engine.unfinished or engine.with_dead_letters)
+        effects, engine.effects.items = engine.effects.items, []
+        return effects
+
     def serves(self) -> bool:
-        """Whether a client of this node waits for entries: a consumer, a basic.get, or a publisher that makes way."""
-        return self._local_sessions > 0 or self.is_needed
+        """Whether a client of this node waits for entries: a consumer, a basic.get, or a throttled publisher."""
+        return self._engine.consumers.local_session_count > 0 or self.is_needed
+
+    # --- checkpoints and compaction ---
+
+    def checkpoint(self, *, full: bool) -> list[Row]:
+        """Return the rows that changed since the last call, or all rows if `full`."""
+        engine = self._engine
+        engine.unsaved_runs, self.is_save_due = 0, False
+        engine.refcounts.pack()
+        in_blocks = self.version >= Behaviour.BLOCKS
+        if full:
+            return list(engine.dirty.all_rows(engine.queues, engine.expired, in_blocks=in_blocks))
+        return engine.dirty.changed_rows(engine.queues, engine.expired, in_blocks=in_blocks)
+
+    def restore(self, rows: Iterable[tuple[bytes, bytes]]) -> None:
+        """Replace the state by that of `rows`, which may come in any order. The store must have exactly these rows.
+
+        Raises:
+            ValueError: a row is of another version, or not of a queue machine.
+        """
+        stored, old = list(rows), self._engine
+        engine = Engine(
+            old.effects, *machine_rows.restore(stored, in_blocks=self.version >= Behaviour.BLOCKS)
+        )
+        engine.dirty = machine_rows.DirtyQueues(is_started=bool(stored))
+        engine.settled = old.settled
+        engine.effects.has_unreported_overflow = False
+        self._use(engine)
+
+    def state_bytes(self) -> bytes:
+        """Return the whole state as bytes. They are equal on all replicas that applied the same log."""
+        return machine_rows.state_bytes(self._queues, self._engine.expired)
+
+    def checksums(self, start: int, size: int) -> tuple[dict[int, int], int]:
+        return checksums.checksums(self._queues, self._engine.expired, start, size)
+
+    def live(self) -> Mapping[int, int]:
+        """Return log index -> number of live messages. A message in two queues counts twice. Do not change it."""
+        return self._engine.refcounts
+
+    def take_dead(self) -> list[int]:
+        refcounts = self._engine.refcounts
+        if not refcounts.dead:
+            return []
+        dead = refcounts.take_dead()
+        self.is_save_due = self.is_save_due or bool(refcounts.dead)
+        return dead
+
+    # --- queries ---
+
+    def has_queue(self, uid: int) -> bool:
+        """Whether the queue is here and not expired."""
+        return uid in self._queues
+
+    def queue_uids(self) -> KeysView[int]:
+        """Return the uids of all queues but the expired ones, as a live view in no order."""
+        return self._queues.keys()
+
+    def counts(self, uid: int) -> tuple[int, int, int]:
+        """Return (ready, unacked, attached consumers); zeros for a queue that is not here."""
+        queue = self._queues.get(uid)
+        if queue is None:
+            return 0, 0, 0
+        waiting = queue.waiting_count
+        return waiting, queue.unacked_count + queue.ready_count - waiting, queue.consumers.attached_count
+
+    def state(self, uid: int) -> QueueState | Rejection:
+        """Return what a client may ask of a queue, or `Rejection.NO_QUEUE`."""
+        ready, _, consumers = self.counts(uid)
+        return QueueState(ready, consumers) if uid in self._queues else Rejection.NO_QUEUE
+
+    def waiting(self, uid: int) -> tuple[int, int]:
+        """Return the numbers of (delayed messages, dead letters that are not forwarded yet) of a queue."""
+        queue = self._queues.get(uid)
+        if queue is None:
+            return 0, 0
+        return queue.delayed.count, queue.outbox.message_count
+
+    def stored_bytes(self, uid: int) -> int:
+        """Return the bytes of all messages of a queue, wherever they wait. 0: the queue does not count them."""
+        queue = self._queues.get(uid)
+        return queue.stored_bytes if queue is not None else 0
+
+    def message_bytes(self, uid: int) -> int | None:
+        """Return what `stored_bytes` does. None: the queue has messages whose bytes it has not counted."""
+        queue = self._queues.get(uid)
+        if queue is None or not (
+            queue.ready_count or queue.unacked_count or queue.delayed.count or queue.outbox.run_count
+        ):
+            return 0
+        return queue.stored_bytes if queue.counts_bytes and not queue.backfill_pending[1] else None
+
+    def holding(self, indexes: Iterable[int]) -> dict[int, int]:
+        """Return uid -> number of messages in these log entries. This is slow, as it looks at all messages."""
+        wanted = list(indexes)
+        found = {}
+        for uid, queue in self._queues.items():
+            live = live_counts([queue])
+            if count := sum([live.get(index, 0) for index in wanted]):
+                found[uid] = count
+        return found
+
+    def consumers(self, uid: int) -> list[ConsumerInfo]:
+        """Return the attached consumers of a queue, by origin and id."""
+        queue = self._queues.get(uid)
+        return attached(queue) if queue is not None else []
+
+    def first_waiting(self, uid: int) -> int:
+        """The log index of the oldest message that waits in a queue. 0: there is none."""
+        queue = self._queues.get(uid)
+        return first_waiting(queue) if queue is not None else 0
+
+    def pause(self, uid: int) -> Pause | None:
+        """Since when the consumers of a queue are paused, and by whom. None: they are not."""
+        queue = self._queues.get(uid)
+        return queue.consumers.pause if queue is not None else None
+
+    def browse(self, uid: int, state: MessageState, start: Position) -> Iterator[list[BrowsedRun]]:
+        """Find the messages of a queue in steps; see `browse`."""
+        queue = self._queues.get(uid)
+        return browse(queue, state, start) if queue is not None else iter(())
 
     def take_flows(self) -> dict[int, QueueFlow]:
         """Tell by uid of the queues whose consumers have acknowledged messages since the last call.
 
         A queue is left out if a new message need not wait for all others: it has priorities, or a limit of length.
         """
-        settled, self._settled = self._settled, {}
+        settled, self._engine.settled = self._engine.settled, {}
         flows = {}
         for uid, count in settled.items():
             queue = self._queues.get(uid)
@@ -144,297 +292,32 @@ class QueueMachine(ConsumerCommands):
                 flows[uid] = QueueFlow(count, queue.waiting_count, bool(queue.consumers.with_credit))
         return flows
 
-    # --- messages ---
+    # --- for the leader ---
 
-    def _enqueue(self, meta: Meta, data: bytes, command_offset: int, body: int, end: int) -> None:
-        request_id, count, uids = decode_enqueue(data, body, end)
-        if len(uids) > 1:
-            uids = tuple(dict.fromkeys(uids))
-        queues = [queue for uid in uids if (queue := self._queues.get(uid)) is not None]
-        refused: list[Range] = []
-        if queues:
-            index = meta.index
-            sizes = sizes_for(queues, data, command_offset)
-            run = (index, command_offset, 0, count, 0, 0, PLAIN)
-            self._live[index] = self._live.get(index, 0) + count * len(queues)
-            touch = self._changes.touch
-            for queue in queues:
-                touch(queue.uid)
-                if queue.takes_as_is:
-                    queue.put(run)
-                    if (
-                        queue.consumers.with_credit
-                        or queue.consumers.with_read_ahead_credit
-                        or queue.is_timed
-                    ):
-                        self._follow_up(queue)
-                else:
-                    refused += admit(queue, run, None, sizes, meta.ts, self._follow_up)
-        if refused or self._unheard:
-            self._reply_refused(meta, request_id, refused)
-        else:
-            self._reply(meta, request_id, len(uids) - len(queues))
+    def leader_tasks(self) -> LeaderTasks:
+        engine = self._engine
+        return LeaderTasks(sorted(engine.expired), bool(engine.unfinished), sorted(engine.with_dead_letters))
 
-    def _enqueue_with(self, meta: Meta, data: bytes, command_offset: int, body: int, end: int) -> None:
-        request_id, count, uids, options = decode_enqueue_with(data, body, end)
-        if options.bcc and self.version < Behaviour.RABBITMQ_4:
-            raise MalformedCommand
-        uids = tuple(dict.fromkeys(uids))
-        queues = [queue for uid in uids if (queue := self._queues.get(uid)) is not None]
-        refused: list[Range] = []
-        if queues:
-            index = meta.index
-            sizes = sizes_for(queues, data, command_offset)
-            for queue in queues:
-                self._changes.touch(queue.uid)
-                for first, last in self._new_to(queue, options, count):
-                    run = (index, command_offset, first, last - first + 1, 0, 0, PLAIN)
-                    self._live[index] = self._live.get(index, 0) + run[COUNT]
-                    turned_away = admit(queue, run, options, sizes, meta.ts, self._follow_up)
-                    refused += turned_away
-                    if options.source_uid:
-                        forget_dead_letters(queue, options, turned_away)
-        if refused or self._unheard:
-            self._reply_refused(meta, request_id, refused)
-        else:
-            self._reply(meta, request_id, len(uids) - len(queues))
+    @property
+    def due_ts(self) -> int:
+        """When the leader should propose `commands.tick()`. It may be too early. 0: no timer is set."""
+        heap = self._engine.timers.heap
+        return heap[0][0] if heap else 0
 
-    def _reply_refused(self, meta: Meta, request_id: int, refused: list[Range]) -> None:
-        """Reply that queues refused messages of this command, or of earlier ones that asked for no reply.
-
-        A node asks for one reply to several commands if it has not heard yet that a queue refuses messages.
-        """
-        if meta.origin == self._local_node:
-            self._reply(meta, request_id, Overflowed(merged(refused)))
-            self._unheard = not request_id
-
-    def _new_to(self, queue: Queue, options: MessageOptions, count: int) -> list[Range]:
-        """The messages of a command that are new to the queue, as ranges. Only dead letters can come twice."""
-        uid = options.source_uid
-        if not uid:
-            return [(0, count - 1)]
-        source = queue.sources.get(uid)
-        if source is None:
-            source = queue.sources[uid] = DeadLetterSource()
-            self._fed.setdefault(uid, {})[queue.uid] = None
-        queue.dirty_sources[uid] = None
-        first = options.source_seq
-        return [
-            (start - first, last - first) for start, last in source.accept(options.source_low, first, count)
-        ]
-
-    def _settle(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        number, ranges = decode_settle(data, body, end)
-        found = self._consumers.get((meta.origin, number))
-        if found is None:
-            return
-        consumer, queue = found
-        if queue.ready_count and needs_more(consumer) and queue.settings.is_plain_line:
-            self._late = consumer
-        held = consumer.unacked
-        self._unrefer(queue, self._release(consumer, queue, ranges))
-        self._settled[queue.uid] = self._settled.get(queue.uid, 0) + held - consumer.unacked
-        self._let_go(consumer, queue)
-        self._follow_up(queue)
-        self._late = None
-
-    def _discard(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        number, ranges = decode_settle(data, body, end)
-        found = self._consumers.get((meta.origin, number))
-        if found is None:
-            return
-        consumer, queue = found
-        queue.dead_letter(self._release(consumer, queue, ranges), DeathReason.REJECTED, meta.ts)
-        self._let_go(consumer, queue)
-        self._follow_up(queue)
-
-    def _give_back(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        number, failed, ranges = decode_requeue(data, body, end)
-        found = self._consumers.get((meta.origin, number))
-        if found is None:
-            return
-        consumer, queue = found
-        if failed == UNSENT:
-            if consumer.purged:
-                purged = [(first, min(last, consumer.purged)) for first, last in pairs(ranges)]
-                self._unrefer(queue, self._release(consumer, queue, tuple(chain.from_iterable(purged))))
-            queue.consumers.drop_read_ahead(consumer)
-            self._changes.touch(queue.uid)
-            is_marked = self.version < Behaviour.RELEASE_0_3
-            queue.undo(self._release(consumer, queue, ranges), meta.ts, is_marked=is_marked)
-            queue.consumers.activate_next()
-            if meta.origin == self._local_node and ranges[-1:] == (ALL_IDS,):
-                self._deliveries.pop(number, None)
-                self._effects.append(Rewound(number))
-        else:
-            runs = self._release(consumer, queue, ranges)
-            queue.requeue(runs, failed=bool(failed), now=meta.ts)
-        self._let_go(consumer, queue)
-        self._follow_up(queue)
-
-    def _release(self, consumer: Consumer, queue: Queue, ranges: tuple[int, ...]) -> list[Run]:
-        before = consumer.unacked
-        runs = consumer.release(ranges[0], ranges[1]) if len(ranges) == 2 else []
-        if len(ranges) > 2:
-            for first, last in pairs(ranges):
-                runs += consumer.release(first, last)
-        if runs:
-            queue.unacked_count -= before - consumer.unacked
-            queue.consumers.dirty[consumer.key] = None
-            if queue.consumers.reading_ahead:
-                queue.consumers.update_reading_ahead(consumer)
-            self._changes.touch(queue.uid)
-        return runs
-
-    def _get(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        self._serve_get(meta, *decode_get(data, body, end), more=0)
-
-    def _get_some(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        *asked, more = decode_get_some(data, body, end)
-        self._serve_get(meta, *asked, more=more)
-
-    def _serve_get(
-        self, meta: Meta, request_id: int, session: int, number: int, uid: int, *, more: int
-    ) -> None:
+    def dead_letters(self, uid: int) -> Iterable[tuple[int, DeadLetter]]:
+        """The dead letters of a queue that wait to be forwarded, each with the number of its first message."""
         queue = self._queues.get(uid)
-        if queue is None:
-            self._reply(meta, request_id, Rejection.NO_QUEUE)
-            return
-        key = (meta.origin, number)
-        holder, home = self._consumers.get(key, (None, queue))
-        if home is not queue or (holder is not None and holder.attached):
-            self._reply(meta, request_id, Rejection.DUPLICATE)
-            return
-        queue.used_ts = meta.ts
-        self._changes.touch(uid)
-        self._follow_up(queue)
-        is_empty = not (queue.ready_count or any(other != key for other in queue.consumers.reading_ahead))
-        if is_empty or queue.consumers.pause is not None:
-            self._reply(meta, request_id)
-            return
-        if holder is None:
-            holder = Consumer(key, (meta.origin, session), window=0, attached=False)
-            queue.consumers.by_key[key] = holder
-            self._remember(holder, queue)
-        if queue.ready_count:
-            found = basic_get.take(queue, holder, more, meta.ts)
-            # Expired messages behind this one are next now. They go, and are not counted.
-            self._follow_up(queue)
-            remaining = queue.waiting_count - holder.read_ahead
-            self._reply(meta, request_id, found._replace(remaining=remaining))
-        else:
-            # Messages lie ahead of other consumers. The queue is empty only if all of those were sent: ask for them.
-            holder.request_id = request_id
-            queue.consumers.pending_gets[key] = holder
-            queue.consumers.dirty[key] = None
-            self._follow_up(queue)
+        return queue.outbox if queue is not None else ()
 
-    # --- queues ---
+    def to_backfill(self, uid: int, entries_max: int) -> Backfill:
+        """Say what the leader must read next for a queue that is in `backfill_pending`."""
+        return reconfigure.to_backfill(self._queues[uid], entries_max)
 
-    def _create_queue(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        request_id, uid, config = decode_create_queue(data, body, end)
-        # An expired queue is not created again: it is on its way out of the topology.
-        if uid not in self._queues and uid not in self._expired:
-            self._queues[uid] = Queue(uid, config, is_in_blocks=self.version >= Behaviour.BLOCKS)
+    def followed(self, uid: int) -> tuple[bytes, int] | None:
+        """The arguments that a queue follows, encoded, and their revision. None: the queue is not here."""
         queue = self._queues.get(uid)
-        if queue is not None:
-            # For x-expires, a declaration counts as use.
-            queue.used_ts = meta.ts
-            self._changes.touch(uid)
-            self._follow_up(queue)
-        self._reply(meta, request_id)
+        return (queue.config.arguments, queue.revision) if queue is not None else None
 
-    def _change_queue(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        request_id, uid, revision, arguments = decode_change_queue(data, body, end)
-        queue = self._queues.get(uid)
-        if queue is not None and revision > queue.revision:
-            reconfigure.change(queue, revision, arguments, meta)
-            self._changed_online(queue)
-        self._reply(meta, request_id, Rejection.NO_QUEUE if queue is None else None)
-
-    def _review(self, _meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        uid, revision, last, facts = decode_backfill(data, body, end)
-        queue = self._queues.get(uid)
-        if queue is not None and revision == queue.revision:
-            reconfigure.backfill(queue, last, facts)
-            self._note_moved(len(facts))
-            self._changed_online(queue)
-
-    def _changed_online(self, queue: Queue) -> None:
-        if not queue.outbox.run_count:
-            self._lettered.pop(queue.uid, None)
-        self._note_unreviewed(queue)
-        self._changes.touch(queue.uid)
-        self._follow_up(queue)
-
-    def _delete_queue(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        request_id, uid, if_unused, if_empty = decode_delete_queue(data, body, end)
-        queue = self._queues.get(uid)
-        if uid in self._expired:
-            del self._expired[uid]
-            self._changes.expire(uid)
-            self._reply(meta, request_id, 0)
-        elif queue is None:
-            self._reply(meta, request_id, Rejection.NO_QUEUE)
-        elif if_unused and queue.consumers.attached_count:
-            self._reply(meta, request_id, Rejection.IN_USE)
-        elif if_empty and queue.waiting_count:
-            self._reply(meta, request_id, Rejection.NOT_EMPTY)
-        else:
-            waiting = queue.waiting_count
-            self._drop(queue)
-            self._reply(meta, request_id, waiting)
-
-    def _purge(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        request_id, uid = decode_pair(data, body, end)
-        queue = self._queues.get(uid)
-        if queue is None:
-            self._reply(meta, request_id, Rejection.NO_QUEUE)
-            return
-        purged = queue.waiting_count
-        queue.drop_ready()
-        for key, consumer in sorted(queue.consumers.reading_ahead.items()):
-            consumer.purged = consumer.next_id - 1
-            queue.consumers.dirty[key] = None
-            if key[0] == self._local_node:
-                self._effects.append(Recall(key[1], is_asked=True))
-        self._changes.touch(uid)
-        self._follow_up(queue)
-        self._reply(meta, request_id, purged)
-
-    def _pick(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        request_id, uid, deed, value, picks = decode_message_op(data, body, end)
-        queue = self._queues.get(uid)
-        if queue is None:
-            self._reply(meta, request_id, Rejection.NO_QUEUE)
-            return
-        found = message_ops.apply_action(queue, deed, value, picks, meta.ts)
-        self._changes.touch(uid)
-        self._follow_up(queue)
-        self._reply(meta, request_id, found)
-
-    def _letters_done(self, _meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        uid, last = decode_pair(data, body, end)
-        queue = self._queues.get(uid)
-        if queue is None:
-            return
-        queue.dead_letters_done(last)
-        queue.drop_dead_letters()
-        if not queue.outbox.run_count:
-            self._lettered.pop(uid, None)
-        self._changes.touch(uid)
-        self._follow_up(queue)
-
-    def _forget_source(self, _meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        uid = decode_one(data, body, end)
-        for target in self._fed.pop(uid, {}):
-            queue = self._queues[target]
-            del queue.sources[uid]
-            queue.dirty_sources[uid] = None
-            self._changes.touch(target)
-
-    def _fence(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
-        self._reply(meta, decode_one(data, body, end))
-
-    def _tick(self, _meta: Meta, _data: bytes, _offset: int, _body: int, _end: int) -> None:
-        """Do nothing: `_begin` has done already what a tick is for."""
+    def source_uids(self) -> list[int]:
+        """The uids of all queues that have sent dead letters to queues of this group."""
+        return list(self._engine.targets)

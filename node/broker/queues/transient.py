@@ -1,20 +1,28 @@
-"""The queue machine of a memory group. Other nodes publish to it, and ask by a command whether it has a queue.
+"""The queue machine of a transient group. Other nodes publish to it, and probe whether it has a queue.
 
-Only the owner of the group hears the replies of this machine. Another node learns that its commands were carried out,
-and which of its messages were refused. Its question becomes an effect, and the owner answers by a command into the
-memory group of the node that asked (see `node.core`).
+Only the owner of the group gets this machine's replies. Another node learns only that its commands were applied, and
+which of its messages were rejected. Its probe becomes an effect, and the owner answers by a command into the transient
+group of the probing node.
 """
 
 import struct
 from itertools import chain
 
 from cluster.replication.state_machine import Meta, RemoteReply
-from node.broker.effects import GetResult, Overflowed, Probed, QueueState, Rejection, Reply
-from node.broker.queues.commands import CommandKind
+from node.broker.effects import (
+    Overflowed,
+    Probed,
+    QueueState,
+    Rejection,
+    Reply,
+)
+from node.broker.queues.commands import (
+    CommandKind,
+)
 from node.broker.queues.commands.framing import decode_pair
-from node.broker.queues.handlers.admission import merged
-from node.broker.queues.machine import QueueMachine
-from node.broker.queues.state.dead_letter_sources import Range
+from node.broker.queues.effect_buffer import EffectBuffer, ReplyValue
+from node.broker.queues.engine import Engine
+from node.broker.queues.machine import HANDLERS, QueueMachine
 
 _NUMBER = struct.Struct(">Q")
 
@@ -32,16 +40,35 @@ def decode_rejection(reply: RemoteReply) -> Reply:
     return Reply(request_id, Overflowed(tuple(zip(numbers[::2], numbers[1::2], strict=True))))
 
 
-class TransientQueueMachine(QueueMachine):
-    """See the module."""
+class TransientEffectBuffer(EffectBuffer):
+    """Also reports rejected messages to publishers on other nodes."""
 
     def __init__(self, local_node: int) -> None:
         super().__init__(local_node)
-        self._handlers[CommandKind.PROBE] = self._probe
-        self._handlers[CommandKind.ANSWER] = self._answer
-        self._unheard_origins: set[int] = (
-            set()
-        )  # messages of a command of theirs without a ticket were refused
+        self._unreported_origins: set[int] = set()  # their next reply must report an overflow
+
+    def reply_overflowed(self, meta: Meta, request_id: int, overflowed: Overflowed) -> None:
+        if meta.origin == self.local_node:
+            super().reply_overflowed(meta, request_id, overflowed)
+            return
+        if overflowed.ranges:
+            self._unreported_origins.add(meta.origin)
+        self.reply(meta, request_id, overflowed)
+
+    def reply(self, meta: Meta, request_id: int, value: ReplyValue = None) -> None:
+        if request_id and meta.origin == self.local_node:
+            self.items.append(Reply(request_id, value))
+        elif request_id and meta.origin in self._unreported_origins:
+            self._unreported_origins.remove(meta.origin)
+            reply = encode_rejection(request_id, value if isinstance(value, Overflowed) else Overflowed(()))
+            self.items.append(reply)  # type: ignore[arg-type]  # the transient group takes it out; no session sees it
+
+
+class TransientQueueMachine(QueueMachine):
+    def __init__(self, local_node: int) -> None:
+        super().__init__(local_node)
+        self._engine.effects = TransientEffectBuffer(local_node)
+        self._handlers = {**HANDLERS, CommandKind.PROBE: self._probe, CommandKind.ANSWER: self._answer}
 
     def idle_consumer(self, uid: int) -> tuple[int, int] | None:
         """Who would get a plain message of a queue at once and for good; see `NodePort.idle_consumer`."""
@@ -51,32 +78,14 @@ class TransientQueueMachine(QueueMachine):
         (consumer,) = queue.consumers.by_key.values()
         return (consumer.key[1], consumer.next_id) if consumer.no_ack and consumer.has_credit else None
 
-    def _reply_refused(self, meta: Meta, request_id: int, refused: list[Range]) -> None:
-        if meta.origin == self._local_node:
-            super()._reply_refused(meta, request_id, refused)
-            return
-        if refused:
-            self._unheard_origins.add(meta.origin)
-        self._reply(meta, request_id, Overflowed(merged(refused)))
-
-    def _reply(
-        self, meta: Meta, request_id: int, value: int | Rejection | Overflowed | GetResult | None = None
-    ) -> None:
-        if request_id and meta.origin == self._local_node:
-            self._effects.append(Reply(request_id, value))
-        elif request_id and meta.origin in self._unheard_origins:
-            self._unheard_origins.remove(meta.origin)
-            reply = encode_rejection(request_id, value if isinstance(value, Overflowed) else Overflowed(()))
-            self._effects.append(reply)  # type: ignore[arg-type]  # the memory group takes it out; no session sees it
-
-    def _probe(self, meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
+    def _probe(self, engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
         request_id, uid = decode_pair(data, body, end)
-        if meta.origin == self._local_node:
-            self._effects.append(Reply(request_id, self.state(uid)))
+        if meta.origin == engine.effects.local_node:
+            engine.effects.items.append(Reply(request_id, self.state(uid)))
         else:
-            self._effects.append(Probed(meta.origin, request_id, self.has_queue(uid)))
+            engine.effects.items.append(Probed(meta.origin, request_id, self.has_queue(uid)))
 
-    def _answer(self, _meta: Meta, data: bytes, _offset: int, body: int, end: int) -> None:
+    def _answer(self, engine: Engine, _meta: Meta, data: bytes, body: int, end: int) -> None:
         request_id, is_here = decode_pair(data, body, end)
-        # Other nodes ask only about queues for direct replies. Such a queue has one consumer, and ends with it.
-        self._effects.append(Reply(request_id, QueueState(0, 1) if is_here else Rejection.NO_QUEUE))
+        # Other nodes probe only queues for direct replies. Such a queue has one consumer, and ends with it.
+        engine.effects.items.append(Reply(request_id, QueueState(0, 1) if is_here else Rejection.NO_QUEUE))

@@ -7,7 +7,8 @@ from collections.abc import Iterator
 import pytest
 
 from cluster.replication.state_machine import Meta
-from node.broker.queues import base, browse, commands
+from node.broker.queues import browse, commands, engine
+from node.broker.queues import machine as queue_machine
 from node.broker.queues.browse import START, MessageState
 from node.broker.queues.checkpoint import layout
 from node.broker.queues.commands import MessageAction, MessageRange, Parts, QueueConfig
@@ -209,7 +210,7 @@ def test_many_messages_leave_without_being_unpacked(kind: str, wait_ms: int, com
 
 def test_checkpoint_is_due_when_many_messages_have_become_due(monkeypatch: pytest.MonkeyPatch) -> None:
     """Ticks are small, so the log alone would not ask for one."""
-    monkeypatch.setattr(base, "UNSAVED_RUNS_MAX", MANY)
+    monkeypatch.setattr(queue_machine, "UNSAVED_RUNS_MAX", MANY)
     driver = filled("delay")
     driver.wait(100_000_000)
     assert (driver.machine.counts(Q)[0], driver.machine.is_save_due) == (MANY, True)
@@ -219,7 +220,7 @@ def test_checkpoint_is_due_when_many_messages_have_become_due(monkeypatch: pytes
 
 def test_due_retries_stay_packed_while_many_are_ready(monkeypatch: pytest.MonkeyPatch) -> None:
     """Millions may become due when no consumer is there. They follow as the ready ones leave."""
-    monkeypatch.setattr(base, "RETRIED_RUNS_MAX", 3)
+    monkeypatch.setattr(engine, "RETRIED_RUNS_MAX", 3)
     driver = Driver()
     driver.queue(Q, config(x_delayed_retry_type="all", x_delayed_retry_min=40))
     for _ in range(5):
@@ -235,7 +236,7 @@ def test_due_retries_stay_packed_while_many_are_ready(monkeypatch: pytest.Monkey
 
 def test_dead_entries_are_handed_over_in_parts(monkeypatch: pytest.MonkeyPatch) -> None:
     """The group keeps them in a list until it has trimmed them."""
-    monkeypatch.setattr(base, "DEAD_MAX", MANY // 2)
+    monkeypatch.setattr(refcounts, "DEAD_MAX", MANY // 2)
     driver = filled("plain", 1)
     driver.run(commands.purge(0, Q))
     first = driver.machine.take_dead()

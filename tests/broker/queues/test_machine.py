@@ -6,9 +6,10 @@ import pytest
 
 from node.broker.effects import Deliver, Rejection, Reply, Slice
 from node.broker.errors import UnknownCommand
-from node.broker.queues import base, commands
+from node.broker.queues import commands, engine
 from node.broker.queues.commands import NO_ACK_WINDOW, QueueConfig
 from node.broker.queues.machine import QueueMachine
+from node.broker.queues.state import timers
 from node.message import codec
 from node.message.properties import BasicProperties
 from node.message.records import pack_record
@@ -157,7 +158,7 @@ def test_commands_on_a_missing_queue_are_refused(driver: Driver) -> None:
 
 def test_long_assignment_goes_on_in_later_entries(driver: Driver, monkeypatch: pytest.MonkeyPatch) -> None:
     """One attach to a long backlog must not block the node: the rest follows with any entry, here ticks."""
-    monkeypatch.setattr(base, "ASSIGN_SLICES_MAX", 4)
+    monkeypatch.setattr(engine, "ASSIGN_SLICES_MAX", 4)
     for _ in range(10):
         driver.publish(1)
     assert len(slices_of(driver.attach(1), 1)) == 4
@@ -169,7 +170,7 @@ def test_long_assignment_goes_on_in_later_entries(driver: Driver, monkeypatch: p
 
 def test_timers_of_a_moving_queue_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     """A long time to live and much traffic leave no trail of moments at which nothing happens."""
-    monkeypatch.setattr(base, "STALE_TIMERS_MAX", 5)
+    monkeypatch.setattr(timers, "STALE_TIMERS_MAX", 5)
     driver, settings = Driver(), config(x_message_ttl=3_600_000, x_expires=3_600_000)
     driver.queue(7, settings)
     for uid in range(100, 130):
@@ -178,7 +179,7 @@ def test_timers_of_a_moving_queue_are_bounded(monkeypatch: pytest.MonkeyPatch) -
         driver.run(commands.settle(50, [(1, 1)]))
         driver.queue(uid, settings)
         driver.run(commands.delete_queue(REQUEST_ID, uid, if_unused=False, if_empty=False))
-    assert len(driver.machine._timers) <= 8
+    assert len(driver.machine._engine.timers.heap) <= 8
     driver.wait(3_600_000)
     assert not driver.machine.has_queue(7)
 

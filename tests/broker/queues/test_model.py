@@ -11,7 +11,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, ru
 
 from node.broker.argument_tables import encode_table
 from node.broker.effects import Cancelled, Deliver, GetResult, Rejection, Reply
-from node.broker.queues import base, commands
+from node.broker.queues import commands, engine
 from node.broker.queues.browse import START, MessageState, cursor_after
 from node.broker.queues.checkpoint import layout
 from node.broker.queues.commands import Parts, QueueConfig, pause_queue
@@ -109,12 +109,12 @@ class QueueRules(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
         # Teardown also follows an example that ended before `start`.
-        self.limits = layout.CHUNK_SHIFT, consumer.HELD_SHIFT, base.ASSIGN_SLICES_MAX, lane.BLOCK_RUNS
+        self.limits = layout.CHUNK_SHIFT, consumer.HELD_SHIFT, engine.ASSIGN_SLICES_MAX, lane.BLOCK_RUNS
 
     @initialize(shifts=st.tuples(st.integers(0, 3), st.integers(0, 4)), slices=st.sampled_from([2, 999]))
     def start(self, shifts: tuple[int, int], slices: int) -> None:
         layout.CHUNK_SHIFT, consumer.HELD_SHIFT = shifts
-        base.ASSIGN_SLICES_MAX = slices
+        engine.ASSIGN_SLICES_MAX = slices
         lane.BLOCK_RUNS = 1 << layout.CHUNK_SHIFT
         self.steps, self.checkpoint_every = 0, 1 + shifts[0]
         self.driver = Driver()
@@ -124,7 +124,7 @@ class QueueRules(RuleBasedStateMachine):
             self.create(uid, auto_delete=uid == 3)
 
     def teardown(self) -> None:
-        layout.CHUNK_SHIFT, consumer.HELD_SHIFT, base.ASSIGN_SLICES_MAX, lane.BLOCK_RUNS = self.limits
+        layout.CHUNK_SHIFT, consumer.HELD_SHIFT, engine.ASSIGN_SLICES_MAX, lane.BLOCK_RUNS = self.limits
 
     @rule(uid=st.sampled_from(UIDS), auto_delete=st.booleans())
     def create(self, uid: int, auto_delete: bool) -> None:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from node.broker.queues import base, commands
+from node.broker.queues import commands, engine
 from node.broker.queues.commands import QueueConfig
 from node.broker.queues.state.consumer import HELD_SHIFT, Consumer
 from node.broker.queues.state.queue import Queue
@@ -72,7 +72,7 @@ def test_release_from_the_middle_keeps_both_ends() -> None:
 
 def test_a_timer_without_work_changes_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
     """It is left of a message that has gone. `Replicas` has one that restarts before each entry, without this timer."""
-    monkeypatch.setattr(base, "ASSIGN_SLICES_MAX", 1)
+    monkeypatch.setattr(engine, "ASSIGN_SLICES_MAX", 1)
     replicas = Replicas()
     replicas.submit(commands.create_queue(0, 7, config(x_message_ttl=10_000)))
     replicas.submit(enqueue([7], 1))

@@ -6,7 +6,7 @@ import pytest
 
 from node.broker.metadata import changes
 from node.broker.metadata.records import Scope
-from node.broker.queues import base
+from node.broker.queues import engine
 from node.broker.queues.read_ahead import TIMEOUT_MS_MIN
 from node.protocols.amqp091.wire import methods as m
 from tests.session.client import Client
@@ -390,7 +390,7 @@ def test_recovered_messages_of_two_consumers_under_one_limit_come_next() -> None
 @pytest.mark.parametrize("count", [1, 2], ids=["one of two", "both"])
 def test_returned_message_does_not_push_others_over_the_limit_of_length(count: int) -> None:
     """The others wait for a full socket, and they are more than one entry can assign again."""
-    end = base.ASSIGN_SLICES_MAX + 50
+    end = engine.ASSIGN_SLICES_MAX + 50
     broker = Loopback()
     publisher = _filled(broker, 2, x_max_length=5)
     worker = Worker(broker, 0)

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from node.broker.queues.state import packed
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import COUNT, LOG_INDEX
+from node.broker.queues.state.runs import COUNT, LOG_INDEX, Run, size_of
 
 PAGE_SHIFT = 8
 """A page has the counts of 2 ** PAGE_SHIFT entries."""
@@ -19,6 +19,8 @@ PAGE_ENTRIES_MIN = 16
 """Fewer live entries than this take less memory in a dict than in a page."""
 PACK_ENTRIES_MIN = 4096
 """A smaller dict is not worth packing."""
+DEAD_MAX = 65_536
+"""Most indexes that one call of `take_dead` returns."""
 
 _SLOT_MASK = (1 << PAGE_SHIFT) - 1
 _EMPTY_PAGE = array("I", [0]) * (1 << PAGE_SHIFT)
@@ -51,12 +53,14 @@ class EntryRefCounts(Mapping[int, int]):
 
     Attributes:
         recent: the machine changes counts here, without a call.
+        dead: indexes whose count has dropped to 0, until `take_dead` returns them.
     """
 
-    __slots__ = ("_pack_at", "recent")
+    __slots__ = ("_pack_at", "dead", "recent")
 
     def __init__(self) -> None:
         self.recent = Recent()
+        self.dead = array("Q")
         self._pack_at = PACK_ENTRIES_MIN
 
     def __getitem__(self, index: int) -> int:
@@ -86,6 +90,38 @@ class EntryRefCounts(Mapping[int, int]):
             is_packed = page is not None and page[index & _SLOT_MASK]
             recent[index] = (recent[index] if is_packed else recent.get(index, 0)) + count
         self.pack()
+
+    def release(self, queue: Queue, runs: list[Run]) -> None:
+        """Drop a queue's references to these messages, and their share of its `stored_bytes`."""
+        if queue.stored_bytes:
+            queue.stored_bytes -= size_of(runs)
+        recent = self.recent
+        for run in runs:
+            index = run[LOG_INDEX]
+            left = recent[index] - run[COUNT]
+            if left:
+                recent[index] = left
+            else:
+                del recent[index]
+                self.dead.append(index)
+
+    def release_block(self, queue: Queue, block: bytes) -> None:
+        """Like `release`, for packed runs."""
+        queue.stored_bytes -= packed.size_of(block) if queue.stored_bytes else 0
+        recent = self.recent
+        for index, count in packed.references(block):
+            recent[index] -= count
+            if not recent[index]:
+                del recent[index]
+                self.dead.append(index)
+
+    def take_dead(self) -> list[int]:
+        """Return up to `DEAD_MAX` indexes that have no live message any more, in the order of their release."""
+        # Within its own entry, an index may leave and come back (enqueue, purge, enqueue). Later it cannot.
+        live = self if self.recent.pages else self.recent
+        dead = [index for index in dict.fromkeys(self.dead[:DEAD_MAX]) if index not in live]
+        self.dead = self.dead[DEAD_MAX:]
+        return dead
 
     def pack(self) -> None:
         """Move counts into pages, if the dict has grown enough since the last time. Not while an entry is applied."""

@@ -1,0 +1,233 @@
+"""The queues of a group with their shared indexes, and the rules that hold after every change and as time passes.
+
+A handler changes a queue and then calls `follow_up`: messages expire, consumers are served, length limits are enforced,
+and entries that no message needs any more are released.
+"""
+
+from collections.abc import Iterable
+from itertools import chain
+
+from node.broker.effects import Reply
+from node.broker.queues import basic_get, read_ahead
+from node.broker.queues.assignment import assign
+from node.broker.queues.checkpoint.machine_rows import DirtyQueues
+from node.broker.queues.effect_buffer import EffectBuffer
+from node.broker.queues.state import columns
+from node.broker.queues.state.consumer import Consumer
+from node.broker.queues.state.consumer_index import ConsumerIndex
+from node.broker.queues.state.queue import Queue
+from node.broker.queues.state.refcounts import live_counts
+from node.broker.queues.state.runs import COUNT
+from node.broker.queues.state.timers import TimerHeap
+from node.broker.version import Behaviour
+
+ASSIGN_SLICES_MAX = 8192
+"""Most slices assigned in one `apply`, some 20 ms of work. The rest waits for the next entry."""
+RELEASED_RUNS_MAX = 8192
+"""Most delayed runs of a queue that one `apply` makes ready. The rest waits for the next entry."""
+RETRIED_RUNS_MAX = 100_000
+"""Returned runs are not packed. While so many are ready in a queue with delayed retries, no more become ready."""
+
+
+class Engine:
+    """What the handlers work on. All but `effects` and `settled` can be derived from `queues` and `expired`.
+
+    Attributes:
+        expired: uids of queues that ended by themselves, and are still in the metadata.
+        unfinished: queues with ready messages and credit, whose assignment `ASSIGN_SLICES_MAX` has stopped.
+        with_dead_letters: queues whose outbox is not empty.
+        backfill_pending: by uid, the first and last entry that the leader must read again; see `reconfigure`.
+        targets: by the uid of a source queue, the queues that have accepted its dead letters.
+        starved: queues in which a consumer waits for messages that are in another's read-ahead.
+        unsaved_runs: runs that time, a purge or a backfill has moved since the last checkpoint.
+        settled: by uid, the acks since `QueueMachine.take_flows`.
+    """
+
+    def __init__(self, effects: EffectBuffer, queues: dict[int, Queue], expired: Iterable[int]) -> None:
+        self.effects = effects
+        self.queues = queues
+        self.expired = dict.fromkeys(expired)
+        self.consumers = ConsumerIndex(effects.local_node, queues.values())
+        self.timers = TimerHeap(queues)
+        self.refcounts = live_counts(queues.values())
+        self.dirty = DirtyQueues()
+        self.unfinished = {
+            uid: None for uid, queue in queues.items() if queue.ready_count and queue.consumers.with_credit
+        }
+        self.with_dead_letters = {uid: None for uid, queue in queues.items() if queue.outbox.run_count}
+        self.backfill_pending = {
+            uid: queue.backfill_pending for uid, queue in queues.items() if queue.backfill_pending[1]
+        }
+        self.targets: dict[int, dict[int, None]] = {}
+        for queue in queues.values():
+            for uid in queue.sources:
+                self.targets.setdefault(uid, {})[queue.uid] = None
+        self.starved: dict[int, None] = {}
+        self.unsaved_runs = 0
+        self.settled: dict[int, int] = {}
+        self.version = 0
+        self._now = 0
+        self._slices_left = 0
+
+    def begin(self, now: int, version: int) -> None:
+        """Start an entry: resume unfinished assignments, and fire the timers that are due."""
+        effects = self.effects
+        effects.items, effects.deliveries = [], {}
+        self._now = effects.now = now
+        self.version = version
+        self._slices_left = ASSIGN_SLICES_MAX
+        if self.unfinished:
+            for uid in sorted(self.unfinished):
+                self.follow_up(self.queues[uid])
+        if self.timers.heap and self.timers.heap[0][0] <= now:
+            for queue in self.timers.pop_due(now):
+                self._on_timer(queue)
+        # That may have used up the budget. The new commands get their own.
+        self._slices_left = ASSIGN_SLICES_MAX
+
+    def follow_up(self, queue: Queue, *, may_fill: bool = True) -> None:
+        """Serve the consumers of a queue and enforce its rules. Call it after each change of its messages or consumers.
+
+        Args:
+            may_fill: messages may be assigned as read-ahead.
+        """
+        now, uid, consumers = self._now, queue.uid, queue.consumers
+        if queue.is_timed:
+            queue.expire(now, is_served=False)
+            self.timers.changed[uid] = None
+        if consumers.pending_gets:
+            self._answer_gets(queue)
+        if queue.ready_count and (consumers.with_credit or consumers.with_read_ahead_credit):
+            self.dirty.touch(uid)
+            if self._slices_left > 0:
+                may_fill = may_fill and read_ahead.is_worth_filling(queue)
+                self._slices_left -= assign(
+                    queue, self._slices_left, now, self.effects.deliver, may_fill=may_fill
+                )
+        if queue.ready_count and consumers.with_credit:
+            self.unfinished[uid] = None
+        else:
+            self.unfinished.pop(uid, None)
+        if queue.ready_count:
+            if queue.is_limited:
+                queue.enforce_length_limits(now)
+            if queue.is_timed:
+                queue.expire(now, is_served=True)
+        elif consumers.reading_ahead and (consumers.with_credit or consumers.pending_gets):
+            self.starved[uid] = None
+        if queue.gone:
+            self.refcounts.release(queue, queue.gone)
+            queue.gone = []
+        if queue.gone_blocks:
+            self._release_blocks(queue, queue.gone_blocks)
+            queue.gone_blocks = []
+        if queue.outbox.run_count:
+            self.with_dead_letters[uid] = None
+
+    def recall_read_ahead(self) -> None:
+        """Recall the read-ahead messages that other consumers could have at once."""
+        for uid in self.starved:
+            queue = self.queues.get(uid)
+            if queue is None or queue.ready_count:
+                continue
+            consumers = queue.consumers
+            if consumers.with_credit or consumers.pending_gets:
+                self.effects.recall(consumers.reading_ahead, is_asked=bool(consumers.pending_gets))
+        self.starved = {}
+
+    def _answer_gets(self, queue: Queue) -> None:
+        """Answer the basic.gets that wait for the read-ahead of others, if a message came back or none is left."""
+        consumers = queue.consumers
+        for key, holder in sorted(consumers.pending_gets.items()):
+            if consumers.pause is not None:
+                value = None
+            elif queue.ready_count:
+                value = basic_get.take(queue, holder, 0, self._now)
+            elif any(other != key for other in consumers.reading_ahead):
+                break
+            else:
+                value = None
+            if key[0] == self.effects.local_node:
+                self.effects.items.append(Reply(holder.request_id, value))
+            holder.request_id = 0
+            del consumers.pending_gets[key]
+            consumers.dirty[key] = None
+            if not holder.unacked:
+                self.consumers.remove(holder, queue)
+
+    def _release_blocks(self, queue: Queue, blocks: Iterable[bytes]) -> None:
+        for block in blocks:
+            self.refcounts.release_block(queue, block)
+            self.unsaved_runs += columns.length(block)
+
+    # --- timers ---
+
+    def _on_timer(self, queue: Queue) -> None:
+        now = self._now
+        self.dirty.touch(queue.uid)
+        unused_ms = queue.settings.expires_ms
+        if unused_ms and not queue.consumers.attached_count and queue.used_ts + unused_ms <= now:
+            self._expire_queue(queue)
+            return
+        self.unsaved_runs += queue.release_delayed(now, self._release_budget(queue))
+        overdue = [
+            consumer
+            for consumer in queue.consumers.by_key.values()
+            if consumer.timeout_ms and 0 < consumer.deadline() <= now
+        ]
+        for consumer in sorted(overdue, key=lambda each: each.key):
+            self.time_out(consumer, queue)
+        if not (overdue and self.auto_delete(queue)):
+            self.follow_up(queue, may_fill=False)  # a timer alone must change nothing: see `TimerHeap`
+
+    def _release_budget(self, queue: Queue) -> int:
+        """Return how many delayed runs of a queue this `apply` may make ready."""
+        settings = queue.settings
+        if self.version < Behaviour.BLOCKS or not (settings.retries_failed or settings.retries_returned):
+            return RELEASED_RUNS_MAX
+        return min(RELEASED_RUNS_MAX, RETRIED_RUNS_MAX - sum([len(lane.returned) for lane in queue.in_order]))
+
+    def time_out(self, consumer: Consumer, queue: Queue) -> None:
+        """Cancel a consumer that held a message for too long, and requeue all its messages."""
+        if consumer.attached:
+            queue.consumers.detach(consumer)
+            self.effects.cancel(consumer)
+        runs = consumer.release(1, consumer.next_id)
+        queue.unacked_count -= sum([run[COUNT] for run in runs])
+        self.consumers.remove(consumer, queue)
+        queue.requeue(runs, failed=False, now=self._now)
+        queue.consumers.activate_next()
+
+    # --- the end of a queue ---
+
+    def auto_delete(self, queue: Queue) -> bool:
+        """Call this when a consumer has left. Returns whether it was the last of an auto-delete queue, which ends."""
+        queue.used_ts = self._now
+        if queue.consumers.attached_count or not queue.config.auto_delete:
+            return False
+        self._expire_queue(queue)
+        return True
+
+    def _expire_queue(self, queue: Queue) -> None:
+        """End a queue without a command. It appears empty until it is deleted from the metadata."""
+        self.drop(queue)
+        self.expired[queue.uid] = None
+        self.dirty.expire(queue.uid)
+
+    def drop(self, queue: Queue) -> None:
+        """Remove a queue with its messages and consumers."""
+        self.refcounts.release(queue, queue.gone + queue.loose_runs())
+        self._release_blocks(queue, chain(queue.gone_blocks, queue.blocks()))
+        for _, consumer in sorted(queue.consumers.by_key.items()):
+            consumer.release(1, consumer.next_id)
+            if consumer.attached:
+                self.effects.cancel(consumer)
+            self.consumers.remove(consumer, queue)
+        for uid in queue.sources:
+            del self.targets[uid][queue.uid]
+            if not self.targets[uid]:
+                del self.targets[uid]
+        del self.queues[queue.uid]
+        for index in (self.unfinished, self.with_dead_letters, self.timers.changed, self.backfill_pending):
+            index.pop(queue.uid, None)
+        self.dirty.drop(queue)

@@ -1,0 +1,85 @@
+"""Applies the commands by which a consumer acks, rejects or returns deliveries."""
+
+from itertools import chain
+
+from cluster.replication.state_machine import Meta
+from node.broker.effects import Rewound
+from node.broker.queues.commands import ALL_IDS
+from node.broker.queues.commands.consuming import UNSENT, decode_requeue, decode_settle, pairs
+from node.broker.queues.engine import Engine
+from node.broker.queues.handlers.consuming import serve_or_remove
+from node.broker.queues.read_ahead import needs_more
+from node.broker.queues.state.consumer import Consumer
+from node.broker.queues.state.dead_letter_outbox import DeathReason
+from node.broker.queues.state.queue import Queue
+from node.broker.queues.state.runs import Run
+from node.broker.version import Behaviour
+
+
+def settle(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+    number, ranges = decode_settle(data, body, end)
+    found = engine.consumers.by_key.get((meta.origin, number))
+    if found is None:
+        return
+    consumer, queue = found
+    if queue.ready_count and needs_more(consumer) and queue.settings.is_plain_line:
+        engine.effects.late = consumer
+    held = consumer.unacked
+    engine.refcounts.release(queue, _release(engine, consumer, queue, ranges))
+    engine.settled[queue.uid] = engine.settled.get(queue.uid, 0) + held - consumer.unacked
+    serve_or_remove(engine, consumer, queue)
+    engine.follow_up(queue)
+    engine.effects.late = None
+
+
+def discard(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+    number, ranges = decode_settle(data, body, end)
+    found = engine.consumers.by_key.get((meta.origin, number))
+    if found is None:
+        return
+    consumer, queue = found
+    queue.dead_letter(_release(engine, consumer, queue, ranges), DeathReason.REJECTED, meta.ts)
+    serve_or_remove(engine, consumer, queue)
+    engine.follow_up(queue)
+
+
+def requeue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+    number, failed, ranges = decode_requeue(data, body, end)
+    found = engine.consumers.by_key.get((meta.origin, number))
+    if found is None:
+        return
+    consumer, queue = found
+    if failed == UNSENT:
+        if consumer.purged:
+            purged = [(first, min(last, consumer.purged)) for first, last in pairs(ranges)]
+            engine.refcounts.release(
+                queue, _release(engine, consumer, queue, tuple(chain.from_iterable(purged)))
+            )
+        queue.consumers.drop_read_ahead(consumer)
+        engine.dirty.touch(queue.uid)
+        is_marked = engine.version < Behaviour.RELEASE_0_3
+        queue.undo(_release(engine, consumer, queue, ranges), meta.ts, is_marked=is_marked)
+        queue.consumers.activate_next()
+        if meta.origin == engine.effects.local_node and ranges[-1:] == (ALL_IDS,):
+            engine.effects.deliveries.pop(number, None)
+            engine.effects.items.append(Rewound(number))
+    else:
+        runs = _release(engine, consumer, queue, ranges)
+        queue.requeue(runs, failed=bool(failed), now=meta.ts)
+    serve_or_remove(engine, consumer, queue)
+    engine.follow_up(queue)
+
+
+def _release(engine: Engine, consumer: Consumer, queue: Queue, ranges: tuple[int, ...]) -> list[Run]:
+    before = consumer.unacked
+    runs = consumer.release(ranges[0], ranges[1]) if len(ranges) == 2 else []
+    if len(ranges) > 2:
+        for first, last in pairs(ranges):
+            runs += consumer.release(first, last)
+    if runs:
+        queue.unacked_count -= before - consumer.unacked
+        queue.consumers.dirty[consumer.key] = None
+        if queue.consumers.reading_ahead:
+            queue.consumers.update_reading_ahead(consumer)
+        engine.dirty.touch(queue.uid)
+    return runs

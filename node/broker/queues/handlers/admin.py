@@ -1,0 +1,123 @@
+"""Applies the commands that create, change, pause, purge and delete a queue, or act on single messages in it."""
+
+from cluster.replication.state_machine import Meta
+from node.broker.effects import Rejection
+from node.broker.queues.commands.admin import (
+    decode_backfill,
+    decode_change_queue,
+    decode_create_queue,
+    decode_delete_queue,
+    decode_message_op,
+    decode_pause,
+)
+from node.broker.queues.commands.framing import decode_pair
+from node.broker.queues.engine import Engine
+from node.broker.queues.handlers import message_ops, reconfigure
+from node.broker.queues.state.consumer_set import Pause
+from node.broker.queues.state.queue import Queue
+from node.broker.version import Behaviour
+
+
+def create_queue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+    request_id, uid, config = decode_create_queue(data, body, end)
+    # An expired queue is not created again: it is on its way out of the topology.
+    if uid not in engine.queues and uid not in engine.expired:
+        engine.queues[uid] = Queue(uid, config, is_in_blocks=engine.version >= Behaviour.BLOCKS)
+    queue = engine.queues.get(uid)
+    if queue is not None:
+        # For x-expires, a declaration counts as use.
+        queue.used_ts = meta.ts
+        engine.dirty.touch(uid)
+        engine.follow_up(queue)
+    engine.effects.reply(meta, request_id)
+
+
+def change_queue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+    request_id, uid, revision, arguments = decode_change_queue(data, body, end)
+    queue = engine.queues.get(uid)
+    if queue is not None and revision > queue.revision:
+        reconfigure.change(queue, revision, arguments, meta)
+        _reconfigured(engine, queue)
+    engine.effects.reply(meta, request_id, Rejection.NO_QUEUE if queue is None else None)
+
+
+def backfill(engine: Engine, _meta: Meta, data: bytes, body: int, end: int) -> None:
+    uid, revision, last, facts = decode_backfill(data, body, end)
+    queue = engine.queues.get(uid)
+    if queue is not None and revision == queue.revision:
+        reconfigure.backfill(queue, last, facts)
+        engine.unsaved_runs += len(facts)
+        _reconfigured(engine, queue)
+
+
+def _reconfigured(engine: Engine, queue: Queue) -> None:
+    if not queue.outbox.run_count:
+        engine.with_dead_letters.pop(queue.uid, None)
+    if queue.backfill_pending[1]:
+        engine.backfill_pending[queue.uid] = queue.backfill_pending
+    else:
+        engine.backfill_pending.pop(queue.uid, None)
+    engine.dirty.touch(queue.uid)
+    engine.follow_up(queue)
+
+
+def delete_queue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+    request_id, uid, if_unused, if_empty = decode_delete_queue(data, body, end)
+    queue = engine.queues.get(uid)
+    if uid in engine.expired:
+        del engine.expired[uid]
+        engine.dirty.expire(uid)
+        engine.effects.reply(meta, request_id, 0)
+    elif queue is None:
+        engine.effects.reply(meta, request_id, Rejection.NO_QUEUE)
+    elif if_unused and queue.consumers.attached_count:
+        engine.effects.reply(meta, request_id, Rejection.IN_USE)
+    elif if_empty and queue.waiting_count:
+        engine.effects.reply(meta, request_id, Rejection.NOT_EMPTY)
+    else:
+        waiting = queue.waiting_count
+        engine.drop(queue)
+        engine.effects.reply(meta, request_id, waiting)
+
+
+def purge(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+    request_id, uid = decode_pair(data, body, end)
+    queue = engine.queues.get(uid)
+    if queue is None:
+        engine.effects.reply(meta, request_id, Rejection.NO_QUEUE)
+        return
+    purged = queue.waiting_count
+    queue.drop_ready()
+    for key, consumer in sorted(queue.consumers.reading_ahead.items()):
+        consumer.purged = consumer.next_id - 1
+        queue.consumers.dirty[key] = None
+    engine.effects.recall(queue.consumers.reading_ahead, is_asked=True)
+    engine.dirty.touch(uid)
+    engine.follow_up(queue)
+    engine.effects.reply(meta, request_id, purged)
+
+
+def pause(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+    request_id, uid, is_paused, by = decode_pause(data, body, end)
+    queue = engine.queues.get(uid)
+    if queue is not None and is_paused != (queue.consumers.pause is not None):
+        if is_paused:
+            queue.consumers.suspend(Pause(meta.ts, by))
+            engine.effects.recall(queue.consumers.by_key, is_asked=False, is_all=True)
+        else:
+            queue.consumers.resume()
+        engine.dirty.touch(uid)
+        engine.follow_up(queue)
+    engine.effects.reply(meta, request_id, Rejection.NO_QUEUE if queue is None else None)
+
+
+def message_op(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+    request_id, uid, deed, value, picks = decode_message_op(data, body, end)
+    queue = engine.queues.get(uid)
+    if queue is None:
+        engine.effects.reply(meta, request_id, Rejection.NO_QUEUE)
+        return
+    found = message_ops.apply_action(queue, deed, value, picks, meta.ts)
+    engine.dirty.touch(uid)
+    engine.follow_up(queue)
+    engine.effects.reply(meta, request_id, found)

@@ -1,0 +1,123 @@
+"""Applies the commands that start, resize and end consumers and their sessions."""
+
+from cluster.replication.state_machine import Meta
+from node.broker.effects import Rejection
+from node.broker.queues import commands, read_ahead
+from node.broker.queues.commands import UNLIMITED_WINDOW
+from node.broker.queues.commands.consuming import decode_attach
+from node.broker.queues.commands.framing import decode_pair
+from node.broker.queues.engine import Engine
+from node.broker.queues.state.consumer import Consumer, ConsumerKey
+from node.broker.queues.state.queue import Queue
+from node.broker.queues.state.runs import COUNT, Run
+from node.broker.version import Behaviour
+
+
+def attach(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+    request_id, session, number, uid, prefetch, flags, priority, timeout_ms = decode_attach(data, body, end)
+    no_ack, exclusive = bool(flags & 1), bool(flags & 2)
+    key = (meta.origin, number)
+    queue = engine.queues.get(uid)
+    if queue is None:
+        engine.effects.reply(meta, request_id, Rejection.NO_QUEUE)
+    elif key in engine.consumers.by_key:
+        engine.effects.reply(meta, request_id, Rejection.DUPLICATE)
+    elif queue.consumers.has_exclusive() or (exclusive and queue.consumers.attached_count):
+        engine.effects.reply(meta, request_id, Rejection.EXCLUSIVE_USE)
+    else:
+        window = commands.NO_ACK_WINDOW if no_ack else prefetch or UNLIMITED_WINDOW
+        consumer = Consumer(
+            key,
+            (meta.origin, session),
+            window,
+            attached=True,
+            no_ack=no_ack,
+            exclusive=exclusive,
+            priority=priority,
+            timeout_ms=0 if no_ack else timeout_ms or queue.settings.consumer_timeout_ms,
+        )
+        if consumer.timeout_ms:
+            queue.is_timed = queue.has_timeouts = True
+        engine.dirty.touch(uid)
+        engine.consumers.add(consumer, queue)
+        engine.effects.reply(meta, request_id)
+        queue.consumers.attach(consumer)
+        engine.follow_up(queue)
+
+
+def resize(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+    number, window = decode_pair(data, body, end)
+    consumer, queue = engine.consumers.by_key.get((meta.origin, number), (None, None))
+    if consumer is not None and queue is not None and consumer.attached and not consumer.no_ack:
+        queue.consumers.drop_read_ahead(consumer)
+        queue.consumers.resize(consumer, min(window, UNLIMITED_WINDOW))
+        engine.dirty.touch(queue.uid)
+        engine.follow_up(queue)
+
+
+def set_read_ahead(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+    number, count = decode_pair(data, body, end)
+    consumer, queue = engine.consumers.by_key.get((meta.origin, number), (None, None))
+    if consumer is not None and queue is not None and consumer.attached and not consumer.no_ack:
+        consumer.read_ahead = min(count, read_ahead.READ_AHEAD_MAX)
+        queue.consumers.resize(consumer, consumer.window)
+        engine.dirty.touch(queue.uid)
+        engine.follow_up(queue)
+
+
+def detach(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+    request_id, number = decode_pair(data, body, end)
+    consumer, queue = engine.consumers.by_key.get((meta.origin, number), (None, None))
+    if consumer is not None and queue is not None and consumer.attached:
+        queue.consumers.detach(consumer)
+        if engine.version < Behaviour.RELEASE_0_3 and consumer.key not in queue.consumers.reading_ahead:
+            queue.consumers.deactivate(consumer)
+        engine.dirty.touch(queue.uid)
+        if not engine.auto_delete(queue):
+            serve_or_remove(engine, consumer, queue)
+            queue.consumers.activate_next()
+            engine.follow_up(queue)
+    engine.effects.reply(meta, request_id)
+
+
+def close_session(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+    request_id, session = decode_pair(data, body, end)
+    # Perhaps the client ended because of a message that it held. So this is a failed delivery, as in RabbitMQ.
+    end_sessions(engine, [(meta.origin, session)], meta.ts, failed=True)
+    engine.effects.reply(meta, request_id)
+
+
+def end_sessions(engine: Engine, sessions: list[ConsumerKey], now: int, *, failed: bool) -> None:
+    """End sessions, and make their messages ready again.
+
+    All consumers are detached first. Otherwise one of them would be assigned the messages that another one returns.
+    """
+    keys = sorted(key for session in sessions for key in engine.consumers.by_session.get(session, ()))
+    touched: dict[int, list[Consumer]] = {}
+    for key in keys:
+        consumer, queue = engine.consumers.by_key[key]
+        touched.setdefault(queue.uid, []).append(consumer)
+    for uid in sorted(touched):
+        queue = engine.queues[uid]
+        had_consumers = queue.consumers.attached_count > 0
+        runs: list[Run] = []
+        for consumer in touched[uid]:
+            if consumer.attached:
+                queue.consumers.detach(consumer)
+            runs += consumer.release(1, consumer.next_id)
+            engine.consumers.remove(consumer, queue)
+        queue.unacked_count -= sum(run[COUNT] for run in runs)
+        queue.requeue(runs, failed=failed, now=now)
+        engine.dirty.touch(uid)
+        if not (had_consumers and engine.auto_delete(queue)):
+            queue.consumers.activate_next()
+            engine.follow_up(queue)
+
+
+def serve_or_remove(engine: Engine, consumer: Consumer, queue: Queue) -> None:
+    """Serve a consumer again after it has released messages, or forget it if nothing is left of it."""
+    if consumer.attached:
+        queue.consumers.serve(consumer)
+    elif not (consumer.unacked or consumer.request_id):
+        engine.consumers.remove(consumer, queue)
+        queue.consumers.activate_next()

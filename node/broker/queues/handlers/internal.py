@@ -1,0 +1,35 @@
+"""Applies the commands that no client asks for."""
+
+from cluster.replication.state_machine import Meta
+from node.broker.queues.commands.framing import decode_one, decode_pair
+from node.broker.queues.engine import Engine
+
+
+def dead_letters_done(engine: Engine, _meta: Meta, data: bytes, body: int, end: int) -> None:
+    uid, last = decode_pair(data, body, end)
+    queue = engine.queues.get(uid)
+    if queue is None:
+        return
+    queue.dead_letters_done(last)
+    queue.drop_dead_letters()
+    if not queue.outbox.run_count:
+        engine.with_dead_letters.pop(uid, None)
+    engine.dirty.touch(uid)
+    engine.follow_up(queue)
+
+
+def forget_source(engine: Engine, _meta: Meta, data: bytes, body: int, end: int) -> None:
+    uid = decode_one(data, body, end)
+    for target in engine.targets.pop(uid, {}):
+        queue = engine.queues[target]
+        del queue.sources[uid]
+        queue.dirty_sources[uid] = None
+        engine.dirty.touch(target)
+
+
+def fence(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+    engine.effects.reply(meta, decode_one(data, body, end))
+
+
+def tick(_engine: Engine, _meta: Meta, _data: bytes, _body: int, _end: int) -> None:
+    """Do nothing: `Engine.begin` has already done what a tick is for."""

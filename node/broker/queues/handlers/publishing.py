@@ -1,0 +1,78 @@
+"""Applies the enqueue commands."""
+
+from cluster.replication.state_machine import Meta
+from node.broker.effects import Overflowed
+from node.broker.queues.commands import MalformedCommand, MessageOptions, Range
+from node.broker.queues.commands.framing import HEAD
+from node.broker.queues.commands.publishing import decode_enqueue, decode_enqueue_with
+from node.broker.queues.engine import Engine
+from node.broker.queues.handlers.admission import admit, forget_dead_letters, merged, sizes_for
+from node.broker.queues.state.dead_letter_sources import DeadLetterSource
+from node.broker.queues.state.queue import Queue
+from node.broker.queues.state.runs import COUNT, PLAIN
+from node.broker.version import Behaviour
+
+
+def enqueue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+    request_id, count, uids = decode_enqueue(data, body, end)
+    if len(uids) > 1:
+        uids = tuple(dict.fromkeys(uids))
+    queues = [queue for uid in uids if (queue := engine.queues.get(uid)) is not None]
+    rejected: list[Range] = []
+    if queues:
+        index, command_offset, live = meta.index, body - HEAD.size, engine.refcounts.recent
+        sizes = sizes_for(queues, data, command_offset)
+        run = (index, command_offset, 0, count, 0, 0, PLAIN)
+        live[index] = live.get(index, 0) + count * len(queues)
+        touch = engine.dirty.touch
+        for queue in queues:
+            touch(queue.uid)
+            if queue.takes_as_is:
+                queue.put(run)
+                if queue.consumers.with_credit or queue.consumers.with_read_ahead_credit or queue.is_timed:
+                    engine.follow_up(queue)
+            else:
+                rejected += admit(queue, run, None, sizes, meta.ts, engine.follow_up)
+    if rejected or engine.effects.has_unreported_overflow:
+        engine.effects.reply_overflowed(meta, request_id, Overflowed(merged(rejected)))
+    else:
+        engine.effects.reply(meta, request_id, len(uids) - len(queues))
+
+
+def enqueue_with(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+    request_id, count, uids, options = decode_enqueue_with(data, body, end)
+    if options.bcc and engine.version < Behaviour.RABBITMQ_4:
+        raise MalformedCommand
+    uids = tuple(dict.fromkeys(uids))
+    queues = [queue for uid in uids if (queue := engine.queues.get(uid)) is not None]
+    rejected: list[Range] = []
+    if queues:
+        index, command_offset, live = meta.index, body - HEAD.size, engine.refcounts.recent
+        sizes = sizes_for(queues, data, command_offset)
+        for queue in queues:
+            engine.dirty.touch(queue.uid)
+            for first, last in _new_ranges(engine, queue, options, count):
+                run = (index, command_offset, first, last - first + 1, 0, 0, PLAIN)
+                live[index] = live.get(index, 0) + run[COUNT]
+                overflow = admit(queue, run, options, sizes, meta.ts, engine.follow_up)
+                rejected += overflow
+                if options.source_uid:
+                    forget_dead_letters(queue, options, overflow)
+    if rejected or engine.effects.has_unreported_overflow:
+        engine.effects.reply_overflowed(meta, request_id, Overflowed(merged(rejected)))
+    else:
+        engine.effects.reply(meta, request_id, len(uids) - len(queues))
+
+
+def _new_ranges(engine: Engine, queue: Queue, options: MessageOptions, count: int) -> list[Range]:
+    """The messages of a command that are new to the queue. Only dead letters can arrive twice."""
+    uid = options.source_uid
+    if not uid:
+        return [(0, count - 1)]
+    source = queue.sources.get(uid)
+    if source is None:
+        source = queue.sources[uid] = DeadLetterSource()
+        engine.targets.setdefault(uid, {})[queue.uid] = None
+    queue.dirty_sources[uid] = None
+    first = options.source_seq
+    return [(start - first, last - first) for start, last in source.accept(options.source_low, first, count)]

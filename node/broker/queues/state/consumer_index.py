@@ -1,0 +1,43 @@
+"""Finds the consumers of all queues in a group, by their key or their session."""
+
+from collections.abc import Iterable
+
+from node.broker.queues.state.consumer import Consumer, ConsumerKey
+from node.broker.queues.state.queue import Queue
+
+
+class ConsumerIndex:
+    """Invariant: it has exactly the consumers of the queues' `ConsumerSet`s, and no session without a consumer.
+
+    Attributes:
+        local_session_count: sessions that belong to this node.
+    """
+
+    __slots__ = ("_local_node", "by_key", "by_session", "local_session_count")
+
+    def __init__(self, local_node: int, queues: Iterable[Queue]) -> None:
+        self._local_node = local_node
+        self.by_key: dict[ConsumerKey, tuple[Consumer, Queue]] = {}
+        self.by_session: dict[ConsumerKey, dict[ConsumerKey, None]] = {}
+        self.local_session_count = 0
+        for queue in queues:
+            for consumer in queue.consumers.by_key.values():
+                self.add(consumer, queue)
+
+    def add(self, consumer: Consumer, queue: Queue) -> None:
+        self.by_key[consumer.key] = (consumer, queue)
+        session = self.by_session.get(consumer.session)
+        if session is None:
+            session = self.by_session[consumer.session] = {}
+            self.local_session_count += consumer.session[0] == self._local_node
+        session[consumer.key] = None
+
+    def remove(self, consumer: Consumer, queue: Queue) -> None:
+        """Remove a consumer here and from its queue."""
+        queue.consumers.remove(consumer)
+        del self.by_key[consumer.key]
+        session = self.by_session[consumer.session]
+        del session[consumer.key]
+        if not session:
+            del self.by_session[consumer.session]
+            self.local_session_count -= consumer.session[0] == self._local_node
