@@ -22,7 +22,7 @@ Kept = TypeVar("Kept")
 
 
 class Sequencer(ABC, Generic[Kept]):
-    """Carries out events one after the other. It gets the answers for the running script (see `tickets.Waiter`).
+    """Carries out events one after the other. It gets the answers for the running script (see `Waiter`).
 
     Args:
         session: the connection from which the events come.
