@@ -18,6 +18,7 @@ from http import HTTPStatus
 from pathlib import Path
 from types import FrameType
 
+from node.cli.certs import link_ca
 from node.cli.http_client import RequestError, Target, send_request
 from node.cli.status import Json, fetch
 from node.config.settings import Config, ConfigError, load
@@ -139,12 +140,14 @@ def _write_config(options: DevOptions, names: list[str], number: int) -> Path:
 
 def _tls(options: DevOptions, name: str, number: int) -> dict[str, str]:
     """The settings for TLS. The ports go down from those without TLS: 5671, 5670 ..., as 5672 is taken."""
-    authority = CertificateAuthority(options.data.absolute() / "certs")
-    certificate, key = authority.make(name, ("localhost", HOST, "::1"))
+    ca = CertificateAuthority(options.data.absolute() / "certs")
+    certificate, key = ca.make(name, ("localhost", HOST, "::1"))
     files = {
         "certificate_file": str(certificate),
         "key_file": str(key),
-        "authority_file": str(authority.file),
+        "authority_file": str(
+            link_ca(ca.file)
+        ),  # the old name of ca_file, which earlier releases can read too
     }
     return {
         "amqps": f"localhost:{options.amqp_port - 1 - number}",
@@ -343,7 +346,7 @@ def _welcome(children: list[Child], took_s: float) -> str:
         f"try      send through {first.name}, take it from {last.name}, look at the cluster:",
         _try(first, "queues declare hello"),
         _try(first, "publish hello hi"),
-        _try(last, "get hello --take"),
+        _try(last, "get hello --ack"),
         _try(first, "status"),
         "",
         "restart  a node that died:",
@@ -373,7 +376,7 @@ def _protected(children: list[Child]) -> list[str]:
     urls = [
         f"amqps://guest:guest@localhost:{child.config.amqps.port}" for child in children if child.config.amqps
     ]
-    return ["with TLS " + "\n         ".join([*urls, f"clients trust {first.tls_authority_file}"])]
+    return ["with TLS " + "\n         ".join([*urls, f"clients trust {first.tls_ca_file}"])]
 
 
 def _url(config: Config) -> str:

@@ -7,16 +7,16 @@ import argparse
 import os
 import sys
 from collections.abc import Sequence
-from importlib.util import find_spec
 from pathlib import Path
 from typing import NoReturn
 
 import node
+from node.cli.certs import add_certs
 from node.cli.commands.registry import add_commands
 from node.cli.http_client import RequestError
 from node.cli.output import printable
 from node.cli.status import run_status
-from node.config.settings import ENV_PREFIX, RETIRED, SECRETS, Config, ConfigError, setting_names
+from node.config.settings import ALIASES, ENV_PREFIX, RETIRED, SECRETS, Config, ConfigError, setting_names
 from node.runtime.rabbitmq_compat.settings import load_settings
 from node.storage.data_directory import StartupError, describe
 from node.system.platforms import platform_error
@@ -73,7 +73,7 @@ def _parser() -> argparse.ArgumentParser:
     _add_status(
         commands.add_parser("status", help="show members, shards, queues and alarms", allow_abbrev=False)
     )
-    _add_certs(commands.add_parser("certs", help="make certificates for TLS", allow_abbrev=False))
+    add_certs(commands.add_parser("certs", help="make certificates for TLS", allow_abbrev=False))
     add_commands(parser, commands)
     return parser
 
@@ -151,6 +151,8 @@ def _add_serve(parser: argparse.ArgumentParser) -> None:
         _add_setting(parser, name, text)
     for name in SECRETS:
         _add_setting(parser, f"{name}_file", f"file that holds {name}")
+    for alias, name in ALIASES.items():
+        _add_setting(parser, alias, f"old name of {name}")
     for name, reason in RETIRED.items():
         _add_setting(parser, name, f"has no effect any more: {reason}")
     parser.set_defaults(run=_serve)
@@ -186,33 +188,3 @@ def _add_status(parser: argparse.ArgumentParser) -> None:
 
 def _status(options: argparse.Namespace) -> int:
     return run_status(options.url, as_json=options.json)
-
-
-def _add_certs(parser: argparse.ArgumentParser) -> None:
-    parser.description = (
-        "Make an authority, unless the directory has one, and a certificate from it. "
-        "Example: warren certs n1 --hosts n1.example.com,10.0.0.1"
-    )
-    parser.add_argument("name", help="name of the node, or of the user who logs in with the certificate")
-    parser.add_argument(
-        "--hosts", default="", metavar="HOST,...",
-        help="names and addresses at which clients reach the node; without them, the certificate is for a user",
-    )  # fmt: skip
-    parser.add_argument(
-        "--directory", type=Path, default=Path("certs"), help="where the files are written (certs)"
-    )
-    parser.set_defaults(run=_certs)
-
-
-def _certs(options: argparse.Namespace) -> int:
-    if find_spec("cryptography") is None:
-        raise StartupError("certs needs the package cryptography: pip install cryptography")
-    from node.net.tls.ca import CertificateAuthority
-
-    try:
-        authority = CertificateAuthority(options.directory)
-        certificate, key = authority.make(options.name, [host for host in options.hosts.split(",") if host])
-    except ValueError as error:
-        raise ConfigError(str(error)) from None
-    print(f"certificate  {certificate}\nkey          {key}\nauthority    {authority.file}")
-    return 0

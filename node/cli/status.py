@@ -67,7 +67,8 @@ def render(status: Json) -> str:
         _table("SHARD LEADER REPLICAS TERM COMMIT APPLIED LAG QUEUES LOG_BYTES",
                [_shard(shard) for shard in _list(status, "shards")]),
         "",
-        _table("QUEUE VHOST SHARD READY UNACKED DELAYED LETTERS CONSUMERS", [_queue(queue) for queue in shown])
+        _table("QUEUE VHOST SHARD READY UNACKED DELAYED DEAD_LETTERS CONSUMERS",
+               [_queue(queue) for queue in shown])
         if shown else "no queues",
     ]  # fmt: skip
     if isinstance(count := status["queue_count"], int) and count > len(shown):

@@ -85,6 +85,7 @@ def test_default_user_asks_in_the_container_of_a_node(
         ("purge orders", "DELETE /api/queues/%2F/orders/contents"),
         ("queues purge orders", "DELETE /api/queues/%2F/orders/contents"),
         ("queues pause orders", "PUT /api/queues/%2F/orders/pause"),
+        ("queues resume orders", "DELETE /api/queues/%2F/orders/pause"),
         ("queues continue orders", "DELETE /api/queues/%2F/orders/pause"),
         (
             "exchanges declare shop --type topic",

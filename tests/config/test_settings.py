@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from node.config.addresses import Address, parse_address
-from node.config.settings import RETIRED, SECRETS, Config, ConfigError, load
+from node.config.settings import ALIASES, RETIRED, SECRETS, Config, ConfigError, load
 
 SECRET = "c2VjcmV0IG9mIGEgdGVzdA"
 
@@ -119,6 +119,40 @@ def test_retired_setting_has_one_note(tmp_path: Path, monkeypatch: pytest.Monkey
     monkeypatch.setenv("WARREN_REJOIN", "yes")
     assert load(file, {}).notes == (f"WARREN_REJOIN {rest}",)
     assert load(file, {"rejoin": "yes"}).notes == (f"--rejoin {rest}",)
+
+
+CLUSTER_TLS = 'cluster_certificate_file = "c"\ncluster_key_file = "k"\n'
+
+
+@pytest.mark.parametrize(("alias", "name"), ALIASES.items())
+@pytest.mark.parametrize("old_in", ["line", "variable", "flag"])
+def test_old_name_is_the_same_setting_in_each_source(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, alias: str, name: str, old_in: str
+) -> None:
+    spelled = {"line": name, "variable": name, "flag": name, old_in: alias}
+    file = write(tmp_path, f'{CLUSTER_TLS if "cluster" in name else ""}{spelled["line"]} = "line"')
+    assert getattr(load(file, {}), name) == Path("line")
+    monkeypatch.setenv(f"WARREN_{spelled['variable'].upper()}", "variable")
+    assert getattr(load(file, {}), name) == Path("variable")
+    assert getattr(load(file, {spelled["flag"]: "flag"}), name) == Path("flag")
+
+
+def test_both_names_in_one_source_must_agree(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    rest = "have different values: remove one of them"
+    for old, new in (("a", "a"), ("", "a"), ("a", "")):
+        assert load(None, {"tls_authority_file": old, "tls_ca_file": new}).tls_ca_file == Path("a")
+    flags = {"tls_authority_file": "a", "tls_ca_file": "b"}
+    assert complaint(None, flags) == f"--tls-ca-file and its old name --tls-authority-file {rest}"
+    file = write(tmp_path, 'tls_authority_file = "a"\ntls_ca_file = "b"')
+    assert complaint(file, {}) == f"{file}: tls_ca_file and its old name {file}: tls_authority_file {rest}"
+    monkeypatch.setenv("WARREN_TLS_AUTHORITY_FILE", "a")
+    monkeypatch.setenv("WARREN_TLS_CA_FILE", "b")
+    assert complaint(None, {}) == f"WARREN_TLS_CA_FILE and its old name WARREN_TLS_AUTHORITY_FILE {rest}"
+
+
+def test_bad_value_is_named_as_it_was_written(tmp_path: Path) -> None:
+    file = write(tmp_path, "tls_authority_file = 5")
+    assert complaint(file, {}).startswith(f"{file}: tls_authority_file: ")
 
 
 def test_empty_variable_is_an_empty_list(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -326,7 +360,8 @@ def test_chart_takes_every_setting_that_it_does_not_set_itself() -> None:
     chart = ROOT / "deploy/helm/warren"
     taken = json.loads((chart / "values.schema.json").read_text())["properties"]["settings"]["properties"]
     own = re.findall(r"name: WARREN_(\w+)", (chart / "templates/statefulset.yaml").read_text())
-    assert {*taken, *map(str.lower, own)} - RETIRED.keys() == set(Config.model_fields)
+    names = {ALIASES.get(name, name) for name in (*taken, *map(str.lower, own))}
+    assert names - RETIRED.keys() == set(Config.model_fields)
 
 
 def test_every_setting_has_a_help_text() -> None:

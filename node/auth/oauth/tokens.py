@@ -60,10 +60,10 @@ def _make_rings(config: Config) -> list[KeyRing]:
         source = KeyFile(config.oauth_keys_file)
         rings.append(KeyRing(source, source.read()))
     if config.oauth_keys_url:
-        rings.append(KeyRing(KeyAddress(config.oauth_keys_url, config.oauth_authority_file)))
+        rings.append(KeyRing(KeyAddress(config.oauth_keys_url, config.oauth_ca_file)))
     elif config.oauth_issuer:
         url = discovery_url(issuer=config.oauth_issuer, path=config.oauth_discovery_path)
-        rings.append(KeyRing(Issuer(url, config.oauth_authority_file)))
+        rings.append(KeyRing(Issuer(url, config.oauth_ca_file)))
     return rings
 
 

@@ -45,7 +45,11 @@ def add_filters(parser: argparse.ArgumentParser) -> None:
         action="append",
         help="a message, as the first column of warren browse names it; may be repeated",
     )
-    parser.add_argument("--state", choices=("ready", "held", "delayed"), help="only messages in this state")
+    parser.add_argument(
+        "--state",
+        choices=("ready", "unacked", "delayed", "held"),
+        help="only messages in this state; held is the old name of unacked",
+    )
     parser.add_argument("--key", metavar="KEY", help="only messages with this routing key")
     exchange = parser.add_argument(
         "--exchange", metavar="NAME", help="only messages that came by this exchange"
@@ -64,7 +68,7 @@ def add_filters(parser: argparse.ArgumentParser) -> None:
 def filters_of(options: argparse.Namespace) -> dict[str, str]:
     """What the user has said, in the words of the API."""
     said = {
-        "state": options.state,
+        "state": "held" if options.state == "unacked" else options.state,  # nodes of all releases know "held"
         "routing_key": options.key,
         "exchange": options.exchange,
         "header": options.header,
@@ -107,7 +111,7 @@ def _browse(api: ApiClient, options: argparse.Namespace) -> None:
 
 def _state(message: dict[str, Any]) -> str:
     """A delayed message also tells how long it has to wait."""
-    state: str = message["state"]
+    state: str = "unacked" if message["state"] == "held" else message["state"]
     if "deliver_at_ms" not in message:
         return state
     return f"{state} {_duration(max(message['deliver_at_ms'] // 1000 - int(time.time()), 0))}"

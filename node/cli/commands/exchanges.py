@@ -40,7 +40,11 @@ def add_exchanges(commands: Commands) -> None:
     declare.add_argument(
         "--type", default="direct", help="direct, fanout, topic, headers or another (direct)"
     )
-    declare.add_argument("--transient", action="store_true", help="the exchange does not outlive a restart")
+    declare.add_argument(
+        "--transient",
+        action="store_true",
+        help="declare it as not durable; it survives a restart all the same",
+    )
     declare.add_argument("--auto-delete", action="store_true", help="delete it after its last binding")
     declare.add_argument("--internal", action="store_true", help="only other exchanges may send to it")
     add_pairs(declare, "--argument", "argument of the exchange, such as alternate-exchange=lost")

@@ -8,7 +8,7 @@ from node.cli.arguments import Commands, add_command, add_group
 from node.cli.output import print_line, show_json, show_list
 from node.system.logs import AREAS, LEVELS, PARAMETER
 
-_COLUMNS = {"AREA": "area", "LEVEL": "level", "TELLS": "tells"}
+_COLUMNS = {"AREA": "area", "LEVEL": "level", "DESCRIPTION": "description"}
 
 
 def add_logs(commands: Commands) -> None:
@@ -37,7 +37,8 @@ def _levels(api: ApiClient) -> dict[str, Any]:
 def _list(api: ApiClient, options: argparse.Namespace) -> None:
     levels = _levels(api)
     areas = [
-        {"area": name, "level": levels.get(name), "tells": area.description} for name, area in AREAS.items()
+        {"area": name, "level": levels.get(name), "description": area.description, "tells": area.description}
+        for name, area in AREAS.items()
     ]
     if options.json:
         show_json(areas)

@@ -43,7 +43,9 @@ def add_messages(commands: Commands) -> None:
     )
     complete(get.add_argument("queue", help="name of the queue"), "queues")
     get.add_argument("--count", type=count, default=1, help="how many at most (1)")
-    get.add_argument("--take", action="store_true", help="remove them from the queue")
+    get.add_argument(
+        "--ack", "--take", dest="ack", action="store_true", help="ack them, which removes them from the queue"
+    )
     add_json(get)
     consume = add_command(
         commands, "consume", _consume, "take messages as they come, until Ctrl-C", "warren consume orders",
@@ -82,7 +84,7 @@ def _publish(api: ApiClient, options: argparse.Namespace) -> None:
 
 
 def _get(api: ApiClient, options: argparse.Namespace) -> None:
-    messages = _fetch(api, options, options.count, take=options.take)
+    messages = _fetch(api, options, options.count, ack=options.ack)
     if options.json:
         show_json(messages)
         return
@@ -96,7 +98,7 @@ def _consume(api: ApiClient, options: argparse.Namespace) -> None:
     taken = 0
     while taken != options.count:
         # One at a time: whoever ends the command in between loses no more than this one.
-        messages = _fetch(api, options, 1, take=True)
+        messages = _fetch(api, options, 1, ack=True)
         for message in messages:
             _print(message)
         taken += len(messages)
@@ -104,8 +106,8 @@ def _consume(api: ApiClient, options: argparse.Namespace) -> None:
             time.sleep(WAIT_S)
 
 
-def _fetch(api: ApiClient, options: argparse.Namespace, number: int, *, take: bool) -> list[dict[str, Any]]:
-    mode = "ack_requeue_false" if take else "ack_requeue_true"
+def _fetch(api: ApiClient, options: argparse.Namespace, number: int, *, ack: bool) -> list[dict[str, Any]]:
+    mode = "ack_requeue_false" if ack else "ack_requeue_true"
     asked = {"count": number, "ackmode": mode, "encoding": "auto"}
     messages: list[dict[str, Any]] = api.post(
         "queues", options.vhost or "/", options.queue, "get", body=asked

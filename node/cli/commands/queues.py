@@ -30,7 +30,11 @@ def add_queues(commands: Commands) -> None:
         has_vhost=True,
     )  # fmt: skip
     declare.add_argument("queue", help="name of the queue")
-    declare.add_argument("--transient", action="store_true", help="the queue does not outlive a restart")
+    declare.add_argument(
+        "--transient",
+        action="store_true",
+        help="declare it as not durable; it survives a restart all the same",
+    )
     declare.add_argument("--auto-delete", action="store_true", help="delete it after its last consumer")
     add_pairs(declare, "--argument", "argument of the queue, such as x-message-ttl=60000")
     show = add_command(
@@ -47,10 +51,8 @@ def add_queues(commands: Commands) -> None:
     delete.add_argument("--if-unused", action="store_true", help="only if it has no consumer")
     pause = "let no consumer of a queue have messages; they stay connected"
     _add_queue(add_command(group, "pause", _pause, pause, "warren queues pause orders", has_vhost=True))
-    go_on = "let the consumers of a paused queue have messages again"
-    _add_queue(
-        add_command(group, "continue", _continue, go_on, "warren queues continue orders", has_vhost=True)
-    )
+    for word, text in (("resume", "resume delivery from a paused queue"), ("continue", "old name of resume")):
+        _add_queue(add_command(group, word, _resume, text, f"warren queues {word} orders", has_vhost=True))
     for place, example in ((group, "warren queues purge orders"), (commands, "warren purge orders")):
         text = "remove all ready messages of a queue"
         _add_queue(add_command(place, "purge", _purge, text, example, has_vhost=True))
@@ -94,7 +96,7 @@ def _pause(api: ApiClient, options: argparse.Namespace) -> None:
     print_line(f"the consumers of queue {options.queue} pause")
 
 
-def _continue(api: ApiClient, options: argparse.Namespace) -> None:
+def _resume(api: ApiClient, options: argparse.Namespace) -> None:
     api.delete("queues", options.vhost or "/", options.queue, "pause")
     print_line(f"the consumers of queue {options.queue} go on")
 

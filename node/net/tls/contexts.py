@@ -94,12 +94,12 @@ class TlsContexts:
         self._peer_fault: str | None = None
         certificate, key = config.tls_certificate_file, config.tls_key_file
         if certificate is not None and key is not None:
-            files = CertificateFiles(certificate, key, config.tls_authority_file)
+            files = CertificateFiles(certificate, key, config.tls_ca_file)
             self._watched.append(_Watched(files, self._serve_clients))
         certificate, key, authority = (
             config.cluster_certificate_file,
             config.cluster_key_file,
-            config.cluster_authority_file,
+            config.cluster_ca_file,
         )
         if certificate is not None and key is not None and authority is not None:
             self._watched.append(_Watched(CertificateFiles(certificate, key, authority), self._show_peers))

@@ -76,7 +76,7 @@ def _chain_faults(own: list[x509.Certificate], trusted: Sequence[x509.Certificat
         issuer = next((each for each in (*trusted, *intermediates) if each.subject == current.issuer), None)
         if issuer is None:
             yield (
-                f"its CA {current.issuer.rfc4514_string()!r} is neither in cluster_authority_file nor, "
+                f"its CA {current.issuer.rfc4514_string()!r} is neither in cluster_ca_file nor, "
                 "as an intermediate CA, behind the certificate"
             )
             return

@@ -48,7 +48,7 @@ _OAUTH = {
     "jwks_uri": "oauth_keys_url",
     "issuer": "oauth_issuer",
     "discovery_endpoint_path": "oauth_discovery_path",
-    "https.cacertfile": "oauth_authority_file",
+    "https.cacertfile": "oauth_ca_file",
     "verify_aud": "oauth_verify_audience",
 }
 _TRUE_ALREADY = re.compile(
@@ -194,7 +194,7 @@ class _Translator:
         required = self._left.pop("ssl_options.fail_if_no_peer_cert", None)
         authority = self._left.pop("ssl_options.cacertfile", None)
         if authority is not None:
-            self._set("tls_authority_file", authority.value, authority)
+            self._set("tls_ca_file", authority.value, authority)
         if required is not None and required.value == "true":
             self._set("tls_client_certificate", "required", required)
         login = self._left.pop("ssl_cert_login_from", verify._replace(value="distinguished_name"))

@@ -93,7 +93,7 @@ CASES = {
         files(root_key=ed448.Ed448PrivateKey.generate()),
         "its CA 'CN=root' has a key that is Ed448",
     ),
-    "no chain": (files(is_chained=False), "its CA 'CN=middle' is neither in cluster_authority_file nor"),
+    "no chain": (files(is_chained=False), "its CA 'CN=middle' is neither in cluster_ca_file nor"),
 }
 
 

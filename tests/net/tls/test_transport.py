@@ -113,7 +113,7 @@ async def _old_versions_are_refused(directory: Path) -> None:
 
 
 async def _certificate_names_the_user(directory: Path) -> None:
-    server = Server(directory, tls_authority_file="authority.pem")
+    server = Server(directory, tls_ca_file="authority.pem")
     await server.start()
     await server.echo(server.context("alice"))
     await server.echo()
@@ -128,7 +128,7 @@ async def _certificate_names_the_user(directory: Path) -> None:
 
 
 async def _certificate_can_be_required(directory: Path) -> None:
-    server = Server(directory, tls_authority_file="authority.pem", tls_client_certificate="required")
+    server = Server(directory, tls_ca_file="authority.pem", tls_client_certificate="required")
     await server.start()
     assert await server.echo(server.context("alice")) == b"hello"
     with pytest.raises((ssl.SSLError, ConnectionError, asyncio.IncompleteReadError)):

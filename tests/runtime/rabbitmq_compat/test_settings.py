@@ -75,7 +75,7 @@ def test_files_of_a_rabbitmq_on_the_same_machine_are_not_read(container: Contain
         (TLS, "amqps", "0.0.0.0:5671"),
         (
             TLS + "ssl_options.verify = verify_none",
-            "tls_authority_file",
+            "tls_ca_file",
             "None",
         ),
         (TLS + "ssl_options.verify = verify_peer", "tls_login_from", "distinguished_name"),

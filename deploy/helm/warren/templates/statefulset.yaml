@@ -1,4 +1,14 @@
-{{- $settings := .Values.settings | default dict -}}
+{{- $settings := .Values.settings | default dict | deepCopy -}}
+{{- /* Nodes get a renamed setting under its old name, which the images of earlier releases know too. */ -}}
+{{- range $name, $old := dict "oauth_ca_file" "oauth_authority_file" -}}
+{{- with get $settings $name -}}
+{{- if ne (toString .) (get $settings $old | default . | toString) -}}
+{{- fail (printf "settings.%s and its old name settings.%s have different values: remove one of them" $name $old) -}}
+{{- end -}}
+{{- $_ := set $settings $old . -}}
+{{- end -}}
+{{- $_ := unset $settings $name -}}
+{{- end -}}
 {{- /* The settings that the chart sets itself unless `settings` does. */ -}}
 {{- $own := list "name" "cluster_name" "peers" "shards" "replicas" "data" "amqp" "http" "cluster" "default_user" "default_password" -}}
 {{- $hasDefinitions := or (include "warren.definitionsSecret" .) (.Values.definitions).existingConfigMap -}}
