@@ -19,7 +19,7 @@ const PAGES = {
   exchange: ["exchanges/%2F/shop", "order.paid"],
   bindings: ["exchanges/%2F?exchange=shop&via=shop&key=order.paid", "The message would reach"],
   connections: ["connections", "warehouse"],
-  log: ["log?area=changes", "guest"],
+  log: ["log?area=changes", "127.0.0.1"],
   users: ["admin/users", "billing"],
   user: ["admin/users/billing", "invoices"],
   vhosts: ["admin/vhosts", "staging"],

@@ -20,7 +20,7 @@ async function assertAbsent(...texts: string[]): Promise<void> {
 }
 
 test("a user without a vhost sees why, and sees a queue as soon as it is allowed", async () => {
-  const isWatched = page.waitForRequest((request) => /api\/news.*tea/.test(request.url()));
+  const isWatched = page.waitForRequest((request) => /api\/watch.*tea/.test(request.url()));
   await openAndLogIn("#/queues/%2F/tea", undefined, "anna");
   await page.getByText("You have no access to any virtual host.").waitFor();
   await page.getByText(FORBIDDEN).waitFor();

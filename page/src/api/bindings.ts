@@ -25,7 +25,7 @@ export interface Topology {
   /** The exchanges that the bindings name. */
   exchanges: { name: string; type: string; alternate: string | null }[];
   /** There are more bindings. */
-  is_cut: boolean;
+  truncated: boolean;
 }
 
 /** Bindings of a vhost, or of one endpoint in it, whose names or routing key contain `text`. */
@@ -59,7 +59,7 @@ export interface RouteTrace {
   bindings: Binding[];
   alternates: { source: string; destination: string }[];
   /** Routing is random: the next message may go elsewhere. */
-  by_chance: boolean;
+  random: boolean;
 }
 
 /** A dry run of routing. Nothing is published. */

@@ -21,7 +21,7 @@ export interface Log {
   /** The newest comes first. */
   lines: Line[];
   /** Unreachable nodes, whose lines are missing. */
-  silent: string[];
+  unreachable: string[];
   /** There may be more lines. */
   isTruncated: boolean;
 }

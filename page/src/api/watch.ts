@@ -15,7 +15,7 @@ export async function watch(
 ): Promise<void> {
   const timeout = new AbortController();
   const query = { ask: JSON.stringify(urls.map((url) => url.replace(/^api\//, ""))) };
-  const response = await fetchResponse(["news"], { query, signal: AbortSignal.any([signal, timeout.signal]) });
+  const response = await fetchResponse(["watch"], { query, signal: AbortSignal.any([signal, timeout.signal]) });
   const reader = response.body!.pipeThrough(new TextDecoderStream()).getReader();
   let rest = "";
   for (;;) {

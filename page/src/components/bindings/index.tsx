@@ -45,10 +45,10 @@ export function Bindings({ vhost, of, type, isReadOnly = false }: Props) {
       <LoadStatus of={live} />
       {topology !== null && (
         <>
-          {(topology.is_cut || text !== "") && (
+          {(topology.truncated || text !== "") && (
             <div class="row">
               <Search name="binding" label={texts.search} isFirst />
-              {topology.is_cut && <span>{texts.cut(count(SHOWN_MAX))}</span>}
+              {topology.truncated && <span>{texts.cut(count(SHOWN_MAX))}</span>}
             </div>
           )}
           <BindingsTable

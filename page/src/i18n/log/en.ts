@@ -6,7 +6,7 @@ export const log = {
   about: "The newest lines of all nodes. Each node keeps its last 2,000; older ones are in its own log output.",
   search: "Search the log",
   none: "No lines found.",
-  silent: (nodes: string) => `Lines of unreachable nodes are missing: ${nodes}.`,
+  unreachable: (nodes: string) => `Lines of unreachable nodes are missing: ${nodes}.`,
   follow: "Follow",
   more: "Show more lines",
   levels: { name: "Level", all: "All levels", info: "Info and above", warning: "Warning and above", error: "Errors" },

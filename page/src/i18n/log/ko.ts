@@ -8,7 +8,7 @@ export const log: typeof en = {
   about: "모든 노드의 최신 로그입니다. 각 노드는 최대 2,000줄을 보관합니다. 그보다 오래된 로그는 노드가 로그를 기록하는 곳에 있습니다.",
   search: "로그 검색",
   none: "로그가 없습니다.",
-  silent: (nodes) => `응답하지 않는 노드의 로그는 빠져 있습니다: ${nodes}.`,
+  unreachable: (nodes) => `응답하지 않는 노드의 로그는 빠져 있습니다: ${nodes}.`,
   follow: "새 로그 표시",
   more: "더 보기",
   levels: { name: "수준", all: "모든 수준", info: "정보 이상", warning: "경고 이상", error: "오류" },

@@ -32,7 +32,7 @@ export function LogPage() {
           <input type="checkbox" checked={isFollowed} onChange={(event) => setFollowed(event.currentTarget.checked)} /> {texts.follow}
         </label>
       </div>
-      {result !== null && result.silent.length > 0 && <p class="stale">{texts.silent(result.silent.join(", "))}</p>}
+      {result !== null && result.unreachable.length > 0 && <p class="stale">{texts.unreachable(result.unreachable.join(", "))}</p>}
       {result !== null && (
         <section class="card" aria-label={texts.title}>
           {result.lines.length === 0 && <p class="hint">{texts.none}</p>}

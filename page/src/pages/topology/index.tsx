@@ -57,7 +57,7 @@ export function TopologyPage({ vhost }: { vhost: string }) {
       {trace.value !== null && <TraceResult vhost={vhost} trace={trace.value} />}
       <LoadStatus of={live} />
       <LoadStatus of={diagram} />
-      {live.value?.is_cut && <p role="status">{texts.cut(count(DRAWN_MAX))}</p>}
+      {live.value?.truncated && <p role="status">{texts.cut(count(DRAWN_MAX))}</p>}
       <section class="card" aria-label={texts.title}>
         {graph !== null && graph.nodes.size === 0 && <p class="hint">{texts.none}</p>}
         {graph !== null && graph.nodes.size > 0 && diagram.value !== null && <diagram.value.Diagram vhost={vhost} graph={graph} />}

@@ -12,7 +12,7 @@ export function TraceResult({ vhost, trace }: { vhost: string; trace: RouteTrace
   const others = trace.queue_count - NAMED_MAX;
   return (
     <p role="status" class="outcome">
-      {trace.by_chance ? texts.random : texts.reached}{" "}
+      {trace.random ? texts.random : texts.reached}{" "}
       {trace.queues.slice(0, NAMED_MAX).map((name) => <a key={name} href={linkTo(["queues", vhost, name])}>{name}</a>)}
       {others > 0 && texts.others(count(others))}
     </p>
