@@ -10,6 +10,8 @@ import { test } from "node:test";
 import { checkPage, openAndLogIn, page, problems } from "./harness";
 
 const { GALLERY, PAGE = "" } = process.env;
+/** A queue's charts start empty, and its picture should have lines. */
+const CHART_FILL_MS = 45_000;
 
 /** Where each page is, and what is there once its data has come. */
 const PAGES = {
@@ -19,7 +21,7 @@ const PAGES = {
   exchange: ["exchanges/%2F/shop", "order.paid"],
   bindings: ["exchanges/%2F?exchange=shop&via=shop&key=order.paid", "The message would reach"],
   connections: ["connections", "warehouse"],
-  log: ["log?area=changes", "127.0.0.1"],
+  log: ["log?area=changes", "'guest'"],
   users: ["admin/users", "billing"],
   user: ["admin/users/billing", "invoices"],
   vhosts: ["admin/vhosts", "staging"],
@@ -28,8 +30,8 @@ const PAGES = {
   policy: ["admin/policies/%2F/dead-letters", "delivery-limit"],
   "operator-policies": ["admin/operator-policies", "No policies found."],
   definitions: ["admin/definitions", "Import"],
-  // Last, so that their charts have had time to fill.
   queue: ["queues/%2F/orders?last=1m", "warehouse"],
+  // Last, so that its charts have had time to fill.
   overview: ["overview?last=1m", "n3"],
 } as const;
 
@@ -52,6 +54,7 @@ for (const [name, [address, marker]] of Object.entries(PAGES)) {
   test(`${name} passes the checks in all variants`, async () => {
     await page.goto(`${PAGE}#/${address}`);
     await page.getByText(marker).first().waitFor();
+    if (GALLERY !== undefined && name === "queue") await page.waitForTimeout(CHART_FILL_MS);
     await checkPage(name);
     await screenshot(name, "light", 1200, 800);
   });
