@@ -58,7 +58,8 @@ SUITES = {
         Suite(
             name="pika",
             packages=(*PYTEST, "gevent", "tornado", "twisted"),
-            command=_pytest("tests/acceptance"),
+            # Without those that resolve names on the Internet.
+            command=_pytest("-k", "not TestGetaddrinfo", "tests/acceptance"),
             rewritten=("tests/acceptance/*.py", "tests/base/*.py"),
         ),
         Suite(
@@ -85,9 +86,10 @@ SUITES = {
         Suite(
             name="amqpstorm",
             packages=(*PYTEST, "pamqp>=4,<5", "requests"),
-            # Without the test that wants the name of its author's cluster, and those for TLS.
+            # Without the test that wants its author's cluster name, one that calls 192.168.1.50, and those for TLS.
             command=_pytest(
-                "-k", "not cluster_name", "--ignore=amqpstorm/tests/functional/ssl", "amqpstorm/tests/functional"
+                "-k", "not cluster_name and not api_with_inaccessible",
+                "--ignore=amqpstorm/tests/functional/ssl", "amqpstorm/tests/functional",
             ),
             variables=(
                 ("AMQP_HOST", "127.0.0.1"),
