@@ -75,7 +75,7 @@ test: install ## run the tests, on every core (JOBS=0: one at a time)
 # The long integration tests run one at a time: some of them need a quiet machine.
 test-long: install ## all that CI leaves out: long tests, every planted bug, 1,000 seeds, all scenes on Kubernetes
 	$(PYTEST) --numprocesses $(JOBS) -m long
-	TEST_HISTORY=required $(PYTEST) integration/test_upgrade_from_releases.py
+	TEST_HISTORY=required $(PYTEST) integration/upgrades/test_upgrade_from_releases.py
 	$(PYTEST) -m long $(INTEGRATION)
 	$(MAKE) --no-print-directory sim N=1000
 	$(MAKE) --no-print-directory kubernetes
@@ -141,7 +141,7 @@ kubernetes: install image ## the chart on a real Kubernetes of three machines, a
 
 pictures: install ## renew the pictures of the management page in docs/ (a minute; needs Chromium)
 	@mkdir -p $(CURDIR)/docs/operations/pictures
-	GALLERY=$(CURDIR)/docs/operations/pictures $(PYTEST) integration/test_page_gallery.py
+	GALLERY=$(CURDIR)/docs/operations/pictures $(PYTEST) integration/page/test_page_gallery.py
 
 examples: install ## run the examples against a cluster
 	$(PYTEST) integration/examples

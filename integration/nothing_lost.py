@@ -8,10 +8,10 @@ started again: one at random, and every third time the leader of the first queue
 once; with --pause-leader that leader is stopped by SIGSTOP for so many seconds instead; with --stand-still so are
 nodes at random, also all of them at once. With --rejoin-snapshot one
 follower stays away until the log no longer reaches back to where it was, and then has to carry a majority. With
---damage the disk of a node that was killed is lost, damaged, or replaced by an older copy (integration/damage.py);
-the next node is killed when all of them are whole again.
+--damage the disk of a node that was killed is lost, damaged, or replaced by an older copy
+(integration/helpers/disk_damage.py); the next node is killed when all of them are whole again.
 
-Prints one line of figures; exit code 1 if a rule of integration.history was broken.
+Prints one line of figures; exit code 1 if a rule of integration.helpers.history was broken.
 """
 
 import argparse
@@ -27,11 +27,11 @@ from typing import Any
 
 import pika
 
-from integration.clients.waiting import Channel, Client
-from integration.damage import kinds
+from integration.clients.blocking import Channel, Client
 from integration.harness import HOST, Cluster, Node, temporary_directory
-from integration.history import History, Link
-from integration.traffic import PREFETCH, Consumer, Publisher, decode
+from integration.helpers.disk_damage import kinds
+from integration.helpers.history import History, Link
+from integration.helpers.traffic import PREFETCH, Consumer, Publisher, decode
 
 DRAIN_S_MAX = 120.0
 DOWN_S = 1.0

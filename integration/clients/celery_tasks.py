@@ -1,4 +1,4 @@
-"""A Celery application as people write them, for integration/test_celery.py and for the workers that it starts.
+"""A Celery application as people write them, for integration/clients/test_celery.py and for the workers that it starts.
 
 WARREN_CELERY_BROKERS: URLs with a semicolon between, the first tried first.
 WARREN_CELERY_QUEUES: `quorum` for Celery's own delayed delivery; anything else for its defaults.

@@ -13,7 +13,7 @@ from typing import Any
 import aio_pika
 import pika
 
-from integration.clients.waiting import Client
+from integration.clients.blocking import Client
 
 NODE_DIRECTORY = Path(__file__).parent / "node"
 TAKE_S_MAX = 15.0

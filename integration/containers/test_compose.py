@@ -15,7 +15,7 @@ from docker.models.containers import Container
 
 from integration.containers.engine import ROOT, new_name
 from integration.harness import claim_ports, wait_for
-from integration.scene import Client, confirming, declare, drain, send
+from integration.helpers.failover_scenario import Client, confirming, declare, drain, send
 
 pytestmark = pytest.mark.timeout(1200)
 

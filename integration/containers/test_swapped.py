@@ -15,7 +15,7 @@ from docker.models.containers import Container
 from integration.containers.engine import STOP_S_MAX, new_name
 from integration.containers.test_compose import tool
 from integration.harness import wait_for
-from integration.scene import Client, confirming, declare, drain, send
+from integration.helpers.failover_scenario import Client, confirming, declare, drain, send
 
 pytestmark = pytest.mark.timeout(1200)  # the first test builds the image
 

@@ -6,7 +6,18 @@ from dataclasses import dataclass
 from enum import IntEnum
 from fnmatch import fnmatchcase
 
-from integration.raw import BODY, CONTENT, HEADER, HEARTBEAT, METHOD, content, frame, method, publish, short
+from integration.helpers.raw_client import (
+    BODY,
+    CONTENT,
+    HEADER,
+    HEARTBEAT,
+    METHOD,
+    content,
+    frame,
+    method,
+    publish,
+    short,
+)
 from node.protocols.amqp091.wire.methods import (
     AccessRequest,
     BasicAck,

@@ -17,7 +17,7 @@ from concurrent.futures import ThreadPoolExecutor
 from bench.rabbitmq import Missing
 from integration.differential.brokers import Address, both
 from integration.differential.cases import CASES, Case, Stage
-from integration.raw import HEADER, METHOD
+from integration.helpers.raw_client import HEADER, METHOD
 from node.protocols.amqp091.wire.methods import (
     ChannelClose,
     ChannelCloseOk,

@@ -14,8 +14,8 @@ from integration.differential.arguments import (
     queue_arguments,
     quorum_arguments,
 )
-from integration.differential.odd import with_odd_values
 from integration.differential.steps import Step
+from integration.differential.unusual_values import with_odd_values
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire.methods import (
     BasicAck,

@@ -6,8 +6,8 @@ Chance would need many thousand sequences to meet them all.
 from collections.abc import Callable, Iterator
 from functools import partial
 
-from integration.differential.odd import KEYS, NOT_UTF_8_TEXT, TEXT_PROPERTIES, VALUES
 from integration.differential.steps import Step
+from integration.differential.unusual_values import KEYS, NOT_UTF_8_TEXT, TEXT_PROPERTIES, VALUES
 from node.message.field_types import FieldValue, Table
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire.methods import (

@@ -8,9 +8,9 @@ import select
 import time
 from dataclasses import dataclass, field
 
-from integration.differential import known
+from integration.differential import known_deviations
+from integration.differential.broker_session import Link, Lost, Side, ends
 from integration.differential.outcome import Outcome, outcome_of
-from integration.differential.side import Link, Lost, Side, ends
 from integration.differential.steps import Step
 from node.protocols.amqp091.wire.methods import (
     BasicAck,
@@ -116,8 +116,8 @@ class Lockstep:
             found.append(Difference(number, *counts))
         return found
 
-    def _explain(self, step: Step, rabbitmq: Outcome, warren: Outcome) -> known.Known | None:
-        return known.explain(step, rabbitmq, warren, is_quorum=self._is_quorum)
+    def _explain(self, step: Step, rabbitmq: Outcome, warren: Outcome) -> known_deviations.Known | None:
+        return known_deviations.explain(step, rabbitmq, warren, is_quorum=self._is_quorum)
 
     def _picked(self, step: Step) -> tuple[bytes, str] | None:
         if step.pick is None or not isinstance(step.method, BasicAck | BasicNack | BasicReject):

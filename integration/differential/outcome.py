@@ -8,7 +8,7 @@ from collections.abc import Callable
 from dataclasses import fields
 from typing import Any
 
-from integration.differential.side import is_barrier
+from integration.differential.broker_session import is_barrier
 from node.message.properties import BasicProperties, decode_header
 from node.protocols.amqp091.wire.methods import BasicCancel, BasicDeliver, ChannelOpenOk, Method
 from tests.amqp_client import ChannelGone, ClientEvent, Confirmed, ConnectionGone, Received, Replied

@@ -8,7 +8,7 @@ import pytest
 from integration.differential.brokers import Address
 from integration.differential.generator import THEMES, sequence
 from integration.differential.grid import grid
-from integration.differential.known import RULES
+from integration.differential.known_deviations import RULES
 from integration.differential.lockstep import Lockstep
 from integration.differential.shrink import shrunk
 from integration.differential.steps import Step

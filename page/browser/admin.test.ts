@@ -1,4 +1,4 @@
-/** What administrators do with the page. integration/test_page_admin.py starts it, with a queue "jobs" that has a message. */
+/** What administrators do with the page. integration/page/test_page_admin.py starts it, with a queue "jobs" that has a message. */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";

@@ -1,5 +1,5 @@
 /**
- * Connections, and many things done at once. integration/test_page_exchanges.py starts it, with a client that calls
+ * Connections, and many things done at once. integration/page/test_page_exchanges.py starts it, with a client that calls
  * everything by a script.
  */
 import assert from "node:assert/strict";

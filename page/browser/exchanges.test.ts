@@ -1,5 +1,5 @@
 /**
- * Exchanges and what is bound to them. integration/test_page_exchanges.py starts it, with a queue whose name is a script.
+ * Exchanges and what is bound to them. integration/page/test_page_exchanges.py starts it, with a queue whose name is a script.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";

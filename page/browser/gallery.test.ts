@@ -1,5 +1,5 @@
 /**
- * Every page in all variants, with the data of integration/shop.py.
+ * Every page in all variants, with the data of integration/page/shop.py.
  *
  * GALLERY: a folder for the pictures in docs/, if somebody renews them.
  */

@@ -48,7 +48,7 @@ function isOwn(url: string): boolean {
   return url.startsWith(PAGE) || url.startsWith(`blob:${PAGE}`);
 }
 
-/** Have integration/browser.py run a command on the cluster, such as `kill n3`, and wait for it. */
+/** Have integration/page/browser.py run a command on the cluster, such as `kill n3`, and wait for it. */
 export async function control(command: string): Promise<void> {
   console.log(`control ${command}`);
   await once(process.stdin, "data");

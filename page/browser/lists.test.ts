@@ -1,4 +1,4 @@
-/** Long lists: how much of them is drawn, and what can be taken along. integration/test_page_lists.py makes the queues. */
+/** Long lists: how much of them is drawn, and what can be taken along. integration/page/test_page_lists.py makes the queues. */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";

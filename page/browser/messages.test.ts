@@ -1,4 +1,4 @@
-/** Publishing, browsing and message operations. integration/test_page.py starts both. */
+/** Publishing, browsing and message operations. integration/page/test_page.py starts both. */
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { test } from "node:test";

@@ -1,4 +1,4 @@
-/** The page offers what tags and permissions allow, and nothing else. integration/test_page_queues.py sets the users up. */
+/** The page offers what tags and permissions allow, and nothing else. integration/page/test_page_queues.py sets the users up. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { checkPage, control, logOut, openAndLogIn, openTab, page, problems } from "./harness";

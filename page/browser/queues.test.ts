@@ -1,4 +1,4 @@
-/** What people see in the list of queues, and do with a queue. integration/test_page_queues.py starts it. */
+/** What people see in the list of queues, and do with a queue. integration/page/test_page_queues.py starts it. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { checkPage, openAndLogIn, page, problems } from "./harness";

@@ -1,4 +1,4 @@
-/** What people do with the page, in a real browser against a real cluster. integration/test_page.py starts both. */
+/** What people do with the page, in a real browser against a real cluster. integration/page/test_page.py starts both. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { checkPage, openAndLogIn, openTab, page, problems, setPreference } from "./harness";

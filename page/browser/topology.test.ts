@@ -1,4 +1,4 @@
-/** The drawing of bindings. integration/test_page_exchanges.py starts it, with more bindings than are drawn, and a way through two exchanges. */
+/** The drawing of bindings. integration/page/test_page_exchanges.py starts it, with more bindings than are drawn, and a way through two exchanges. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { checkPage, openAndLogIn, page, problems } from "./harness";

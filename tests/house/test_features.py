@@ -7,7 +7,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
 PAGE = ROOT / "docs/internals/features.md"
-ACROSS_LEADERS = "integration/test_features_failover.py"
+ACROSS_LEADERS = "integration/faults/test_features_failover.py"
 ROW = re.compile(
     r"^\| (?P<feature>[^|]+) \| [^|]+ \| `(?P<test>[^`|]+)` \| `(?P<across>[^`|]+)` \|$", re.MULTILINE
 )

@@ -57,7 +57,7 @@ def test_private_names_are_recognised(source: str, names: list[str]) -> None:
 
 def test_planted_bugs_use_public_names_only() -> None:
     """A bug needs a decision to get wrong: give that decision a public name, and plant the bug there."""
-    files = [*ROOT.glob("tests/**/*mutants.py")]
+    files = [*ROOT.glob("tests/**/*mutants.py"), *ROOT.glob("tests/sim/mutants/*.py")]
     used = {str(file.relative_to(ROOT)): private_names(file.read_text()) for file in files}
     assert {file: names for file, names in used.items() if names} == {}
 

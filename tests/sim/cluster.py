@@ -18,8 +18,8 @@ from node.session.flow_control.output_budget import AHEAD_BYTES_MAX
 from node.session.ports import CheckLogin, Close, Fault, PauseReading, ResumeReading, Write
 from node.session.token_scopes import Identity
 from tests.amqp_client import AmqpClient, ClientEvent
+from tests.sim.checks.history import Violation
 from tests.sim.disk import Disk
-from tests.sim.history import Violation
 from tests.sim.limits import Limits
 from tests.sim.world import SimNode, World
 

@@ -13,30 +13,22 @@ from tests.cluster import upgrade_mutants
 from tests.cluster.raft import mutants as raft_mutants
 from tests.cluster.raft.simulation import Simulation
 from tests.cluster.upgrades import failure as upgrade_failure
-from tests.sim import (
-    clock_mutants,
-    disk_mutants,
-    drift_mutants,
-    mutants,
-    partition_mutants,
-    queue_mutants,
-    read_ahead_mutants,
-)
+from tests.sim.mutants import clocks, disks, divergence, general, partitions, queues, read_ahead
 from tests.sim.run import EVENTS, Run
 
 MUTANTS = {
     "cluster": [
-        *mutants.MUTANTS,
-        *queue_mutants.MUTANTS,
-        *disk_mutants.MUTANTS,
-        *clock_mutants.MUTANTS,
-        *read_ahead_mutants.MUTANTS,
-        *partition_mutants.MUTANTS,
+        *general.MUTANTS,
+        *queues.MUTANTS,
+        *disks.MUTANTS,
+        *clocks.MUTANTS,
+        *read_ahead.MUTANTS,
+        *partitions.MUTANTS,
     ],
-    "liveness": partition_mutants.LIVENESS_MUTANTS,
+    "liveness": partitions.LIVENESS_MUTANTS,
     "core": raft_mutants.MUTANTS,
     "upgrade": upgrade_mutants.MUTANTS,
-    "replica": drift_mutants.MUTANTS,
+    "replica": divergence.MUTANTS,
 }
 PLANTED = [
     (where, number, mutant.__name__)
@@ -78,7 +70,7 @@ def _core_failure(seed: int) -> str:
 def _replica_failure(seed: int) -> str:
     """Only what the replicas find out by themselves counts, and only if they name the one that is wrong."""
     failure = _cluster_failure(seed)
-    return failure if failure.startswith(STALE) or drift_mutants.FOUND in failure else ""
+    return failure if failure.startswith(STALE) or divergence.FOUND in failure else ""
 
 
 RUNS = {

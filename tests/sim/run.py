@@ -11,19 +11,19 @@ from cluster.replication.envelope import PeerProtocolError
 from node.broker.errors import UnknownCommand
 from node.message.field_types import Table
 from tests.amqp_client import Received
-from tests.sim import disk_faults
-from tests.sim.actors import BURST_MAX, Actor, Consumer, Founder, Owner, Publisher, Purger, Replier
-from tests.sim.clocks import Clocks
+from tests.sim.checks.history import History, Message, Violation
+from tests.sim.checks.log_model import LogModel
+from tests.sim.checks.queues import QueueChecks, audit
+from tests.sim.checks.raft import RaftChecks
+from tests.sim.checks.takeovers import Takeovers
+from tests.sim.clients.actors import BURST_MAX, Actor, Consumer, Founder, Owner, Publisher, Purger, Replier
+from tests.sim.clients.declarer import Declarer
 from tests.sim.cluster import SimClient, SimCluster
-from tests.sim.declarer import Declarer
-from tests.sim.faults import BadTopology, Faults
+from tests.sim.faults import disks as disk_faults
+from tests.sim.faults.clocks import Clocks
+from tests.sim.faults.injector import BadTopology, Faults
 from tests.sim.features import chosen
-from tests.sim.history import History, Message, Violation
 from tests.sim.limits import Limits
-from tests.sim.log_model import LogModel
-from tests.sim.queue_checks import QueueChecks, audit
-from tests.sim.raft_checks import RaftChecks
-from tests.sim.takeovers import Takeovers
 from tests.sim.trace import Line
 from tests.sim.world import SimNode
 

@@ -1,6 +1,6 @@
 """The take-over of a killed store of the first release survives a crash at any point.
 
-integration/test_released_stores.py checks what such stores hold, through a whole node.
+integration/upgrades/test_released_stores.py checks what such stores hold, through a whole node.
 """
 
 import itertools

@@ -1,4 +1,4 @@
-// amqplib for integration/test_traffic.py: one command per line on standard input (JSON), one answer per line.
+// amqplib for integration/faults/test_traffic_clients.py: one command per line on standard input (JSON), one answer per line.
 //   node traffic.mjs URL
 // {op: "declare", exchange?, type?, queues: [{name, keys: []}]}   {op: "publish", exchange, key, body}
 // {op: "take", queue, count}   {op: "end"}

@@ -5,8 +5,8 @@ import sys
 from collections import Counter
 
 from bench.rabbitmq import Missing
-from integration.differential.api.shown import play_all
-from integration.differential.api.sides import both_apis
+from integration.differential.api.brokers import both_apis
+from integration.differential.api.cross_protocol import play_all
 
 
 def main() -> int:

@@ -3,9 +3,9 @@
 from collections import Counter
 from dataclasses import dataclass, field
 
-from integration.differential.api.answers import Answer, Broker, clean, mismatches
-from integration.differential.api.known import explain, explain_field
+from integration.differential.api.known_deviations import explain, explain_field
 from integration.differential.api.requests import Drawing, Request
+from integration.differential.api.responses import Answer, Broker, clean, mismatches
 
 
 @dataclass(slots=True)

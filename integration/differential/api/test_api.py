@@ -5,11 +5,11 @@ from pathlib import Path
 import pytest
 
 from bench.rabbitmq import Missing
-from integration.differential.api.answers import ABSENT, mismatches
-from integration.differential.api.known import FIELD_RULES, INTEGERS, RULES
+from integration.differential.api.brokers import both_apis
+from integration.differential.api.cross_protocol import play_all
+from integration.differential.api.known_deviations import FIELD_RULES, INTEGERS, RULES
 from integration.differential.api.requests import Drawing
-from integration.differential.api.shown import play_all
-from integration.differential.api.sides import both_apis
+from integration.differential.api.responses import ABSENT, mismatches
 
 SEEDS = 10
 DEVIATIONS = Path(__file__).parents[3] / "docs/reference/compatibility.md"

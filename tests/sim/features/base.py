@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING, Any
 from node.message.field_types import Table
 from node.message.properties import BasicProperties, decode_header
 from tests.amqp_client import ClientEvent, Received
-from tests.sim.actors import BODY_BYTES, CHANNEL, Actor, Consumer, Publisher
-from tests.sim.history import Message
+from tests.sim.checks.history import Message
+from tests.sim.clients.actors import BODY_BYTES, CHANNEL, Actor, Consumer, Publisher
 
 if TYPE_CHECKING:
-    from tests.sim.log_model import Arrival, GroupModel
+    from tests.sim.checks.log_model import Arrival, GroupModel
     from tests.sim.run import Run
 
 _CONTENT = struct.Struct(">HHQ")  # class, weight, bytes of the body

@@ -1,9 +1,9 @@
 """A publisher that sends again what was not confirmed, under the same ids: each message is there once."""
 
 from node.message.properties import BasicProperties
-from tests.sim.actors import CHANNEL, Actor, Consumer
+from tests.sim.checks.history import Message
+from tests.sim.clients.actors import CHANNEL, Actor, Consumer
 from tests.sim.features.base import FeaturePublisher, Plain
-from tests.sim.history import Message
 
 
 class Dedup(Plain):

@@ -5,9 +5,9 @@ from typing import TYPE_CHECKING
 
 from node.message.properties import BasicProperties
 from tests.amqp_client import Received
-from tests.sim.actors import Actor, Consumer
+from tests.sim.checks.history import Message
+from tests.sim.clients.actors import Actor, Consumer
 from tests.sim.features.base import Feature, FeaturePublisher
-from tests.sim.history import Message
 
 if TYPE_CHECKING:
     from tests.sim.run import Run

@@ -12,9 +12,9 @@ from node.core import NodeCore
 from node.message import codec
 from node.message.records import read_record
 from tests.amqp_client import Received
-from tests.sim.actors import Actor, Consumer
+from tests.sim.checks.history import Message
+from tests.sim.clients.actors import Actor, Consumer
 from tests.sim.features.base import FeaturePublisher, Plain
-from tests.sim.history import Message
 
 if TYPE_CHECKING:
     from tests.sim.run import Run

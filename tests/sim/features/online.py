@@ -17,7 +17,7 @@ from node.broker.queues.state import packed
 from node.core import NodeCore
 from node.errors import AmqpError
 from node.session.queue_creation import arguments_command
-from tests.sim.actors import Actor, Consumer
+from tests.sim.clients.actors import Actor, Consumer
 from tests.sim.features.base import FeaturePublisher, Plain
 
 if TYPE_CHECKING:

@@ -6,7 +6,7 @@ from cluster.types import GroupId
 from node.broker.queues.commands import pause_queue
 from node.broker.version import Behaviour
 from node.core import NodeCore
-from tests.sim.actors import Actor, Consumer
+from tests.sim.clients.actors import Actor, Consumer
 from tests.sim.features.base import FeaturePublisher, Plain
 
 POLL_MS = 100

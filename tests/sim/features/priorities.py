@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Any
 from node.message.field_types import Table
 from node.message.properties import BasicProperties
 from tests.amqp_client import ClientEvent, Received, Replied
-from tests.sim.actors import CHANNEL, Actor, Consumer
+from tests.sim.checks.history import Message
+from tests.sim.clients.actors import CHANNEL, Actor, Consumer
 from tests.sim.features.base import Feature, FeaturePublisher
-from tests.sim.history import Message
 
 if TYPE_CHECKING:
     from tests.sim.run import Run

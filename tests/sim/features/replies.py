@@ -3,9 +3,9 @@
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods
 from tests.amqp_client import ClientEvent, Confirmed, Received
-from tests.sim.actors import BODY_BYTES, CHANNEL, UNCONFIRMED_MAX, Actor, Consumer
+from tests.sim.checks.history import Message
+from tests.sim.clients.actors import BODY_BYTES, CHANNEL, UNCONFIRMED_MAX, Actor, Consumer
 from tests.sim.features.base import Feature, properties_of
-from tests.sim.history import Message
 
 REPLIES = "amq.rabbitmq.reply-to"
 

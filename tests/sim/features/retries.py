@@ -5,9 +5,9 @@ from typing import TYPE_CHECKING, Any
 
 from node.message.field_types import Table
 from tests.amqp_client import Received
-from tests.sim.actors import CHANNEL, Actor, Consumer
+from tests.sim.checks.history import Message
+from tests.sim.clients.actors import CHANNEL, Actor, Consumer
 from tests.sim.features.base import FeaturePublisher, Plain, properties_of
-from tests.sim.history import Message
 
 if TYPE_CHECKING:
     from tests.sim.run import Run

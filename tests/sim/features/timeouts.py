@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING
 from node.message.field_types import Table
 from node.protocols.amqp091.wire import methods
 from tests.amqp_client import ChannelGone, ClientEvent, Received, Replied
-from tests.sim.actors import CHANNEL, Actor, Consumer
+from tests.sim.checks.history import Message
+from tests.sim.clients.actors import CHANNEL, Actor, Consumer
 from tests.sim.features.base import Feature, FeaturePublisher, Plain
-from tests.sim.history import Message
 
 if TYPE_CHECKING:
     from tests.sim.run import Run

@@ -5,9 +5,9 @@ from typing import NamedTuple
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods
 from tests.amqp_client import ClientEvent, Received, Replied
-from tests.sim.actors import BODY_BYTES, CHANNEL, Actor, Consumer, Publisher
+from tests.sim.checks.history import Message
+from tests.sim.clients.actors import BODY_BYTES, CHANNEL, Actor, Consumer, Publisher
 from tests.sim.features.base import Plain
-from tests.sim.history import Message
 
 LONG_MS = 10 * 24 * 3_600_000
 """More than clocks jump in a run: nothing expires."""

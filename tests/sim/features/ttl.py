@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING, Any
 from node.message.field_types import Table
 from node.message.properties import BasicProperties
 from tests.amqp_client import Received
-from tests.sim.actors import Actor, Consumer
+from tests.sim.checks.history import Message
+from tests.sim.clients.actors import Actor, Consumer
 from tests.sim.features.base import FeaturePublisher, Plain
-from tests.sim.history import Message
 
 if TYPE_CHECKING:
     from tests.sim.run import Run

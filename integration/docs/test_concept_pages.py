@@ -1,0 +1,45 @@
+"""The examples of the documentation, each taken from its page and run as it stands there, on one cluster for all."""
+
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from integration.harness import HOST, Cluster
+
+DOCS = Path(__file__).parents[2] / "docs"
+PAGES = [
+    *sorted((DOCS / "concepts").glob("*.md")),
+    DOCS / "getting-started.md",
+    DOCS / "migrating-from-rabbitmq.md",
+]
+WITHOUT_EXAMPLE = ("README", "replication")
+CONNECT = re.compile(r'(ConnectionParameters\(|connect\(host=)"localhost"')
+RUN_S_MAX = 30
+
+
+def examples(page: Path) -> list[str]:
+    """The Python blocks of a page."""
+    return re.findall(r"^```python\n(.*?)^```$", page.read_text(), re.DOTALL | re.MULTILINE)
+
+
+def test_every_page_has_one_example() -> None:
+    counts = {page.stem: len(examples(page)) for page in PAGES}
+    assert counts == {page.stem: int(page.stem not in WITHOUT_EXAMPLE) for page in PAGES}
+
+
+@pytest.mark.parametrize(
+    "page", [page for page in PAGES if page.stem not in WITHOUT_EXAMPLE], ids=lambda page: page.stem
+)
+def test_example_runs(cluster: Cluster, page: Path) -> None:
+    """With the address of a node for `localhost`: the next page's example talks to the next node."""
+    nodes = cluster.nodes
+    port = nodes[PAGES.index(page) % len(nodes)].amqp
+    (example,) = examples(page)
+    program, count = CONNECT.subn(rf'\1"{HOST}", port={port}', example)
+    assert count
+    command = [sys.executable, "-W", "error::DeprecationWarning", "-c", program]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=RUN_S_MAX, check=False)
+    assert done.returncode == 0, done.stderr

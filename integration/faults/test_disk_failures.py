@@ -1,0 +1,115 @@
+"""Disks that are lost, damaged or too old, and configurations that grow: the data stay, and the node comes back."""
+
+import contextlib
+import random
+from pathlib import Path
+
+import pika
+import pytest
+
+from integration.harness import Cluster, Node, wait_for
+from integration.helpers.disk_damage import flip_a_bit, flip_bodies, lose_disk, truncate_table
+from integration.nothing_lost import connected
+
+CHANCE = random.Random(1)
+
+
+def publish(node: Node, count: int) -> None:
+    """So many confirmed messages into the queue `kept`."""
+    with connected(node) as channel:
+        channel.confirm_delivery()
+        channel.queue_declare("kept", durable=True)
+        for number in range(count):
+            channel.basic_publish("", "kept", b"%d" % number)
+
+
+def kept(node: Node) -> int:
+    """How many messages the node says are in the queue."""
+    with connected(node) as channel:
+        return int(channel.queue_declare("kept", durable=True).method.message_count)
+
+
+@pytest.mark.parametrize("damage", [lose_disk, truncate_table], ids=["lost", "truncated"])
+def test_node_without_its_data_gets_them_back_by_itself(tmp_path: Path, damage: object) -> None:
+    """No flag, no command, no restart of others; afterwards the node carries a majority with one other."""
+    assert callable(damage)
+    with Cluster(tmp_path) as cluster:
+        one, two, three = cluster.nodes
+        publish(one, 50)
+        two.kill()
+        damage(two, CHANCE)
+        publish(one, 50)
+        cluster.restart(two)
+        cluster.wait_whole()
+        assert kept(two) == 100
+        three.kill()
+        publish(two, 1)
+        assert kept(two) == 101
+
+
+def test_confirmed_message_outlives_a_flipped_bit_and_a_node_that_missed_it(tmp_path: Path) -> None:
+    """Two nodes have the message, one of their journals is damaged, and the third node knows nothing of it."""
+    with Cluster(tmp_path) as cluster:
+        one, two, three = cluster.nodes
+        publish(one, 10)
+        group = cluster.group_of("kept")
+        three.kill()
+        publish(one, 10)
+        one.kill()
+        two.kill()
+        flip_a_bit(two, CHANCE)
+        two.start()
+        three.start()
+        assert wait_for(lambda: "begins anew" in two.log(), 30)
+        # Nobody may lead until the node with the whole copy is there.
+        assert not wait_for(lambda: cluster.leader(group), 3)
+        cluster.restart(one)
+        cluster.wait_ready()
+        cluster.wait_whole()
+        assert [kept(node) for node in cluster.nodes] == [20, 20, 20]
+
+
+def test_consumer_gets_messages_whose_rows_are_damaged_on_its_node(tmp_path: Path) -> None:
+    """The other nodes give them back one by one; the node keeps its store, and its clients notice nothing."""
+    bodies = [b"message %06d " % number + CHANCE.randbytes(3_000) for number in range(200)]
+    with Cluster(tmp_path) as cluster:
+        two = cluster.nodes[1]
+        with connected(two) as channel:
+            channel.confirm_delivery()
+            channel.queue_declare("kept", durable=True)
+            for body in bodies:
+                channel.basic_publish("", "kept", body, pika.BasicProperties(delivery_mode=2))
+        two.stop()
+        damaged = bodies[50:150:10]
+        assert flip_bodies(two, damaged) == len(damaged)
+        cluster.restart(two)
+        cluster.wait_ready()
+        with connected(two) as channel:
+            got = channel.take("kept", len(bodies), 20)
+        assert got == bodies
+        assert "begins anew" not in two.log()
+
+
+def test_cluster_of_one_node_goes_on_when_its_configuration_names_three(tmp_path: Path) -> None:
+    """The new nodes wait, and serve nobody: the only node with data may not come to stand beside an empty cluster."""
+    cluster = Cluster(tmp_path, nodes=3)  # gives files and ports; it is never started as a whole
+    one, two, three = cluster.nodes
+    settings = one.file.read_text()
+    with contextlib.closing(cluster), Cluster(tmp_path / "alone", nodes=1) as alone:
+        publish(alone.nodes[0], 5)
+        (alone.nodes[0].file).write_text(settings.replace(str(one.home), str(alone.nodes[0].home)))
+        alone.nodes[0].stop()
+        grown = alone.nodes[0]
+        grown.amqp, grown.http = one.amqp, one.http
+        for node in (two, three):
+            node.start()
+        try:
+            alone.restart(grown)
+            assert kept(grown) == 5
+            assert wait_for(lambda: "waits for all nodes" in two.status()["alarms"][0]["text"], 30)
+            assert not two.status()["is_ready"]
+            with pytest.raises(pika.exceptions.AMQPConnectionError):
+                publish(two, 1)
+        finally:
+            for node in (two, three):
+                node.stop()

@@ -1,0 +1,96 @@
+"""Nodes that all lose their stores found no new cluster, and an operator can go back to what is in quarantine."""
+
+import random
+import shutil
+from pathlib import Path
+
+import pytest
+
+from integration.faults.test_disk_failures import kept, publish
+from integration.harness import ANSWER_S_MAX, Cluster, Node, wait_for
+from integration.helpers.disk_damage import lose_disk, store_of
+
+SETTINGS = {"shards": 1}
+
+
+def waits(node: Node, words: str) -> bool:
+    """Whether the node comes to be alive, not ready, and to say these words."""
+
+    def says_so() -> bool:
+        status = node.status()
+        return not status["is_ready"] and any(words in alarm["text"] for alarm in status["alarms"])
+
+    return bool(wait_for(says_so, ANSWER_S_MAX))
+
+
+def hide_a_file(node: Node) -> None:
+    """The store counts as damaged, and `put_back` can undo that."""
+    (store_of(node) / "journal.9").rename(store_of(node) / "hidden")
+
+
+def put_back(node: Node) -> None:
+    """What docs/operations/recovery.md says."""
+    store = store_of(node)
+    store.rename(store.with_name("store.empty"))
+    store.with_name("store.damaged").rename(store)
+    (store / "hidden").rename(store / "journal.9")
+    (store / "trust").touch()
+
+
+def test_cluster_without_a_whole_store_waits_for_its_operator(tmp_path: Path) -> None:
+    """The first node has lost its whole volume, and the others quarantine their stores."""
+    with Cluster(tmp_path, settings=SETTINGS) as cluster:
+        one, *others = cluster.nodes
+        publish(one, 10)
+        for node in cluster.nodes:
+            assert cluster.wait_level(1, node)
+        for node in cluster.nodes:
+            node.kill()
+        lose_disk(one, random.Random(1))
+        for node in others:
+            hide_a_file(node)
+        for node in cluster.nodes:
+            node.start()
+        assert waits(one, "founds no new cluster: n2 has been a member")
+        for node in others:
+            assert waits(node, "store.damaged back as")
+            node.stop()
+            put_back(node)
+        for node in others:
+            node.start()
+        cluster.wait_ready()
+        assert [kept(node) for node in cluster.nodes] == [10, 10, 10]
+
+
+@pytest.mark.long
+def test_trusted_stores_are_used_though_a_node_remembers_newer_ones(tmp_path: Path) -> None:
+    """Two nodes have joined the third with empty stores. It is no majority, so their old stores are kept."""
+    with Cluster(tmp_path, settings=SETTINGS) as cluster:
+        one, *others = cluster.nodes
+        publish(one, 10)
+        for node in others:
+            node.kill()
+            hide_a_file(node)
+        for node in others:
+            node.start()
+        assert wait_for(lambda: all(member["is_up"] for member in one.status()["members"]), ANSWER_S_MAX)
+        for node in others:
+            assert wait_for(lambda node=node: node.status()["shards"], ANSWER_S_MAX)
+        for node in cluster.nodes:
+            node.kill() if node in others else node.stop()
+        one.start()
+        for node in others:
+            put_back(node)
+            node.start()
+        cluster.wait_ready()
+        assert [kept(node) for node in cluster.nodes] == [10, 10, 10]
+        assert not (store_of(others[0]) / "trust").exists()
+
+
+def test_single_node_with_only_its_identity_founds_no_cluster(tmp_path: Path) -> None:
+    with Cluster(tmp_path, nodes=1, settings=SETTINGS) as cluster:
+        (node,) = cluster.nodes
+        node.stop()
+        shutil.rmtree(store_of(node))
+        node.start()
+        assert waits(node, "from a backup")

@@ -1,0 +1,99 @@
+"""What grows without end raises the memory alarm before a cap ends the node, and the node recovers."""
+
+import contextlib
+import struct
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from integration.harness import Cluster, Node, wait_for
+from integration.helpers.raw_client import Raw, method, short
+from integration.limits.test_many_messages import QUEUE, capped, expiring, fill
+
+CAP_BYTES = 256 << 20
+BURST = 200
+ENTITIES_MAX = 2_000_000
+NO_TABLE = struct.pack(">I", 0)
+
+
+def _queue(number: int) -> bytes:
+    """queue.declare, durable and with no-wait; and a purge with no-wait, which makes its shard create the queue."""
+    name = b"\0\0" + short(f"queue-{number}")
+    return method(1, 50, 10, name + b"\x12" + NO_TABLE) + method(1, 50, 30, name + b"\1")
+
+
+def _binding(number: int) -> bytes:
+    """queue.bind with no-wait."""
+    names = short("queue-0") + short("amq.topic") + short(f"orders.{number}.*")
+    return method(1, 50, 20, b"\0\0" + names + b"\1" + NO_TABLE)
+
+
+def _alarms(node: Node) -> list[str]:
+    return [alarm["name"] for alarm in node.status(60)["alarms"]]
+
+
+def _declare_until_refused(node: Node, request: Callable[[int], bytes]) -> int:
+    """Returns about how many were declared."""
+    with Raw(node, timeout_s=120).open() as client:
+        client.send(_queue(0))
+        for first in range(0, ENTITIES_MAX, BURST):
+            client.send(b"".join(map(request, range(first, first + BURST))))
+            if not client.is_alive():
+                return first
+    raise AssertionError("nothing was refused")
+
+
+@pytest.mark.long
+@pytest.mark.timeout(1800)
+@pytest.mark.parametrize("request_", [_queue, _binding], ids=["queues", "bindings"])
+def test_node_refuses_more_starts_again_and_recovers(
+    tmp_path: Path, request_: Callable[[int], bytes]
+) -> None:
+    """The limit is RLIMIT_DATA alone: nobody has set memory_bytes_max."""
+    cluster = Cluster(tmp_path, nodes=1)
+    (node,) = cluster.nodes
+    node.program = capped(CAP_BYTES)
+    with cluster:
+        print(_declare_until_refused(node, request_), "were declared")
+        assert node.is_running, node.log()[-2000:]
+        assert "memory" in node.log()
+        node.kill()
+        node.start()
+        cluster.wait_ready(timeout_s=300)
+        print("alarms after the start:", _alarms(node))
+        node.api("DELETE", "vhosts/%2F")
+        assert wait_for(lambda: not _alarms(node), 300, every_s=1)
+        node.api("PUT", "vhosts/again", {})
+        node.api("PUT", "queues/again/new", {"durable": True})
+
+
+@pytest.mark.long
+@pytest.mark.timeout(1800)
+def test_consumer_that_never_settles_gets_no_more_than_the_node_can_hold(tmp_path: Path) -> None:
+    """It has no prefetch. The node also outlives the return of all its messages, and a kill after that."""
+    messages = 300_000
+    cluster = Cluster(tmp_path, nodes=1)
+    (node,) = cluster.nodes
+    node.program = capped(CAP_BYTES)
+
+    def is_all_ready() -> bool:
+        return [queue["ready"] for queue in node.status(60)["queues"]] == [messages]
+
+    with cluster:
+        node.api("PUT", f"queues/%2F/{QUEUE}", {"durable": True})
+        fill(node, expiring, messages)
+        with Raw(node, timeout_s=5).open() as client:
+            client.send(method(1, 60, 20, b"\0\0" + short(QUEUE) + short("") + b"\0" + NO_TABLE))
+            while "alarm memory" not in node.log():
+                with contextlib.suppress(TimeoutError):
+                    assert client.socket.recv(1 << 20), node.log()[-2000:]
+            with contextlib.suppress(TimeoutError):
+                client.end()
+            print(node.status(60)["queues"])
+            assert node.status(60)["queues"][0]["ready"] > 0
+        assert wait_for(is_all_ready, 300, every_s=1), node.log()[-2000:]
+        node.kill()
+        node.start()
+        cluster.wait_ready(timeout_s=300)
+        assert wait_for(is_all_ready, 300, every_s=1), node.log()[-2000:]

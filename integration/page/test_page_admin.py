@@ -1,0 +1,30 @@
+"""The administration in the management page, in a real Chromium against three nodes."""
+
+import pytest
+
+from integration.harness import Cluster
+from integration.page.browser import needs_browser, run_scenario
+
+MESSAGE = {"properties": {}, "payload": "two cups", "payload_encoding": "string"}
+
+
+@pytest.mark.timeout(300)  # axe checks each page in four variants
+@needs_browser
+def test_administrators_can_use_the_page(cluster: Cluster) -> None:
+    """They add users, give permissions, set limits, delete a vhost, write policies, and import definitions."""
+    node = cluster.nodes[0]
+    node.api("PUT", "vhosts/shop", {"description": "Cups and pots"})
+    for path in ("%2F/jobs", "shop/jobs", "shop/logs"):
+        node.api("PUT", f"queues/{path}", {"durable": True})
+    for key in ("order.new", "stock.low"):
+        node.api("POST", "bindings/%2F/e/amq.topic/q/jobs", {"routing_key": key})
+    node.api("POST", "exchanges/shop/amq.default/publish", {**MESSAGE, "routing_key": "jobs"})
+    run_scenario("admin", node)
+    assert node.api("GET", "queues/%2F/cups")["durable"]
+
+
+@pytest.mark.timeout(300)
+@needs_browser
+def test_a_login_can_end_and_other_sites_can_do_nothing(cluster: Cluster) -> None:
+    """What was typed is still there after the next login. Forms, scripts and frames of other sites fail."""
+    run_scenario("security", cluster.nodes[0])

@@ -1,0 +1,31 @@
+"""Long lists in the management page, in a real Chromium against three nodes."""
+
+import pytest
+
+from integration.harness import Cluster
+from integration.page.browser import needs_browser, run_scenario
+
+QUEUES = 5000
+
+
+@pytest.mark.timeout(300)
+@needs_browser
+@pytest.mark.long
+def test_long_lists_are_paginated_and_exported(cluster: Cluster) -> None:
+    """Only one page of a list is drawn, and all that a search finds can be saved as a file."""
+    node = cluster.nodes[0]
+    names = ["=1+1", *[f"orders.{number}" for number in range(1, QUEUES)]]
+    node.api(
+        "POST",
+        "definitions/%2F",
+        {"queues": [{"name": name, "durable": True, "arguments": {}} for name in names]},
+    )
+    node.api("POST", "bindings/%2F/e/amq.fanout/q/=1+1", {})
+    run_scenario("lists", node)
+
+
+@pytest.mark.timeout(300)
+@needs_browser
+def test_log(cluster: Cluster) -> None:
+    """That of all nodes, with the names that clients have chosen."""
+    run_scenario("log", cluster.nodes[0])

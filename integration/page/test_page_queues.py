@@ -1,0 +1,48 @@
+"""Queues in the management page, in a real Chromium against three nodes."""
+
+import pytest
+
+from integration.harness import Cluster
+from integration.nothing_lost import connected
+from integration.page.browser import needs_browser, run_scenario
+
+
+@pytest.mark.timeout(300)  # axe checks each page in four variants
+@needs_browser
+@pytest.mark.long
+def test_queues_sort_by_oldest_message(cluster: Cluster) -> None:
+    """They find the queue with the oldest message."""
+    node = cluster.nodes[0]
+    with connected(node) as channel:
+        for queue in ("tea comes", "tea waits"):
+            channel.queue_declare(queue, durable=True)
+        channel.basic_publish("", "tea waits", b"green")
+    run_scenario("queues", node)
+
+
+@pytest.mark.timeout(300)
+@needs_browser
+def test_only_permitted_actions_are_offered(cluster: Cluster) -> None:
+    """Users with each tag, and one whose permissions grow from none to a few names."""
+    node = cluster.nodes[0]
+    node.api("PUT", "vhosts/closed")
+    node.api("PUT", "policies/%2F/short", {"pattern": "^tea$", "definition": {"max-length": 10}})
+    tags = {"anna": "management", "paul": "policymaker", "mona": "monitoring", "adam": "administrator"}
+    for name, tag in tags.items():
+        node.api("PUT", f"users/{name}", {"password": "guest", "tags": tag})
+    nothing = {"configure": "", "write": "", "read": ""}
+    tea = {"configure": "^teapot$", "write": "^(kitchen|teapot)$", "read": "^(kitchen|tea)$"}
+    node.api("PUT", "permissions/%2F/paul", nothing)
+    commands = {
+        "let anna in": lambda: node.api("PUT", "permissions/%2F/anna", nothing),
+        "let anna read tea": lambda: node.api("PUT", "permissions/%2F/anna", tea),
+    }
+    with connected(node) as channel:
+        channel.exchange_declare("kitchen", durable=True)
+        for queue, key in (("tea", "green"), ("teapot", "black"), ("steam", "hot")):
+            channel.queue_declare(queue, durable=True)
+            channel.queue_bind(queue, "kitchen", key)
+        channel.queue_declare("private", exclusive=True)
+        channel.basic_publish("", "tea", b"sencha")
+        run_scenario("permissions", node, commands)
+    assert node.api("GET", "queues/%2F/tea")["durable"]

@@ -1,0 +1,139 @@
+"""A node behind a real nginx: with the configuration of docs/operations/reverse-proxy.md, and with a bare one."""
+
+import contextlib
+import http.client
+import json
+import re
+import shutil
+import socket
+import ssl
+import subprocess
+from base64 import b64encode
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from integration.harness import HOST, Cluster, Node, wait_for
+from node.net.tls.ca import CertificateAuthority
+
+PAGE = Path(__file__).parents[2] / "docs/operations/reverse-proxy.md"
+NAME = "broker.example.com"
+NGINX = shutil.which("nginx") or shutil.which("nginx", path="/usr/sbin")
+BARE = "server { listen 80; location / { proxy_pass http://127.0.0.1:15672; } }"
+
+pytestmark = pytest.mark.skipif(NGINX is None, reason="nginx is not installed")
+
+
+@dataclass
+class Proxy:
+    """A way to the node, as a browser elsewhere has it."""
+
+    port: int
+    context: ssl.SSLContext | None
+
+    @property
+    def origin(self) -> str:
+        return f"{'https' if self.context else 'http'}://{NAME}:{self.port}"
+
+    @contextlib.contextmanager
+    def open(
+        self, method: str, path: str, user: str = "", body: object = None, **headers: str
+    ) -> Iterator[http.client.HTTPResponse]:
+        if user:
+            headers["Authorization"] = f"Basic {b64encode(f'{user}:{user}'.encode()).decode()}"
+        with contextlib.closing(http.client.HTTPConnection(NAME, self.port)) as connection:
+            plain = socket.create_connection((HOST, self.port), timeout=30)
+            connection.sock = self.context.wrap_socket(plain, server_hostname=NAME) if self.context else plain
+            connection.request(method, path, None if body is None else json.dumps(body), headers)
+            with connection.getresponse() as answer:
+                yield answer
+
+    def status(self, method: str, path: str, user: str = "", body: object = None, **headers: str) -> int:
+        with self.open(method, path, user, body, **headers) as answer:
+            return answer.status
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
+    """It still has `guest`: the proxy must be safe without the page's first step."""
+    with Cluster(tmp_path_factory.mktemp("node"), nodes=1) as cluster:
+        one = cluster["n1"]
+        one.api("PUT", "users/anna", {"password": "anna", "tags": "administrator"})
+        one.api("PUT", "permissions/%2F/anna", dict.fromkeys(["configure", "write", "read"], ".*"))
+        yield one
+
+
+@contextlib.contextmanager
+def nginx(server: str, node: Node, folder: Path) -> Iterator[Proxy]:
+    """Run a `server` block. Only its ports and the files of its certificate are replaced."""
+    with socket.create_server((HOST, 0)) as probe:
+        port = probe.getsockname()[1]
+    authority = CertificateAuthority(folder)
+    certificate, key = authority.make("proxy", [NAME])
+    server = re.sub(r"listen \d+", f"listen {HOST}:{port}", server).replace(":15672", f":{node.http}")
+    server = server.replace("/etc/ssl/broker.pem", str(certificate)).replace("/etc/ssl/broker.key", str(key))
+    paths = [f"{kind}_temp_path {folder};" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")]
+    (folder / "nginx.conf").write_text(
+        f"daemon off; master_process off; pid {folder}/pid; error_log stderr; events {{}}\n"
+        f"http {{ access_log off; {' '.join(paths)}\n{server}\n}}"
+    )
+    with subprocess.Popen([str(NGINX), "-e", "stderr", "-c", folder / "nginx.conf"]) as process:
+        try:
+            wait_for(lambda: (folder / "pid").exists() or process.poll() is not None, 30)
+            assert process.poll() is None
+            yield Proxy(port, ssl.create_default_context(cafile=authority.file) if "ssl" in server else None)
+        finally:
+            process.terminate()
+
+
+@pytest.fixture(scope="module")
+def documented(node: Node, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Proxy]:
+    (server,) = re.findall(r"```nginx\n(.*?)```", PAGE.read_text(), re.DOTALL)
+    with nginx(server, node, tmp_path_factory.mktemp("documented")) as proxy:
+        yield proxy
+
+
+@pytest.fixture(scope="module")
+def bare(node: Node, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Proxy]:
+    with nginx(BARE, node, tmp_path_factory.mktemp("bare")) as proxy:
+        yield proxy
+
+
+@pytest.fixture(params=["documented", "bare"])
+def proxy(request: pytest.FixtureRequest) -> Proxy:
+    found: Proxy = request.getfixturevalue(request.param)
+    return found
+
+
+@pytest.mark.parametrize("headers", [{}, {"Host": "localhost"}, {"X-Forwarded-For": "127.0.0.1"}])
+def test_nobody_outside_is_on_the_machine(proxy: Proxy, headers: dict[str, str]) -> None:
+    assert proxy.status("GET", "/api/whoami", "guest", **headers) == 401
+    assert proxy.status("GET", "/status", **headers) == 401
+    assert proxy.status("GET", "/metrics/queues", **headers) in (401, 404)
+    assert proxy.status("GET", "/status", "anna", **headers) == 200
+    assert proxy.status("GET", "/health/ready", **headers) == 200
+
+
+def test_page_changes_things_and_another_site_does_not(proxy: Proxy) -> None:
+    page = {"Origin": proxy.origin, "X-Requested-With": "warren", "Content-Type": "text/plain"}
+    site = {"Origin": "http://evil.example", "Content-Type": "text/plain"}
+    publish = "/api/exchanges/%2F/amq.default/publish"
+    message = {"routing_key": "jobs", "payload": "x", "payload_encoding": "string", "properties": {}}
+    assert proxy.status("PUT", "/api/queues/%2F/jobs", "anna", {}, Origin=proxy.origin) in (201, 204)
+    assert proxy.status("POST", publish, "anna", message, **page) == 200
+    assert proxy.status("POST", publish, "anna", message, **site) == 401
+
+
+def test_documented_proxy_passes_large_bodies_and_streams(documented: Proxy) -> None:
+    """By itself nginx refuses more than 1 MiB, and holds small answers back."""
+    message = {
+        "routing_key": "none",
+        "payload": "x" * (2 << 20),
+        "payload_encoding": "string",
+        "properties": {},
+    }
+    assert documented.status("POST", "/api/exchanges/%2F/amq.default/publish", "anna", message) == 200
+    with documented.open("GET", "/api/news?ask=%5B%22whoami%22%5D", "anna") as stream:
+        assert any(b"anna" in line for line in stream)

@@ -1,0 +1,81 @@
+"""The pytest plugin, in runs of pytest as a project would have them."""
+
+import os
+import re
+import socket
+import subprocess
+import sys
+from pathlib import Path
+
+from integration.harness import HOST, wait_for
+
+ROOT = Path(__file__).parents[2]
+END_S_MAX = 60.0
+ISOLATED = """
+from pathlib import Path
+
+@pytest.mark.parametrize("round", range(4))
+def test_starts_empty(warren, round):
+    Path(f"{warren.port}.port").touch()
+    with pika.Connection(pika.URLParameters(warren.url)) as connection:
+        channel = connection.channel()
+        assert channel.queue_declare("orders", durable=True).method.message_count == 0
+        channel.basic_publish("", "orders", b"left over")
+"""
+
+
+def run_pytest(project: Path, tests: str, *arguments: str) -> subprocess.CompletedProcess[str]:
+    (project / "temporary").mkdir()
+    (project / "test_it.py").write_text(tests)
+    environment = {
+        **os.environ,
+        "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
+        "PYTHONPATH": str(ROOT),
+        "TMPDIR": str(project / "temporary"),
+        "WARREN_DEFAULT_USER": "meant-for-another-broker",
+        "RABBITMQ_DEFAULT_USER": "meant-for-another-broker",
+    }
+    command = [
+        sys.executable,
+        "-m",
+        "pytest",
+        "-p",
+        "pytest_warren",
+        f"--basetemp={project / 'base'}",
+        *arguments,
+    ]
+    return subprocess.run(command, cwd=project, env=environment, capture_output=True, text=True)
+
+
+def leftovers(project: Path) -> list[str]:
+    """Temporary files, and the ports that tests have noted and that are still open."""
+    found = [file.name for file in (project / "temporary").iterdir()]
+    for file in project.glob("*.port"):
+        with socket.socket() as probe:
+            if probe.connect_ex((HOST, int(file.stem))) == 0:
+                found.append(file.name)
+    return found
+
+
+def test_parallel_workers_get_a_broker_each_and_leave_nothing(tmp_path: Path) -> None:
+    """The example of the docs runs too."""
+    page = (ROOT / "docs/testing-with-pytest.md").read_text()
+    (example,) = re.findall(r"^```python\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)
+    done = run_pytest(tmp_path, f"import pytest\n{example}{ISOLATED}", "-p", "xdist.plugin", "-n", "2")
+    assert "5 passed" in done.stdout, done.stdout + done.stderr
+    assert len(list(tmp_path.glob("*.port"))) == 2
+    assert leftovers(tmp_path) == []
+
+
+def test_nothing_is_left_when_pytest_is_killed(tmp_path: Path) -> None:
+    tests = (
+        "import os\ndef test_dies(warren):\n    open(f'{warren.port}.port', 'w')\n    os.kill(os.getpid(), 9)"
+    )
+    assert run_pytest(tmp_path, tests).returncode == -9
+    assert wait_for(lambda: not leftovers(tmp_path), END_S_MAX)
+
+
+def test_plugin_imports_nothing_of_the_broker() -> None:
+    """Every run of pytest pays for this import, also one that needs no broker."""
+    program = "import sys, pytest_warren; print(sorted({'node', 'cluster', 'pydantic'} & set(sys.modules)))"
+    assert subprocess.check_output([sys.executable, "-c", program], cwd=ROOT, text=True) == "[]\n"

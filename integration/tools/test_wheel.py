@@ -1,0 +1,160 @@
+"""The package, as a wheel and from a git URL: it has every file of the program, and a node starts from it alone."""
+
+import os
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+import urllib.request
+import zipfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from itertools import takewhile
+from pathlib import Path
+
+import pika
+import pytest
+
+from integration.harness import HOST, claim_ports, wait_for
+
+ROOT = Path(__file__).parents[2]
+PACKAGES = ("node", "cluster", "pytest_warren")
+PAGE = "node/management/http/page_files"
+BUILT = (".so", ".c", ".pyc")
+READY_S_MAX = 60.0
+
+
+def files_of_the_program() -> set[str]:
+    """All files of the packages but those that a build makes."""
+    found = [file for package in PACKAGES for file in (ROOT / package).rglob("*") if file.is_file()]
+    return {str(file.relative_to(ROOT)) for file in found if file.suffix not in BUILT}
+
+
+def copy_sources(directory: Path) -> Path:
+    """What a build needs, with the page as it is built now."""
+    copy = directory / "source"
+    for package in PACKAGES:
+        shutil.copytree(
+            ROOT / package, copy / package, ignore=shutil.ignore_patterns("__pycache__", "*.so", "*.c")
+        )
+    for name in ("pyproject.toml", "README.md", "LICENSE", "setup.py"):
+        shutil.copy(ROOT / name, copy)
+    return copy
+
+
+def build(directory: Path, compiler: str) -> Path:
+    """Build the wheel from a copy of the sources, as on a machine that has this compiler."""
+    copy = copy_sources(directory)
+    command = [sys.executable, "-m", "pip", "wheel", "--quiet", "--no-deps", "--no-build-isolation"]
+    subprocess.run([*command, "--wheel-dir", directory, copy], env={**os.environ, "CC": compiler}, check=True)
+    (wheel,) = directory.glob("*.whl")
+    return wheel
+
+
+@pytest.mark.parametrize(
+    "compiler", ["cc", pytest.param("false", marks=pytest.mark.long)], ids=["compiled", "without a compiler"]
+)
+def test_node_starts_from_the_wheel_alone(tmp_path: Path, compiler: str) -> None:
+    """The wheel has all files. Unpacked as pip does it, it serves a client; without a compiler it is slower."""
+    wheel = build(tmp_path, compiler)
+    with zipfile.ZipFile(wheel) as content:
+        names = {name for name in content.namelist() if name.split("/")[0] in PACKAGES}
+        content.extractall(tmp_path / "installed")
+    assert {name for name in names if not name.endswith(BUILT)} == files_of_the_program()
+    assert any(name.endswith(".so") for name in names) == (compiler == "cc")
+
+    lock, port = claim_ports(1)
+    log = tmp_path / "log"
+    arguments = ["--data", tmp_path / "data", "--amqp", f"{HOST}:{port}", "--http", f"{HOST}:{port + 1000}"]
+    with lock, log.open("wb") as output:
+        node = subprocess.Popen(
+            [sys.executable, "-P", "-m", "node", "serve", *arguments],
+            env={**os.environ, "PYTHONPATH": str(tmp_path / "installed")}, cwd=tmp_path, stderr=output,
+        )  # fmt: skip
+        try:
+            url = pika.URLParameters(f"amqp://guest:guest@{HOST}:{port}")
+            connection = wait_for(lambda: _connected(url), READY_S_MAX)
+            assert connection, log.read_text()
+            with connection:
+                channel = connection.channel()
+                channel.queue_declare("from-a-wheel", durable=True)
+                channel.basic_publish("", "from-a-wheel", b"hello")
+                assert channel.basic_get("from-a-wheel", auto_ack=True)[2] == b"hello"
+        finally:
+            node.terminate()
+            assert node.wait(READY_S_MAX) == 0
+    assert ("the compiled codec is missing" in log.read_text()) == (compiler == "false")
+
+
+def build_packages(copy: Path, tools: Path) -> Path:
+    """The step of a build that makes the page, with only these programs on the PATH."""
+    command = [sys.executable, "setup.py", "--quiet", "build_py", "--build-lib", "built"]
+    subprocess.run(command, cwd=copy, env={**os.environ, "PATH": str(tools)}, check=True)
+    return copy / "built"
+
+
+@contextmanager
+def dev(command: list[str], home: Path, nodes: int, **variables: str) -> Iterator[str]:
+    """Run `warren dev`, and give what it prints when it is ready."""
+    lock, port = claim_ports(nodes)
+    ports = [f"--amqp-port={port}", f"--http-port={port + 1000}", f"--cluster-port={port + 2000}"]
+    command = [*command, "dev", f"--nodes={nodes}", *ports]
+    with (
+        lock,
+        subprocess.Popen(
+            command, cwd=home, env=os.environ | variables, stdout=subprocess.PIPE, text=True
+        ) as process,
+    ):
+        try:
+            yield "".join(takewhile(lambda line: not line.startswith("Ctrl-C"), process.stdout))
+        finally:
+            process.terminate()
+
+
+def test_build_replaces_a_page_that_is_older_than_its_sources(tmp_path: Path) -> None:
+    copy = copy_sources(tmp_path)
+    (copy / "page").mkdir()
+    (copy / "page/package.json").touch()
+    npm = tmp_path / "npm"
+    script = f'[ "$1" = ci ] || {{ {shutil.which("mkdir")} ../{PAGE} && echo new >../{PAGE}/index.html; }}'
+    npm.write_text(f"#!/bin/sh\n{script}\n")
+    npm.chmod(0o755)
+    built = build_packages(copy, tools=tmp_path)
+    assert {file.name: file.read_text() for file in (built / PAGE).iterdir()} == {"index.html": "new\n"}
+
+
+def test_dev_prints_no_address_of_a_page_that_was_not_built(tmp_path: Path) -> None:
+    """Without npm the build succeeds, and `warren dev` says what to do."""
+    copy = copy_sources(tmp_path)
+    shutil.rmtree(copy / PAGE, ignore_errors=True)
+    (copy / "page").mkdir()
+    built = build_packages(copy, tools=tmp_path)
+    with dev([sys.executable, "-P", "-m", "node"], tmp_path, 1, PYTHONPATH=str(built)) as welcome:
+        assert "\npage     not built: install npm" in welcome
+
+
+@pytest.mark.long
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("source", ["wheel", "git"])
+def test_fresh_environment_has_cluster_page_and_fixture(tmp_path: Path, source: str) -> None:
+    """Needs the registries of pip and npm. The git URL installs what is committed."""
+    venv = tmp_path / "venv/bin"
+    subprocess.run([sys.executable, "-m", "venv", venv.parent], check=True)
+    package = build(tmp_path, "cc") if source == "wheel" else f"git+{ROOT.as_uri()}"
+    subprocess.run([venv / "pip", "install", "--quiet", package, "pytest"], check=True)
+    with dev([str(venv / "warren")], tmp_path, 3) as welcome:
+        with urllib.request.urlopen(re.findall(r"(?m)^page +(http\S+)", welcome)[0] + "/main.js") as page:
+            assert page.headers.get_content_type() == "text/javascript"
+        lines = re.findall(r"(?m)^  (.* --url .*)", welcome)
+        outputs = [subprocess.check_output(shlex.split(line), text=True) for line in lines]
+        assert outputs[2].split()[-1] == "hi"
+    (tmp_path / "test_it.py").write_text("def test_it(warren): assert warren.port")
+    subprocess.run([venv / "pytest", "--quiet", "test_it.py"], cwd=tmp_path, check=True)
+
+
+def _connected(url: pika.URLParameters) -> pika.Connection | None:
+    try:
+        return pika.Connection(url)
+    except pika.exceptions.AMQPConnectionError:
+        return None

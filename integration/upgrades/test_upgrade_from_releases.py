@@ -1,0 +1,105 @@
+"""Clusters of the real earlier releases are upgraded as docs/operations/upgrade.md says, and lose nothing."""
+
+import asyncio
+from pathlib import Path
+
+import pika
+import pytest
+
+import node as present
+from integration import nothing_lost
+from integration.harness import PROGRAM, READY_S_MAX, SECRET, Cluster, Node, wait_for
+from integration.nothing_lost import connected
+from tests.compatibility.releases import NEWEST, check_out_or_skip, program
+
+STEP_MESSAGES = 100
+"""So many messages are confirmed in each mix of old and new nodes."""
+KEPT = [b"%d" % number for number in range(20)]
+
+
+class RollingUpgrade(nothing_lost.Run):
+    """Publishers and consumers work on all nodes, while one node after the other gets another program."""
+
+    def __init__(self, cluster: Cluster, steps: list[tuple[Node, tuple[str, ...]]]) -> None:
+        super().__init__(cluster, nothing_lost.Options(messages=0, kills_min=len(steps), rate=150))
+        self._steps = steps
+
+    async def _disturb(self) -> None:
+        for node, wanted in self._steps:
+            await self._confirm_more()
+            assert await asyncio.to_thread(node.stop) == 0, node.log()
+            node.program = wanted
+            await asyncio.to_thread(self.cluster.restart, node)
+        await self._confirm_more()
+        self.result.kills = len(self._steps)
+
+    async def _confirm_more(self) -> None:
+        wanted = self.history.confirmed + STEP_MESSAGES
+        await self._wait(lambda: self.history.confirmed >= wanted, READY_S_MAX, "messages were confirmed")
+
+
+def store(node: Node) -> None:
+    """Leave messages that are ready, and as many that are delayed."""
+    delayed = pika.BasicProperties(delivery_mode=2, headers={"x-delay": 3_600_000})
+    with connected(node) as channel:
+        channel.queue_declare("kept", durable=True)
+        channel.confirm_delivery()
+        for body in KEPT:
+            channel.basic_publish("", "kept", body, pika.BasicProperties(delivery_mode=2))
+            channel.basic_publish("", "kept", body, delayed)
+
+
+def check_upgraded(cluster: Cluster) -> None:
+    """Each node runs the present program, has what `store` left, and has nothing to complain of."""
+
+    def states() -> list[tuple[object, ...]]:
+        return [
+            (status["version"], status["alarms"], queue["ready"], queue["delayed"])
+            for status in (node.status() for node in cluster.nodes)
+            for queue in status["queues"]
+            if queue["name"] == "kept"
+        ]
+
+    expected = [(present.__version__, [], len(KEPT), len(KEPT))] * len(cluster.nodes)
+    assert wait_for(lambda: states() == expected, READY_S_MAX), states()
+    with connected(cluster.nodes[-1]) as channel:
+        assert channel.take("kept", len(KEPT), within_s=READY_S_MAX) == KEPT
+    assert [node.name for node in cluster.nodes if "Traceback" in node.log()] == []
+
+
+@pytest.mark.timeout(300)
+def test_rolling_upgrade_from_the_newest_release(tmp_path: Path) -> None:
+    """The first node goes back to the release once. integration/helpers/history.py says what is checked of each
+    message.
+    """
+    old = program(check_out_or_skip(NEWEST, tmp_path / "release"))
+    cluster = Cluster(tmp_path)
+    first, second, third = cluster.nodes
+    for node in cluster.nodes:
+        node.program = old
+    with cluster:
+        assert first.status()["version"] != present.__version__
+        store(first)
+        steps = [(first, PROGRAM), (second, PROGRAM), (first, old), (third, PROGRAM), (first, PROGRAM)]
+        result = asyncio.run(RollingUpgrade(cluster, steps).main())
+        print(result.line())
+        assert result.errors == []
+        check_upgraded(cluster)
+
+
+def test_nodes_of_the_first_release_restart_together_with_a_secret(tmp_path: Path) -> None:
+    old = program(check_out_or_skip("0.1.0", tmp_path / "release"))
+    cluster = Cluster(tmp_path, settings={"cluster_secret": None, "rejoin": False})
+    for node in cluster.nodes:
+        node.program = old
+    with cluster:
+        assert cluster.nodes[0].status()["version"] == "0.1.0"
+        store(cluster.nodes[0])
+        assert [node.stop() for node in cluster.nodes] == [0, 0, 0]
+        for node in cluster.nodes:
+            node.file.write_text(f'{node.file.read_text()}cluster_secret = "{SECRET}"\n')
+            node.program = PROGRAM
+            node.start()
+        cluster.wait_ready()
+        check_upgraded(cluster)
+        assert cluster.nodes[0].log().count("rejoin has no effect any more") == 1

@@ -1,0 +1,216 @@
+"""What must hold of every replica's queues after every event, and of the rows that their bodies are read from."""
+
+import zlib
+from typing import Any
+
+from cluster.replication.group import Group
+from node.broker.queues import read_ahead
+from node.broker.queues.machine import QueueMachine
+from node.broker.queues.state.consumer import ConsumerKey
+from node.broker.queues.state.queue import Queue
+from node.broker.queues.state.runs import size_of
+from node.core import NodeCore
+from tests.sim.checks.history import Violation
+from tests.sim.checks.log_model import LogModel
+from tests.sim.world import SimNode
+
+AUDIT_EVERY = 16
+"""Applied changes of a replica between two full counts of its messages."""
+
+
+class QueueChecks:
+    """Call `check` when a group of a node has moved, `audit` at the end."""
+
+    def __init__(self, model: LogModel) -> None:
+        self.model = model
+        self._states: dict[tuple[int, int], int] = {}  # (group, applied): state
+        self._applied: dict[tuple[int, int], tuple[int, int]] = {}  # (node, group): boot, applied
+        self._changes: dict[tuple[int, int], int] = {}
+        self._open_windows: dict[tuple[int, ConsumerKey, int], int] = {}  # by queue, consumer and its number
+
+    def check(self, sim: SimNode, core: NodeCore, group: Group) -> None:
+        """Compare a replica with the others at the same index, and with the rows on its disk."""
+        key = (sim.id, group.id)
+        if self._applied.get(key) == (sim.boot, group.applied) or group.installing:
+            return
+        self._applied[key] = (sim.boot, group.applied)
+        model = self.model.groups[group.id]
+        streams = tuple(sorted((node, *stream) for node, stream in group.origins._streams.items()))
+        if streams != model.streams[group.applied]:
+            raise Violation(
+                "origin streams",
+                f"n{sim.id} g{group.id} {group.applied}: {streams}, not {model.streams[group.applied]}",
+            )
+        machine: Any = group.machine
+        state = state_of(machine)
+        if self._states.setdefault((group.id, group.applied), state) != state:
+            raise Violation("states differ", f"n{sim.id} g{group.id} after {group.applied}")
+        self._bodies(sim, group)
+        if isinstance(machine, QueueMachine):
+            count = self._changes[key] = self._changes.get(key, 0) + 1
+            self._prefetch(f"n{sim.id} g{group.id}", machine)
+            if count % AUDIT_EVERY == 0:
+                audit(f"n{sim.id} g{group.id}", machine)
+
+    def _prefetch(self, who: str, machine: QueueMachine) -> None:
+        """Check that no consumer holds more than its window. During a cancel, the window before the cancel counts."""
+        for consumer, queue in machine._engine.consumers.by_key.values():
+            key = (queue.uid, consumer.key, consumer.number)
+            if consumer.window:
+                self._open_windows[key] = consumer.window
+            # Messages may still lie ahead that were assigned before fewer were to.
+            if (
+                consumer.attached
+                and consumer.unacked > self._open_windows.get(key, 0) + read_ahead.READ_AHEAD_MAX
+            ):
+                raise Violation("prefetch", f"{who} {consumer.key} holds {consumer.unacked}")
+
+    def _is_damaged_and_dead(self, group: Group, index: int) -> bool:
+        world = self.model.world
+        others: list[Any] = [sim.process.host.groups[group.id] for sim in world.nodes.values() if sim.process]  # type: ignore[attr-defined]
+        return (group.id, index) in world.damaged and any(
+            other.applied > group.applied and index not in other.machine.live() for other in others
+        )
+
+    def _bodies(self, sim: SimNode, group: Group) -> None:
+        """Every live message can be read.
+
+        A saved state may name an entry that is dead by now. If the sender's row of it was damaged, no member has it any
+        more. The replica that got this state applies the entries after it before it gives anything to anybody.
+        """
+        image = sim.disk.images[group.id]
+        missing = group.machine.live().keys() - image.log.keys() - image.live.keys()
+        if missing and not all(self._is_damaged_and_dead(group, index) for index in missing):
+            raise Violation("body is missing", f"n{sim.id} g{group.id} entries {sorted(missing)[:5]}")
+
+
+def state_of(machine: Any) -> int:
+    """A checksum of a replica's whole state."""
+    if isinstance(machine, QueueMachine):
+        return zlib.crc32(machine.state_bytes())
+    return zlib.crc32(repr(machine.checkpoint(full=True)).encode())
+
+
+def audit(who: str, machine: QueueMachine) -> None:
+    """Count everything anew: each message is in one place, and every number is the sum of its parts."""
+    references: dict[int, int] = {}
+    for uid, queue in machine._queues.items():
+        seen: set[tuple[int, int, int]] = set()
+        ready = sum(_place(who, uid, [*lane.runs(), *lane.returned], seen) for lane in queue.lanes.values())
+        delayed = _place(who, uid, [run for _, run in queue.delayed], seen)
+        _place(who, uid, [letter.run for _, letter in queue.outbox], seen)
+        if delayed != queue.delayed.count:
+            raise Violation("counts", f"{who} queue {uid}: {delayed} delayed, not {queue.delayed.count}")
+        held = 0
+        for consumer in queue.consumers.by_key.values():
+            runs = [run for chunk in consumer.chunks.values() for _, run in chunk]
+            count = _place(who, uid, runs, seen)
+            if count != consumer.unacked:
+                raise Violation("counts", f"{who} {consumer.key} holds {count}, says {consumer.unacked}")
+            held += count
+        if (ready, held) != (queue.ready_count, queue.unacked_count):
+            raise Violation(
+                "counts",
+                f"{who} queue {uid}: {ready}, {held}, not {queue.ready_count}, {queue.unacked_count}",
+            )
+        if queue.consumers.attached_count != sum(
+            consumer.attached for consumer in queue.consumers.by_key.values()
+        ):
+            raise Violation("counts", f"{who} queue {uid}: {queue.consumers.attached_count} attached")
+        everything = [run for _, run in queue.delayed] + [letter.run for _, letter in queue.outbox]
+        everything += [run for lane in queue.lanes.values() for run in (*lane.runs(), *lane.returned)]
+        for consumer in queue.consumers.by_key.values():
+            everything += [run for chunk in consumer.chunks.values() for _, run in chunk]
+        if size_of(everything) != queue.stored_bytes:
+            raise Violation(
+                "counts", f"{who} queue {uid}: {size_of(everything)}, not {queue.stored_bytes} bytes"
+            )
+        _rules(f"{who} queue {uid}", queue)
+        _service(f"{who} queue {uid}", queue)
+        _timer(f"{who} queue {uid}", machine, queue)
+        for index, _, _ in seen:
+            references[index] = references.get(index, 0) + 1
+    if references != machine.live():
+        raise Violation("live", f"{who}: {references}, not {dict(machine.live())}")
+
+
+def _rules(who: str, queue: Queue) -> None:
+    """What the arguments of a queue allow."""
+    settings = queue.settings
+    ready = [run for lane in queue.lanes.values() for run in (*lane.runs(), *lane.returned)]
+    for lane in queue.lanes.values():
+        if any(run[6][0] != lane.priority for run in (*lane.runs(), *lane.returned)):
+            raise Violation("lanes", f"{who}: lane {lane.priority}")
+    if [lane.priority for lane in queue.in_order] != sorted(queue.lanes, reverse=True):
+        raise Violation("lanes", f"{who}: {[lane.priority for lane in queue.in_order]}")
+    size = sum(run[3] * run[6][2] for run in ready)
+    if settings.bytes_max >= 0 and size != queue.ready_bytes:
+        raise Violation("counts", f"{who}: {size} bytes, not {queue.ready_bytes}")
+    if settings.refuses:
+        # What comes back, from a consumer or after a delay, comes in whatever there is.
+        ready = [run for lane in queue.lanes.values() for run in lane.runs()]
+    count = sum(run[3] for run in ready)
+    if 0 <= settings.length_max < count:
+        raise Violation("limit exceeded", f"{who}: {count} ready, not {settings.length_max}")
+    serving = [consumer for line in queue.consumers.with_credit.values() for consumer in line]
+    if settings.single_active and any(consumer is not queue.consumers.active for consumer in serving):
+        raise Violation("two active consumers", f"{who}: {[consumer.key for consumer in serving]}")
+    if any(not taker.attached or not taker.has_credit or taker.unacked >= taker.window for taker in serving):
+        raise Violation("service", f"{who}: {[consumer.key for consumer in serving]}")
+    reserve = [consumer for line in queue.consumers.with_read_ahead_credit.values() for consumer in line]
+    if any(
+        not taker.attached
+        or not taker.has_read_ahead_credit
+        or taker.unacked >= taker.window + taker.read_ahead
+        for taker in reserve
+    ):
+        raise Violation("reserve", f"{who}: {[consumer.key for consumer in reserve]}")
+    loaded = {
+        key
+        for key, taker in queue.consumers.by_key.items()
+        if taker.read_ahead and taker.unacked > taker.window
+    }
+    if loaded != queue.consumers.reading_ahead.keys():
+        raise Violation("loaded", f"{who}: {sorted(queue.consumers.reading_ahead)}, not {sorted(loaded)}")
+    numbers = [(first, first + letter.run[3]) for first, letter in queue.outbox]
+    if [end for _, end in numbers] != [*[first for first, _ in numbers[1:]], queue.outbox.next_number][
+        : len(numbers)
+    ]:
+        raise Violation("letters", f"{who}: {numbers}, next {queue.outbox.next_number}")
+
+
+def _service(who: str, queue: Queue) -> None:
+    """Nobody is served while the queue is paused, and otherwise everybody who has room."""
+    if queue.consumers.pause is not None and (
+        queue.consumers.with_credit or queue.consumers.with_read_ahead_credit
+    ):
+        raise Violation("pause", f"{who} serves consumers although it is paused")
+    if queue.consumers.pause is None and not queue.settings.single_active:
+        for taker in queue.consumers.by_key.values():
+            if taker.attached and taker.unacked < taker.window and not taker.has_credit:
+                raise Violation("service", f"{who}: {taker.key} gets nothing")
+
+
+def _timer(who: str, machine: QueueMachine, queue: Queue) -> None:
+    """What is due at some time stands in the timers, not later than then."""
+    due = queue.next_due()
+    first = min((when for when, _ in queue.delayed), default=0)
+    if first and not 0 < queue.delayed.next_due() <= first:
+        raise Violation("heap", f"{who}: {first}, said to be {queue.delayed.next_due()}")
+    if due and not queue.is_timed:
+        raise Violation("timers", f"{who} is due and not timed")
+    if queue.is_timed and due and (not queue.due_ts or queue.due_ts > due):
+        raise Violation("timers", f"{who} is due at {due}, known for {queue.due_ts}")
+    if queue.due_ts and (queue.due_ts, queue.uid) not in machine._engine.timers.heap:
+        raise Violation("timers", f"{who} is due at {queue.due_ts}, and in no timer")
+
+
+def _place(who: str, uid: int, runs: Any, seen: set[tuple[int, int, int]]) -> int:
+    count = 0
+    for index, offset, first, size, *_ in runs:
+        for record in range(first, first + size):
+            if (index, offset, record) in seen:
+                raise Violation("message in two places", f"{who} queue {uid}: entry {index} record {record}")
+            seen.add((index, offset, record))
+        count += size
+    return count

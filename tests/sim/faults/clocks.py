@@ -1,0 +1,54 @@
+"""Clocks that are wrong: in each run that of one node in three or more; in some runs all, which are then set right.
+
+One wrong clock moves the time in no log. Where all were wrong, what is due comes due all the same, a little late.
+"""
+
+import random
+from typing import TYPE_CHECKING
+
+from cluster.clock import CLOSE_MS
+from tests.sim.checks.history import Violation
+
+if TYPE_CHECKING:
+    from tests.sim.run import Run
+
+ERRORS_MS = (-3_600_000, -7_000, -500, 500, 7_000, 3_600_000)
+ALL_WRONG = 0.2
+"""How often the whole cluster has a wrong past."""
+
+
+class Clocks:
+    """What the wall clocks of a run show, as an offset from the world's time."""
+
+    def __init__(self, run: "Run") -> None:
+        self._run = run
+        self._rng = rng = random.Random(f"clocks of {run.seed}")
+        nodes = range(1, run.node_count + 1)
+        self.are_all_wrong = run.node_count < 3 or rng.random() < ALL_WRONG
+        self.wrong = list(nodes) if self.are_all_wrong else [rng.choice(nodes)]
+        error_ms = rng.choice(ERRORS_MS)
+        self.walls_ms = {node: error_ms if node in self.wrong else 0 for node in nodes}
+
+    def jump(self, jump_ms: int) -> None:
+        """Somebody sets the clock of a node. Its process follows slowly, but may as well miss time."""
+        node = self._rng.choice(self.wrong)
+        sim = self._run.world.nodes[node]
+        self._run.world.note(f"n{node}", "clock jump", jump_ms)
+        sim.wall_ms += jump_ms
+        sim.clock_ms += max(0, jump_ms)
+
+    def check(self, group: int, ts: int) -> None:
+        """An entry with this time is known to be committed: no clock but the wrong one can have gone so far.
+
+        Clocks agree if they are a second apart, and a node believes a step of another second until it hears others.
+        """
+        ahead_ms = ts - self._run.world.now_ms
+        if ahead_ms > 2 * CLOSE_MS and not self.are_all_wrong:
+            raise Violation("time is ahead", f"g{group} by {ahead_ms} ms")
+
+    def set_right(self) -> None:
+        """Where all clocks were wrong they are set, and the nodes start again, which makes them notice at once."""
+        if self.are_all_wrong:
+            for sim in self._run.world.nodes.values():
+                self._run.world.crash(sim.id)
+                sim.wall_ms = 0

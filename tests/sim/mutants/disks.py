@@ -1,0 +1,124 @@
+"""Planted bugs about disks that were lost, damaged, full or replaced by an older copy."""
+
+from typing import Any
+
+import pytest
+
+from cluster.membership import bootstrap
+from cluster.ports import RepairPending
+from cluster.raft.catch_up_throttle import CatchUpThrottle
+from cluster.raft.core import Raft
+from cluster.raft.log import RaftLog
+from cluster.raft.rpc import AppendReply
+from cluster.repair.snapshot_transfers import SnapshotTransfers
+from cluster.replication.origin import HEADER
+from cluster.types import EntryKind
+from node.broker.effects import Slice
+from node.protocols.amqp091.session.channel import ChannelSession
+from tests.cluster.raft.mutants import Mutant
+from tests.sim.cluster import SimCluster
+from tests.sim.disk import Disk
+
+Patch = pytest.MonkeyPatch
+
+
+def older_disk_goes_unnoticed(patch: Patch) -> None:
+    """Nobody compares the mark of a store with the one that its peers remember."""
+    patch.setattr(SimCluster, "remembered", lambda cluster, sim: 0)
+
+
+def empty_disk_is_taken_for_a_new_one(patch: Patch) -> None:
+    """A node whose disk was lost votes as if it had never promised anything."""
+    original = Disk.form
+
+    def form(disk: Any, group: int, configuration: Any, *, recovering: bool = False, **more: Any) -> None:
+        original(disk, group, configuration, **more)
+
+    patch.setattr(Disk, "form", form)
+
+
+def doubt_ends_with_a_batch_of_an_earlier_process(patch: Patch) -> None:
+    """Any batch of the node's own stream ends the doubt, also one that was proposed before the disk was lost."""
+
+    original = Raft.ready
+
+    def ready(raft: Any) -> Any:
+        found = original(raft)
+        for entry in found.committed:
+            if entry.kind == EntryKind.BATCH and HEADER.unpack_from(entry.data)[0] == raft.id:
+                raft.recovering = False
+        return found
+
+    patch.setattr(Raft, "ready", ready)
+
+
+def damaged_message_is_passed_over(patch: Patch) -> None:
+    """A consumer is taken to have got what could not be read."""
+    original = ChannelSession.write_slice
+
+    def write(channel: ChannelSession, group: int, piece: Slice, *arguments: Any) -> None:
+        try:
+            original(channel, group, piece, *arguments)
+        except RepairPending:
+            if holder := arguments[-1]:
+                channel.amqp.unacked.record(holder, piece.first_id, piece.count)
+            else:
+                channel.amqp.unacked.skip(piece.count)
+
+    patch.setattr(ChannelSession, "write_slice", write)
+
+
+def damaged_entry_is_not_applied(patch: Patch) -> None:
+    """A replica goes on behind an entry that it cannot read."""
+    original = RaftLog.take_committed
+
+    def take_committed(log: Any, bytes_max: int) -> Any:
+        entries = original(log, bytes_max)
+        if not entries:
+            log.handed += 1
+        return entries
+
+    patch.setattr(RaftLog, "take_committed", take_committed)
+
+
+def former_member_founds_again(patch: Patch) -> None:
+    """A node with an empty store offers it for a founding, whatever it has been."""
+    patch.setattr(bootstrap, "offered_store", lambda store, member_of: store)
+
+
+def quarantined_store_goes_at_once(patch: Patch) -> None:
+    """A node deletes its old store when it has found its cluster, and not when it has the data back."""
+    patch.setattr(
+        bootstrap, "is_replaced", lambda quarantined, found, recovering: quarantined == found.cluster
+    )
+
+
+def full_disk_takes_any_snapshot(patch: Patch) -> None:
+    """A member without space stores all that it has missed."""
+    patch.setattr(SnapshotTransfers, "is_too_large", lambda transfers, receiver: False)
+
+
+def full_disk_acknowledges_what_it_declines(patch: Patch) -> None:
+    """To have peace, a member without space tells its leader that it has the entries."""
+    original = CatchUpThrottle.step
+
+    def step(throttle: Any, message: Any) -> Any:
+        if hasattr(message, "entries") and throttle.declines(message):
+            return [AppendReply(message.target, message.source, message.term, message.entries[-1].index)]
+        return original(throttle, message)
+
+    patch.setattr(CatchUpThrottle, "step", step)
+
+
+MUTANTS: list[tuple[Mutant, int]] = [
+    (older_disk_goes_unnoticed, 1049),
+    (empty_disk_is_taken_for_a_new_one, 7),
+    (doubt_ends_with_a_batch_of_an_earlier_process, 7),
+    (damaged_message_is_passed_over, 4),
+    (damaged_entry_is_not_applied, 4),
+    (former_member_founds_again, 5),
+    (quarantined_store_goes_at_once, 5),
+    (full_disk_takes_any_snapshot, 80),
+    (full_disk_acknowledges_what_it_declines, 26),
+]
+"""The mutants, each with a seed that told once."""

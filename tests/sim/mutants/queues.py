@@ -1,0 +1,370 @@
+"""Planted bugs in what queues can do beyond keeping messages; see `tests.sim.mutants.general`."""
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from node.broker.queues import commands
+from node.broker.queues.checkpoint import layout
+from node.broker.queues.commands.framing import HEAD
+from node.broker.queues.engine import Engine
+from node.broker.queues.handlers import message_ops, publishing, reconfigure
+from node.broker.queues.machine import QueueMachine
+from node.broker.queues.state import lane
+from node.broker.queues.state.consumer import Consumer
+from node.broker.queues.state.consumer_set import ConsumerSet
+from node.broker.queues.state.dead_letter_outbox import DeathReason
+from node.broker.queues.state.dead_letter_sources import DeadLetterSource
+from node.broker.queues.state.dedup import DedupWindow
+from node.broker.queues.state.queue import Queue
+from node.protocols.amqp091.session import session as amqp_session
+from node.protocols.amqp091.session import transaction as tx
+from node.protocols.amqp091.session.settle import settle
+from node.session.dead_lettering import DeadLetterForwarders
+from node.session.publishing.receipt import RefusableReceipt
+from tests.cluster.raft.mutants import after
+
+Patch = pytest.MonkeyPatch
+
+
+def _with_settings(patch: Patch, name: str, **changes: Any) -> None:
+    """Run a method of queues under other settings; a change is made from the old value."""
+    original = getattr(Queue, name)
+
+    def mutated(queue: Any, *args: Any) -> Any:
+        settings = queue.settings
+        queue.settings = replace(
+            settings, **{key: change(getattr(settings, key)) for key, change in changes.items()}
+        )
+        try:
+            return original(queue, *args)
+        finally:
+            queue.settings = settings
+
+    patch.setattr(Queue, name, mutated)
+
+
+def letters_of_another_leader_are_dropped(patch: Patch) -> None:
+    """A new leader takes the letters that it finds for forwarded."""
+    original = DeadLetterForwarders.forward
+    terms: dict[Any, int] = {}
+    nodes: dict[Any, Any] = {}
+    after(
+        patch, DeadLetterForwarders, "__init__", lambda outlets, shared: nodes.update({outlets: shared.node})
+    )
+
+    def forward(outlets: Any, group: int, letters: dict[int, Any]) -> None:
+        node = nodes[outlets]
+        term = node.host.groups[group].raft.term if group in node.host.groups else 0
+        if terms.get((outlets, group)) != term:
+            terms[outlets, group] = term
+            for uid in letters:
+                first, letter = list(letters[uid])[-1]
+                node.submit(group, commands.dead_letters_done(uid, first + letter.run[3] - 1))
+        original(outlets, group, letters)
+
+    patch.setattr(DeadLetterForwarders, "forward", forward)
+
+
+def letters_count_as_often_as_they_come(patch: Patch) -> None:
+    """Nobody remembers which letters have come: what a new leader sends again is there twice."""
+    patch.setattr(DeadLetterSource, "accept", lambda source, low, first, count: [(first, first + count - 1)])
+
+
+def a_queue_keeps_one_too_many(patch: Patch) -> None:
+    """The oldest is dropped when there are two more than the limit."""
+    _with_settings(patch, "enforce_length_limits", length_max=lambda limit: limit + (limit >= 0))
+
+
+def a_full_queue_takes_one_more(patch: Patch) -> None:
+    """A publish is refused when there is one more than the limit."""
+    _with_settings(patch, "capacity", length_max=lambda limit: limit + (limit >= 0))
+
+
+def the_newest_is_dropped(patch: Patch) -> None:
+    """A queue that is too long drops what came last."""
+    original = Queue.enforce_length_limits
+
+    def shorten(queue: Any, now: int) -> None:
+        for one in queue.in_order:
+            one.ready.reverse()
+        original(queue, now)
+        for one in queue.in_order:
+            one.ready.reverse()
+
+    patch.setattr(Queue, "enforce_length_limits", shorten)
+
+
+def refused_messages_are_confirmed(patch: Patch) -> None:
+    """That a full queue has refused something is not looked at."""
+    original = RefusableReceipt.answered
+    patch.setattr(RefusableReceipt, "answered", lambda receipt, _: original(receipt, None))
+
+
+def expired_messages_are_delivered(patch: Patch) -> None:
+    """What has expired is looked for half a second late."""
+    _expire_by_another_clock(patch, -500)
+
+
+def messages_expire_early(patch: Patch) -> None:
+    """The time to live is counted in whole seconds."""
+    _expire_by_another_clock(patch, 1_500)
+
+
+def _expire_by_another_clock(patch: Patch, ahead_ms: int) -> None:
+    """Dead letters still tell the right time: that of the entry."""
+    expire, bury = Queue.expire, Queue.dead_letter
+    patch.setattr(Queue, "expire", lambda queue, now, **state: expire(queue, now + ahead_ms, **state))
+
+    def mutated(queue: Any, runs: Any, reason: DeathReason, now: int) -> None:
+        bury(queue, runs, reason, now - ahead_ms if reason is DeathReason.EXPIRED else now)
+
+    patch.setattr(Queue, "dead_letter", mutated)
+
+
+def two_consumers_are_active(patch: Patch) -> None:
+    """Whoever has credit is served, the only active consumer or not."""
+    original = ConsumerSet.serve
+
+    def serve(consumers: ConsumerSet, consumer: Consumer) -> None:
+        was_single_active, consumers.is_single_active = consumers.is_single_active, False
+        original(consumers, consumer)
+        consumers.is_single_active = was_single_active
+
+    patch.setattr(ConsumerSet, "serve", serve)
+
+
+def a_new_consumer_takes_over(patch: Patch) -> None:
+    """A new consumer becomes the active one, though there is one."""
+    original = ConsumerSet.attach
+
+    def attach(consumers: Any, consumer: Any) -> None:
+        if consumers.is_single_active and consumers.active is not None:
+            consumers.active = consumer
+        original(consumers, consumer)
+
+    patch.setattr(ConsumerSet, "attach", attach)
+
+
+def delays_are_over_twice(patch: Patch) -> None:
+    """What was released is not deleted from the saved state: after a restart it waits again."""
+    original = QueueMachine.checkpoint
+
+    def checkpoint(machine: Any, *, full: bool) -> list[Any]:
+        sections = (layout.DELAYED, layout.DELAYED_BLOCK, layout.DELAYED_TAKEN)
+        return [
+            (key, value)
+            for key, value in original(machine, full=full)
+            if value is not None or key[:1] != b"Q" or key[9] not in sections
+        ]
+
+    patch.setattr(QueueMachine, "checkpoint", checkpoint)
+
+
+def delays_are_over_early(patch: Patch) -> None:
+    """With what is due goes what is due soon."""
+    original = Queue.release_delayed
+    patch.setattr(Queue, "release_delayed", lambda queue, now, most: original(queue, now + 200, most))
+
+
+def dedup_ids_are_forgotten_at_restore(patch: Patch) -> None:
+    """A replica that restarts takes what it has seen before."""
+    patch.setattr(DedupWindow, "read_chunk", lambda window, number, value: None)
+
+
+def dedup_ids_are_not_looked_at(patch: Patch) -> None:
+    """What is sent again is there twice."""
+    original = publishing.admit
+
+    def admit(queue: Any, run: Any, options: Any, *rest: Any) -> Any:
+        return original(queue, run, options and options._replace(dedup_ids=()), *rest)
+
+    patch.setattr(publishing, "admit", admit)
+
+
+def what_returns_has_no_priority(patch: Patch) -> None:
+    """Messages that come back wait behind all others."""
+    original = lane.attempted
+
+    def attempted(run: Any, failed: bool) -> Any:
+        *rest, traits = original(run, failed)
+        return (*rest, (0, *traits[1:]))
+
+    patch.setattr(lane, "attempted", attempted)
+
+
+def lanes_stand_upside_down(patch: Patch) -> None:
+    """The lowest priority goes first."""
+    original = Queue.top
+
+    def top(queue: Any) -> Any:
+        for one in reversed(queue.in_order):
+            if one.next_run() is not None:
+                return one
+        return original(queue)
+
+    patch.setattr(Queue, "top", top)
+
+
+def failures_are_not_counted(patch: Patch) -> None:
+    """A delivery that failed is as one that came back."""
+    original = lane.attempted
+    patch.setattr(lane, "attempted", lambda run, failed: original(run, failed=False))
+
+
+def one_more_failure_is_allowed(patch: Patch) -> None:
+    """A message is given up when it has failed once more than it may."""
+    original = Queue.requeue
+
+    def requeue(queue: Any, runs: Any, *, failed: bool, now: int) -> None:
+        settings = queue.settings
+        queue.settings = replace(
+            settings, delivery_limit=settings.delivery_limit + (settings.delivery_limit >= 0)
+        )
+        original(queue, runs, failed=failed, now=now)
+        queue.settings = settings
+
+    patch.setattr(Queue, "requeue", requeue)
+
+
+def timers_are_forgotten_at_restore(patch: Patch) -> None:
+    """A replica that restarts does not know what is due."""
+    original = QueueMachine.restore
+
+    def restore(machine: Any, rows: Any) -> None:
+        with pytest.MonkeyPatch.context() as once:
+            once.setattr(Queue, "next_due", lambda _: 0)
+            original(machine, rows)
+
+    patch.setattr(QueueMachine, "restore", restore)
+
+
+def consumers_time_out_early(patch: Patch) -> None:
+    """Slow consumers lose their messages before the time has come."""
+    original = Consumer.deadline
+    patch.setattr(Consumer, "deadline", lambda consumer: max(0, original(consumer) - 80))
+
+
+def what_times_out_is_lost(patch: Patch) -> None:
+    """What is taken from a slow consumer counts as settled."""
+    original = Engine.time_out
+
+    def time_out(machine: Any, consumer: Any, queue: Any) -> None:
+        with pytest.MonkeyPatch.context() as once:
+            once.setattr(Queue, "requeue", lambda queue, runs, **_: queue.gone.extend(runs))
+            original(machine, consumer, queue)
+
+    patch.setattr(Engine, "time_out", time_out)
+
+
+def commits_come_in_pieces(patch: Patch) -> None:
+    """Each command of a commit is submitted for itself: a crash in between leaves a part."""
+    original = tx.submit
+
+    def commit(which: Any, transaction: Any) -> Any:
+        node = which.session.node
+        submit = node.submit
+
+        def submit_pieces(group: int, parts: Any) -> None:
+            piece: list[bytes] = []
+            left = 0
+            for part in parts:
+                if left == 0:
+                    if piece:
+                        submit(group, tuple(piece))
+                    piece, left = [], HEAD.unpack_from(part)[1] + HEAD.size
+                piece.append(part)
+                left -= len(part)
+            submit(group, tuple(piece))
+
+        node.submit = submit_pieces
+        try:
+            return original(which, transaction)
+        finally:
+            del node.submit
+
+    patch.setattr(tx, "submit", commit)
+
+
+def settlements_do_not_wait_for_the_commit(patch: Patch) -> None:
+    """What a transaction settles is settled at once."""
+
+    def settle_at_once(which: Any, event: Any) -> None:
+        transaction, which.transaction = which.transaction, None
+        settle(which, event)
+        which.transaction = transaction
+
+    patch.setattr(amqp_session, "settle", settle_at_once)
+
+
+def changes_are_not_brought(patch: Patch) -> None:
+    """A queue's group hears of other arguments only from the node that changed them."""
+    patch.setattr(QueueMachine, "followed", lambda *_: None)
+
+
+def messages_keep_their_time_to_live(patch: Patch) -> None:
+    """Other settings hold for messages that come from then on."""
+    original = reconfigure.change
+
+    def change(queue: Any, *args: Any) -> None:
+        original(queue, *args)
+        queue.backfill_pending = (0, 0)
+
+    patch.setattr(reconfigure, "change", change)
+
+
+def picked_messages_stay(patch: Patch) -> None:
+    """What is moved or deleted is still in its queue, too."""
+    original = message_ops.split
+    patch.setattr(message_ops, "split", lambda run, records: ([run], original(run, records)[1]))
+
+
+def moved_messages_are_forgotten(patch: Patch) -> None:
+    """A queue forgets messages that somebody moves before the other queue has them."""
+    original = Queue.send
+
+    def send(queue: Any, runs: Any, reason: Any, target: int, now: int) -> None:
+        original(queue, runs, reason, target, now)
+        if target:
+            queue.dead_letters_done(queue.outbox.next_number - 1)
+
+    patch.setattr(Queue, "send", send)
+
+
+def consumers_stay_paused(patch: Patch) -> None:
+    """When a pause ends, only new consumers get messages."""
+    patch.setattr(ConsumerSet, "resume", lambda consumers: setattr(consumers, "pause", None))
+
+
+MUTANTS: list[tuple[Any, int]] = [
+    (letters_of_another_leader_are_dropped, 4),
+    (letters_count_as_often_as_they_come, 36),
+    (a_queue_keeps_one_too_many, 4),
+    (a_full_queue_takes_one_more, 18),
+    (the_newest_is_dropped, 26),
+    (refused_messages_are_confirmed, 14),
+    (expired_messages_are_delivered, 74),
+    (messages_expire_early, 2),
+    (two_consumers_are_active, 2),
+    (a_new_consumer_takes_over, 6),
+    (delays_are_over_twice, 42),
+    (delays_are_over_early, 8),
+    (dedup_ids_are_forgotten_at_restore, 20),
+    (dedup_ids_are_not_looked_at, 24),
+    (what_returns_has_no_priority, 34),
+    (lanes_stand_upside_down, 12),
+    (failures_are_not_counted, 20),
+    (one_more_failure_is_allowed, 48),
+    (timers_are_forgotten_at_restore, 14),
+    (consumers_time_out_early, 12),
+    (what_times_out_is_lost, 12),
+    (commits_come_in_pieces, 10),
+    (settlements_do_not_wait_for_the_commit, 22),
+    (changes_are_not_brought, 13),
+    (messages_keep_their_time_to_live, 29),
+    (picked_messages_stay, 27),
+    (moved_messages_are_forgotten, 75),
+    (consumers_stay_paused, 23),
+]
+"""As those of `tests.sim.mutants.general`. Each needs a seed with the feature: see `tests.sim.features`."""

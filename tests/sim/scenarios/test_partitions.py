@@ -1,0 +1,382 @@
+"""Whole nodes that are alive but do not all reach each other, with the product's own times."""
+
+import pytest
+
+from cluster.membership.availability import Readiness
+from cluster.replication.envelope import Health
+from node.session.frontend import CUT_OFF
+from tests.amqp_client import Confirmed, ConnectionGone, ConnectionReady, Received
+from tests.management.test_status import status_of
+from tests.sim.cluster import SimClient, SimCluster
+from tests.sim.scenarios.test_cluster import step
+
+FULL = {"x-max-length": 1, "x-overflow": "reject-publish"}
+
+
+def wait(cluster: SimCluster, ms: int) -> None:
+    cluster.world.run(until_ms=cluster.world.now_ms + ms)
+
+
+def started(nodes: int = 3, shards: int = 3) -> SimCluster:
+    cluster = SimCluster(1, nodes, shards)
+    wait(cluster, 1_500)
+    return cluster
+
+
+def client_of(cluster: SimCluster, node: int) -> SimClient:
+    client = SimClient(cluster, node)
+    step(cluster, client, 100)
+    client.amqp.open_channel(1)
+    client.amqp.confirm_select(1)
+    step(cluster, client, 100)
+    return client
+
+
+def cut(cluster: SimCluster, *pairs: tuple[int, int]) -> None:
+    for a, b in pairs:
+        cluster.world.cut(a, b)
+        cluster.world.cut(b, a)
+
+
+def publish(cluster: SimCluster, client: SimClient, queue: str, count: int = 1, ms: int = 300) -> list[bool]:
+    """Whether each message was confirmed, as far as the client was told in that time."""
+    client.events.clear()
+    for _ in range(count):
+        client.amqp.publish(1, "", queue, b"x")
+    step(cluster, client, ms)
+    told = sorted((seq, e.ok) for e in client.events if isinstance(e, Confirmed) for seq in e.seqs)
+    return [ok for _, ok in told]
+
+
+def declare(cluster: SimCluster, client: SimClient, queue: str, arguments=None, **flags) -> None:
+    client.amqp.declare(1, queue, arguments, **flags)
+    step(cluster, client, 200)
+
+
+def leaders(cluster: SimCluster) -> set[int]:
+    return {n for n, core in cluster.cores.items() if any(g.leads for g in core.host.groups.values())}
+
+
+def alarms(cluster: SimCluster, node: int) -> list[str]:
+    return [alarm.name for alarm in status_of(cluster, node, {}).alarms()]
+
+
+def farewell(client: SimClient) -> list[tuple[int, str]]:
+    return [(e.reply_code, e.reply_text) for e in client.events if isinstance(e, ConnectionGone)]
+
+
+def flags(client: SimClient) -> list[bool]:
+    return [e.method.redelivered for e in client.events if isinstance(e, Received)]
+
+
+@pytest.mark.parametrize("way", ["both", "in", "out"])
+def test_node_that_is_cut_off_sends_its_clients_away_and_comes_back(way):
+    cluster = started()
+    client = client_of(cluster, 1)
+    declare(cluster, client, "q", durable=True)
+    for other in (2, 3):
+        if way != "in":
+            cluster.world.cut(1, other)
+        if way != "out":
+            cluster.world.cut(other, 1)
+    assert publish(cluster, client, "q", ms=3_500) == []
+    assert farewell(client) == [], "a short break costs no connection"
+    wait(cluster, 2_000)
+    assert farewell(client) == [(320, f"CONNECTION_FORCED - {CUT_OFF}")]
+    assert status_of(cluster, 1, {}).unready_reason() == "has no majority: it does not reach n2, n3"
+    assert alarms(cluster, 1) == ["no_majority"]
+    assert [status_of(cluster, node, {}).unready_reason() for node in (2, 3)] == [None, None]
+    late = SimClient(cluster, 1)
+    wait(cluster, 20)
+    assert (late.is_open, late.events) == (False, [])
+
+    cluster.world.heal()
+    wait(cluster, 3_000)
+    assert status_of(cluster, 1, {}).unready_reason() is None
+    assert publish(cluster, client_of(cluster, 1), "q") == [True]
+
+
+def test_cold_start_works_however_long_the_first_node_is_alone():
+    cluster = SimCluster(1)
+    cluster.crash(2)
+    cluster.crash(3)
+    wait(cluster, 8_000)
+    assert cluster.cores[1].host.availability.readiness is Readiness.NO_MAJORITY
+    cluster.world.start(3)
+    wait(cluster, 2_000)
+    client = SimClient(cluster, 1)
+    wait(cluster, 100)
+    assert isinstance(client.events[-1], ConnectionReady)
+
+
+def test_pause_of_all_nodes_costs_no_connection():
+    cluster = started()
+    client = client_of(cluster, 1)
+    declare(cluster, client, "q", durable=True)
+    client.amqp.consume(1, "q")
+    step(cluster, client)
+    for node in cluster.cores:
+        cluster.world.pause(node)
+    wait(cluster, 20_000)
+    for node in cluster.cores:
+        cluster.world.resume(node)
+    wait(cluster, 2_000)
+    assert publish(cluster, client, "q") == [True]
+    assert flags(client) == [False]
+
+
+@pytest.mark.parametrize("way", ["both", "one", "refused"])
+def test_single_broken_link_is_an_alarm_everywhere_and_stalls_no_queue(way):
+    cluster = started()
+    clients = [client_of(cluster, node) for node in cluster.cores]
+    for number, client in enumerate(clients):
+        declare(cluster, client, f"q{number}", durable=True)
+        client.amqp.consume(1, f"q{(number + 1) % 3}" if number == 2 else f"q{number}")
+        step(cluster, client, 50)
+    assert leaders(cluster) == {1, 2, 3}
+    cluster.world.cut(1, 2)
+    if way != "one":
+        cluster.world.cut(2, 1)
+    if way == "refused":
+        cluster.world.break_link(1, 2)
+        wait(cluster, 10)
+        cluster.cores[1].peer_down(2, refused=True)
+        cluster.cores[2].peer_down(1, refused=True)
+    wait(cluster, 6_000)
+    assert [publish(cluster, client, f"q{n}") for client in clients for n in range(3)] == [[True]] * 9
+    wait(cluster, 35_000)
+    assert leaders(cluster) == {3}, "no group is handed back"
+    assert [alarms(cluster, node) for node in cluster.cores] == [["partition"]] * 3
+    assert "n1 and n2" in status_of(cluster, 3, {}).alarms()[0].text
+    assert [client.is_open for client in clients] == [True] * 3
+    assert status_of(cluster, 3, {}).status().failures_tolerated == 0
+
+    cluster.world.heal()
+    wait(cluster, 10_000)
+    assert leaders(cluster) == {1, 2, 3}
+    assert [alarms(cluster, node) for node in cluster.cores] == [[]] * 3
+
+
+def test_end_of_a_broken_link_that_leads_for_a_moment_ends_no_session_of_the_other_end():
+    cluster = started()
+    clients = [client_of(cluster, node) for node in (1, 2)]
+    for client in clients:
+        declare(cluster, client, "q", durable=True)
+        client.amqp.consume(1, "q")
+        step(cluster, client, 50)
+    cut(cluster, (1, 2))
+    wait(cluster, 12_000)
+    cluster.cores[3].host.balancer.transfer_leadership()
+    wait(cluster, 6_000)
+    assert leaders(cluster) == {3}
+    assert [farewell(client) for client in clients] == [[], []]
+
+
+def test_node_that_dies_in_silence_is_no_partition():
+    cluster = started()
+    cluster.world.pause(2)
+    for _ in range(60):
+        wait(cluster, 100)
+        assert not cluster.cores[1].host.failure_detector.broken
+        assert not cluster.cores[3].host.failure_detector.broken
+
+
+def test_node_that_reaches_a_majority_but_no_voter_of_a_shard_sends_its_clients_away():
+    cluster = started(nodes=7, shards=1)
+    assert cluster.cores[1].host.groups[1].raft.configuration.voters == (2, 3, 4)
+    client = client_of(cluster, 1)
+    cut(cluster, (1, 2), (1, 3), (1, 4))
+    wait(cluster, 12_000)
+    assert [code for code, _ in farewell(client)] == [320]
+    cut_off = [n for n, core in cluster.cores.items() if core.host.availability.readiness.is_cut_off]
+    assert cut_off == [1]
+
+
+def test_five_nodes_with_three_replicas_survive_one_failure_and_serve_the_rest_after_two():
+    cluster = started(nodes=5, shards=5)
+    availability = cluster.cores[1].host.availability
+    assert availability.failures_tolerated() == 1
+    cluster.crash(4)
+    wait(cluster, 1_000)
+    assert availability.failures_tolerated() == 0
+    cluster.crash(5)
+    wait(cluster, 15_000)
+    assert [cluster.cores[n].host.availability.readiness for n in (1, 2, 3)] == [Readiness.SERVING] * 3
+
+
+def test_node_may_stop_only_while_the_others_have_a_majority_without_it():
+    cluster = started()
+    status = status_of(cluster, 1, {})
+    assert status.unstoppable_reason() is None
+    cluster.crash(2)
+    wait(cluster, 100)
+    assert status.unstoppable_reason() == "4 of 4 groups would have no majority without this node: n2 is away"
+    cluster.resync(cluster.world.nodes[2])
+    cluster.world.nodes[2].sync_ms = (2_000, 2_000)
+    cluster.world.start(2)
+    wait(cluster, 500)
+    assert status.unstoppable_reason().endswith("n2 recovers its data")
+    cluster.world.nodes[2].sync_ms = (0, 5)
+    wait(cluster, 5_000)
+    assert status.unstoppable_reason() is None
+    cluster.crash(2)
+    cluster.crash(3)
+    wait(cluster, 100)
+    assert status.unstoppable_reason() is None, "to wait would help nobody"
+
+
+def test_node_that_is_too_full_to_catch_up_counts_for_no_majority():
+    cluster = started()
+    client = client_of(cluster, 1)
+    declare(cluster, client, "q", durable=True)
+    cluster.crash(3)
+    for _ in range(3):
+        client.amqp.publish(1, "", "q", bytes(100_000))
+    step(cluster, client, 2_000)
+    cluster.world.nodes[3].disk.is_full = True
+    cluster.world.start(3)
+    wait(cluster, 7_000)
+    assert status_of(cluster, 2, {}).unstoppable_reason().endswith("n3 recovers its data")
+    assert cluster.cores[3].host.availability.readiness.is_cut_off
+    cluster.world.nodes[3].disk.is_full = False
+    wait(cluster, 3_000)
+    assert status_of(cluster, 2, {}).unstoppable_reason() is None
+
+
+@pytest.mark.parametrize("is_link_broken", [False, True])
+@pytest.mark.parametrize(
+    ("shortage", "reason", "alarm"),
+    [
+        (Health.LOW_ON_DISK, "low on disk", "peer_disk"),
+        (Health.LOW_ON_MEMORY, "low on memory", "peer_memory"),
+    ],
+)
+def test_shortage_of_one_node_blocks_the_publishers_of_all(shortage, reason, alarm, is_link_broken):
+    cluster = started()
+    client = client_of(cluster, 1)
+    declare(cluster, client, "q", durable=True)
+    if is_link_broken:
+        cut(cluster, (1, 2))
+        wait(cluster, 6_000)
+    cluster.cores[2].host.shortage = shortage
+    wait(cluster, 200)
+    publish(cluster, client, "q")
+    assert cluster.cores[1].frontend._context.pressure.shortage == f"{reason} on node 2"
+    assert alarm in alarms(cluster, 1)
+    assert publish(cluster, client, "q") == []
+    cluster.cores[2].host.shortage = Health(0)
+    assert publish(cluster, client, "q") == [True, True]
+
+
+def test_shortage_ends_with_its_node():
+    cluster = started()
+    cluster.cores[2].host.shortage = Health.LOW_ON_DISK
+    wait(cluster, 200)
+    cluster.crash(2)
+    wait(cluster, 200)
+    assert cluster.cores[1].host.failure_detector.shortages() == {}
+
+
+@pytest.mark.parametrize("way", ["direct", "lossy", "relayed"])
+def test_full_exclusive_queue_refuses_a_publisher_on_another_node(way):
+    cluster = started()
+    owner, other = client_of(cluster, 1), client_of(cluster, 2)
+    declare(cluster, owner, "own", FULL, exclusive=True)
+    if way == "relayed":
+        cut(cluster, (1, 2))
+        wait(cluster, 6_000)
+    if way == "lossy":
+        cluster.world.cut(1, 2)
+        cluster.world.after(500, cluster.world.heal)
+    assert publish(cluster, other, "own", 3, ms=2_000) == [True, False, False]
+    assert publish(cluster, other, "own") == [False]
+    owner.amqp.purge(1, "own")
+    step(cluster, owner)
+    assert publish(cluster, other, "own") == [True]
+
+
+def test_message_for_an_exclusive_queue_of_a_dead_node_is_confirmed_once_the_queue_is_gone():
+    cluster = started()
+    owner, other = client_of(cluster, 1), client_of(cluster, 2)
+    declare(cluster, owner, "own", exclusive=True)
+    cluster.world.pause(1)
+    assert publish(cluster, other, "own", ms=7_000) == [True]
+    assert cluster.cores[2].metadata.topology.queue("/", "own") is None
+
+
+def test_exclusive_queue_of_a_node_that_restarts_behind_a_broken_link_gets_its_messages():
+    cluster = started()
+    owner, other = client_of(cluster, 1), client_of(cluster, 2)
+    declare(cluster, owner, "old", exclusive=True)
+    assert publish(cluster, other, "old") == [True]
+    cut(cluster, (1, 2))
+    cluster.crash(1)
+    cluster.world.start(1)
+    wait(cluster, 7_000)
+    owner = client_of(cluster, 1)
+    declare(cluster, owner, "new", exclusive=True)
+    owner.amqp.consume(1, "new")
+    step(cluster, owner)
+    assert publish(cluster, other, "new", 3) == [True] * 3
+    assert len(flags(owner)) == 3
+
+
+def test_message_for_an_exclusive_queue_out_of_reach_is_refused():
+    """The owner lives, and no node can relay: its release does not know how."""
+    cluster = started()
+    owner, other = client_of(cluster, 1), client_of(cluster, 2)
+    declare(cluster, owner, "own", exclusive=True)
+    cluster.cores[3].host._relay_batch = lambda batch: None
+    cut(cluster, (1, 2))
+    assert publish(cluster, other, "own", ms=12_000) == [False]
+    assert owner.is_open
+
+
+@pytest.mark.parametrize("away", ["paused", "cut off"])
+@pytest.mark.parametrize("takes", ["consume", "get"])
+def test_returning_node_does_not_deliver_what_others_have_delivered(away, takes):
+    cluster = started()
+    world = cluster.world
+    one, slow = client_of(cluster, 1), client_of(cluster, 3)
+    declare(cluster, one, "q", durable=True)
+    assert publish(cluster, one, "q") == [True]
+    slow.amqp.consume(1, "q") if takes == "consume" else slow.amqp.get(1, "q")
+    slow.flush()
+    machine = cluster.cores[1].queues[(record := cluster.cores[1].metadata.topology.queue("/", "q")).group]
+    while not machine.counts(record.uid)[1]:
+        world.run(steps=1)
+    world.pause(3) if away == "paused" else cut(cluster, (1, 3), (2, 3))
+    assert flags(slow) == []
+    one.amqp.consume(1, "q")
+    step(cluster, one, 7_000)
+    assert flags(one) == [True]
+    world.heal()
+    world.resume(3)
+    wait(cluster, 3_000)
+    assert flags(slow) == []
+    assert [code for code, _ in farewell(slow)] == [320]
+
+
+def test_ack_that_is_read_first_after_a_pause_lets_no_message_ahead_go_out():
+    cluster = started()
+    world = cluster.world
+    one, slow = client_of(cluster, 1), client_of(cluster, 3)
+    declare(cluster, one, "q", durable=True)
+    publish(cluster, one, "q", 100)
+    slow.amqp.qos(1, 1)
+    slow.amqp.consume(1, "q")
+    step(cluster, slow, 50)
+    (consumer,) = cluster.cores[3].frontend._context.consumers.by_id.values()
+    while not consumer.read_ahead.count:
+        slow.amqp.ack(1, len(flags(slow)))
+        step(cluster, slow, 30)
+    world.pause(3)
+    count = len(flags(slow))
+    slow.amqp.ack(1, count)
+    slow.flush()
+    wait(cluster, 7_000)
+    world.nodes[3].inbox[:] = [each for each in world.nodes[3].inbox if "SimClient" in each.__qualname__]
+    world.resume(3)
+    wait(cluster, 3_000)
+    assert len(flags(slow)) == count
+    assert [code for code, _ in farewell(slow)] == [320]
