@@ -8,7 +8,8 @@ from collections.abc import Iterator
 import pika
 import pytest
 
-from integration.differential.brokers import Missing, rabbitmq
+from bench.rabbitmq import Missing
+from integration.differential.brokers import rabbitmq
 from integration.examples.programs import LANGUAGES, Watched, install_modules, run
 from integration.harness import Cluster, temporary_directory
 
