@@ -25,8 +25,9 @@ from node.storage.disk_space import release_reserve
 from node.storage.environment import Environment
 from node.storage.errors import DiskFull
 from node.storage.flusher import skip_sequence
+from node.storage.fsync import sync_directory
 from node.storage.log_store import LmdbStore
-from node.storage.quarantine import quarantined, sync_folder
+from node.storage.quarantine import quarantined
 
 logger = logging.getLogger(__name__)
 
@@ -95,7 +96,7 @@ class Bootstrap:
     def _standing(self, node: int) -> DiscoveryReply:
         """What this node tells another one that asks."""
         known = self.known.get(node, Peer())
-        store, founding = self.environment.uuid, self._relations.founding
+        store, founding = self.environment.uuid, self._relations.bootstrap_record
         if founding is None:
             store = offered_store(store, self._past.member_of)
         return DiscoveryReply(store, founding, known.mark, known.boot)
@@ -167,8 +168,8 @@ class Bootstrap:
         if self._past.is_trusted:
             skip_sequence(environment, place.mark)
             (self._path / TRUST).unlink()
-            sync_folder(self._path)
-        if self._relations.founding is None:
+            sync_directory(self._path)
+        if self._relations.bootstrap_record is None:
             # A former member's empty store may be a copy of the founder's, from before all that the node promised.
             is_founder = is_founder and self._past.member_of is None
             skip_sequence(environment, place.mark)

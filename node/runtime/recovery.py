@@ -92,7 +92,7 @@ class Recovery:
         return {key: row for key, row in rows.items() if row}
 
     def _end_quarantines(self) -> None:
-        founding = self._relations.founding
+        founding = self._relations.bootstrap_record
         assert founding is not None
         for place in quarantined(self._path):
             if not is_replaced(cluster_of(place), founding, self._in_doubt):

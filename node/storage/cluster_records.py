@@ -15,20 +15,20 @@ class ClusterRecords:
     def __init__(self, environment: Environment) -> None:
         """Read the founding. Raises DamagedStore."""
         self._meta = environment.meta
-        self.founding: BootstrapRecord | None = None
+        self.bootstrap_record: BootstrapRecord | None = None
         noted = self._meta.get(_FOUNDING)
         if noted is not None:
             cluster, *stores = noted.split("\n")
-            self.founding = BootstrapRecord(cluster, tuple(stores))
+            self.bootstrap_record = BootstrapRecord(cluster, tuple(stores))
         elif environment.groups():
             # This store is of a version that did not note the founding. All members then have such stores, and find the
             # same here.
-            self.founding = BootstrapRecord(self._meta.need(b"cluster"), ())
+            self.bootstrap_record = BootstrapRecord(self._meta.need(b"cluster"), ())
 
     def set_bootstrap_record(self, founding: BootstrapRecord) -> None:
         """This store belongs to the cluster from now on."""
         self._meta.put({_FOUNDING: "\n".join((founding.cluster, *founding.stores))})
-        self.founding = founding
+        self.bootstrap_record = founding
 
     def marks(self) -> dict[int, int]:
         """The highest mark of each other node's store that this node remembers. Raises DamagedStore."""

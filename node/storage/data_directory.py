@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Self
 
 from node.config.settings import Config
+from node.storage.fsync import sync_directory
 
 logger = logging.getLogger(__name__)
 
@@ -276,11 +277,7 @@ def write_file(file: Path, text: str, *, mode: int = 0o666) -> None:
         stream.flush()
         os.fsync(stream.fileno())
     spare.replace(file)
-    directory = os.open(file.parent, os.O_RDONLY)
-    try:
-        os.fsync(directory)
-    finally:
-        os.close(directory)
+    sync_directory(file.parent)
 
 
 def describe(error: OSError) -> str:

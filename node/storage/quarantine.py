@@ -9,6 +9,7 @@ import os
 from pathlib import Path
 
 from node.storage.errors import StoreError
+from node.storage.fsync import sync_directory
 
 SUFFIX = ".damaged"
 LABEL = "cluster"
@@ -36,7 +37,7 @@ def quarantine(store: Path, cluster: str) -> Path:
             (store / LABEL).write_text(cluster)
         store.rename(place)
         os.utime(place)  # its time tells when this happened
-        sync_folder(store.parent)
+        sync_directory(store.parent)
     except OSError as error:
         raise StoreError(f"damaged store {store} cannot be moved to {place}: {error}") from error
     return place
@@ -67,15 +68,6 @@ def discard(place: Path) -> None:
         place.rmdir()
     except OSError as error:
         raise StoreError(f"damaged store {place} cannot be removed: {error}") from error
-
-
-def sync_folder(path: Path) -> None:
-    """Make durable which files are in a directory."""
-    fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(fd)
-    finally:
-        os.close(fd)
 
 
 def _places(store: Path) -> list[Path]:

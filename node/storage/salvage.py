@@ -7,7 +7,7 @@ import logging
 import os
 from pathlib import Path
 
-from node.storage.quarantine import sync_folder
+from node.storage.fsync import sync_directory
 
 logger = logging.getLogger(__name__)
 
@@ -35,6 +35,6 @@ def salvage(store: Path, rows: dict[tuple[int, int], bytes]) -> None:
             logger.warning(
                 "no node has a whole copy of entry %d of group %d; its bytes are in %s", index, group, folder
             )
-        sync_folder(folder)
+        sync_directory(folder)
     except OSError as error:
         logger.warning("damaged entries cannot be kept in %s: %s", folder, error)

@@ -13,12 +13,12 @@ FOUNDING = BootstrapRecord("c1", ("s1", "s2"))
 def test_founding_and_marks_outlive_a_restart(tmp_path: Path) -> None:
     harness = Harness(tmp_path)
     relations = ClusterRecords(harness.environment)
-    assert relations.founding is None and relations.marks() == {}
+    assert relations.bootstrap_record is None and relations.marks() == {}
     relations.set_bootstrap_record(FOUNDING)
     relations.remember({2: 1 << 60, 3: 7})
     again = harness.reopen()
     relations = ClusterRecords(again.environment)
-    assert relations.founding == FOUNDING
+    assert relations.bootstrap_record == FOUNDING
     assert relations.marks() == {2: 1 << 60, 3: 7}
     again.close()
 
@@ -26,7 +26,7 @@ def test_founding_and_marks_outlive_a_restart(tmp_path: Path) -> None:
 def test_store_with_groups_and_no_founding_is_of_an_earlier_version(harness: Harness) -> None:
     """All members then come to the same founding, which knows no founder."""
     harness.store.form(1, FIRST)
-    assert ClusterRecords(harness.environment).founding == BootstrapRecord("c", ())
+    assert ClusterRecords(harness.environment).bootstrap_record == BootstrapRecord("c", ())
 
 
 def test_new_store_goes_on_above_the_mark_that_others_remember(tmp_path: Path) -> None:

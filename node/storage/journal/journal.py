@@ -22,12 +22,12 @@ from typing import NamedTuple
 
 from cluster.ports import GroupWrite
 from node.storage.errors import DamagedStore, StoreError, damaged, described, lacks_space
+from node.storage.fsync import sync_directory
 from node.storage.journal import blocks, record
 from node.storage.journal.aio import AsyncWrite, PageMemory
 from node.storage.journal.blocks import BLOCK_BYTES, DATA_BYTES, Stamps
 from node.storage.journal.record import Body, Journaled, RowLocation
 from node.storage.journal.replay import FoundRecord, Scan
-from node.storage.quarantine import sync_folder
 
 SEGMENTS = 10
 SEGMENT_BYTES = 8 << 20
@@ -317,7 +317,7 @@ class Journal:
                 what = f"{path.name} has {size} bytes and had {self._segment_bytes} or more"
                 raise damaged(self._folder, what)
         if is_new:
-            sync_folder(self._folder)
+            sync_directory(self._folder)
 
     def _shorten(self, segment: int) -> None:
         """Give a file its usual size again."""
