@@ -7,22 +7,19 @@ binding gets a number that follows from the hash, and the binding with the great
 import math
 from collections.abc import Collection, Sequence
 from hashlib import blake2b
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from node.broker.argument_tables import Arguments, show
-from node.broker.exchanges.exchange_type import ExchangeType
+from node.broker.exchanges.exchange_type import BindingT, ExchangeType
 from node.broker.exchanges.routable import RoutableMessage
 from node.errors import PreconditionFailed
-
-if TYPE_CHECKING:
-    from node.broker.metadata.graph import Binding
 
 HASH_PROPERTIES = ("message_id", "correlation_id", "timestamp")
 
 _MIX_1, _MIX_2, _ALL_BITS = 0xBF58476D1CE4E5B9, 0x94D049BB133111EB, (1 << 64) - 1
 
 
-class ConsistentHash(ExchangeType, name="x-consistent-hash"):
+class ConsistentHash(ExchangeType[BindingT], name="x-consistent-hash"):
     """The routing key of a binding is its weight: a binding with the key 2 gets twice as many messages as one with 1.
 
     The exchange hashes the routing key of a message. Its arguments hash-header or hash-property can name something
@@ -31,9 +28,9 @@ class ConsistentHash(ExchangeType, name="x-consistent-hash"):
 
     __slots__ = ("_header", "_property", "_weighed", "uses_message")
 
-    def __init__(self, arguments: Arguments, bindings: Collection["Binding"]) -> None:
+    def __init__(self, arguments: Arguments, bindings: Collection[BindingT]) -> None:
         super().__init__(arguments, bindings)
-        self._weighed: dict[int, tuple[Binding, int]] = {}
+        self._weighed: dict[int, tuple[BindingT, int]] = {}
         self._header = arguments.get("hash-header")
         self._property = arguments.get("hash-property")
         self.uses_message = self._header is not None or self._property is not None
@@ -56,15 +53,15 @@ class ConsistentHash(ExchangeType, name="x-consistent-hash"):
         if weight <= 0:
             raise PreconditionFailed("The binding key must be greater than 0")
 
-    def add(self, binding: "Binding") -> None:
+    def add(self, binding: BindingT) -> None:
         """Note a new binding."""
         self._weighed[binding.uid] = (binding, int(binding.routing_key))
 
-    def remove(self, binding: "Binding") -> None:
+    def remove(self, binding: BindingT) -> None:
         """Forget a binding."""
         del self._weighed[binding.uid]
 
-    def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection["Binding"]:
+    def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection[BindingT]:
         """The binding with the greatest number."""
         weighed = self._weighed
         if not weighed:

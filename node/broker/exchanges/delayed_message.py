@@ -4,18 +4,14 @@ Queues delay messages, whatever exchange the messages came through (node/broker/
 """
 
 from collections.abc import Collection
-from typing import TYPE_CHECKING
 
 from node.broker.argument_tables import Arguments
-from node.broker.exchanges.exchange_type import ExchangeType
+from node.broker.exchanges.exchange_type import BindingT, ExchangeType
 from node.broker.version import Behaviour
 from node.errors import PreconditionFailed
 
-if TYPE_CHECKING:
-    from node.broker.metadata.graph import Binding
 
-
-class DelayedMessage(ExchangeType, name="x-delayed-message"):
+class DelayedMessage(ExchangeType[BindingT], name="x-delayed-message"):
     """This type never routes a message itself: `matcher` returns a matcher of the other type."""
 
     __slots__ = ()
@@ -32,6 +28,6 @@ class DelayedMessage(ExchangeType, name="x-delayed-message"):
             found.check_arguments(arguments, version)
 
     @classmethod
-    def matcher(cls, arguments: Arguments, bindings: Collection["Binding"]) -> ExchangeType:
+    def matcher(cls, arguments: Arguments, bindings: Collection[BindingT]) -> ExchangeType[BindingT]:
         """Make a matcher of the type that x-delayed-type names."""
         return cls.by_name[arguments["x-delayed-type"]].matcher(arguments, bindings)

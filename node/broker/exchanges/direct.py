@@ -1,37 +1,33 @@
 """direct: a message follows the bindings whose key is its routing key (AMQP 3.1.3.1)."""
 
 from collections.abc import Collection, Sequence
-from typing import TYPE_CHECKING
 
 from node.broker.argument_tables import Arguments
-from node.broker.exchanges.exchange_type import ExchangeType
+from node.broker.exchanges.exchange_type import BindingT, ExchangeType
 from node.broker.exchanges.routable import RoutableMessage
 
-if TYPE_CHECKING:
-    from node.broker.metadata.graph import Binding
 
-
-class Direct(ExchangeType, name="direct"):
+class Direct(ExchangeType[BindingT], name="direct"):
     """Finds bindings by their routing key."""
 
     __slots__ = ("_by_key",)
 
-    def __init__(self, arguments: Arguments, bindings: Collection["Binding"]) -> None:
+    def __init__(self, arguments: Arguments, bindings: Collection[BindingT]) -> None:
         super().__init__(arguments, bindings)
-        self._by_key: dict[str, dict[int, Binding]] = {}
+        self._by_key: dict[str, dict[int, BindingT]] = {}
 
-    def add(self, binding: "Binding") -> None:
+    def add(self, binding: BindingT) -> None:
         """Note a new binding."""
         self._by_key.setdefault(binding.routing_key, {})[binding.uid] = binding
 
-    def remove(self, binding: "Binding") -> None:
+    def remove(self, binding: BindingT) -> None:
         """Forget a binding."""
         bound = self._by_key[binding.routing_key]
         del bound[binding.uid]
         if not bound:
             del self._by_key[binding.routing_key]
 
-    def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection["Binding"]:
+    def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection[BindingT]:
         """The bindings that have one of the routing keys."""
         by_key = self._by_key
         return [binding for key in routing_keys if key in by_key for binding in by_key[key].values()]

@@ -5,18 +5,26 @@ and caches routes.
 """
 
 from collections.abc import Collection, Sequence
-from typing import TYPE_CHECKING, ClassVar
+from typing import Any, ClassVar, Generic, Protocol, TypeVar
 
 from node.broker.argument_tables import Arguments
 from node.broker.exchanges.routable import RoutableMessage
 from node.broker.version import NEWEST
 from node.errors import PreconditionFailed
 
-if TYPE_CHECKING:
-    from node.broker.metadata.graph import Binding
+
+class BindingView(Protocol):
+    """What a matcher reads of a binding. Where the binding leads is the caller's business."""
+
+    uid: int
+    routing_key: str
+    arguments: bytes
 
 
-class ExchangeType:
+BindingT = TypeVar("BindingT", bound=BindingView)
+
+
+class ExchangeType(Generic[BindingT]):
     """A type of exchange. An instance is the matcher of one exchange: it finds the bindings that a message follows.
 
     Args:
@@ -36,12 +44,12 @@ class ExchangeType:
 
     name: ClassVar[str]
     since: ClassVar[int]
-    by_name: ClassVar[dict[str, type["ExchangeType"]]] = {}
+    by_name: ClassVar[dict[str, type["ExchangeType[Any]"]]] = {}
     fixed_arguments: ClassVar[tuple[str, ...]] = ()
     uses_routing_key = True
     uses_message = False
 
-    def __init__(self, arguments: Arguments, bindings: Collection["Binding"]) -> None:
+    def __init__(self, arguments: Arguments, bindings: Collection[BindingT]) -> None:
         self.bindings = bindings
 
     def __init_subclass__(cls, name: str, since: int = 0) -> None:
@@ -55,7 +63,7 @@ class ExchangeType:
         ExchangeType.by_name[name] = cls
 
     @staticmethod
-    def find(name: str, version: int = NEWEST) -> type["ExchangeType"]:
+    def find(name: str, version: int = NEWEST) -> type["ExchangeType[Any]"]:
         """The type of this name. Raises 406 if this version of the topology does not know it."""
         found = ExchangeType.by_name.get(name)
         if found is None or version < found.since:
@@ -67,20 +75,20 @@ class ExchangeType:
         """Raise 406 if the arguments of a new exchange make no sense for this type in this version."""
 
     @classmethod
-    def matcher(cls, arguments: Arguments, bindings: Collection["Binding"]) -> "ExchangeType":
+    def matcher(cls, arguments: Arguments, bindings: Collection[BindingT]) -> "ExchangeType[BindingT]":
         """Make the matcher of a new exchange. Its arguments were checked before."""
         return cls(arguments, bindings)
 
     def check_binding(self, routing_key: str, arguments: Arguments) -> None:
         """Raise 406 if a new binding makes no sense for this type."""
 
-    def add(self, binding: "Binding") -> None:
+    def add(self, binding: BindingT) -> None:
         """Note a new binding. Types override this if they keep an index of bindings."""
 
-    def remove(self, binding: "Binding") -> None:
+    def remove(self, binding: BindingT) -> None:
         """Forget a binding that was added."""
 
-    def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection["Binding"]:
+    def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection[BindingT]:
         """The bindings that a message follows, in a fixed order. A binding may be named twice.
 
         Args:

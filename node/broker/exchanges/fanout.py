@@ -1,21 +1,17 @@
 """fanout: a message follows every binding (AMQP 3.1.3.2)."""
 
 from collections.abc import Collection, Sequence
-from typing import TYPE_CHECKING
 
-from node.broker.exchanges.exchange_type import ExchangeType
+from node.broker.exchanges.exchange_type import BindingT, ExchangeType
 from node.broker.exchanges.routable import RoutableMessage
 
-if TYPE_CHECKING:
-    from node.broker.metadata.graph import Binding
 
-
-class Fanout(ExchangeType, name="fanout"):
+class Fanout(ExchangeType[BindingT], name="fanout"):
     """Every binding matches every message."""
 
     __slots__ = ()
     uses_routing_key = False
 
-    def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection["Binding"]:
+    def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection[BindingT]:
         """All bindings."""
         return self.bindings

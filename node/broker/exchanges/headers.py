@@ -1,16 +1,13 @@
 """headers: a message follows the bindings whose arguments its headers match (AMQP 3.1.3.4)."""
 
 from collections.abc import Collection, Hashable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from node.broker.argument_tables import Arguments, decode_table, term
-from node.broker.exchanges.exchange_type import ExchangeType
+from node.broker.exchanges.exchange_type import BindingT, ExchangeType
 from node.broker.exchanges.routable import RoutableMessage
 from node.errors import PreconditionFailed
 from node.message.field_types import type_name
-
-if TYPE_CHECKING:
-    from node.broker.metadata.graph import Binding
 
 X_MATCH_MODES = ("all", "any", "all-with-x", "any-with-x")
 _ANY_VALUE = None
@@ -20,7 +17,7 @@ _Clue = tuple[str, Hashable]
 """The name of a header, and a value of it."""
 
 
-class Headers(ExchangeType, name="headers"):
+class Headers(ExchangeType[BindingT], name="headers"):
     """Keeps a pattern for each binding, and an index, so that a message is not compared with all of them.
 
     Invariant: a message that matches a pattern has one of the clues under which the pattern is indexed, or the pattern
@@ -30,9 +27,9 @@ class Headers(ExchangeType, name="headers"):
     __slots__ = ("_clues", "_index", "_patterns", "_unconditional")
     uses_message = True
 
-    def __init__(self, arguments: Arguments, bindings: Collection["Binding"]) -> None:
+    def __init__(self, arguments: Arguments, bindings: Collection[BindingT]) -> None:
         super().__init__(arguments, bindings)
-        self._patterns: dict[int, tuple[Binding, HeadersPattern]] = {}
+        self._patterns: dict[int, tuple[BindingT, HeadersPattern]] = {}
         self._index: dict[str, dict[Hashable, set[int]]] = {}  # uids by header and value
         self._clues: dict[int, list[_Clue]] = {}
         self._unconditional: set[int] = set()
@@ -50,7 +47,7 @@ class Headers(ExchangeType, name="headers"):
                 f"Invalid x-match field value {term(mode)}; expected all, any, all-with-x, or any-with-x"
             )
 
-    def add(self, binding: "Binding") -> None:
+    def add(self, binding: BindingT) -> None:
         """Note a new binding."""
         pattern = HeadersPattern(decode_table(binding.arguments))
         clues = pattern.clues()
@@ -64,7 +61,7 @@ class Headers(ExchangeType, name="headers"):
         self._patterns[binding.uid] = (binding, pattern)
         self._clues[binding.uid] = clues
 
-    def remove(self, binding: "Binding") -> None:
+    def remove(self, binding: BindingT) -> None:
         """Forget a binding."""
         del self._patterns[binding.uid]
         self._unconditional.discard(binding.uid)
@@ -76,7 +73,7 @@ class Headers(ExchangeType, name="headers"):
             if not by_value:
                 del self._index[name]
 
-    def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection["Binding"]:
+    def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection[BindingT]:
         """The bindings whose pattern matches the headers."""
         if not self._patterns:
             return ()

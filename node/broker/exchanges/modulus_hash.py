@@ -6,21 +6,17 @@ x-consistent-hash only few do.
 
 import zlib
 from collections.abc import Collection, Sequence
-from typing import TYPE_CHECKING
 
-from node.broker.exchanges.exchange_type import ExchangeType
+from node.broker.exchanges.exchange_type import BindingT, ExchangeType
 from node.broker.exchanges.routable import RoutableMessage
 
-if TYPE_CHECKING:
-    from node.broker.metadata.graph import Binding
 
-
-class ModulusHash(ExchangeType, name="x-modulus-hash"):
+class ModulusHash(ExchangeType[BindingT], name="x-modulus-hash"):
     """Chooses among the bindings in the order in which they were made."""
 
     __slots__ = ()
 
-    def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection["Binding"]:
+    def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection[BindingT]:
         """The binding whose number is the hash modulo the number of bindings."""
         bindings = list(self.bindings)
         if not bindings:

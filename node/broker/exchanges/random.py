@@ -5,40 +5,36 @@ both types do the same.
 """
 
 from collections.abc import Collection, Sequence
-from typing import TYPE_CHECKING
 
 from node.broker.argument_tables import Arguments
-from node.broker.exchanges.exchange_type import ExchangeType
+from node.broker.exchanges.exchange_type import BindingT, ExchangeType
 from node.broker.exchanges.routable import RoutableMessage
 
-if TYPE_CHECKING:
-    from node.broker.metadata.graph import Binding
 
-
-class Random(ExchangeType, name="x-random"):
+class Random(ExchangeType[BindingT], name="x-random"):
     """Keeps the bindings in a list, so that it can take any of them at once."""
 
     __slots__ = ("_bound",)
     uses_message = True
 
-    def __init__(self, arguments: Arguments, bindings: Collection["Binding"]) -> None:
+    def __init__(self, arguments: Arguments, bindings: Collection[BindingT]) -> None:
         super().__init__(arguments, bindings)
-        self._bound: list[Binding] = []
+        self._bound: list[BindingT] = []
 
-    def add(self, binding: "Binding") -> None:
+    def add(self, binding: BindingT) -> None:
         """Note a new binding."""
         self._bound.append(binding)
 
-    def remove(self, binding: "Binding") -> None:
+    def remove(self, binding: BindingT) -> None:
         """Forget a binding."""
         self._bound.remove(binding)
 
-    def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection["Binding"]:
+    def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection[BindingT]:
         """One binding, which is drawn anew for each message."""
         return (self._bound[message.random_below(len(self._bound))],) if self._bound else ()
 
 
-class LocalRandom(Random, name="x-local-random"):
+class LocalRandom(Random[BindingT], name="x-local-random"):
     """The same as x-random."""
 
     __slots__ = ()

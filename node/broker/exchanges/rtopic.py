@@ -5,30 +5,27 @@ patterns. The rules for patterns are the same.
 """
 
 from collections.abc import Collection
-from typing import TYPE_CHECKING
 
+from node.broker.exchanges.exchange_type import BindingT
 from node.broker.exchanges.topic import Topic, TopicTrie, TrieNode, split_words
 from node.broker.version import Behaviour
 
-if TYPE_CHECKING:
-    from node.broker.metadata.graph import Binding
 
-
-class ReverseTopic(Topic, name="x-rtopic", since=Behaviour.RELEASE_0_3):
+class ReverseTopic(Topic[BindingT], name="x-rtopic", since=Behaviour.RELEASE_0_3):
     """Keeps the bindings in a trie, by the words of their keys."""
 
     __slots__ = ()
 
-    def _reached(self, routing_key: str) -> Collection["TrieNode[Binding]"]:
+    def _reached(self, routing_key: str) -> Collection[TrieNode[BindingT]]:
         return _matching(self.trie, routing_key)
 
 
-def _matching(trie: "TopicTrie[Binding]", pattern: str) -> "Collection[TrieNode[Binding]]":
+def _matching(trie: TopicTrie[BindingT], pattern: str) -> Collection[TrieNode[BindingT]]:
     """Follow the pattern word by word, and keep all nodes of the trie that the words so far can reach."""
     reached = {trie.root: None}
     before = ""
     for word in split_words(pattern):
-        following: dict[TrieNode[Binding], None] = {}
+        following: dict[TrieNode[BindingT], None] = {}
         if word == "#":
             if before == "#":
                 continue  # all nodes below are reached already
@@ -43,7 +40,7 @@ def _matching(trie: "TopicTrie[Binding]", pattern: str) -> "Collection[TrieNode[
     return reached
 
 
-def _reach_below(reached: "dict[TrieNode[Binding], None]", top: "TrieNode[Binding]") -> None:
+def _reach_below(reached: dict[TrieNode[BindingT], None], top: TrieNode[BindingT]) -> None:
     """Add a node and all nodes below it to the reached ones."""
     work = [top]
     while work:

@@ -9,41 +9,38 @@ patterns have many `#`.
 """
 
 from collections.abc import Collection, Sequence
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import Generic, TypeVar
 
 from node.broker.argument_tables import Arguments
-from node.broker.exchanges.exchange_type import ExchangeType
+from node.broker.exchanges.exchange_type import BindingT, ExchangeType
 from node.broker.exchanges.routable import RoutableMessage
-
-if TYPE_CHECKING:
-    from node.broker.metadata.graph import Binding
 
 T = TypeVar("T")
 
 
-class Topic(ExchangeType, name="topic"):
+class Topic(ExchangeType[BindingT], name="topic"):
     """Keeps the bindings in a trie, by the words of their patterns."""
 
     __slots__ = ("trie",)
 
-    def __init__(self, arguments: Arguments, bindings: Collection["Binding"]) -> None:
+    def __init__(self, arguments: Arguments, bindings: Collection[BindingT]) -> None:
         super().__init__(arguments, bindings)
-        self.trie: TopicTrie[Binding] = TopicTrie()
+        self.trie: TopicTrie[BindingT] = TopicTrie()
 
-    def add(self, binding: "Binding") -> None:
+    def add(self, binding: BindingT) -> None:
         """Note a new binding."""
         self.trie.add(binding.routing_key, binding.uid, binding)
 
-    def remove(self, binding: "Binding") -> None:
+    def remove(self, binding: BindingT) -> None:
         """Forget a binding."""
         self.trie.remove(binding.routing_key, binding.uid)
 
-    def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection["Binding"]:
+    def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection[BindingT]:
         """The bindings whose pattern fits one of the routing keys, each once."""
         nodes = dict.fromkeys([node for key in routing_keys for node in self._reached(key)])
         return [binding for node in nodes for binding in node.bound.values()]
 
-    def _reached(self, routing_key: str) -> Collection["TrieNode[Binding]"]:
+    def _reached(self, routing_key: str) -> Collection["TrieNode[BindingT]"]:
         return self.trie.reached(routing_key)
 
 

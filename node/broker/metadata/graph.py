@@ -36,7 +36,9 @@ class ExchangeNode:
     def __init__(self, record: ExchangeRecord) -> None:
         self.record = record
         self.outgoing: dict[BindingKey, Binding] = {}
-        self.matcher = ExchangeType.by_name[record.type].matcher(record.arguments, self.outgoing.values())
+        self.matcher: ExchangeType[Binding] = ExchangeType.by_name[record.type].matcher(
+            record.arguments, self.outgoing.values()
+        )
         self.incoming: dict[int, Binding] = {}
         self.routes: dict[str, tuple[QueueRecord, ...]] = {}
 
