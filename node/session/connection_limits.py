@@ -41,7 +41,7 @@ class PendingAdmission:
 def count(session: "ClientSession", vhost: str) -> None:
     """Have a connection counted that wants to enter a vhost; `session.counted` hears the answer."""
     request_id = session.requests.issue(PendingAdmission(session, vhost), METADATA_GROUP, has_deadline=False)
-    _submit(session, request_id, vhost, is_in=False)
+    _submit(session, request_id, vhost, is_open=False)
 
 
 def count_open(sessions: "Iterable[ClientSession]") -> None:
@@ -50,11 +50,11 @@ def count_open(sessions: "Iterable[ClientSession]") -> None:
         metadata, owner = session.node.metadata, Owner(session.node.node_id, session.id)
         is_settled = session.ended or session.is_internal or metadata.limits.is_connection_counted(owner)
         if not is_settled and metadata.limits.counts_connections(session.user, session.vhost):
-            _submit(session, 0, session.vhost, is_in=True)
+            _submit(session, 0, session.vhost, is_open=True)
 
 
-def _submit(session: "ClientSession", request_id: int, vhost: str, *, is_in: bool) -> None:
+def _submit(session: "ClientSession", request_id: int, vhost: str, *, is_open: bool) -> None:
     session.may_own = True  # its end must be told to the metadata
     session.node.submit(
-        METADATA_GROUP, changes.enter(request_id, session.id, session.user, vhost, is_in=is_in)
+        METADATA_GROUP, changes.count_connection(request_id, session.id, session.user, vhost, is_open=is_open)
     )

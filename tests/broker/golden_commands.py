@@ -273,7 +273,12 @@ CHANGES: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
     (1, lambda rng: changes.clear_topic_permissions(1, _name(rng), "/", rng.choice(("", "a")))),
     (2, _set_limits),
     (1, lambda rng: changes.set_vhost_metadata(1, _name(rng), VhostMetadata("", ("a", "b")))),
-    (2, lambda rng: changes.enter(1, rng.randint(1, 3), _name(rng), _name(rng), is_in=rng.random() < 0.3)),
+    (
+        2,
+        lambda rng: changes.count_connection(
+            1, rng.randint(1, 3), _name(rng), _name(rng), is_open=rng.random() < 0.3
+        ),
+    ),
     (3, _set_policy),
     (2, lambda rng: changes.clear_policy(1, "/", _name(rng), is_operator=rng.random() < 0.3)),
     (1, lambda rng: changes.set_parameter(1, "/", "shovel", _name(rng), [1])),

@@ -1,4 +1,4 @@
-"""The types of exchanges, one in each file. To add a type, add a file here: the import of this package registers it."""
+"""The exchange types, one in each file. Importing this package registers every file in it."""
 
 from importlib import import_module
 from pkgutil import iter_modules

@@ -1,7 +1,7 @@
 """x-consistent-hash: a message follows one binding, which is chosen by a hash and by weights.
 
-If a binding is added or removed, only its own share of the messages goes another way. This is rendezvous hashing: each
-binding gets a number that follows from the hash, and the binding with the greatest number wins.
+If a binding is added or removed, only its own share of the messages is rerouted. This is weighted rendezvous hashing:
+each binding gets a score from the hash, and the highest score wins.
 """
 
 import math
@@ -26,18 +26,18 @@ class ConsistentHash(ExchangeType[BindingT], name="x-consistent-hash"):
     else.
     """
 
-    __slots__ = ("_header", "_property", "_weighed", "uses_message")
+    __slots__ = ("_header", "_property", "_weighted", "uses_message")
 
     def __init__(self, arguments: Arguments, bindings: Collection[BindingT]) -> None:
         super().__init__(arguments, bindings)
-        self._weighed: dict[int, tuple[BindingT, int]] = {}
+        self._weighted: dict[int, tuple[BindingT, int]] = {}
         self._header = arguments.get("hash-header")
         self._property = arguments.get("hash-property")
         self.uses_message = self._header is not None or self._property is not None
 
     @classmethod
     def check_arguments(cls, arguments: Arguments, version: int) -> None:
-        """Raise 406 if the arguments name something that cannot be hashed, or name two things."""
+        """Raise 406 if the arguments name something that cannot be hashed, or name both a header and a property."""
         if "hash-header" in arguments and "hash-property" in arguments:
             raise PreconditionFailed("hash-header and hash-property are mutually exclusive")
         name = arguments.get("hash-property", HASH_PROPERTIES[0])
@@ -54,36 +54,35 @@ class ConsistentHash(ExchangeType[BindingT], name="x-consistent-hash"):
             raise PreconditionFailed("The binding key must be greater than 0")
 
     def add(self, binding: BindingT) -> None:
-        """Note a new binding."""
-        self._weighed[binding.uid] = (binding, int(binding.routing_key))
+
+        self._weighted[binding.uid] = (binding, int(binding.routing_key))
 
     def remove(self, binding: BindingT) -> None:
-        """Forget a binding."""
-        del self._weighed[binding.uid]
+
+        del self._weighted[binding.uid]
 
     def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection[BindingT]:
-        """The binding with the greatest number."""
-        weighed = self._weighed
-        if not weighed:
+        weighted = self._weighted
+        if not weighted:
             return ()
         value: Any = routing_keys[0]
         if self._header is not None:
-            # A declaration may have any value there, and only a text names a header.
+            # A declaration may have any value there, and only a string names a header.
             value = message.headers().get(self._header, "") if isinstance(self._header, str) else ""
         elif self._property is not None:
             value = getattr(message.properties(), self._property)
         digest = blake2b(_bytes(value), digest_size=8).digest()
         seed = int.from_bytes(digest, "big")
-        best = max(weighed, key=lambda uid: (_share(seed, uid, weighed[uid][1]), uid))
-        return (weighed[best][0],)
+        best = max(weighted, key=lambda uid: (_score(seed, uid, weighted[uid][1]), uid))
+        return (weighted[best][0],)
 
 
 def _bytes(value: Any) -> bytes:
     return value if isinstance(value, bytes) else str(value).encode("utf-8", "surrogateescape")
 
 
-def _share(seed: int, uid: int, weight: int) -> float:
-    """The number of a binding. How often it is the greatest one is in proportion to `weight`."""
+def _score(seed: int, uid: int, weight: int) -> float:
+    """A binding has the highest score with a probability proportional to `weight`."""
     mixed = (seed ^ uid * 0x9E3779B97F4A7C15) & _ALL_BITS
     mixed = (mixed ^ mixed >> 30) * _MIX_1 & _ALL_BITS
     mixed = (mixed ^ mixed >> 27) * _MIX_2 & _ALL_BITS

@@ -21,13 +21,12 @@ class DelayedMessage(ExchangeType[BindingT], name="x-delayed-message"):
     def check_arguments(cls, arguments: Arguments, version: int) -> None:
         """Raise 406 unless x-delayed-type names another type, and the other arguments suit that type."""
         name = arguments.get("x-delayed-type")
-        found = cls.by_name.get(name) if isinstance(name, str) else None
-        if found is None or found is cls or version < found.since:
+        routing_type = cls.by_name.get(name) if isinstance(name, str) else None
+        if routing_type is None or routing_type is cls or version < routing_type.since:
             raise PreconditionFailed("Invalid argument, 'x-delayed-type' must be an existing exchange type")
         if version >= Behaviour.RELEASE_0_3:
-            found.check_arguments(arguments, version)
+            routing_type.check_arguments(arguments, version)
 
     @classmethod
     def matcher(cls, arguments: Arguments, bindings: Collection[BindingT]) -> ExchangeType[BindingT]:
-        """Make a matcher of the type that x-delayed-type names."""
         return cls.by_name[arguments["x-delayed-type"]].matcher(arguments, bindings)

@@ -8,8 +8,6 @@ from node.broker.exchanges.routable import RoutableMessage
 
 
 class Direct(ExchangeType[BindingT], name="direct"):
-    """Finds bindings by their routing key."""
-
     __slots__ = ("_by_key",)
 
     def __init__(self, arguments: Arguments, bindings: Collection[BindingT]) -> None:
@@ -17,17 +15,16 @@ class Direct(ExchangeType[BindingT], name="direct"):
         self._by_key: dict[str, dict[int, BindingT]] = {}
 
     def add(self, binding: BindingT) -> None:
-        """Note a new binding."""
+
         self._by_key.setdefault(binding.routing_key, {})[binding.uid] = binding
 
     def remove(self, binding: BindingT) -> None:
-        """Forget a binding."""
+
         bound = self._by_key[binding.routing_key]
         del bound[binding.uid]
         if not bound:
             del self._by_key[binding.routing_key]
 
     def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection[BindingT]:
-        """The bindings that have one of the routing keys."""
         by_key = self._by_key
         return [binding for key in routing_keys if key in by_key for binding in by_key[key].values()]

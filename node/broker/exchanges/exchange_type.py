@@ -1,7 +1,7 @@
-"""What every type of exchange has: a name, checks of arguments, and a way to choose among bindings.
+"""The base class and registry of exchange types.
 
-A type chooses only among the bindings of one exchange. node/broker/metadata/vhost.py goes from exchange to exchange,
-and caches routes.
+A type only matches the bindings of one exchange. `node/broker/metadata/vhost.py` follows them from exchange to
+exchange, and caches the routes.
 """
 
 from collections.abc import Collection, Sequence
@@ -25,19 +25,19 @@ BindingT = TypeVar("BindingT", bound=BindingView)
 
 
 class ExchangeType(Generic[BindingT]):
-    """A type of exchange. An instance is the matcher of one exchange: it finds the bindings that a message follows.
+    """A type of exchange. An instance is the matcher of one exchange: it selects the bindings for a message.
 
     Args:
         arguments: of the exchange.
-        bindings: a live view of the bindings that leave the exchange, in the order in which they were made.
+        bindings: a live view of the bindings that leave the exchange, in order of creation.
 
     Attributes:
         name: the type that a client names in exchange.declare.
-        since: the first version of the topology that has the type (node/broker/version.py).
+        since: the first behaviour version that has the type (node/broker/version.py).
         by_name: all types.
-        fixed_arguments: arguments of the exchange that a second declaration must repeat.
-        uses_routing_key: False: all messages go the same way, whatever their routing key.
-        uses_message: True: two messages with the same routing key may go different ways.
+        fixed_arguments: arguments of the exchange that a redeclaration must repeat.
+        uses_routing_key: False if the route does not depend on the routing key.
+        uses_message: True if the route depends on more than the routing key, and so cannot be cached.
     """
 
     __slots__ = ("bindings",)
@@ -64,15 +64,15 @@ class ExchangeType(Generic[BindingT]):
 
     @staticmethod
     def find(name: str, version: int = NEWEST) -> type["ExchangeType[Any]"]:
-        """The type of this name. Raises 406 if this version of the topology does not know it."""
-        found = ExchangeType.by_name.get(name)
-        if found is None or version < found.since:
+        """The type of this name. Raises 406 if the behaviour version does not have it."""
+        exchange_type = ExchangeType.by_name.get(name)
+        if exchange_type is None or version < exchange_type.since:
             raise PreconditionFailed(f"unknown exchange type '{name}'")
-        return found
+        return exchange_type
 
     @classmethod
     def check_arguments(cls, arguments: Arguments, version: int) -> None:
-        """Raise 406 if the arguments of a new exchange make no sense for this type in this version."""
+        """Raise 406 if the arguments of a new exchange are invalid for this type in this version."""
 
     @classmethod
     def matcher(cls, arguments: Arguments, bindings: Collection[BindingT]) -> "ExchangeType[BindingT]":
@@ -80,16 +80,16 @@ class ExchangeType(Generic[BindingT]):
         return cls(arguments, bindings)
 
     def check_binding(self, routing_key: str, arguments: Arguments) -> None:
-        """Raise 406 if a new binding makes no sense for this type."""
+        """Raise 406 if a new binding is invalid for this type."""
 
     def add(self, binding: BindingT) -> None:
-        """Note a new binding. Types override this if they keep an index of bindings."""
+        """Index a new binding, if the type keeps an index."""
 
     def remove(self, binding: BindingT) -> None:
-        """Forget a binding that was added."""
+        """Remove a binding from the index."""
 
     def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection[BindingT]:
-        """The bindings that a message follows, in a fixed order. A binding may be named twice.
+        """The bindings that a message follows, in a deterministic order, possibly with duplicates.
 
         Args:
             routing_keys: the routing key of the message, then those in its headers CC and BCC.

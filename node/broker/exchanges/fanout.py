@@ -7,11 +7,8 @@ from node.broker.exchanges.routable import RoutableMessage
 
 
 class Fanout(ExchangeType[BindingT], name="fanout"):
-    """Every binding matches every message."""
-
     __slots__ = ()
     uses_routing_key = False
 
     def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection[BindingT]:
-        """All bindings."""
         return self.bindings

@@ -13,25 +13,26 @@ X_MATCH_MODES = ("all", "any", "all-with-x", "any-with-x")
 _ANY_VALUE = None
 """Stands in the index for a void condition, and for a table or array, which cannot be hashed."""
 
-_Clue = tuple[str, Hashable]
-"""The name of a header, and a value of it."""
+_IndexKey = tuple[str, Hashable]
+"""The name and the value of a header."""
 
 
 class Headers(ExchangeType[BindingT], name="headers"):
     """Keeps a pattern for each binding, and an index, so that a message is not compared with all of them.
 
-    Invariant: a message that matches a pattern has one of the clues under which the pattern is indexed, or the pattern
-    is in `_unconditional`. The index is no part of the replicated state: it only narrows the search.
+    Invariant: a message that matches a pattern has one of the (header, value) pairs under which the pattern is
+    indexed, or the pattern is in `_unconditional`. The index is no part of the replicated state: it only narrows the
+    search.
     """
 
-    __slots__ = ("_clues", "_index", "_patterns", "_unconditional")
+    __slots__ = ("_index", "_index_keys", "_patterns", "_unconditional")
     uses_message = True
 
     def __init__(self, arguments: Arguments, bindings: Collection[BindingT]) -> None:
         super().__init__(arguments, bindings)
         self._patterns: dict[int, tuple[BindingT, HeadersPattern]] = {}
         self._index: dict[str, dict[Hashable, set[int]]] = {}  # uids by header and value
-        self._clues: dict[int, list[_Clue]] = {}
+        self._index_keys: dict[int, list[_IndexKey]] = {}
         self._unconditional: set[int] = set()
 
     def check_binding(self, routing_key: str, arguments: Arguments) -> None:
@@ -48,24 +49,26 @@ class Headers(ExchangeType[BindingT], name="headers"):
             )
 
     def add(self, binding: BindingT) -> None:
-        """Note a new binding."""
+
         pattern = HeadersPattern(decode_table(binding.arguments))
-        clues = pattern.clues()
+        index_keys = pattern.index_keys()
         if not pattern.is_any:
-            if not clues:
+            if not index_keys:
                 self._unconditional.add(binding.uid)
             # One condition is enough, because all must be met. The rarest one narrows the search most.
-            clues = sorted(clues, key=lambda clue: len(self._index.get(clue[0], {}).get(clue[1], ())))[:1]
-        for name, value in clues:
+            index_keys = sorted(index_keys, key=lambda key: len(self._index.get(key[0], {}).get(key[1], ())))[
+                :1
+            ]
+        for name, value in index_keys:
             self._index.setdefault(name, {}).setdefault(value, set()).add(binding.uid)
         self._patterns[binding.uid] = (binding, pattern)
-        self._clues[binding.uid] = clues
+        self._index_keys[binding.uid] = index_keys
 
     def remove(self, binding: BindingT) -> None:
-        """Forget a binding."""
+
         del self._patterns[binding.uid]
         self._unconditional.discard(binding.uid)
-        for name, value in self._clues.pop(binding.uid):
+        for name, value in self._index_keys.pop(binding.uid):
             by_value = self._index[name]
             by_value[value].remove(binding.uid)
             if not by_value[value]:
@@ -74,7 +77,6 @@ class Headers(ExchangeType[BindingT], name="headers"):
                 del self._index[name]
 
     def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection[BindingT]:
-        """The bindings whose pattern matches the headers."""
         if not self._patterns:
             return ()
         table = message.headers()
@@ -87,7 +89,7 @@ class Headers(ExchangeType[BindingT], name="headers"):
 
 
 class HeadersPattern:
-    """What a binding of a headers exchange asks of the headers of a message.
+    """The conditions that a binding puts on the headers of a message.
 
     Without any condition, a binding with x-match `all` matches every message, and one with `any` matches none. If a
     condition has no value (void), the header must only be there. Conditions whose names begin with x- count only in the
@@ -106,8 +108,7 @@ class HeadersPattern:
             if key != "x-match" and (with_x or not key.startswith("x-"))
         }
 
-    def clues(self) -> list[_Clue]:
-        """The conditions, as the index has them."""
+    def index_keys(self) -> list[_IndexKey]:
         return [(name, _indexed(value)) for name, value in self._conditions.items()]
 
     def matches(self, headers: Mapping[str, Any]) -> bool:
@@ -127,8 +128,8 @@ def _indexed(value: Any) -> Hashable:
 
 
 def _comparable(value: Any) -> Any:
-    """Make a value comparable. Numbers are compared by value and texts by their bytes, whatever their types in AMQP. A
-    boolean is never equal to a number.
+    """Make a value comparable. Numbers are compared by value and strings by their bytes, whatever their types in
+    AMQP. A boolean is never equal to a number.
     """
     if isinstance(value, bool):
         return (value,)

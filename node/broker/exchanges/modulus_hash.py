@@ -12,12 +12,11 @@ from node.broker.exchanges.routable import RoutableMessage
 
 
 class ModulusHash(ExchangeType[BindingT], name="x-modulus-hash"):
-    """Chooses among the bindings in the order in which they were made."""
+    """Takes the hash modulo the number of bindings, which are in order of creation."""
 
     __slots__ = ()
 
     def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection[BindingT]:
-        """The binding whose number is the hash modulo the number of bindings."""
         bindings = list(self.bindings)
         if not bindings:
             return ()

@@ -1,4 +1,4 @@
-"""x-random and x-local-random: a message follows one binding, which is chosen by chance.
+"""x-random and x-local-random: a message follows one binding, which is chosen at random.
 
 In RabbitMQ, x-local-random prefers queues on the node of the publisher. In Warren every node serves every queue, so
 both types do the same.
@@ -12,7 +12,7 @@ from node.broker.exchanges.routable import RoutableMessage
 
 
 class Random(ExchangeType[BindingT], name="x-random"):
-    """Keeps the bindings in a list, so that it can take any of them at once."""
+    """Keeps the bindings in a list, to pick one in constant time."""
 
     __slots__ = ("_bound",)
     uses_message = True
@@ -22,19 +22,16 @@ class Random(ExchangeType[BindingT], name="x-random"):
         self._bound: list[BindingT] = []
 
     def add(self, binding: BindingT) -> None:
-        """Note a new binding."""
+
         self._bound.append(binding)
 
     def remove(self, binding: BindingT) -> None:
-        """Forget a binding."""
+
         self._bound.remove(binding)
 
     def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection[BindingT]:
-        """One binding, which is drawn anew for each message."""
         return (self._bound[message.random_below(len(self._bound))],) if self._bound else ()
 
 
 class LocalRandom(Random[BindingT], name="x-local-random"):
-    """The same as x-random."""
-
     __slots__ = ()

@@ -1,4 +1,4 @@
-"""What exchanges can ask of a message. Some types of exchanges need more than the routing key to choose a route."""
+"""The view of a message that exchange types need beyond its routing key."""
 
 from collections.abc import Callable, Mapping
 from typing import Any, Protocol
@@ -7,45 +7,42 @@ from node.message.properties import BasicProperties
 
 
 class RoutableMessage(Protocol):
-    """What exchanges can ask of a message. If none asks, all messages with the same routing key go the same way."""
+    """Lets the properties be decoded lazily: most routes depend on the routing key alone."""
 
     def headers(self) -> Mapping[str, Any]:
-        """The headers of the message. {} if it has none."""
+        """Empty if the message has none."""
 
     def properties(self) -> BasicProperties:
         """The properties of the message."""
 
     def random_below(self, bound: int) -> int:
-        """Draw a number from 0 to `bound` - 1 for this message."""
+        """A random integer from 0 to `bound` - 1."""
 
 
 class DecodedMessage:
     """A message whose properties are decoded already."""
 
     def __init__(self, properties: BasicProperties, draw: Callable[[int], bytes]) -> None:
-        """Args: draw: returns as many unpredictable bytes as it is asked for."""
+        """Args: draw: returns so many random bytes."""
         self._properties = properties
         self._draw = draw
-        self.is_drawn = False  # True: chance chose the route, so the next message may go another way
+        self.is_drawn = False  # the route was chosen at random, so it must not be cached
 
     def headers(self) -> Mapping[str, Any]:
-        """The headers of the message."""
         return self._properties.headers or {}
 
     def properties(self) -> BasicProperties:
-        """The properties of the message."""
         return self._properties
 
     def random_below(self, bound: int) -> int:
-        """Draw a number from 0 to `bound` - 1."""
         self.is_drawn = True
-        return drawn(self._draw, bound)
+        return random_integer(self._draw, bound)
 
 
-CHANCE_BYTES = 8
-"""Unpredictable bytes for one choice. With so many bytes, all choices are practically equally likely."""
+RANDOM_BYTES = 8
+"""For one choice: enough to make the modulo bias negligible."""
 
 
-def drawn(draw: Callable[[int], bytes], bound: int) -> int:
-    """Make a number from 0 to `bound` - 1 out of unpredictable bytes."""
-    return int.from_bytes(draw(CHANCE_BYTES), "big") % bound
+def random_integer(draw: Callable[[int], bytes], bound: int) -> int:
+    """A random integer from 0 to `bound` - 1."""
+    return int.from_bytes(draw(RANDOM_BYTES), "big") % bound

@@ -1,4 +1,4 @@
-"""x-rtopic: the routing key of a message is a pattern. The message follows all bindings whose key fits this pattern.
+"""x-rtopic: the routing key of a message is a pattern. The message follows all bindings whose key matches this pattern.
 
 So the publisher chooses among the queues. In a topic exchange it is the other way round: there the bindings have the
 patterns. The rules for patterns are the same.
@@ -23,11 +23,11 @@ class ReverseTopic(Topic[BindingT], name="x-rtopic", since=Behaviour.RELEASE_0_3
 def _matching(trie: TopicTrie[BindingT], pattern: str) -> Collection[TrieNode[BindingT]]:
     """Follow the pattern word by word, and keep all nodes of the trie that the words so far can reach."""
     reached = {trie.root: None}
-    before = ""
+    previous_word = ""
     for word in split_words(pattern):
         following: dict[TrieNode[BindingT], None] = {}
         if word == "#":
-            if before == "#":
+            if previous_word == "#":
                 continue  # all nodes below are reached already
             for node in reached:
                 _reach_below(following, node)
@@ -36,7 +36,7 @@ def _matching(trie: TopicTrie[BindingT], pattern: str) -> Collection[TrieNode[Bi
                 following.update(dict.fromkeys(node.children.values()))
         else:
             following = {node.children[word]: None for node in reached if word in node.children}
-        reached, before = following, word
+        reached, previous_word = following, word
     return reached
 
 

@@ -1,11 +1,10 @@
-"""topic: the key of a binding is a pattern. A message follows all bindings whose pattern fits its routing key.
+"""topic: the key of a binding is a pattern. A message follows all bindings whose pattern matches its routing key.
 
 The rules are those of AMQP 3.1.3.3. In a pattern, `*` stands for exactly one word, and `#` for any number of words,
 also for none. An empty routing key has no words. `a..b` has three words, and one of them is empty.
 
-The patterns are kept in a trie, word by word. A routing key follows all possible ways through the trie at the same
-time. So a search never takes more steps than words times nodes. To try one way after the other would take for ever if
-patterns have many `#`.
+The patterns are kept in a trie, word by word. A lookup follows all paths at once, like an NFA, so it takes at most
+words times nodes steps. Backtracking would be exponential in the number of `#`.
 """
 
 from collections.abc import Collection, Sequence
@@ -28,15 +27,15 @@ class Topic(ExchangeType[BindingT], name="topic"):
         self.trie: TopicTrie[BindingT] = TopicTrie()
 
     def add(self, binding: BindingT) -> None:
-        """Note a new binding."""
+
         self.trie.add(binding.routing_key, binding.uid, binding)
 
     def remove(self, binding: BindingT) -> None:
-        """Forget a binding."""
+
         self.trie.remove(binding.routing_key, binding.uid)
 
     def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection[BindingT]:
-        """The bindings whose pattern fits one of the routing keys, each once."""
+        """The bindings whose pattern matches one of the routing keys, each once."""
         nodes = dict.fromkeys([node for key in routing_keys for node in self._reached(key)])
         return [binding for node in nodes for binding in node.bound.values()]
 
@@ -56,7 +55,7 @@ class TrieNode(Generic[T]):
 
 
 class TopicTrie(Generic[T]):
-    """A trie of patterns. Each pattern has something that is bound to it."""
+    """Maps patterns to the values bound to them."""
 
     __slots__ = ("root",)
 
@@ -74,7 +73,7 @@ class TopicTrie(Generic[T]):
         node.bound[uid] = bound
 
     def remove(self, pattern: str, uid: int) -> None:
-        """Undo `add`. Nodes that nobody needs any more are removed, too."""
+        """Undo `add`, and prune the nodes that become empty."""
         path: list[tuple[TrieNode[T], str]] = []
         node = self.root
         for word in split_words(pattern):
@@ -88,7 +87,7 @@ class TopicTrie(Generic[T]):
             del parent.children[word]
 
     def reached(self, routing_key: str) -> Collection[TrieNode[T]]:
-        """The nodes of all patterns that fit the routing key."""
+        """The nodes of all patterns that match the routing key."""
         reached: dict[TrieNode[T], None] = {}
         _reach(reached, self.root)
         for word in split_words(routing_key):
@@ -109,7 +108,6 @@ class TopicTrie(Generic[T]):
 
 
 def split_words(key: str) -> list[str]:
-    """The words of a routing key or pattern."""
     return key.split(".") if key else []
 
 

@@ -1,1 +1,1 @@
-"""Vhosts, exchanges, bindings, declared queues and users: the state machine of the metadata."""
+"""The replicated state of group 0: vhosts, topology, users, limits, policies and parameters. Start at machine.py."""

@@ -1,11 +1,10 @@
-"""The commands of the metadata group. Each of them changes the topology when `apply` runs it.
+"""The commands of the metadata group, and their encoding.
 
-The bytes of a command are `kind u8 | body length u32 | body`. The body has the fields that `FIELDS` names, and the
-first one is a ticket. Each function below makes one command, as a tuple of parts that the host joins.
+A command is `kind u8 | body length u32 | body`. The body has the fields that `FIELDS` lists, beginning with a
+request id. Each builder returns one command as a tuple of parts that the host joins.
 
-The functions refuse what must never get into a log: tables that nest too deep, and regular expressions that do not
-compile. `apply` checks everything else, because it knows the state. Like RabbitMQ, the functions remove CR and LF from
-the names of exchanges and queues.
+The builders reject what must never enter a log: tables that nest too deep, and patterns that do not compile. `apply`
+checks whatever depends on the state. Like RabbitMQ, the builders strip CR and LF from exchange and queue names.
 """
 
 # ruff: noqa: PLR0917 - a command has as many arguments as the method of the protocol, in its order
@@ -30,7 +29,7 @@ Parts = tuple[bytes, ...]
 
 
 class ChangeKind(IntEnum):
-    """What a command does. The numbers stand in logs, so they are never changed and never used again."""
+    """The numbers are stored in logs, so they are never changed or reused."""
 
     DECLARE_EXCHANGE = 1
     DELETE_EXCHANGE = 2
@@ -51,8 +50,8 @@ class ChangeKind(IntEnum):
     SET_TOPIC_PERMISSION = 17
     CLEAR_TOPIC_PERMISSIONS = 18
     SET_LIMITS = 19
-    NOTE_VHOST = 20
-    ENTER = 21
+    SET_VHOST_METADATA = 20
+    COUNT_CONNECTION = 21
     SET_POLICY = 32
     CLEAR_POLICY = 33
     SET_PARAMETER = 34
@@ -79,14 +78,14 @@ FIELDS: dict[int, str] = {
     ChangeKind.SET_TOPIC_PERMISSION: "Qsssss",
     ChangeKind.CLEAR_TOPIC_PERMISSIONS: "Qsss",
     ChangeKind.SET_LIMITS: "QBsx",
-    ChangeKind.NOTE_VHOST: "Qsss",
-    ChangeKind.ENTER: "QQssB",
+    ChangeKind.SET_VHOST_METADATA: "Qsss",
+    ChangeKind.COUNT_CONNECTION: "QQssB",
     ChangeKind.SET_POLICY: "QBsssxsQx",
     ChangeKind.CLEAR_POLICY: "QBss",
     ChangeKind.SET_PARAMETER: "Qssss",
     ChangeKind.CLEAR_PARAMETER: "Qsss",
 }
-"""The fields of each kind, one letter for each: Q u64, B bool, s text, x octets (for tables see values.py)."""
+"""The fields of each kind, one letter for each: Q u64, B bool, s string, x bytes (for tables see `argument_tables`)."""
 
 PRIORITY_BIAS = 1 << 31
 """Added to the priority of a policy, which may be negative."""
@@ -185,10 +184,10 @@ def declare_queue(
     """Reply: QueueDeclared, or 403, 405, 406.
 
     Args:
-        name: never empty. If the client gave no name, the session has made one (`amq.gen-...`).
-        group: the shard for the queue. An exclusive queue goes into the memory group of the submitting node instead.
+        name: never empty. If the client gave no name, the session has generated one (`amq.gen-...`).
+        group: the shard for the queue. An exclusive queue goes into the transient group of the submitting node instead.
         session: the session that declares the queue. It owns the queue if the queue is exclusive.
-        server_named: the session has made the name, so the name may begin with the reserved `amq.`.
+        server_named: the session has generated the name, so the name may begin with the reserved `amq.`.
     """
     flags = (durable, exclusive, auto_delete, server_named)
     fields = (vhost, strip_name(name), *flags, encode_table(arguments), group, session)
@@ -208,8 +207,8 @@ def close_session(request_id: int, session: int) -> Parts:
 def change_queue(request_id: int, vhost: str, name: str, arguments: Arguments) -> Parts:
     """Change arguments of a queue while it runs. Reply: its QueueRecord, or 404, 405 (the queue is exclusive), 406.
 
-    The group of the queue must be told, too (`node.broker.queues.commands.change_queue`). For `arguments`, see `wanted`
-    of `changed_online`.
+    The caller must also submit `commands.change_queue` to the queue's group. An argument of None returns to its
+    declared value.
     """
     return _command(ChangeKind.CHANGE_QUEUE, request_id, vhost, strip_name(name), encode_table(arguments))
 
@@ -242,7 +241,7 @@ def delete_user(request_id: int, name: str) -> Parts:
 
 
 def set_permissions(request_id: int, user: str, vhost: str, configure: str, write: str, read: str) -> Parts:
-    """Reply: None, or 404. Raises 406 at once for a pattern that is too long or too complex, or is none."""
+    """Reply: None, or 404. Raises 406 at once for a pattern that is invalid, too long or too complex."""
     for pattern in (configure, write, read):
         check_pattern(pattern)
     return _command(ChangeKind.SET_PERMISSIONS, request_id, user, vhost, configure, write, read)
@@ -256,7 +255,7 @@ def clear_permissions(request_id: int, user: str, vhost: str) -> Parts:
 def set_topic_permission(
     request_id: int, user: str, vhost: str, exchange: str, write: str, read: str
 ) -> Parts:
-    """Bound the routing keys of a user at a topic exchange, which need not be there. Reply: None, or 404.
+    """Restrict a user's routing keys at a topic exchange, which need not exist. Reply: None, or 404.
 
     Args:
         write, read: may contain `{username}` and `{vhost}`. Raises 406 here as `set_permissions` does.
@@ -267,31 +266,33 @@ def set_topic_permission(
 
 
 def clear_topic_permissions(request_id: int, user: str, vhost: str, exchange: str = "") -> Parts:
-    """Lift the bounds at one exchange, or (empty) at all of the vhost. Reply: None, or 404."""
+    """Clear them at one exchange, or (empty) at all exchanges of the vhost. Reply: None, or 404."""
     return _command(ChangeKind.CLEAR_TOPIC_PERMISSIONS, request_id, user, vhost, exchange)
 
 
 def set_limits(request_id: int, scope: Scope, name: str, limits: Mapping[str, int | None]) -> Parts:
-    """Set limits of a user or a vhost; None lifts one, and the others stay. Reply: None, or 404.
+    """Set limits of a user or a vhost; None clears one, and the others stay. Reply: None, or 404.
 
-    Raises 406 here for a limit that does not exist, or has no whole number for its value.
+    Raises 406 here for a limit that does not exist, or whose value is not an integer.
     """
     check_limits(scope, limits)
     return _command(ChangeKind.SET_LIMITS, request_id, scope is Scope.USER, name, encode_table(limits))
 
 
-def set_vhost_metadata(request_id: int, name: str, notes: VhostMetadata) -> Parts:
-    """Keep what people write about a vhost. Reply: None, or 404."""
-    return _command(ChangeKind.NOTE_VHOST, request_id, name, notes.description, ",".join(notes.tags))
+def set_vhost_metadata(request_id: int, name: str, metadata: VhostMetadata) -> Parts:
+    """Set the description and tags of a vhost. Reply: None, or 404."""
+    return _command(
+        ChangeKind.SET_VHOST_METADATA, request_id, name, metadata.description, ",".join(metadata.tags)
+    )
 
 
-def enter(request_id: int, session: int, user: str, vhost: str, *, is_in: bool) -> Parts:
+def count_connection(request_id: int, session: int, user: str, vhost: str, *, is_open: bool) -> Parts:
     """Count a connection of the submitting node until `close_session`. Reply: None, or 530 where a limit is reached.
 
     Args:
-        is_in: it is counted in any case, because it was there before the limit.
+        is_open: the connection was open before the limit was set, so it is counted even above it.
     """
-    return _command(ChangeKind.ENTER, request_id, session, user, vhost, is_in)
+    return _command(ChangeKind.COUNT_CONNECTION, request_id, session, user, vhost, is_open)
 
 
 def set_policy(
@@ -305,9 +306,9 @@ def set_policy(
     priority: int = 0,
     is_operator: bool = False,
 ) -> Parts:
-    """Add a policy, or change it. Reply: PolicyChanged, or 404. Raises 406 here for what no policy can be.
+    """Add a policy, or change it. Reply: PolicyChanged, or 404. Raises 406 here for an invalid policy.
 
-    The groups of the queues that it changes must be told, too, as after `change_queue`.
+    The caller must also update the groups of the affected queues, as after `change_queue`.
     """
     check_apply_to(apply_to)
     if not -PRIORITY_BIAS <= priority < PRIORITY_BIAS:
@@ -325,11 +326,11 @@ def clear_policy(request_id: int, vhost: str, name: str, *, is_operator: bool = 
 
 
 def set_parameter(request_id: int, vhost: str, component: str, name: str, value: Any) -> Parts:
-    """Keep a value for others to read. Reply: whether it is new, or 404. Raises 406 here for a value that is too large.
+    """Set a runtime parameter. Reply: whether it is new, or 404. Raises 406 here for a value that is too large.
 
     Args:
         vhost: '' for a global parameter, whose component is '', too.
-        value: anything that JSON can say.
+        value: any JSON value.
     """
     return _command(ChangeKind.SET_PARAMETER, request_id, vhost, component, name, write_value(value))
 

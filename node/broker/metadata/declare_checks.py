@@ -1,4 +1,4 @@
-"""Checks of declarations: which arguments a queue or an exchange may have, and what a second declaration must repeat.
+"""Checks of declarations: which arguments a queue or an exchange may have, and what a redeclaration must repeat.
 
 `node.broker.queue_arguments` lists the arguments of queues. Some of them belong to features that Warren does not have
 yet. These are checked, kept and compared like the others. Unknown arguments are kept, but not compared.
@@ -22,16 +22,14 @@ _NOT_COMPARED_FROM = {
     "x-quorum-target-group-size": Behaviour.RABBITMQ_4,
     "x-member-placement-tag": Behaviour.RABBITMQ_4,
 }
-"""From these versions on, a second declaration may differ in the argument. The queue keeps its first value."""
+"""From these versions on, a redeclaration may differ in the argument. The queue keeps its first value."""
 
 
-def queue_title(vhost: str, name: str) -> str:
-    """The words that stand for a queue in the texts of errors."""
+def describe_queue(vhost: str, name: str) -> str:
     return f"queue '{name}' in vhost '{vhost}'"
 
 
-def exchange_title(vhost: str, name: str) -> str:
-    """The words that stand for an exchange in the texts of errors."""
+def describe_exchange(vhost: str, name: str) -> str:
     return f"exchange '{name}' in vhost '{vhost}'"
 
 
@@ -41,48 +39,48 @@ def check_queue_arguments(
     """Raise 406 if an argument of a new queue is not valid. The error names the first such argument."""
     if version >= Behaviour.RABBITMQ_4 and arguments.get("x-queue-type") == NO_TYPE:
         arguments = {key: value for key, value in arguments.items() if key != "x-queue-type"}
-    title = queue_title(vhost, name)
+    subject = describe_queue(vhost, name)
     target = arguments.get("x-dead-letter-exchange", "")
     if not isinstance(target, str):
         kind = type_name(target)
-        raise PreconditionFailed(f"invalid type '{kind}' for arg 'x-dead-letter-exchange' in {title}")
-    known = [row for key, row in QUEUE_ARGUMENTS.items() if key in arguments]
-    for row in known:
-        wrong = row.check(arguments[row.name], arguments)
+        raise PreconditionFailed(f"invalid type '{kind}' for arg 'x-dead-letter-exchange' in {subject}")
+    given = [row for key, row in QUEUE_ARGUMENTS.items() if key in arguments]
+    for row in given:
+        error = row.check(arguments[row.name], arguments)
         if version < Behaviour.RABBITMQ_4 and row.name == "x-queue-version" and arguments[row.name] == 1:
-            wrong = wrong or unsupported_version(1)
-        if wrong is not None:
-            raise PreconditionFailed(f"invalid arg '{row.name}' for {title}: {wrong}")
+            error = error or unsupported_version(1)
+        if error is not None:
+            raise PreconditionFailed(f"invalid arg '{row.name}' for {subject}: {error}")
     kind = read_settings(arguments).type
-    for row in known:
+    for row in given:
         if row.streams_only:
             raise PreconditionFailed(
-                f"invalid arg '{row.name}' for {title} of queue type rabbit_{kind}_queue"
+                f"invalid arg '{row.name}' for {subject} of queue type rabbit_{kind}_queue"
             )
     if kind == "quorum" and exclusive:
-        raise PreconditionFailed(f"invalid property 'exclusive-owner' for {title}")
+        raise PreconditionFailed(f"invalid property 'exclusive-owner' for {subject}")
     if kind == "quorum" and not durable:
-        raise PreconditionFailed(f"invalid property 'non-durable' for {title}")
+        raise PreconditionFailed(f"invalid property 'non-durable' for {subject}")
 
 
-def changed_online(record: QueueRecord, wanted: Arguments) -> Arguments:
+def changed_online(record: QueueRecord, updates: Arguments) -> Arguments:
     """Add a change to the arguments of a running queue. Returns all arguments that differ from the declaration.
 
     Args:
         record: of the queue.
-        wanted: the new values. None brings an argument back to its declared value.
+        updates: the new values. None brings an argument back to its declared value.
 
     Raises:
         PreconditionFailed: 406: the argument cannot change while the queue runs, or no queue may have this value.
     """
-    title = queue_title(record.vhost, record.name)
-    for key in wanted:
+    subject = describe_queue(record.vhost, record.name)
+    for key in updates:
         row = QUEUE_ARGUMENTS.get(key)
         if row is None or not row.online:
             raise PreconditionFailed(
-                f"invalid arg '{key}' for {title}: it cannot change while the queue runs"
+                f"invalid arg '{key}' for {subject}: it cannot change while the queue runs"
             )
-    merged = {**decode_table(record.online), **wanted}
+    merged = {**decode_table(record.online), **updates}
     online = {key: value for key, value in merged.items() if value is not None}
     arguments = {**record.arguments, **online}
     check_queue_arguments(
@@ -92,7 +90,7 @@ def changed_online(record: QueueRecord, wanted: Arguments) -> Arguments:
 
 
 def check_name_prefix(arguments: Arguments) -> None:
-    """Raise 406 if x-name-prefix is too long or not a text."""
+    """Raise 406 if x-name-prefix is too long or not a string."""
     prefix = arguments.get("x-name-prefix", "")
     if not isinstance(prefix, str) or len(prefix.encode("utf-8", "surrogateescape")) > NAME_PREFIX_BYTES_MAX:
         raise PreconditionFailed(f"Queue name prefix '{show(prefix)}' exceeds the 64-byte limit")
@@ -102,15 +100,15 @@ def check_alternate(vhost: str, name: str, arguments: Arguments) -> None:
     """Raise 406 if the alternate exchange is not the name of an exchange."""
     alternate = arguments.get("alternate-exchange", "")
     if not isinstance(alternate, str):
-        kind, title = type_name(alternate), exchange_title(vhost, name)
-        raise PreconditionFailed(f"invalid type '{kind}' for arg 'alternate-exchange' in {title}")
+        kind, subject = type_name(alternate), describe_exchange(vhost, name)
+        raise PreconditionFailed(f"invalid type '{kind}' for arg 'alternate-exchange' in {subject}")
 
 
-def locked(record: QueueRecord) -> ResourceLocked:
+def locked_error(record: QueueRecord) -> ResourceLocked:
     """The 405 for two cases: the queue belongs to another session, or only one of two declarations is exclusive."""
-    title = queue_title(record.vhost, record.name)
+    subject = describe_queue(record.vhost, record.name)
     return ResourceLocked(
-        f"cannot obtain exclusive access to locked {title}. It could be originally declared on another "
+        f"cannot obtain exclusive access to locked {subject}. It could be originally declared on another "
         "connection or the exclusive property value does not match that of the original declaration."
     )
 
@@ -124,39 +122,39 @@ def check_same_queue(
     owner: Owner | None,
     version: int,
 ) -> None:
-    """Raise 405 or 406 if a declaration does not fit the queue that exists already.
+    """Raise 405 or 406 if a declaration is not equivalent to the existing queue.
 
     Args:
         owner: the session that declares an exclusive queue. None: the declaration is not exclusive.
         version: of the group.
     """
     if record.owner != owner:
-        raise locked(record)
-    title = queue_title(record.vhost, record.name)
-    _check_same(title, "durable", record.durable, durable and owner is None)
-    _check_same(title, "auto_delete", record.auto_delete, auto_delete)
+        raise locked_error(record)
+    subject = describe_queue(record.vhost, record.name)
+    _check_same(subject, "durable", record.durable, durable and owner is None)
+    _check_same(subject, "auto_delete", record.auto_delete, auto_delete)
     for key in QUEUE_ARGUMENTS:
         if key not in _NOT_COMPARED_FROM or version < _NOT_COMPARED_FROM[key]:
-            _check_same_argument(title, key, record.arguments, arguments)
+            _check_same_argument(subject, key, record.arguments, arguments)
 
 
-def check_same_exchange(record: ExchangeRecord, wanted: ExchangeRecord) -> None:
-    """Raise 406 if a declaration does not fit the exchange that exists already."""
-    title = exchange_title(record.vhost, record.name)
-    _check_same(title, "type", record.type, wanted.type)
-    _check_same(title, "durable", record.durable, wanted.durable)
-    _check_same(title, "auto_delete", record.auto_delete, wanted.auto_delete)
-    _check_same(title, "internal", record.internal, wanted.internal)
+def check_same_exchange(record: ExchangeRecord, requested: ExchangeRecord) -> None:
+    """Raise 406 if a declaration is not equivalent to the existing exchange."""
+    subject = describe_exchange(record.vhost, record.name)
+    _check_same(subject, "type", record.type, requested.type)
+    _check_same(subject, "durable", record.durable, requested.durable)
+    _check_same(subject, "auto_delete", record.auto_delete, requested.auto_delete)
+    _check_same(subject, "internal", record.internal, requested.internal)
     for key in ("alternate-exchange", *ExchangeType.by_name[record.type].fixed_arguments):
-        _check_same_argument(title, key, record.arguments, wanted.arguments)
+        _check_same_argument(subject, key, record.arguments, requested.arguments)
 
 
-def _check_same(title: str, key: str, current: bool | str, received: bool | str) -> None:
+def _check_same(subject: str, key: str, current: bool | str, received: bool | str) -> None:
     if current != received:
-        raise _inequivalent(title, key, f"'{show(received)}'", f"'{show(current)}'")
+        raise _inequivalent(subject, key, f"'{show(received)}'", f"'{show(current)}'")
 
 
-def _check_same_argument(title: str, key: str, current: Arguments, received: Arguments) -> None:
+def _check_same_argument(subject: str, key: str, current: Arguments, received: Arguments) -> None:
     if key not in current and key not in received:
         return
     default = "classic" if key == "x-queue-type" else _ABSENT
@@ -164,14 +162,17 @@ def _check_same_argument(title: str, key: str, current: Arguments, received: Arg
     if one is _ABSENT or other is _ABSENT or not is_same(one, other):
         is_set = key in current and key in received
         raise _inequivalent(
-            title, key, _shown(received, key, is_set=is_set), _shown(current, key, is_set=is_set)
+            subject,
+            key,
+            _describe_argument(received, key, is_set=is_set),
+            _describe_argument(current, key, is_set=is_set),
         )
 
 
 _ABSENT = object()
 
 
-def _shown(arguments: Arguments, key: str, *, is_set: bool) -> str:
+def _describe_argument(arguments: Arguments, key: str, *, is_set: bool) -> str:
     """An argument in the text of a 406. The text names its type if one of the two declarations lacks the argument."""
     if key not in arguments:
         return "none"
@@ -179,7 +180,7 @@ def _shown(arguments: Arguments, key: str, *, is_set: bool) -> str:
     return f"'{show(value)}'" if is_set else f"the value '{show(value)}' of type '{type_name(value)}'"
 
 
-def _inequivalent(title: str, key: str, received: str, current: str) -> PreconditionFailed:
+def _inequivalent(subject: str, key: str, received: str, current: str) -> PreconditionFailed:
     return PreconditionFailed(
-        f"inequivalent arg '{key}' for {title}: received {received} but current is {current}"
+        f"inequivalent arg '{key}' for {subject}: received {received} but current is {current}"
     )

@@ -1,8 +1,7 @@
 """The effects of the metadata group: replies to sessions, and changes on which every node must act.
 
-Only the node that submitted a command gets its `effects.Reply`. The value of the reply is a result below, None, or an
-AmqpError that is not raised. The same holds for `RowsChanged`. Every node gets the other effects, in the order in
-which the changes happened.
+Only the node that submitted a command gets its `Reply` and its `RowsChanged`. The value of a reply is a result
+below, None, or an AmqpError that is returned instead of raised. Every node gets the other effects, in log order.
 """
 
 from enum import Enum
@@ -32,7 +31,7 @@ class PolicyChanged(NamedTuple):
 
     Args:
         created: the policy is new.
-        policies: as it was, and as it is. Other arguments can be in force only for queues that one of them governs.
+        policies: the old and the new one. Only queues that one of them matches can have other effective arguments.
     """
 
     created: bool
@@ -52,7 +51,7 @@ class QueueDeleted(NamedTuple):
     """A queue is gone from the topology, with its bindings.
 
     Unless the reason is DELETED, the group of the queue must drop it too. For an exclusive queue its owner's node does
-    that, for any other queue the leader of the shard. The group then tells the consumers of the queue.
+    that, for any other queue the leader of the shard. The group then cancels the consumers of the queue.
     """
 
     record: QueueRecord
@@ -66,7 +65,7 @@ class VhostDeleted(NamedTuple):
 
 
 class LimitsChanged(NamedTuple):
-    """A user or a vhost has other limits: count the connections that are open already."""
+    """A user or a vhost has new limits: count the connections that are open already."""
 
     scope: Scope
     name: str
@@ -85,7 +84,7 @@ class RowsChanged(NamedTuple):
     Args:
         request_id: of the command; 0: it has none.
         time_ms: of its log entry.
-        is_everywhere: the end of a node has caused the changes, and every node gets this effect.
+        is_everywhere: a node's origin has ended and caused the changes, so every node gets this effect.
     """
 
     rows: list[RowChange]

@@ -1,7 +1,7 @@
-"""The events that follow from a change of the topology.
+"""Translates changed rows into events for the event exchange.
 
-Every change passes through the saved rows, also one that only follows from another, such as the bindings of a deleted
-queue. So the events are made from the rows that a command has changed. They are no part of the replicated state.
+Every change passes through the rows, including cascades such as the bindings of a deleted queue. So events are
+derived from the rows that a command has changed. They are not replicated.
 """
 
 import re
@@ -14,7 +14,14 @@ from node.broker.metadata.graph import Binding
 from node.broker.metadata.policies.parameter import Parameter
 from node.broker.metadata.policies.policy import Policy
 from node.broker.metadata.records import ExchangeRecord, QueueRecord, Scope, UserRecord
-from node.broker.metadata.rows import LimitsRow, PermissionRow, RowChange, RowKind, TopicRow, VhostMetadataRow
+from node.broker.metadata.rows import (
+    LimitsRow,
+    PermissionRow,
+    RowChange,
+    RowKind,
+    TopicPermissionRow,
+    VhostMetadataRow,
+)
 from node.broker.metadata.vhost import PREDECLARED
 
 if TYPE_CHECKING:
@@ -22,13 +29,15 @@ if TYPE_CHECKING:
 
 _CREDENTIALS = re.compile(r"@|pass|pwd|secret|token|key|hash|credential", re.IGNORECASE)
 """The value of a parameter that has any of this may hold a credential, such as the password in a URI."""
-_EVERY_VHOST_HAS = (("", "direct"), *PREDECLARED)
+_BUILT_IN_EXCHANGES = (("", "direct"), *PREDECLARED)
 
 
 def events_of(
     changes: Iterable[RowChange], metadata: "MetadataMachine", node_name: str
 ) -> Iterator[Event | None]:
-    """The events of changed rows, without their actor. None stands for a step of work that has made no event."""
+    """The events of changed rows, without their actor. None marks a step without an event, where the caller may
+    yield.
+    """
     for kind, old, new in changes:
         if kind is RowKind.QUEUE:
             yield _queue_deleted(old) if new is None else _queue_created(new, node_name)
@@ -91,7 +100,7 @@ def _binding(old: Binding, new: Binding | None) -> Iterator[Event]:
 
 
 def _vhost(old: str, new: str | None) -> Iterator[Event]:
-    for name, kind in _EVERY_VHOST_HAS:
+    for name, kind in _BUILT_IN_EXCHANGES:
         record = ExchangeRecord(0, new or old, name, kind)
         yield from _exchange(record, None if new is None else record)
     if new is None:
@@ -100,7 +109,7 @@ def _vhost(old: str, new: str | None) -> Iterator[Event]:
         yield Event("vhost.created", {"name": new, "tracing": False})
 
 
-def _vhost_notes(old: VhostMetadataRow | None, new: VhostMetadataRow | None) -> Iterator[Event]:
+def _vhost_metadata(old: VhostMetadataRow | None, new: VhostMetadataRow | None) -> Iterator[Event]:
     if new is not None and (any(new.metadata) if old is None else new != old):
         headers = {
             "name": new.vhost,
@@ -129,7 +138,7 @@ def _permission(old: PermissionRow, new: PermissionRow | None) -> Iterator[Event
         yield Event("permission.created", {"user": new.user, "vhost": new.vhost, **new.permission._asdict()})
 
 
-def _topic_permission(old: TopicRow, new: TopicRow | None) -> Iterator[Event]:
+def _topic_permission(old: TopicPermissionRow, new: TopicPermissionRow | None) -> Iterator[Event]:
     row = new or old
     headers = {"user": row.user, "vhost": row.vhost, "exchange": row.exchange}
     if new is None:
@@ -187,7 +196,7 @@ def _policy_cleared(policy: Policy) -> Iterator[Event]:
 def _queue_policies(
     old: Policy | None, new: Policy | None, metadata: "MetadataMachine"
 ) -> Iterator[Event | None]:
-    """The queues that the policy governs now, or has governed until now."""
+    """Events for the queues to which the policy applies now, or applied until now."""
     policy = new or old
     assert policy is not None, "a row was put or dropped"
     if policy.is_operator or old == new:
@@ -195,10 +204,10 @@ def _queue_policies(
     for record in metadata.topology.queues(policy.vhost):
         current = record.policy
         was_first = old is not None and (current is None or old.rank <= current.rank)
-        was_governed = old is not None and was_first and old.applies_to(record.type, record.name)
+        was_applied = old is not None and was_first and old.applies_to(record.type, record.name)
         if current is None:
-            yield Event("queue.policy.cleared", _queue(record)) if was_governed else None
-        elif was_governed or current is new:
+            yield Event("queue.policy.cleared", _queue(record)) if was_applied else None
+        elif was_applied or current is new:
             yield Event("queue.policy.updated", _queue(record) | _policy(current))
         else:
             yield None
@@ -208,11 +217,11 @@ _TRANSLATORS: dict[RowKind, Callable[[Any, Any], Iterator[Event]]] = {
     RowKind.EXCHANGE: _exchange,
     RowKind.BINDING: _binding,
     RowKind.VHOST: _vhost,
-    RowKind.VHOST_METADATA: _vhost_notes,
+    RowKind.VHOST_METADATA: _vhost_metadata,
     RowKind.USER: _user,
     RowKind.PERMISSION: _permission,
     RowKind.TOPIC_PERMISSION: _topic_permission,
     RowKind.LIMITS: _limits,
     RowKind.PARAMETER: _parameter,
 }
-"""Each gets the row as it was and as it is. The first is None for a new row, the second for a dropped one."""
+"""Each gets the old and the new row. The first is None for a new row, the second for a dropped one."""

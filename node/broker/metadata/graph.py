@@ -1,13 +1,13 @@
 """The topology as a graph. Exchanges and queues are its nodes, and bindings lead from one to another.
 
-vhost.py follows the bindings for a message, and keeps the routes that it has found.
+vhost.py follows the bindings for a message, and caches the routes.
 """
 
 from node.broker.exchanges.exchange_type import ExchangeType
 from node.broker.metadata.records import ExchangeRecord, QueueRecord
 
-IMPLIED = 0
-"""The uid of a way that nobody has bound: from the default exchange to a queue, or to an alternate exchange."""
+IMPLICIT_UID = 0
+"""The uid of an implicit binding: from the default exchange to a queue, or to an alternate exchange."""
 
 BindingKey = tuple[bool, str, str, bytes]
 """Identifies a binding of an exchange: whether it leads to an exchange, its destination, routing key and arguments."""
@@ -44,7 +44,9 @@ class ExchangeNode:
 
 
 class Binding:
-    """A binding leads from an exchange to a queue or to another exchange. `arguments` is encoded by values.py."""
+    """A binding leads from an exchange to a queue or to another exchange. `arguments` is encoded by
+    `argument_tables`.
+    """
 
     __slots__ = ("arguments", "destination", "routing_key", "source", "uid")
 
@@ -64,7 +66,6 @@ class Binding:
 
     @property
     def to_exchange(self) -> bool:
-        """Whether the binding leads to an exchange."""
         return isinstance(self.destination, ExchangeNode)
 
     @property

@@ -29,7 +29,7 @@ from node.broker.version import NEWEST
 from node.errors import AmqpError
 
 METHODS: dict[int, tuple[int, int]] = {
-    ChangeKind.ENTER: (10, 40),
+    ChangeKind.COUNT_CONNECTION: (10, 40),
     ChangeKind.DECLARE_EXCHANGE: (40, 10),
     ChangeKind.DELETE_EXCHANGE: (40, 20),
     ChangeKind.BIND_EXCHANGE: (40, 30),
@@ -81,7 +81,7 @@ class MetadataMachine:
             ChangeKind.DELETE_QUEUE: topology.apply_delete_queue,
             ChangeKind.CLOSE_SESSION: self._close_session,
             ChangeKind.ADD_VHOST: self.vhosts.apply_add,
-            ChangeKind.NOTE_VHOST: self.vhosts.apply_set_metadata,
+            ChangeKind.SET_VHOST_METADATA: self.vhosts.apply_set_metadata,
             ChangeKind.DELETE_VHOST: self._delete_vhost,
             ChangeKind.ADD_USER: self.accounts.apply_add_user,
             ChangeKind.DELETE_USER: self._delete_user,
@@ -90,7 +90,7 @@ class MetadataMachine:
             ChangeKind.SET_TOPIC_PERMISSION: self.accounts.apply_set_topic_permission,
             ChangeKind.CLEAR_TOPIC_PERMISSIONS: self.accounts.apply_clear_topic_permissions,
             ChangeKind.SET_LIMITS: self.limits.apply_set,
-            ChangeKind.ENTER: self.limits.apply_count_connection,
+            ChangeKind.COUNT_CONNECTION: self.limits.apply_count_connection,
             ChangeKind.SET_POLICY: self.policies.apply_set,
             ChangeKind.CLEAR_POLICY: self.policies.apply_clear,
             ChangeKind.SET_PARAMETER: self.parameters.apply_set,

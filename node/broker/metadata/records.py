@@ -1,7 +1,6 @@
-"""Records of the topology: one for each exchange, queue, binding and user.
+"""The immutable records that the metadata hands to its readers.
 
-A record never changes. But what policies say is not in it: that is found when somebody asks
-(node/broker/metadata/policies/lookup.py).
+A record holds no policy: that is resolved on demand (`node/broker/metadata/policies/lookup.py`).
 """
 
 from collections.abc import Mapping
@@ -39,14 +38,14 @@ class QueueRecord:
 
     Args:
         uid: its number. Each new queue gets a higher one, also if it has the name of a deleted queue.
-        group: the shard that holds the queue. For an exclusive queue, the memory group of its node
+        group: the shard that holds the queue. For an exclusive queue, the transient group of its node
             (`transient_group_of`).
         durable: False for every exclusive queue.
-        table: the declared arguments without x-name-prefix, encoded by values.py.
+        table: the declared arguments without x-name-prefix, encoded by `argument_tables`.
         owner: None if the queue is not exclusive.
-        governed: finds the policies that count for the queue. None: there can be none.
+        policy_lookup: None if no policy can apply.
         online: the arguments that were changed while the queue ran, encoded in the same way.
-        changed: the number of the last such change. 0: there was none.
+        changed: the revision of the last such change. 0: there was none.
     """
 
     uid: int
@@ -57,39 +56,37 @@ class QueueRecord:
     auto_delete: bool
     table: bytes
     owner: Owner | None = None
-    governed: PolicyLookup | None = field(default=None, compare=False, repr=False)
+    policy_lookup: PolicyLookup | None = field(default=None, compare=False, repr=False)
     online: bytes = EMPTY
     changed: int = 0
 
     @property
     def arguments(self) -> Arguments:
-        """The declared arguments. A second declaration must repeat them."""
+        """The declared arguments. A redeclaration must repeat them."""
         return decode_table(self.table)
 
     @property
     def policy(self) -> Policy | None:
-        """The policy that counts for the queue now."""
-        return self.governed.policies[0] if self.governed is not None else None
+        return self.policy_lookup.policies[0] if self.policy_lookup is not None else None
 
     @property
     def operator_policy(self) -> Policy | None:
-        """The operator policy that counts for the queue now."""
-        return self.governed.policies[1] if self.governed is not None else None
+        return self.policy_lookup.policies[1] if self.policy_lookup is not None else None
 
     @property
     def effective_arguments(self) -> bytes:
-        """The arguments that the queue should follow now, encoded. They change with the policies of the vhost."""
-        table = self.table if self.online == EMPTY else _changed(self.table, self.online)
-        if self.governed is None:
+        """The declared arguments merged with online changes and the current policies, encoded."""
+        table = self.table if self.online == EMPTY else _with_online_changes(self.table, self.online)
+        if self.policy_lookup is None:
             return table
-        policy, operator_policy = self.governed.policies
+        policy, operator_policy = self.policy_lookup.policies
         if policy is not None or operator_policy is not None:
             table = effective_table(table, _table(policy), _table(operator_policy))
-        return _weighed(table) if self.governed.rules.has_storage_quota else table
+        return _with_byte_counting(table) if self.policy_lookup.vhost_policies.has_storage_quota else table
 
     @property
     def settings(self) -> Settings:
-        """What the arguments in force mean for the messages."""
+        """The effective arguments, parsed."""
         return settings_of(self.effective_arguments)
 
     @property
@@ -99,7 +96,6 @@ class QueueRecord:
 
     @property
     def exclusive(self) -> bool:
-        """Whether only its owner may use the queue."""
         return self.owner is not None
 
 
@@ -108,7 +104,7 @@ def _table(policy: Policy | None) -> bytes:
 
 
 @lru_cache(KEPT_MAX)
-def _weighed(table: bytes) -> bytes:
+def _with_byte_counting(table: bytes) -> bytes:
     """A queue counts its bytes if it has a limit for them. So a queue without one gets one that it never reaches."""
     if settings_of(table).bytes_max >= 0:
         return table
@@ -116,7 +112,7 @@ def _weighed(table: bytes) -> bytes:
 
 
 @lru_cache(KEPT_MAX)
-def _changed(table: bytes, online: bytes) -> bytes:
+def _with_online_changes(table: bytes, online: bytes) -> bytes:
     return encode_table({**decode_table(table), **decode_table(online)})
 
 
@@ -127,9 +123,8 @@ class ExchangeRecord:
     Args:
         uid: 0 for the exchanges that every vhost has from the start.
         type: name of its `ExchangeType`.
-        alternate: the exchange that gets the messages which this one cannot route. None: there is no such exchange.
         arguments: as declared. Do not change the object.
-        governed: finds the policy that counts for the exchange. None: there can be none.
+        policy_lookup: None if no policy can apply.
     """
 
     uid: int
@@ -140,18 +135,21 @@ class ExchangeRecord:
     auto_delete: bool = False
     internal: bool = False
     arguments: Arguments = field(default_factory=dict, hash=False)
-    governed: PolicyLookup | None = field(default=None, compare=False, repr=False)
+    policy_lookup: PolicyLookup | None = field(default=None, compare=False, repr=False)
 
     @property
     def policy(self) -> Policy | None:
-        """The policy that counts for the exchange now."""
-        return self.governed.policies[0] if self.governed is not None else None
+        return self.policy_lookup.policies[0] if self.policy_lookup is not None else None
 
     @property
     def alternate(self) -> str | None:
-        """The name of the alternate exchange."""
+        """The alternate exchange, from the arguments or else from the policy."""
         name = self.arguments.get(ALTERNATE)
-        if name is None and self.governed is not None and self.governed.rules.has_alternates:
+        if (
+            name is None
+            and self.policy_lookup is not None
+            and self.policy_lookup.vhost_policies.has_alternates
+        ):
             policy = self.policy
             name = policy.definition.get(ALTERNATE) if policy is not None else None
         return name if isinstance(name, str) else None
@@ -169,11 +167,11 @@ class BindingRecord(NamedTuple):
 
 
 class RouteTrace(NamedTuple):
-    """What a message would pass.
+    """The path that a message would take.
 
     Args:
         queues: that it reaches, each once, by uid.
-        bindings: that it follows. Those of the default exchange, which nobody has made, are among them.
+        bindings: that it follows. They include the implicit ones of the default exchange.
         alternates: exchanges that cannot route it, each with the alternate exchange that gets it.
     """
 
@@ -184,9 +182,7 @@ class RouteTrace(NamedTuple):
 
 @dataclass(slots=True, frozen=True)
 class UserRecord:
-    """A user. node/broker/metadata/accounts/passwords.py makes `password_hash`. If it is empty, the user cannot log
-    in.
-    """
+    """A user. One with an empty `password_hash` cannot log in with a password."""
 
     uid: int
     name: str
@@ -211,7 +207,7 @@ class TopicPermission(NamedTuple):
 
 
 class VhostMetadata(NamedTuple):
-    """What people write about a vhost. It has no influence on what the vhost does."""
+    """The description and tags of a vhost, as RabbitMQ calls them. They have no effect."""
 
     description: str = ""
     tags: tuple[str, ...] = ()

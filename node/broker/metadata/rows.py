@@ -1,4 +1,4 @@
-"""The topology as rows for the store: one for each vhost, user, permission, exchange, queue and binding.
+"""The metadata as checkpoint rows: one for each vhost, user, permission, exchange, queue, binding and so on.
 
 The key of a row is its kind and a uid, because names can be too long for a key. The value has the fields of the record,
 encoded like those of commands. So equal states give equal bytes. Records are encoded for a checkpoint, and not when
@@ -56,17 +56,13 @@ class HeaderRow(NamedTuple):
 
 
 class PermissionRow(NamedTuple):
-    """A permission, with its user and vhost."""
-
     uid: int
     user: str
     vhost: str
     permission: Permission
 
 
-class TopicRow(NamedTuple):
-    """A topic permission with whom and where."""
-
+class TopicPermissionRow(NamedTuple):
     uid: int
     user: str
     vhost: str
@@ -75,8 +71,6 @@ class TopicRow(NamedTuple):
 
 
 class LimitsRow(NamedTuple):
-    """The limits of a user or a vhost."""
-
     uid: int
     scope: Scope
     name: str
@@ -84,8 +78,6 @@ class LimitsRow(NamedTuple):
 
 
 class VhostMetadataRow(NamedTuple):
-    """What people wrote about a vhost."""
-
     uid: int
     vhost: str
     metadata: VhostMetadata
@@ -108,7 +100,7 @@ class OnlineRow(NamedTuple):
 
 
 class RowChange(NamedTuple):
-    """An object as it was and as it is. None: it is new, or it is gone."""
+    """An entity before and after a change. `old` is None for a new one, `new` for a deleted one."""
 
     kind: RowKind
     old: Any
@@ -195,81 +187,82 @@ _VALUES: dict[int, Callable[[Any], tuple[Any, ...]]] = {
 
 
 class MetadataRows:
-    """All objects of the topology that are saved, and which of them have changed since the last checkpoint.
+    """All persistent entities, and which of them are dirty since the last checkpoint.
 
-    `_things` has them in the order of their uids, which is the same on all replicas. `_changed` has the keys of changed
-    objects, and says whether the store has a row for them. An object that came and went since the last checkpoint is
-    not in it, because it may take hours until the next checkpoint.
+    `_entities` is in uid order, which is the same on all replicas. `_dirty` maps the key of each dirty entity to
+    whether the store has a row for it. An entity that came and went since the last checkpoint is in neither: the
+    next checkpoint may be hours away.
 
     Attributes:
-        change_log: gets each change, for the events (events.py). None: nobody wants them.
+        change_log: collects each change for the events (events.py). None while nothing is bound to the event
+            exchange.
     """
 
-    __slots__ = ("_changed", "_things", "change_log")
+    __slots__ = ("_dirty", "_entities", "change_log")
 
     def __init__(self) -> None:
-        self._things: dict[int, Any] = {}
-        self._changed: dict[int, bool] = {}
+        self._entities: dict[int, Any] = {}
+        self._dirty: dict[int, bool] = {}
         self.change_log: list[RowChange] | None = None
 
-    def put(self, table: RowKind, uid: int, thing: Any) -> None:
-        """Save an object, or its new value."""
-        key = table << 64 | uid
+    def put(self, kind: RowKind, uid: int, entity: Any) -> None:
+        """Insert or update an entity."""
+        key = kind << 64 | uid
         if self.change_log is not None:
-            self.change_log.append(RowChange(table, self._things.get(key), thing))
-        self._changed.setdefault(key, key in self._things)
-        self._things[key] = thing
+            self.change_log.append(RowChange(kind, self._entities.get(key), entity))
+        self._dirty.setdefault(key, key in self._entities)
+        self._entities[key] = entity
 
-    def drop(self, table: RowKind, uid: int) -> None:
-        """Remove an object."""
-        key = table << 64 | uid
-        thing = self._things.pop(key)
+    def drop(self, kind: RowKind, uid: int) -> None:
+        key = kind << 64 | uid
+        entity = self._entities.pop(key)
         if self.change_log is not None:
-            self.change_log.append(RowChange(table, thing, None))
-        if self._changed.get(key, True):
-            self._changed[key] = True
+            self.change_log.append(RowChange(kind, entity, None))
+        if self._dirty.get(key, True):
+            self._dirty[key] = True
         else:
-            del self._changed[key]
+            del self._dirty[key]
 
     def all(self) -> list[Row]:
         """Every row, in the order of the keys. It does not count as a checkpoint: the rows may go to another member."""
-        return [(_key(key), _encode(key, self._things[key])) for key in sorted(self._things)]
+        return [(_key(key), _encode(key, self._entities[key])) for key in sorted(self._entities)]
 
     def take_changes(self) -> list[Row]:
         """The rows that have changed since the last call, in the order of the keys. A deleted row has no value."""
-        things = self._things
+        entities = self._entities
         changes: list[Row] = [
-            (_key(key), _encode(key, things[key]) if key in things else None) for key in sorted(self._changed)
+            (_key(key), _encode(key, entities[key]) if key in entities else None)
+            for key in sorted(self._dirty)
         ]
-        self._changed.clear()
+        self._dirty.clear()
         return changes
 
     def mark_restored(self) -> None:
-        """Note that all objects were restored from the store, kind by kind. So none of them has changed."""
-        self._things = dict(sorted(self._things.items(), key=lambda item: item[0] & _UID_MASK))
-        self._changed.clear()
+        """End a restore: bring the entities, which came kind by kind, into uid order, and mark all as clean."""
+        self._entities = dict(sorted(self._entities.items(), key=lambda item: item[0] & _UID_MASK))
+        self._dirty.clear()
 
     def checksums(self, start: int, size: int) -> tuple[dict[int, int], int]:
-        """Make checksums of `size` rows, from row number `start` on; see `StateMachine.checksums`."""
+        """Checksums of `size` rows, from row number `start` on; see `StateMachine.checksums`."""
         end = start + size
-        part = islice(self._things.items(), start, end)
-        sums = {key & _UID_MASK: zlib.crc32(_encode(key, thing), key >> 64) for key, thing in part}
-        return sums, end if end < len(self._things) else 0
+        part = islice(self._entities.items(), start, end)
+        checksums = {key & _UID_MASK: zlib.crc32(_encode(key, entity), key >> 64) for key, entity in part}
+        return checksums, end if end < len(self._entities) else 0
 
 
 def _key(key: int) -> bytes:
     return key.to_bytes(9, "big")
 
 
-def _encode(key: int, thing: Any) -> bytes:
-    table = key >> 64
-    return pack_fields(FIELDS[table], _VALUES[table](thing))
+def _encode(key: int, entity: Any) -> bytes:
+    kind = key >> 64
+    return pack_fields(FIELDS[kind], _VALUES[kind](entity))
 
 
 def decode_rows(rows: Iterable[tuple[bytes, bytes]]) -> list[tuple[RowKind, int, list[Any]]]:
     """Decode rows as (kind, uid, fields). The header comes first, and each row comes after those that it needs."""
     decoded = []
     for key, value in sorted(rows):
-        table = RowKind(key[0])
-        decoded.append((table, int.from_bytes(key[1:], "big"), unpack_fields(FIELDS[table], value, 0)))
+        kind = RowKind(key[0])
+        decoded.append((kind, int.from_bytes(key[1:], "big"), unpack_fields(FIELDS[kind], value, 0)))
     return decoded

@@ -1,7 +1,7 @@
-"""One virtual host: its exchanges, queues and bindings as a graph, and the way of a message through this graph.
+"""One virtual host: its exchanges, queues and bindings as a graph, with routing and a route cache.
 
-This module does not check whether a change is allowed: machine.py has done so before. Each operation takes time only
-for what it touches. For example, it takes longer to delete a queue if the queue has more bindings.
+The caller has validated each change. An operation takes time only for what it touches: to delete a queue costs one
+step for each of its bindings.
 """
 
 from collections.abc import Collection, Iterable, Sequence
@@ -9,13 +9,13 @@ from collections.abc import Collection, Iterable, Sequence
 from node.broker.argument_tables import EMPTY
 from node.broker.events import EVENT_EXCHANGE, EVENT_VHOST, is_event_exchange
 from node.broker.exchanges.routable import RoutableMessage
-from node.broker.metadata.graph import IMPLIED, Binding, ExchangeNode, QueueNode
+from node.broker.metadata.graph import IMPLICIT_UID, Binding, ExchangeNode, QueueNode
 from node.broker.metadata.policies.definition import ALTERNATE
 from node.broker.metadata.policies.lookup import PolicyLookup, VhostPolicies
 from node.broker.metadata.records import ExchangeRecord, QueueRecord
 from node.broker.metadata.rows import MetadataRows, RowKind
 
-ROUTES_WEIGHT_MAX = 1 << 18
+ROUTE_CACHE_WEIGHT_MAX = 1 << 18
 """The cached routes of a vhost take some 16 MiB at most. This limit counts routes, and the queues in them."""
 
 PREDECLARED = (
@@ -28,7 +28,7 @@ PREDECLARED = (
 
 
 class Version:
-    """A number that rises with every change. A cache compares it to find out whether its content is out of date."""
+    """A counter that rises with every change, so that a cache can detect that it is stale."""
 
     __slots__ = ("value",)
 
@@ -36,7 +36,6 @@ class Version:
         self.value = 0
 
     def increment(self) -> None:
-        """Note a change: what was read before may be wrong now."""
         self.value += 1
 
 
@@ -45,37 +44,46 @@ class Vhost:
 
     Args:
         uid, name: of the virtual host.
-        rows: saves each change.
+        rows: records each change for the next checkpoint.
         version: rises with every change that can alter a route, unless the route led to no queue.
 
     Attributes:
-        rules: what the vhost sets for its queues and exchanges.
+        vhost_policies: what the vhost sets for its queues and exchanges.
     """
 
     __slots__ = (
-        "_cached", "_links", "_rows", "_version", "_weight", "exchanges", "name", "queues", "rules", "uid",
-    )  # fmt: skip
+        "_cache_weight",
+        "_cached",
+        "_links",
+        "_rows",
+        "_version",
+        "exchanges",
+        "name",
+        "queues",
+        "uid",
+        "vhost_policies",
+    )
 
     def __init__(self, uid: int, name: str, rows: MetadataRows, version: Version) -> None:
         self.uid = uid
         self.name = name
         self.queues: dict[str, QueueNode] = {}
         self.exchanges: dict[str, ExchangeNode] = {}
-        self.rules = VhostPolicies()
+        self.vhost_policies = VhostPolicies()
         self._rows = rows
         self._version = version
         self._cached: dict[ExchangeNode, None] = {}  # exchanges with cached routes
-        self._weight = 0  # of all cached routes
+        self._cache_weight = 0  # of all cached routes
         # How many bindings lead to exchanges, and how many exchanges were declared with an alternate one.
         self._links = 0
         self.exchanges[""] = ExchangeNode(ExchangeRecord(0, name, "", "direct"))
         for exchange, kind in PREDECLARED:
-            governed = PolicyLookup(self.rules, "exchange", exchange)
+            policy_lookup = PolicyLookup(self.vhost_policies, "exchange", exchange)
             self.exchanges[exchange] = ExchangeNode(
-                ExchangeRecord(0, name, exchange, kind, governed=governed)
+                ExchangeRecord(0, name, exchange, kind, policy_lookup=policy_lookup)
             )
         if name == EVENT_VHOST:
-            # No policy governs it: an alternate exchange would show events to users who may not read them.
+            # No policy applies to it: an alternate exchange would show events to users who may not read them.
             self.exchanges[EVENT_EXCHANGE] = ExchangeNode(
                 ExchangeRecord(0, name, EVENT_EXCHANGE, "topic", internal=True)
             )
@@ -83,30 +91,30 @@ class Vhost:
     @property
     def _has_links(self) -> bool:
         """Whether a route can lead through several exchanges."""
-        return self._links > 0 or self.rules.has_alternates
+        return self._links > 0 or self.vhost_policies.has_alternates
 
     def add_queue(self, record: QueueRecord) -> QueueNode:
         """Add a queue. Its name must be free."""
         node = self.queues[record.name] = QueueNode(record)
         self._rows.put(RowKind.QUEUE, record.uid, record)
-        self._note_new_name()
+        self._on_new_name()
         return node
 
     def change_queue(self, node: QueueNode, record: QueueRecord) -> None:
         """Give a queue a new record, also in the cached routes."""
         node.record, node.route = record, (record,)
-        self.changed()
+        self.invalidate_routes()
 
-    def changed(self) -> None:
-        """Something has changed for queues or exchanges, such as a policy: each route is to be found anew."""
-        self._forget_all()
+    def invalidate_routes(self) -> None:
+        """Drop all cached routes, here and in the sessions, as after a policy change."""
+        self._clear_route_cache()
         self._version.increment()
 
     def set_storage_quota(self, *, is_needed: bool) -> None:
         """Whether the queues must count their bytes from now on."""
-        if self.rules.has_storage_quota != is_needed:
-            self.rules.has_storage_quota = is_needed
-            self.changed()
+        if self.vhost_policies.has_storage_quota != is_needed:
+            self.vhost_policies.has_storage_quota = is_needed
+            self.invalidate_routes()
 
     def remove_queue(self, node: QueueNode) -> None:
         """Remove a queue and its bindings. Auto-delete exchanges that have no binding then are removed, too."""
@@ -115,7 +123,7 @@ class Vhost:
         bindings = list(node.incoming.values())
         for binding in bindings:
             self._remove_binding(binding)
-        self._forget(None)
+        self._invalidate(None)
         self._auto_delete(bindings)
 
     def add_exchange(self, record: ExchangeRecord) -> ExchangeNode:
@@ -123,12 +131,12 @@ class Vhost:
         node = self.exchanges[record.name] = ExchangeNode(record)
         self._rows.put(RowKind.EXCHANGE, record.uid, record)
         self._links += ALTERNATE in record.arguments
-        self._note_new_name()
+        self._on_new_name()
         return node
 
     def remove_exchange(self, node: ExchangeNode) -> None:
         """Remove an exchange and its bindings. Auto-delete exchanges that have no binding then are removed, too."""
-        self._auto_delete(self._take_out(node))
+        self._auto_delete(self._detach_exchange(node))
 
     def clear(self) -> None:
         """Remove every exchange and binding. The queues must be gone already."""
@@ -137,7 +145,7 @@ class Vhost:
                 self._remove_binding(binding)
         for node in list(self.exchanges.values()):
             if node.record.uid:
-                self._take_out(node)
+                self._detach_exchange(node)
 
     def bind(
         self,
@@ -156,7 +164,7 @@ class Vhost:
         source.matcher.add(binding)
         self._links += binding.to_exchange
         self._rows.put(RowKind.BINDING, uid, binding)
-        self._forget(source)
+        self._invalidate(source)
         return True
 
     def unbind(self, binding: Binding) -> None:
@@ -180,7 +188,7 @@ class Vhost:
             return route
         route, is_cacheable, _ = self._walk(node, (routing_key,), message)
         if is_cacheable:
-            self._keep(node, key, route)
+            self._cache_route(node, key, route)
         return route
 
     def route_all(
@@ -188,8 +196,8 @@ class Vhost:
     ) -> tuple[QueueRecord, ...] | None:
         """Like `route`, for a message with several routing keys."""
         if not exchange:
-            found = {key: self.queues[key].record for key in routing_keys if key in self.queues}
-            return tuple(sorted(found.values(), key=lambda record: record.uid))
+            records = {key: self.queues[key].record for key in routing_keys if key in self.queues}
+            return tuple(sorted(records.values(), key=lambda record: record.uid))
         node = self.exchanges.get(exchange)
         return self._walk(node, routing_keys, message)[0] if node is not None else None
 
@@ -213,98 +221,98 @@ class Vhost:
             The queues; whether the route depends on nothing but the routing keys; and what was followed from each
             exchange.
         """
-        found: dict[int, QueueRecord] = {}
+        records: dict[int, QueueRecord] = {}
         visited: dict[ExchangeNode, Collection[Binding]] = {start: ()}
         work = [start]
         is_cacheable = True
         while work:
             node = work.pop()
             is_cacheable = is_cacheable and not node.matcher.uses_message
-            visited[node] = following = self._leaving(node, routing_keys, message)
-            for binding in following:
+            visited[node] = matched = self._matching_bindings(node, routing_keys, message)
+            for binding in matched:
                 target = binding.destination
                 if isinstance(target, QueueNode):
-                    found[target.record.uid] = target.record
+                    records[target.record.uid] = target.record
                 elif target not in visited:
                     visited[target] = ()
                     work.append(target)
-        return tuple(found[uid] for uid in sorted(found)), is_cacheable, visited
+        return tuple(records[uid] for uid in sorted(records)), is_cacheable, visited
 
-    def _leaving(
+    def _matching_bindings(
         self, node: ExchangeNode, routing_keys: Sequence[str], message: RoutableMessage
     ) -> Collection[Binding]:
         """The bindings by which a message leaves an exchange."""
         if node.record.name:
-            following = node.matcher.match(routing_keys, message)
-        else:  # the default exchange is the alternate exchange of another one, or somebody traces a message
-            known = [key for key in routing_keys if key in self.queues]
-            following = [Binding(IMPLIED, node, self.queues[key], key, EMPTY) for key in known]
+            matched = node.matcher.match(routing_keys, message)
+        else:  # the default exchange is the alternate exchange of another one, or a message is being traced
+            queue_names = [key for key in routing_keys if key in self.queues]
+            matched = [Binding(IMPLICIT_UID, node, self.queues[key], key, EMPTY) for key in queue_names]
         alternate = node.record.alternate
-        if following or alternate is None or alternate not in self.exchanges:
-            return following
+        if matched or alternate is None or alternate not in self.exchanges:
+            return matched
         if is_event_exchange(self.name, alternate):
             return ()  # nobody may forge events
-        return (Binding(IMPLIED, node, self.exchanges[alternate], "", EMPTY),)
+        return (Binding(IMPLICIT_UID, node, self.exchanges[alternate], "", EMPTY),)
 
-    def _keep(self, node: ExchangeNode, key: str, route: tuple[QueueRecord, ...]) -> None:
+    def _cache_route(self, node: ExchangeNode, key: str, route: tuple[QueueRecord, ...]) -> None:
         weight = len(route) + 4
-        if self._weight + weight > ROUTES_WEIGHT_MAX:
-            self._forget_all()
+        if self._cache_weight + weight > ROUTE_CACHE_WEIGHT_MAX:
+            self._clear_route_cache()
         node.routes[key] = route
         self._cached[node] = None
-        self._weight += weight
+        self._cache_weight += weight
 
-    def _note_new_name(self) -> None:
+    def _on_new_name(self) -> None:
         """A new queue or exchange has taken a name that was free: drop the cached routes that this can alter.
 
-        Only a route through several exchanges can have looked for this name in vain: for a missing alternate exchange,
+        Only a route through several exchanges can have missed this name: for a missing alternate exchange,
         or for a missing queue of the default exchange.
         """
         if self._has_links:
-            self._forget(None)
+            self._invalidate(None)
 
-    def _forget(self, node: ExchangeNode | None) -> None:
+    def _invalidate(self, node: ExchangeNode | None) -> None:
         """Drop the cached routes that a change of this exchange can alter. None: a name was taken or became free."""
         self._version.increment()
         if self._has_links:
-            self._forget_all()
+            self._clear_route_cache()
         elif node is not None and node.routes:
-            self._weight -= sum(len(route) + 4 for route in node.routes.values())
+            self._cache_weight -= sum(len(route) + 4 for route in node.routes.values())
             node.routes.clear()
             del self._cached[node]
 
-    def _forget_all(self) -> None:
+    def _clear_route_cache(self) -> None:
         for node in self._cached:
             node.routes.clear()
         self._cached.clear()
-        self._weight = 0
+        self._cache_weight = 0
 
     def _remove_binding(self, binding: Binding) -> None:
         del binding.source.outgoing[binding.key]
         del binding.destination.incoming[binding.uid]
         binding.source.matcher.remove(binding)
         self._rows.drop(RowKind.BINDING, binding.uid)
-        self._forget(binding.source)
+        self._invalidate(binding.source)
         self._links -= binding.to_exchange
 
-    def _take_out(self, node: ExchangeNode) -> list[Binding]:
+    def _detach_exchange(self, node: ExchangeNode) -> list[Binding]:
         """Remove an exchange and its bindings. Returns those that led to it."""
         for binding in list(node.outgoing.values()):
             self._remove_binding(binding)
         bindings = list(node.incoming.values())
         for binding in bindings:
             self._remove_binding(binding)
-        self._forget(node)
+        self._invalidate(node)
         del self.exchanges[node.record.name]
         self._rows.drop(RowKind.EXCHANGE, node.record.uid)
         self._links -= ALTERNATE in node.record.arguments
         return bindings
 
     def _auto_delete(self, removed: Iterable[Binding]) -> None:
-        """Remove auto-delete exchanges that have lost their last binding, and go on with those that this affects."""
+        """Remove auto-delete exchanges that have lost their last binding, and cascade."""
         work = [binding.source for binding in removed]
         while work:
             node = work.pop()
-            is_here = self.exchanges.get(node.record.name) is node
-            if node.record.auto_delete and not node.outgoing and is_here:
-                work.extend(binding.source for binding in self._take_out(node))
+            exists = self.exchanges.get(node.record.name) is node
+            if node.record.auto_delete and not node.outgoing and exists:
+                work.extend(binding.source for binding in self._detach_exchange(node))

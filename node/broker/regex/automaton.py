@@ -1,9 +1,8 @@
-"""A table that tells whether a name matches: what a pattern of a policy becomes.
+"""The DFA that a pattern compiles to, and its encoding.
 
-All replicas must agree which queues a policy is for. Python's own regular expressions differ from version to version,
-and some patterns take them hours. So who asks for a policy compiles its pattern to this table (`compiler.py`), and the
-table stands in the log beside the pattern. `apply` only walks through it: one step for each character, whatever the
-pattern was.
+All replicas must agree on which queues a policy matches. Python's `re` differs between versions, and backtracks
+exponentially on some patterns. So the node that submits a policy compiles its pattern (`compiler.py`), and the DFA
+goes into the log beside the pattern. Matching takes one step for each character, whatever the pattern.
 """
 
 import struct
@@ -19,7 +18,7 @@ TABLES_KEPT_MAX = 1024
 
 
 class Automaton:
-    """Reads a name character by character, beginning in state 0.
+    """A transition table. The start state is 0.
 
     Args:
         bounds: the first code point of each class of characters but the first one, ascending.
@@ -27,7 +26,7 @@ class Automaton:
         accepting: for each state, whether a name may end there.
     """
 
-    __slots__ = ("_accepting", "_bounds", "_is_decided", "_rows")
+    __slots__ = ("_accepting", "_bounds", "_is_absorbing", "_rows")
 
     def __init__(
         self, bounds: Sequence[int], rows: Sequence[Sequence[int]], accepting: Sequence[bool]
@@ -35,20 +34,20 @@ class Automaton:
         self._bounds = bounds
         self._rows = rows
         self._accepting = accepting
-        # No character leads out of such a state: the rest of the name does not matter.
-        self._is_decided = [set(row) == {state} for state, row in enumerate(rows)]
+        # No character leaves an absorbing state, so matching can stop there.
+        self._is_absorbing = [set(row) == {state} for state, row in enumerate(rows)]
 
     def matches(self, name: str) -> bool:
-        """Whether the pattern is found in the name."""
+        """Whether the pattern occurs anywhere in the name."""
         state = 0
         for character in name:
-            if self._is_decided[state]:
+            if self._is_absorbing[state]:
                 break
             state = self._rows[state][bisect_right(self._bounds, ord(character))]
         return self._accepting[state]
 
     def encode(self) -> bytes:
-        """The table as it stands in the log."""
+        """The form that is stored in the log."""
         bounds = struct.pack(f">{len(self._bounds)}I", *self._bounds)
         cells = [cell for row in self._rows for cell in row]
         return b"".join(
@@ -63,13 +62,13 @@ class Automaton:
 
 @lru_cache(TABLES_KEPT_MAX)
 def decode_automaton(data: bytes) -> Automaton:
-    """What `Automaton.encode` made. Raises 406 if the octets are no such table."""
+    """The inverse of `Automaton.encode`. Raises 406 for corrupt data."""
     try:
         states, classes = _HEAD.unpack_from(data)
         bounds = struct.unpack_from(f">{classes - 1}I", data, _HEAD.size)
-        at = _HEAD.size + 4 * (classes - 1)
-        accepting = [octet == 1 for octet in data[at : at + states]]
-        cells = struct.unpack(f">{states * classes}H", data[at + states :])
+        offset = _HEAD.size + 4 * (classes - 1)
+        accepting = [byte == 1 for byte in data[offset : offset + states]]
+        cells = struct.unpack(f">{states * classes}H", data[offset + states :])
     except struct.error as error:
         raise PreconditionFailed(f"damaged pattern: {error}") from None
     if not states or len(accepting) != states or max(cells) >= states:

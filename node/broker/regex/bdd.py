@@ -14,7 +14,7 @@ class Formulas:
     """Variables are numbers from 0 on, and the highest one is tested first.
 
     Args:
-        spend: is called for each step of work, and may raise to end it.
+        spend: called for each step of work; it raises when the budget is used up.
 
     Attributes:
         nodes: for each formula its first variable, and what is left if that is true, and if it is false.

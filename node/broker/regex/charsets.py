@@ -13,7 +13,6 @@ _CASE_GAP: Final = ord("a") - ord("A")
 
 
 def union(ranges: Iterable[tuple[int, int]]) -> Charset:
-    """All characters of these ranges."""
     merged: list[tuple[int, int]] = []
     for first, last in sorted(ranges):
         if merged and first <= merged[-1][1] + 1:
@@ -24,14 +23,12 @@ def union(ranges: Iterable[tuple[int, int]]) -> Charset:
 
 
 def complement(charset: Charset) -> Charset:
-    """All other characters."""
     firsts = [0, *[last + 1 for _, last in charset]]
     lasts = [*[first - 1 for first, _ in charset], CODE_POINT_MAX]
     return tuple([(first, last) for first, last in zip(firsts, lasts, strict=True) if first <= last])
 
 
 def single(code_point: int) -> Charset:
-    """One character."""
     return ((code_point, code_point),)
 
 
@@ -81,4 +78,4 @@ _ESCAPED: Final = {
     "w": POSIX["word"],
 }
 ESCAPED: Final = _ESCAPED | {letter.upper(): complement(charset) for letter, charset in _ESCAPED.items()}
-"""By the letter behind the backslash."""
+"""By the letter after the backslash."""

@@ -1,7 +1,7 @@
-"""Makes the table of `automaton.py` out of a pattern as people write it for RabbitMQ.
+"""Compiles a PCRE pattern, as RabbitMQ takes them, to a DFA.
 
-The way: text, syntax tree (`parser.py`), graph (`nfa.py`), states (`dfa_states.py`), table.
-Never called by `apply`. What a later release reads otherwise changes no policy that stands in a log already.
+The stages: syntax tree (`parser.py`), NFA (`nfa.py`), subset construction (`dfa_states.py`), table (`automaton.py`).
+`apply` never calls this, so a later release that reads a pattern differently changes no policy in a log.
 """
 
 from bisect import bisect_left
@@ -9,7 +9,7 @@ from functools import lru_cache
 
 from node.broker.regex.automaton import TABLES_KEPT_MAX, Automaton
 from node.broker.regex.charsets import CODE_POINT_MAX, Charset
-from node.broker.regex.dfa_states import States
+from node.broker.regex.dfa_states import DfaBuilder
 from node.broker.regex.nfa import Nfa
 from node.broker.regex.parser import parse
 from node.broker.regex.syntax_tree import TOO_COMPLEX, PatternError
@@ -24,7 +24,7 @@ CELLS_MAX = 500_000
 
 @lru_cache(TABLES_KEPT_MAX)
 def compile_pattern(pattern: str, *, is_caseless: bool = False) -> bytes:
-    """The encoded table. Raises 406 for what is no pattern, or needs too large a table."""
+    """The encoded DFA. Raises 406 for an invalid pattern, or one whose table would be too large."""
     if len(pattern) > PATTERN_SIZE_MAX:
         raise PreconditionFailed(f"pattern longer than {PATTERN_SIZE_MAX} characters")
     try:
@@ -35,25 +35,25 @@ def compile_pattern(pattern: str, *, is_caseless: bool = False) -> bytes:
 
 def _tabulate(nfa: Nfa) -> Automaton:
     firsts, classes = _classes(nfa.charsets)
-    states = States(nfa)
-    pending = [states.first()]
+    builder = DfaBuilder(nfa)
+    pending = [builder.first()]
     numbers = {pending[0]: 0}
     rows: list[list[int]] = []
     for state in pending:  # grows while it is read
         if len(pending) > min(STATES_MAX, CELLS_MAX // len(classes)):
             raise PatternError(TOO_COMPLEX)
-        # From most states, one or two characters go on in the pattern. All other characters lead to the same state.
-        read = states.charsets_read(state)
+        # From most states, one or two characters advance in the pattern. All other characters lead to the same state.
+        read = builder.charsets_read(state)
         characters = [bits & read for bits in classes]
         targets = dict.fromkeys(characters, 0)
         for character in targets:
-            following = states.after(state, character)
+            following = builder.after(state, character)
             if following not in numbers:
                 numbers[following] = len(pending)
                 pending.append(following)
             targets[character] = numbers[following]
         rows.append([targets[character] for character in characters])
-    return Automaton(firsts[1:], rows, [states.is_accepting(state) for state in pending])
+    return Automaton(firsts[1:], rows, [builder.is_accepting(state) for state in pending])
 
 
 def _classes(charsets: dict[Charset, int]) -> tuple[list[int], list[int]]:

@@ -6,7 +6,7 @@ A thread is a node that reads a character, with the goal that it is on its way t
 - A choice is OR, a lookahead is AND, and a negative one is AND NOT.
 - In an atomic group, a branch counts only if no earlier branch reaches the end of the group.
 - A lookbehind has a tracker: a second formula, to which a thread is added at each position. The lookbehind holds
-  where one of them stands at its goal.
+  where one of them is at its goal.
 
 To read a character, each variable is replaced by the formula of what follows it. At the end of the name all variables
 are false. Equal formulas are one state, so the number of states is finite.
@@ -20,21 +20,21 @@ from node.broker.regex.syntax_tree import TOO_COMPLEX, PatternError
 from node.broker.regex.trampoline import Call, run
 
 WORK_MAX: Final = 100_000
-"""Bounds the time of one compilation: steps that no cache has answered."""
+"""Bounds the time of one compilation: steps that are not memoized."""
 
 Behind = tuple[Formula, ...]
 """For each lookbehind, under which condition it holds at a position. It can depend on what follows."""
 
 
 class DfaState(NamedTuple):
-    """Args: formula: whether the pattern is found; trackers: of the lookbehinds."""
+    """Args: formula: whether the pattern matches; trackers: of the lookbehinds."""
 
     formula: Formula
     trackers: tuple[Formula, ...]
 
 
-class States:
-    """See the module. Methods raise PatternError when `WORK_MAX` is spent.
+class DfaBuilder:
+    """Computes DFA states on demand. Methods raise PatternError when `WORK_MAX` is spent.
 
     A character is given as the bits of all charsets of the automaton that contain it.
     """
@@ -96,15 +96,15 @@ class States:
             node, goal = self._threads[variable]
             advanced = yield self._advance(if_false, character, behind)
             if isinstance(node, Consume) and character & node.bit:
-                going_on = yield self._closure(node.following, goal, behind)
+                continuation = yield self._closure(node.following, goal, behind)
                 advanced = self._formulas.choose(
-                    going_on, (yield self._advance(if_true, character, behind)), advanced
+                    continuation, (yield self._advance(if_true, character, behind)), advanced
                 )
             self._advanced[key] = advanced
         return self._advanced[key]
 
     def _arrival(self, tracker: Formula, goal: Goal) -> Call[Formula]:
-        """Under which condition a thread of a lookbehind stands at its goal."""
+        """Under which condition a thread of a lookbehind is at its goal."""
         if tracker in (FALSE, TRUE):
             return tracker
         if (tracker, goal) not in self._arrivals:

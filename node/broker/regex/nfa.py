@@ -1,4 +1,4 @@
-"""Makes a graph of a syntax tree: a nondeterministic automaton (after Thompson) with assertions.
+"""Thompson's construction: from a syntax tree to an NFA with assertions.
 
 The pattern, each lookaround and each atomic group ends in a `Goal` of its own. Nodes are equal only to themselves.
 """
@@ -13,12 +13,12 @@ from node.broker.regex.syntax_tree import PatternError, Tree
 from node.broker.regex.trampoline import Call, run
 
 SIZE_MAX: Final = 10_000
-"""Parts of a pattern, with its counted repetitions written out."""
+"""Parts of a pattern, with its counted repetitions expanded."""
 
 
 @dataclass(slots=True, eq=False)
 class Goal:
-    """Args: following: where the pattern goes on behind an atomic group."""
+    """Args: following: where the pattern continues after an atomic group."""
 
     following: "Node | None" = None
     is_behind: bool = False
@@ -58,7 +58,7 @@ class LoopBack:
 
 @dataclass(slots=True, eq=False)
 class Assert:
-    """Goes on if a lookaround matches here, or (`is_negated`) if it does not."""
+    """Continues if a lookaround matches here, or (`is_negated`) if it does not."""
 
     start: "Node"
     goal: Goal
@@ -70,7 +70,7 @@ Node: TypeAlias = Goal | Consume | Split | Iterate | LoopBack | Assert
 
 
 class Nfa:
-    """Finds a pattern anywhere in a name. Raises PatternError if it would be too large.
+    """Matches a pattern anywhere in a name. Raises PatternError if it would be too large.
 
     Attributes:
         lookbehinds: the start and the goal of each. One that is inside another comes before it.
@@ -86,7 +86,7 @@ class Nfa:
         self._behind: dict[int, tuple[Node, Goal]] = {}
         self.goal = Goal()
         anywhere = syntax_tree.Repeat(syntax_tree.Character(ANY), 0, None)
-        self.start = run(self._build(syntax_tree.Series((anywhere, tree)), self.goal, self.goal))
+        self.start = run(self._build(syntax_tree.Concatenation((anywhere, tree)), self.goal, self.goal))
 
     def _build(self, tree: Tree, following: Node, goal: Goal) -> Call[Node]:
         self._size += 1
@@ -97,11 +97,11 @@ class Nfa:
                 if id(tree) not in self._bits:
                     self._bits[id(tree)] = self.charsets.setdefault(charset, 1 << len(self.charsets))
                 return Consume(self._bits[id(tree)], following)
-            case syntax_tree.Series(items):
+            case syntax_tree.Concatenation(items):
                 for item in reversed(items):
                     following = yield self._build(item, following, goal)
                 return following
-            case syntax_tree.Choice(options):
+            case syntax_tree.Alternation(options):
                 branches: list[Node] = []
                 for option in options:
                     branches.append((yield self._build(option, following, goal)))  # noqa: PERF401 - no yield in a comprehension
@@ -132,14 +132,14 @@ class Nfa:
             return [following, more] if tree.is_lazy else [more, following]
 
         start = following
-        if tree.most is None:
+        if tree.max_count is None:
             start = loop = Split([], goal)
             loop.branches = ordered(
                 Iterate(loop, (yield self._build(tree.body, LoopBack(loop, following), goal)))
             )
         else:
-            for _ in range(tree.most - tree.least):
+            for _ in range(tree.max_count - tree.min_count):
                 start = Split(ordered((yield self._build(tree.body, start, goal))), goal)
-        for _ in range(tree.least):
+        for _ in range(tree.min_count):
             start = yield self._build(tree.body, start, goal)
         return start

@@ -1,6 +1,6 @@
 """Parses a pattern in the syntax of PCRE, which RabbitMQ uses.
 
-All that a finite automaton can match is taken. Backreferences, recursion, conditions and verbs are refused by name.
+It accepts all that a finite automaton can match. Backreferences, recursion, conditions and verbs are refused by name.
 """
 
 import re
@@ -9,13 +9,13 @@ from typing import Final
 from node.broker.regex import charsets, syntax_tree
 from node.broker.regex.charsets import Charset
 from node.broker.regex.syntax_tree import (
+    Alternation,
     Atomic,
     Character,
-    Choice,
+    Concatenation,
     Lookaround,
     PatternError,
     Repeat,
-    Series,
     Tree,
 )
 from node.broker.regex.trampoline import Call, run
@@ -35,7 +35,7 @@ _ESCAPED: Final[dict[str, Tree]] = {
     "N": Character(charsets.complement(charsets.NEWLINE)),
     "R": syntax_tree.LINE_BREAK,
 }
-"""What a letter behind a backslash means outside of a class."""
+"""What a letter after a backslash means outside of a class."""
 _UNSUPPORTED: Final = (
     (
         r"\\(?![1-3][0-7]{2})[1-9]|\\k|\\g(?![<'])|\(\?P=",
@@ -60,31 +60,31 @@ class _Parser:
 
     def __init__(self, pattern: str, flags: str) -> None:
         self._pattern = pattern
-        self._at = 0
+        self._position = 0
         self._flags = frozenset(flags)
         self._depth = 0
         self._is_quoting = False  # between \Q and \E
 
     def parse(self) -> Tree:
-        tree = run(self._choice())
-        if self._at < len(self._pattern):
+        tree = run(self._alternation())
+        if self._position < len(self._pattern):
             raise PatternError("unmatched )")
         return tree
 
     def _peek(self, token: str) -> re.Match[str] | None:
         """The token, if it comes next. Nothing in quoted text is a token."""
-        return None if self._is_quoting else re.compile(token, re.DOTALL).match(self._pattern, self._at)
+        return None if self._is_quoting else re.compile(token, re.DOTALL).match(self._pattern, self._position)
 
     def _take(self, token: str) -> re.Match[str] | None:
         match = self._peek(token)
         if match:
-            self._at = match.end()
+            self._position = match.end()
         return match
 
     def _skip_quotes(self) -> None:
         while True:
-            if self._pattern.startswith(r"\E", self._at):
-                self._at += 2
+            if self._pattern.startswith(r"\E", self._position):
+                self._position += 2
                 self._is_quoting = False
             elif self._take(r"\\Q"):
                 self._is_quoting = True
@@ -96,47 +96,47 @@ class _Parser:
         while self._take(r"\(\?#[^)]*\)") or ("x" in self._flags and self._take(r"[\t-\r ]+|#[^\n]*")):
             self._skip_quotes()
 
-    def _choice(self) -> Call[Tree]:
-        options = [(yield self._series())]
+    def _alternation(self) -> Call[Tree]:
+        options = [(yield self._concatenation())]
         while self._take(r"\|"):
-            options.append((yield self._series()))
-        return options[0] if len(options) == 1 else Choice(tuple(options))
+            options.append((yield self._concatenation()))
+        return options[0] if len(options) == 1 else Alternation(tuple(options))
 
-    def _series(self) -> Call[Tree]:
+    def _concatenation(self) -> Call[Tree]:
         items: list[Tree] = []
         self._skip_ignored()
-        while self._at < len(self._pattern) and not self._peek(r"[|)]"):
+        while self._position < len(self._pattern) and not self._peek(r"[|)]"):
             if flags := self._take(r"\(\?([imsxJUX]*)(?:-([imsxJUX]*))?\)"):
                 self._set_flags(flags)
             else:
                 items.append(self._quantified((yield self._item())))
             self._skip_ignored()
-        return items[0] if len(items) == 1 else Series(tuple(items))
+        return items[0] if len(items) == 1 else Concatenation(tuple(items))
 
     def _set_flags(self, flags: re.Match[str]) -> None:
         self._flags = self._flags.union(flags[1]).difference(flags[2] or "")
 
     def _quantified(self, item: Tree) -> Tree:
         self._skip_ignored()
-        while times := self._times():
+        while bounds := self._quantifier():
             if self._take(r"\+"):
-                item = Atomic(Repeat(item, *times))
+                item = Atomic(Repeat(item, *bounds))
             else:
-                item = Repeat(item, *times, is_lazy=bool(self._take(r"\?")) != ("U" in self._flags))
+                item = Repeat(item, *bounds, is_lazy=bool(self._take(r"\?")) != ("U" in self._flags))
             self._skip_ignored()
         return item
 
-    def _times(self) -> tuple[int, int | None] | None:
+    def _quantifier(self) -> tuple[int, int | None] | None:
         if sign := self._take("[*+?]"):
             return _QUANTIFIERS[sign[0]]
         counted = self._take(_COUNTED)
         if not counted:
             return None  # any other brace is text
-        least = int(counted[1] or 0)
-        most = int(counted[3]) if counted[3] else None if counted[2] else least
-        if most is not None and most < least:
+        min_count = int(counted[1] or 0)
+        max_count = int(counted[3]) if counted[3] else None if counted[2] else min_count
+        if max_count is not None and max_count < min_count:
             raise PatternError("numbers out of order in {}")
-        return least, most
+        return min_count, max_count
 
     def _item(self) -> Call[Tree]:
         if not self._peek(r"[\\(\[.^$*+?]"):
@@ -171,11 +171,13 @@ class _Parser:
         if not kind and (flags := self._take(r"\?([imsxJUX]*)(?:-([imsxJUX]*))?:")):
             self._set_flags(flags)
         elif not kind and self._peek(r"\?"):
-            raise PatternError(f"({self._pattern[self._at : self._at + 2]} begins no known kind of group")
+            raise PatternError(
+                f"({self._pattern[self._position : self._position + 2]} begins no known kind of group"
+            )
         self._depth += 1
         if self._depth > NESTING_MAX:
             raise PatternError(f"more than {NESTING_MAX} groups inside each other")
-        body = yield self._choice()
+        body = yield self._alternation()
         if not self._take(r"\)"):
             raise PatternError("missing )")
         self._depth -= 1
@@ -196,7 +198,7 @@ class _Parser:
 
     def _class_member(self) -> Charset:
         """A named set, a range or a character. A hyphen beside a named set is a character."""
-        if self._at == len(self._pattern):
+        if self._position == len(self._pattern):
             raise PatternError("missing ]")
         charset = self._posix_set() or self._named_set()
         if charset is None:
@@ -246,10 +248,10 @@ class _Parser:
                 raise PatternError(f"{escaped[0]} is not supported")
             return _CONTROLS[escaped[1]]
         self._take(r"\\")
-        if self._at == len(self._pattern):
+        if self._position == len(self._pattern):
             raise PatternError("a character is missing at the end")
-        self._at += 1
-        return ord(self._pattern[self._at - 1])
+        self._position += 1
+        return ord(self._pattern[self._position - 1])
 
     def _cased(self, charset: Charset) -> Charset:
         return charsets.with_both_cases(charset) if "i" in self._flags else charset

@@ -9,7 +9,7 @@ TOO_COMPLEX: Final = "it is too complex: use fewer alternatives and counted repe
 
 
 class PatternError(Exception):
-    """The text says what is wrong."""
+    """An invalid or too complex pattern. The message gives the cause."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -20,26 +20,24 @@ class Character:
 
 
 @dataclass(slots=True, frozen=True)
-class Series:
-    """One after the other."""
-
+class Concatenation:
     items: tuple["Tree", ...]
 
 
 @dataclass(slots=True, frozen=True)
-class Choice:
-    """One of them; the first one is preferred."""
+class Alternation:
+    """Earlier options are preferred."""
 
     options: tuple["Tree", ...]
 
 
 @dataclass(slots=True, frozen=True)
 class Repeat:
-    """Args: most: None: any number of times; is_lazy: it prefers fewer."""
+    """Args: max_count: None for no bound; is_lazy: prefers fewer repetitions."""
 
     body: "Tree"
-    least: int
-    most: int | None
+    min_count: int
+    max_count: int | None
     is_lazy: bool = False
 
 
@@ -52,14 +50,14 @@ class Atomic:
 
 @dataclass(slots=True, frozen=True)
 class Lookaround:
-    """Matches no character, if the body matches from here on, or (`is_behind`) up to here."""
+    """A zero-width assertion that the body matches from here on, or (`is_behind`) up to here."""
 
     body: "Tree"
     is_behind: bool = False
     is_negated: bool = False
 
 
-Tree: TypeAlias = Character | Series | Choice | Repeat | Atomic | Lookaround
+Tree: TypeAlias = Character | Concatenation | Alternation | Repeat | Atomic | Lookaround
 
 
 def flatten(tree: Tree) -> tuple[object, ...]:
@@ -68,7 +66,7 @@ def flatten(tree: Tree) -> tuple[object, ...]:
     work: list[object] = [tree]
     while work:
         match item := work.pop():
-            case Series(children) | Choice(children):
+            case Concatenation(children) | Alternation(children):
                 key.append((type(item), len(children)))
                 work += children
             case Repeat() | Atomic() | Lookaround():
@@ -79,20 +77,20 @@ def flatten(tree: Tree) -> tuple[object, ...]:
     return tuple(key)
 
 
-EMPTY: Final = Series(())
+EMPTY: Final = Concatenation(())
 START: Final = Lookaround(Character(ANY), is_behind=True, is_negated=True)
 END: Final = Lookaround(Character(ANY), is_negated=True)
-LAST_LINE_END: Final = Lookaround(Series((Repeat(Character(NEWLINE), 0, 1), END)))
+LAST_LINE_END: Final = Lookaround(Concatenation((Repeat(Character(NEWLINE), 0, 1), END)))
 """The end of the name, or the place before a newline that is its last character."""
-LINE_START: Final = Choice(
-    (START, Series((Lookaround(Character(NEWLINE), is_behind=True), Lookaround(Character(ANY)))))
+LINE_START: Final = Alternation(
+    (START, Concatenation((Lookaround(Character(NEWLINE), is_behind=True), Lookaround(Character(ANY)))))
 )
 LINE_END: Final = Lookaround(Character(complement(NEWLINE)), is_negated=True)
 LINE_BREAK: Final = Atomic(
-    Choice((Series((Character(single(ord("\r"))), Character(NEWLINE))), Character(ESCAPED["v"])))
+    Alternation((Concatenation((Character(single(ord("\r"))), Character(NEWLINE))), Character(ESCAPED["v"])))
 )
 
 _WORD: Final = Character(ESCAPED["w"])
-WORD_START: Final = Series((Lookaround(_WORD, is_behind=True, is_negated=True), Lookaround(_WORD)))
-WORD_END: Final = Series((Lookaround(_WORD, is_behind=True), Lookaround(_WORD, is_negated=True)))
-WORD_BOUNDARY: Final = Choice((WORD_START, WORD_END))
+WORD_START: Final = Concatenation((Lookaround(_WORD, is_behind=True, is_negated=True), Lookaround(_WORD)))
+WORD_END: Final = Concatenation((Lookaround(_WORD, is_behind=True), Lookaround(_WORD, is_negated=True)))
+WORD_BOUNDARY: Final = Alternation((WORD_START, WORD_END))

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from node.broker.metadata import changes
-from node.broker.metadata.accounts.limits import KNOWN
+from node.broker.metadata.accounts.limits import LIMIT_NAMES
 from node.broker.metadata.accounts.passwords import import_hash
 from node.broker.metadata.accounts.permissions import expand_variables, needs_new_syntax
 from node.broker.metadata.machine import MetadataMachine
@@ -114,7 +114,7 @@ class UserSection(Section):
         salt, digest = import_hash(thing.get("password_hash", ""), thing.get("hashing_algorithm", ""))
         commands: list[Command] = [lambda request_id: changes.add_user(request_id, name, salt, digest, tags)]
         if "limits" in thing:
-            limits = dict.fromkeys(KNOWN[Scope.USER]) | thing["limits"]
+            limits = dict.fromkeys(LIMIT_NAMES[Scope.USER]) | thing["limits"]
             commands.append(lambda request_id: changes.set_limits(request_id, Scope.USER, name, limits))
         return commands
 

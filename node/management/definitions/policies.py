@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from node.broker.metadata import changes
-from node.broker.metadata.accounts.limits import KNOWN
+from node.broker.metadata.accounts.limits import LIMIT_NAMES
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.policies.parameter import JsonText
 from node.broker.metadata.policies.policy import Policy
@@ -105,7 +105,7 @@ class ParameterSection(Section):
         if component == OPERATOR_POLICY:
             return [_setting(vhost, name, value, is_operator=True)]
         if component == LIMITS:
-            limits = dict.fromkeys(KNOWN[Scope.VHOST]) | value
+            limits = dict.fromkeys(LIMIT_NAMES[Scope.VHOST]) | value
             return [lambda request_id: changes.set_limits(request_id, Scope.VHOST, vhost, limits)]
         return [lambda request_id: changes.set_parameter(request_id, vhost, component, name, value)]
 

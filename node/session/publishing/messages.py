@@ -3,7 +3,7 @@
 import struct
 from typing import TYPE_CHECKING, Any
 
-from node.broker.exchanges.routable import drawn
+from node.broker.exchanges.routable import random_integer
 from node.message import codec
 from node.message.properties import BasicProperties, decode_header, decode_only_headers
 from node.message.published_run import SPECIAL_FLAG, parse_destination
@@ -78,4 +78,4 @@ class Messages:
     def random_below(self, bound: int) -> int:
         """A number below `bound`."""
         self.asked = True
-        return drawn(self._draw, bound)
+        return random_integer(self._draw, bound)

@@ -180,14 +180,14 @@ def test_exclusive_queue_is_locked_for_others() -> None:
     """405 for every other session, and for its own where the exclusive property differs."""
     topology = Topology()
     topology.queue("q", exclusive=True)
-    locked = (
+    locked_error = (
         f"405 cannot obtain exclusive access to locked {Q}. It could be originally declared on another "
         "connection or the exclusive property value does not match that of the original declaration."
     )
-    assert topology.refusal(queue("q", exclusive=True, session=8)) == locked
-    assert topology.refusal(queue("q")) == locked
+    assert topology.refusal(queue("q", exclusive=True, session=8)) == locked_error
+    assert topology.refusal(queue("q")) == locked_error
     found = topology.machine.topology.find_queue("/", "q", Owner(1, 8))
-    assert f"{found.reply_code} {found.text}" == locked  # type: ignore[union-attr]  # an error, or this fails
+    assert f"{found.reply_code} {found.text}" == locked_error  # type: ignore[union-attr]  # an error, or this fails
     assert topology.one(queue("q", exclusive=True, durable=False)).created is False
 
 

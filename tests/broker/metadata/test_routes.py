@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from node.broker.exchanges.headers import HeadersPattern
 from node.broker.exchanges.topic import split_words
 from node.broker.metadata import changes as commands
-from node.broker.metadata.vhost import ROUTES_WEIGHT_MAX
+from node.broker.metadata.vhost import ROUTE_CACHE_WEIGHT_MAX
 from tests.broker.exchanges.test_topic import naive_match
 from tests.broker.metadata.driver import Topology, message, queue
 from tests.counting import counted
@@ -150,7 +150,7 @@ def test_routes_are_kept_within_bounds() -> None:
     topology = Topology()
     topology.queue("q")
     topology.bind("amq.topic", "q", "#")
-    for number in range(ROUTES_WEIGHT_MAX // 5 + 10):
+    for number in range(ROUTE_CACHE_WEIGHT_MAX // 5 + 10):
         topology.machine.topology.route("/", "amq.topic", str(number), message())
     node = topology.machine._context.vhosts["/"].exchanges["amq.topic"]
     assert len(node.routes) < 20

@@ -1,1 +1,1 @@
-"""Vhosts, users, permissions and limits: a part of the topology."""
+"""The rules for accounts: password hashes, permission patterns and limits. The state is in `metadata/state/`."""

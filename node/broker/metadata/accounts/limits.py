@@ -1,7 +1,7 @@
-"""Limits of users and vhosts: which there are, and what is said to whoever reaches one.
+"""The limits that users and vhosts can have, and the errors for reaching them.
 
-Connections are counted by the metadata group, for only there all nodes agree on a number. That costs an entry of the
-log for each connection. So a connection is counted only if its user or its vhost has a limit.
+The metadata group counts connections, because only there do all nodes agree on a number. That costs a log entry for
+each connection, so a connection is counted only if its user or its vhost has a limit.
 """
 
 from collections.abc import Mapping
@@ -15,8 +15,8 @@ CHANNELS = "max-channels"
 QUEUES = "max-queues"
 PUBLISH_RATE = "max-publish-rate"
 STORED_BYTES = "max-stored-bytes"
-"""Only for a group that has come to `Behaviour.RELEASE_0_3`."""
-KNOWN: dict[Scope, tuple[str, ...]] = {
+"""Only for a group that has reached `Behaviour.RELEASE_0_3`."""
+LIMIT_NAMES: dict[Scope, tuple[str, ...]] = {
     Scope.USER: (CONNECTIONS, CHANNELS, PUBLISH_RATE),
     Scope.VHOST: (CONNECTIONS, QUEUES, PUBLISH_RATE, STORED_BYTES),
 }
@@ -24,10 +24,12 @@ LIMIT_MAX = (1 << 63) - 1
 
 
 def check_limits(scope: Scope, limits: Mapping[str, Any]) -> None:
-    """Raise 406 for a limit that a user or a vhost does not have, and for a value that is no whole number."""
+    """Raise 406 for a limit that a user or a vhost does not have, and for a value that is not an integer."""
     for name, value in limits.items():
-        if name not in KNOWN[scope]:
-            raise PreconditionFailed(f"unknown limit '{name}': a {scope.value} has {', '.join(KNOWN[scope])}")
+        if name not in LIMIT_NAMES[scope]:
+            raise PreconditionFailed(
+                f"unknown limit '{name}': a {scope.value} has {', '.join(LIMIT_NAMES[scope])}"
+            )
         if value is None:
             continue
         if not isinstance(value, int) or isinstance(value, bool) or abs(value) > LIMIT_MAX:
@@ -39,7 +41,7 @@ def check_limits(scope: Scope, limits: Mapping[str, Any]) -> None:
 
 
 def is_reached(limits: Mapping[str, int], name: str, count: int) -> bool:
-    """Whether there is no room for one more."""
+    """Whether one more would exceed the limit. A negative limit is none."""
     return 0 <= limits.get(name, -1) <= count
 
 

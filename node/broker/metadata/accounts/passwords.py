@@ -1,8 +1,8 @@
-"""Passwords as salted hashes. They are slow on purpose, so never made on the loop nor in `apply`.
+"""Salted password hashes. They are slow on purpose, so they are never computed on the event loop or in `apply`.
 
-New passwords are hashed with argon2id (RFC 9106). RabbitMQ's hashes are taken as they are, so that its users keep their
-passwords. A stored hash begins with the name of its algorithm and a colon; scrypt's has no name, and is that of guest
-at formation and of passwords from before there were names.
+New passwords are hashed with argon2id (RFC 9106). RabbitMQ's hashes are imported as they are, so that its users keep
+their passwords. A stored hash begins with the name of its algorithm and a colon. A hash without a name is scrypt:
+that of the default user guest, and of passwords set by early releases.
 """
 
 import hashlib
@@ -29,9 +29,9 @@ SCRYPT = "scrypt"
 
 
 class Algorithm(NamedTuple):
-    """How a password becomes a hash. Args: salt_size_bytes: how much of an exported hash is the salt."""
+    """Args: salt_size_bytes: how much of an exported hash is the salt."""
 
-    make: Callable[[bytes, bytes], bytes]
+    derive: Callable[[bytes, bytes], bytes]
     salt_size_bytes: int
     hash_size_bytes: int
 
@@ -60,83 +60,83 @@ RABBITMQ_DEFAULT = "rabbit_password_hashing_sha256"
 
 
 def hash_password(password: str, salt: bytes) -> bytes:
-    """The hash to keep. The salt is drawn by the caller, SALT_SIZE_BYTES of it, anew for each password."""
-    return _named(ARGON2ID, _argon2id(_encoded(password), salt))
+    """The hash to store. The caller supplies `SALT_SIZE_BYTES` of fresh random salt."""
+    return _with_algorithm(ARGON2ID, _argon2id(_encoded(password), salt))
 
 
 def verify_password(user: UserRecord | None, password: str, *, is_scrypt_used: bool = False) -> bool:
     """Whether the password is the user's.
 
-    A refusal takes the same time whoever the user is, and whether there is one: that of all slow algorithms in use.
+    A failure costs one run of every slow algorithm in use, so its timing does not reveal whether the user exists.
 
     Args:
-        is_scrypt_used: what `uses_scrypt` says of the users that there are.
+        is_scrypt_used: the result of `uses_scrypt` for all users.
     """
     algorithm, expected = (ARGON2ID, b"") if user is None else _split(user.password_hash)
-    if user is not None and _is_formed(user):
-        algorithm, is_right = "", hmac.compare_digest(_encoded(password), GUEST_PASSWORD)
+    if user is not None and _is_default_guest(user):
+        algorithm, is_valid = "", hmac.compare_digest(_encoded(password), GUEST_PASSWORD)
     else:
         salt = user.salt if user is not None and expected else GUEST_SALT
-        actual = ALGORITHMS[algorithm].make(_encoded(password), salt)
-        is_right = bool(expected) and hmac.compare_digest(expected, actual)
-    if not is_right:
+        actual = ALGORITHMS[algorithm].derive(_encoded(password), salt)
+        is_valid = bool(expected) and hmac.compare_digest(expected, actual)
+    if not is_valid:
         for other in (ARGON2ID, SCRYPT) if is_scrypt_used else (ARGON2ID,):
             if other != algorithm:
-                ALGORITHMS[other].make(b"", GUEST_SALT)
-    return is_right
+                ALGORITHMS[other].derive(b"", GUEST_SALT)
+    return is_valid
 
 
 def uses_scrypt(users: Iterable[UserRecord]) -> bool:
-    """Whether a password is from before there was argon2id."""
-    return any(_split(user.password_hash)[0] == SCRYPT and not _is_formed(user) for user in users)
+    """Whether any user still has a scrypt hash."""
+    return any(_split(user.password_hash)[0] == SCRYPT and not _is_default_guest(user) for user in users)
 
 
-def _is_formed(user: UserRecord) -> bool:
-    """Whether the password is that of guest at formation. Everybody knows it, so no slow hash protects it."""
+def _is_default_guest(user: UserRecord) -> bool:
+    """Whether the password is guest's initial one. It is public, so a slow hash would protect nothing."""
     return user.password_hash == GUEST_HASH and user.salt == GUEST_SALT
 
 
 def algorithm_of(text: str) -> str:
-    """The algorithm of a hash of RabbitMQ that came without its name: each one makes hashes of another length."""
+    """Infer the algorithm of a RabbitMQ hash from its length."""
     size_bytes = len(text) * 3 // 4 - text.count("=")
-    for name, known in ALGORITHMS.items():
-        if name.startswith("rabbit_") and known.salt_size_bytes + known.hash_size_bytes == size_bytes:
+    for name, spec in ALGORITHMS.items():
+        if name.startswith("rabbit_") and spec.salt_size_bytes + spec.hash_size_bytes == size_bytes:
             return name
     return RABBITMQ_DEFAULT
 
 
 def import_hash(text: str, algorithm: str = RABBITMQ_DEFAULT) -> tuple[bytes, bytes]:
-    """Salt and hash to keep, from how the management API writes a hash: base64 of both. Empty: no password is right.
+    """The salt and hash to store, from the management API's base64 of both. Empty: no password is accepted.
 
     Raises:
-        PreconditionFailed: 406, that is no hash of the algorithm.
+        PreconditionFailed: 406, the text is not a hash of this algorithm.
     """
     if not text:
         return b"", b""
-    known = ALGORITHMS.get(algorithm)
-    if known is None:
+    spec = ALGORITHMS.get(algorithm)
+    if spec is None:
         raise PreconditionFailed(f"unknown hashing algorithm '{algorithm}'")
     try:
         raw = b64decode(text, validate=True)
     except (Error, ValueError):
         raw = b""
-    if len(raw) != known.salt_size_bytes + known.hash_size_bytes:
+    if len(raw) != spec.salt_size_bytes + spec.hash_size_bytes:
         raise PreconditionFailed(f"the password hash is no hash of {algorithm}")
-    return raw[: known.salt_size_bytes], _named(algorithm, raw[known.salt_size_bytes :])
+    return raw[: spec.salt_size_bytes], _with_algorithm(algorithm, raw[spec.salt_size_bytes :])
 
 
 def export_hash(user: UserRecord) -> tuple[str, str]:
-    """What `import_hash` takes: the hash as the management API writes it, and its algorithm."""
+    """The inverse of `import_hash`: the base64 text, and the algorithm."""
     algorithm, digest = _split(user.password_hash)
     return (b64encode(user.salt + digest).decode() if digest else ""), algorithm
 
 
-def _named(algorithm: str, digest: bytes) -> bytes:
+def _with_algorithm(algorithm: str, digest: bytes) -> bytes:
     return digest if algorithm == SCRYPT else algorithm.encode() + b":" + digest
 
 
 def _split(stored: bytes) -> tuple[str, bytes]:
-    """Algorithm and hash; no hash if there is none, or if it is of an algorithm that this release does not know."""
+    """The algorithm and the digest. The digest is empty if this release does not know the algorithm."""
     if not stored:
         return ARGON2ID, b""
     if len(stored) == ALGORITHMS[SCRYPT].hash_size_bytes:

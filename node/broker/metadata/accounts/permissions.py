@@ -1,10 +1,9 @@
-"""May a user configure, write or read a name: the patterns, their bounds, and the answers.
+"""Permission patterns: their validation, matching, and the errors for denied access.
 
-A pattern is found anywhere in a name, as in RabbitMQ. Python's own expressions can take hours for a name that somebody
-has chosen for that. So a pattern with groups or several repetitions becomes a table (node/broker/regex/compiler.py),
-which takes one step for each character of the name. Other patterns are left to Python, which reads them faster. This
-is done where patterns are used, never in `apply`: a later release may read a pattern in another way, and replicas
-must agree.
+A pattern matches anywhere in a name, as in RabbitMQ. Python's `re` can backtrack for hours on a crafted name, so a
+pattern with groups or several repetitions is compiled to a DFA (`node/broker/regex/`). The others are left to `re`,
+which compiles them faster. Compilation happens on use and never in `apply`: a later release may read a pattern
+differently, and replicas must agree.
 """
 
 import re
@@ -30,7 +29,7 @@ _NOT_FOR_PYTHON: Final = re.compile(r"\(|\\(?![dDwWsS])[0-9A-Za-z]|\{,|\[.*(\[|-
 
 
 def check_pattern(pattern: str) -> None:
-    """Raise 406 for a pattern that is too long or too complex, or is none."""
+    """Raise 406 for a pattern that is invalid, too long or too complex."""
     compile_pattern(pattern)
 
 
@@ -44,7 +43,7 @@ def check_sizes(*patterns: str, version: int) -> None:
 def needs_new_syntax(*patterns: str) -> bool:
     """Whether a permission must wait for `Behaviour.RABBITMQ_4`, because older nodes would not understand it.
 
-    A policy never has to wait: its table stands in the log.
+    A policy never has to wait: its DFA is in the log.
     """
     return any(
         len(pattern) > OLD_PATTERN_SIZE_MAX
@@ -55,59 +54,55 @@ def needs_new_syntax(*patterns: str) -> bool:
 
 
 def read_pattern(pattern: str, *, is_caseless: bool = False) -> Automaton:
-    """What finds the pattern in names. Raises 406 as `check_pattern` does."""
+    """The DFA of a pattern. Raises 406 as `check_pattern` does."""
     table = compile_pattern(pattern, is_caseless=True) if is_caseless else compile_pattern(pattern)
     return decode_automaton(table)
 
 
 def expand_variables(pattern: str, user: str, vhost: str) -> str:
-    """A topic pattern with the names in it. They match themselves only, whatever characters they have."""
+    """Substitute `{username}` and `{vhost}` in a topic pattern, escaped so that they match literally."""
     return pattern.replace("{username}", re.escape(user)).replace("{vhost}", re.escape(vhost))
 
 
 def resource_name(kind: str, name: str, vhost: str) -> str:
-    """A queue or exchange as error texts name it."""
     return f"{kind} '{name}' in vhost '{vhost}'"
 
 
 def vhost_access_error(vhost: str, user: str) -> NotAllowed:
-    """530 for a vhost."""
     return NotAllowed(f"access to vhost '{vhost}' refused for user '{user}'")
 
 
 def resource_access_error(kind: str, name: str, vhost: str, user: str) -> AccessRefused:
-    """403 for a queue or an exchange."""
-    shown = resource_name(kind, name or "amq.default", vhost)
-    return AccessRefused(f"access to {shown} refused for user '{user}'")
+    resource = resource_name(kind, name or "amq.default", vhost)
+    return AccessRefused(f"access to {resource} refused for user '{user}'")
 
 
 def topic_access_error(routing_key: str, exchange: str, vhost: str, user: str) -> AccessRefused:
-    """403 for a routing key at a topic exchange."""
     where = f"in exchange '{exchange}' in vhost '{vhost}'"
     return AccessRefused(f"access to topic '{routing_key}' {where} refused for user '{user}'")
 
 
 def allows(pattern: str, name: str) -> bool:
-    """Whether the pattern is found in the name. A pattern that cannot be read allows nothing."""
+    """Whether the pattern matches the name. A pattern that does not compile allows nothing."""
     if not pattern:
         return not name  # RabbitMQ takes '' for '^$'
-    find = _finder(pattern)
-    return find is not None and bool(find(name))
+    matches = _matcher(pattern)
+    return matches is not None and bool(matches(name))
 
 
 def _has_inner_lookahead(pattern: str) -> bool:
     """Whether a lookahead stands inside a group, or is repeated."""
     groups: list[bool] = []  # for each open group, whether it is a lookahead
-    for piece in _TOKEN.findall(pattern):
-        if piece.startswith("("):
-            groups.append(piece != "(")
-        elif piece.startswith(")") and groups and groups.pop() and (groups or piece != ")"):
+    for lexeme in _TOKEN.findall(pattern):
+        if lexeme.startswith("("):
+            groups.append(lexeme != "(")
+        elif lexeme.startswith(")") and groups and groups.pop() and (groups or lexeme != ")"):
             return True
     return False
 
 
 @lru_cache(TABLES_KEPT_MAX)
-def _finder(pattern: str) -> Callable[[str], object] | None:
+def _matcher(pattern: str) -> Callable[[str], object] | None:
     if not _NOT_FOR_PYTHON.search(pattern) and sum(pattern.count(sign) for sign in "*+?{") <= 1:
         with suppress(re.error):
             return re.compile(pattern, re.ASCII).search

@@ -1,1 +1,1 @@
-"""Policies: settings for all queues and exchanges whose names match a pattern."""
+"""The rules for policies and parameters: valid definitions, matching and precedence."""

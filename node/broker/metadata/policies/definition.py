@@ -1,6 +1,6 @@
-"""What a policy may set, and what is in force for a queue that also has arguments and an operator policy.
+"""Validates policy definitions, and merges arguments, policy and operator policy into a queue's effective arguments.
 
-A key is the name of an argument without `x-`. The table of arguments says whether a policy may set one.
+A policy key is the name of an argument without `x-`. `QUEUE_ARGUMENTS` says which ones a policy may set.
 """
 
 from functools import lru_cache
@@ -11,7 +11,7 @@ from node.broker.queue_arguments import QUEUE_ARGUMENTS, QueueArgument
 from node.errors import PreconditionFailed
 
 LIMITS = frozenset({"x-expires", "x-message-ttl", "x-max-length", "x-max-length-bytes", "x-delivery-limit"})
-"""Of several values the lowest counts; a negative one is no limit."""
+"""For these the lowest value wins. A negative value is no limit."""
 
 FOR_OPERATORS = frozenset(
     {
@@ -44,7 +44,7 @@ WITHOUT_EFFECT = frozenset(
         "target-group-size",
     }
 )
-"""Taken so that definitions of RabbitMQ can be imported, and kept as they are."""
+"""Accepted and stored, so that RabbitMQ's definitions can be imported."""
 
 ALTERNATE = "alternate-exchange"
 
@@ -70,13 +70,13 @@ def check_definition(definition: Arguments, *, is_operator: bool) -> None:
         shown = ",".join(f"{{{term(key)},{term(definition[key])}}}" for key in unknown)
         raise PreconditionFailed(f"Validation failed\n\n[{shown}] are not recognised policy settings\n")
     for key, value in definition.items():
-        flaw = validation_error(key, value, is_operator=is_operator)
-        if flaw:
-            raise PreconditionFailed(f"Validation failed\n\n{term(value)} {flaw}\n")
+        error = validation_error(key, value, is_operator=is_operator)
+        if error:
+            raise PreconditionFailed(f"Validation failed\n\n{term(value)} {error}\n")
 
 
 def validation_error(key: str, value: Any, *, is_operator: bool) -> str:
-    """What is wrong with one setting, in words that follow its value. Empty: nothing is."""
+    """Why a setting is invalid, worded to follow its value in a sentence. Empty if it is valid."""
     if not _is_known(key, is_operator=is_operator):
         return "cannot be set: such a policy has no setting with this name"
     return "" if _is_valid(key, value) else f"is not a valid {TITLES.get(key, key)}"
@@ -85,47 +85,47 @@ def validation_error(key: str, value: Any, *, is_operator: bool) -> str:
 def _is_known(key: str, *, is_operator: bool) -> bool:
     if is_operator:
         return key in FOR_OPERATORS
-    return key == ALTERNATE or key in WITHOUT_EFFECT or _row(key) is not None
+    return key == ALTERNATE or key in WITHOUT_EFFECT or _policy_argument(key) is not None
 
 
-def _row(key: str) -> QueueArgument | None:
+def _policy_argument(key: str) -> QueueArgument | None:
     row = QUEUE_ARGUMENTS.get(f"x-{key}")
     return row if row is not None and row.by_policy else None
 
 
 def _is_valid(key: str, value: Any) -> bool:
-    row = _row(key)
+    row = _policy_argument(key)
     if row is None:
         return key != ALTERNATE or isinstance(value, str)
     if key == "queue-version" and value == 1:
-        return True  # old policies say so, and it has no effect here
-    # A policy may name the routing key alone: the exchange can stand in the arguments of the queue.
+        return True  # old policies have it, and it has no effect here
+    # A policy may name the routing key alone: the exchange can be among the arguments of the queue.
     return row.check(value, {"x-dead-letter-exchange": ""}) is None
 
 
 @lru_cache(KEPT_MAX)
 def effective_table(table: bytes, policy: bytes, operator_policy: bytes) -> bytes:
-    """The arguments that a queue follows, encoded.
+    """The effective arguments of a queue, encoded.
 
     Args:
         table: its own arguments.
         policy, operator_policy: the definitions; EMPTY for none.
     """
     arguments = decode_table(table)
-    by_policy = _combine(_settings(operator_policy), _settings(policy))
-    return encode_table(_combine(arguments, by_policy))
+    by_policy = _merge(_settings(operator_policy), _settings(policy))
+    return encode_table(_merge(arguments, by_policy))
 
 
 def effective_definition(policy: bytes, operator_policy: bytes) -> Arguments:
-    """What both policies of a thing say together, by RabbitMQ's keys."""
-    both = _combine(_renamed(operator_policy), _renamed(policy))
+    """The policy merged with the operator policy, by RabbitMQ's keys."""
+    both = _merge(_as_arguments(operator_policy), _as_arguments(policy))
     return {name.removeprefix("x-"): value for name, value in both.items()}
 
 
 def explain(
     declared: bytes, online: bytes, operator_policy: bytes, policy: bytes
 ) -> dict[str, tuple[Any, str]]:
-    """Each setting of a queue by RabbitMQ's key: the value that counts, and where it comes from.
+    """Each setting of a queue by RabbitMQ's key: its effective value and the source of that value.
 
     Args:
         declared, online: the queue's own arguments, and those that were changed while it ran.
@@ -135,38 +135,38 @@ def explain(
     sides = {
         "change": changed,
         "argument": {name: value for name, value in decode_table(declared).items() if name not in changed},
-        "operator_policy": _renamed(operator_policy),
-        "policy": _renamed(policy),
+        "operator_policy": _as_arguments(operator_policy),
+        "policy": _as_arguments(policy),
     }
     own = {**sides["argument"], **changed}
-    counts = _combine(own, _combine(sides["operator_policy"], sides["policy"]))
+    effective = _merge(own, _merge(sides["operator_policy"], sides["policy"]))
 
     def source(name: str) -> str:
         # By identity: NaN is not equal to itself.
-        return next(side for side, table in sides.items() if name in table and table[name] is counts[name])
+        return next(side for side, table in sides.items() if name in table and table[name] is effective[name])
 
-    return {name.removeprefix("x-"): (value, source(name)) for name, value in counts.items()}
+    return {name.removeprefix("x-"): (value, source(name)) for name, value in effective.items()}
 
 
-def _renamed(definition: bytes) -> dict[str, Any]:
+def _as_arguments(definition: bytes) -> dict[str, Any]:
     return {f"x-{key}": value for key, value in decode_table(definition or EMPTY).items()}
 
 
 def _settings(definition: bytes) -> dict[str, Any]:
-    """What changes the queue's behaviour."""
-    return {name: value for name, value in _renamed(definition).items() if _sets(name)}
+    """The keys of a definition that have an effect, as arguments."""
+    return {name: value for name, value in _as_arguments(definition).items() if _has_effect(name)}
 
 
-def _sets(name: str) -> bool:
+def _has_effect(name: str) -> bool:
     row = QUEUE_ARGUMENTS.get(name)
     return row is not None and row.by_policy and bool(row.setting)
 
 
-def _combine(stronger: Arguments, weaker: Arguments) -> dict[str, Any]:
+def _merge(stronger: Arguments, weaker: Arguments) -> dict[str, Any]:
     """Of a limit the lower value, of everything else the value of the stronger side."""
-    found = {**weaker, **stronger}
+    merged = {**weaker, **stronger}
     for name in LIMITS & stronger.keys() & weaker.keys():
         values = [side[name] for side in (stronger, weaker)]
         limits = [value for value in values if isinstance(value, int) and value >= 0]
-        found[name] = min(limits, default=values[0])
-    return found
+        merged[name] = min(limits, default=values[0])
+    return merged

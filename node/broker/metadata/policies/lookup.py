@@ -1,24 +1,25 @@
-"""Which policies count for a thing. This is worked out when somebody asks, and not when a policy changes.
+"""Resolves the policies of a queue or exchange lazily, on first use after a change.
 
-There may be very many queues. If a change of a policy touched each of them, the clients of every node would wait.
+There may be very many queues. If a policy change touched each of them, it would stall the clients of every node.
 """
 
 from collections.abc import Collection
 
 from node.broker.metadata.policies.definition import ALTERNATE
-from node.broker.metadata.policies.policy import Policy, first_for, in_order
+from node.broker.metadata.policies.policy import Policy, by_rank, first_matching
 
-Pair = tuple[Policy | None, Policy | None]
-"""The policy and the operator policy that count for a thing."""
+PolicyPair = tuple[Policy | None, Policy | None]
+"""The policy and the operator policy that apply to a queue or exchange."""
 
-_NONE: Pair = (None, None)
+_NONE: PolicyPair = (None, None)
 
 
 class VhostPolicies:
     """What a vhost sets for all of its queues and exchanges.
 
     Attributes:
-        ranked: its policies and its operator policies, each in order. The object is another one after each change.
+        ranked: its policies and its operator policies, each by rank. Every change replaces the tuple, which
+            invalidates the lookups.
         has_alternates: an exchange may have an alternate exchange by a policy.
         has_storage_quota: the vhost has a limit of stored bytes, so its queues must count them.
     """
@@ -30,35 +31,32 @@ class VhostPolicies:
         self.has_alternates = False
         self.has_storage_quota = False
 
-    def use(self, policies: Collection[Policy]) -> None:
-        """Follow these policies from now on."""
-        own = in_order([policy for policy in policies if not policy.is_operator])
-        self.ranked = own, in_order([policy for policy in policies if policy.is_operator])
+    def update(self, policies: Collection[Policy]) -> None:
+        own = by_rank([policy for policy in policies if not policy.is_operator])
+        self.ranked = own, by_rank([policy for policy in policies if policy.is_operator])
         self.has_alternates = any(ALTERNATE in policy.definition for policy in own)
 
 
 class PolicyLookup:
-    """One queue or exchange under the rules of its vhost. It keeps the answer until the policies change.
+    """Caches the policies of one queue or exchange until those of its vhost change.
 
     Args:
         kind: classic, quorum or exchange.
-        name: of the thing.
     """
 
-    __slots__ = ("_found", "_kind", "_name", "_seen", "rules")
+    __slots__ = ("_cached", "_cached_for", "_kind", "_name", "vhost_policies")
 
-    def __init__(self, rules: VhostPolicies, kind: str, name: str) -> None:
-        self.rules = rules
+    def __init__(self, vhost_policies: VhostPolicies, kind: str, name: str) -> None:
+        self.vhost_policies = vhost_policies
         self._kind = kind
         self._name = name
-        self._seen: object = None  # the policies for which `_found` is right
-        self._found = _NONE
+        self._cached_for: object = None  # the value of `ranked` that `_cached` was computed from
+        self._cached = _NONE
 
     @property
-    def policies(self) -> Pair:
-        """Those that count."""
-        ranked = self.rules.ranked
-        if ranked is not self._seen:
-            own, operator = [first_for(policies, self._kind, self._name) for policies in ranked]
-            self._seen, self._found = ranked, (own, operator)
-        return self._found
+    def policies(self) -> PolicyPair:
+        ranked = self.vhost_policies.ranked
+        if ranked is not self._cached_for:
+            own, operator = [first_matching(policies, self._kind, self._name) for policies in ranked]
+            self._cached_for, self._cached = ranked, (own, operator)
+        return self._cached

@@ -1,4 +1,6 @@
-"""Parameters: values that the cluster keeps for plugins and tools. No queue or exchange depends on them."""
+"""Runtime parameters: JSON values that the cluster stores for plugins and tools. No queue or exchange depends on
+them.
+"""
 
 import json
 from typing import Any, NamedTuple
@@ -12,7 +14,7 @@ VALUE_SIZE_MAX = 64 * 1024
 
 
 class JsonText(str):
-    """Stands for a value that an earlier release has stored with more levels than are safe to decode: its JSON."""
+    """The undecoded JSON of a value that an earlier release has stored, and that nests too deep to decode safely."""
 
     __slots__ = ()
 
@@ -28,7 +30,6 @@ class Parameter(NamedTuple):
 
     @property
     def value(self) -> Any:
-        """The value."""
         return _read_value(self.text)
 
 

@@ -1,4 +1,4 @@
-"""A policy: for which queues and exchanges it is, and which of several counts."""
+"""A policy: which queues and exchanges it matches, and which of several matching policies wins."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
@@ -15,15 +15,14 @@ APPLY_TO = {
     "streams": (),
     "exchanges": ("exchange",),
 }
-"""RabbitMQ's words, and the things that each means here."""
+"""RabbitMQ's values of `apply-to`, and the kinds of entities that each covers."""
 
 
 def check_apply_to(apply_to: str) -> None:
-    """Raise 406 for what is none of these words."""
     if apply_to not in APPLY_TO:
-        known = ", ".join(APPLY_TO)
+        choices = ", ".join(APPLY_TO)
         raise PreconditionFailed(
-            f"Validation failed\n\napply-to '{apply_to}' unrecognised; there are {known}\n"
+            f"Validation failed\n\napply-to '{apply_to}' unrecognised; there are {choices}\n"
         )
 
 
@@ -33,12 +32,12 @@ class Policy:
 
     Args:
         uid: rises with the order of creation.
-        is_operator: it bounds what others have set.
+        is_operator: it caps what arguments and policies set.
         pattern: as it was written.
-        automaton: the same as a table, see node/broker/regex/automaton.py.
+        automaton: the compiled pattern, see node/broker/regex/automaton.py.
         apply_to: a key of `APPLY_TO`.
-        priority: of several policies for one queue, the one with the highest counts; then the oldest.
-        table: the definition, encoded (values.py).
+        priority: the highest wins; among equals the oldest.
+        table: the definition, encoded (`argument_tables`).
     """
 
     uid: int
@@ -57,20 +56,19 @@ class Policy:
         return decode_table(self.table)
 
     def applies_to(self, kind: str, name: str) -> bool:
-        """Whether it is for this thing. Args: kind: classic, quorum or exchange."""
+        """Args: kind: classic, quorum or exchange."""
         return kind in APPLY_TO.get(self.apply_to, ()) and decode_automaton(self.automaton).matches(name)
 
     @property
     def rank(self) -> tuple[int, int]:
-        """Of two policies for one thing, the one with the lower rank counts."""
+        """Of two matching policies, the one with the lower rank wins."""
         return -self.priority, self.uid
 
 
-def in_order(policies: Iterable[Policy]) -> tuple[Policy, ...]:
-    """The one that counts first comes first."""
+def by_rank(policies: Iterable[Policy]) -> tuple[Policy, ...]:
     return tuple(sorted(policies, key=lambda policy: policy.rank))
 
 
-def first_for(policies: Iterable[Policy], kind: str, name: str) -> Policy | None:
-    """The policy that counts for this thing. Args: policies: in order."""
+def first_matching(policies: Iterable[Policy], kind: str, name: str) -> Policy | None:
+    """Args: policies: sorted by rank."""
     return next((policy for policy in policies if policy.applies_to(kind, name)), None)

@@ -16,7 +16,7 @@ from node.broker.metadata.accounts.permissions import (
 )
 from node.broker.metadata.effects import UserChanged
 from node.broker.metadata.records import Permission, TopicPermission, UserRecord
-from node.broker.metadata.rows import PermissionRow, RowKind, TopicRow
+from node.broker.metadata.rows import PermissionRow, RowKind, TopicPermissionRow
 from node.broker.metadata.state.context import MetadataContext, check_name_size, split_tags
 from node.errors import AccessRefused, NotAllowed, NotFound
 
@@ -28,10 +28,12 @@ class Accounts:
         self._context = context
         self._users: dict[str, UserRecord] = {}
         self._permissions: dict[str, dict[str, PermissionRow]] = {}  # by user, vhost
-        self._topic_permissions: dict[tuple[str, str], dict[str, TopicRow]] = {}  # by (user, vhost), exchange
+        self._topic_permissions: dict[
+            tuple[str, str], dict[str, TopicPermissionRow]
+        ] = {}  # by (user, vhost), exchange
 
     def user(self, name: str) -> UserRecord | None:
-        """The user of this name. Check the password with passwords.verify_password."""
+        """See `verify_password` for the check of a password."""
         return self._users.get(name)
 
     def users(self) -> Iterator[UserRecord]:
@@ -39,12 +41,12 @@ class Accounts:
         return iter(list(self._users.values()))
 
     def permission(self, user: str, vhost: str) -> Permission | None:
-        """What the user may do in the vhost; None: not even enter."""
+        """None if the user has no access to the vhost."""
         row = self._permissions.get(user, {}).get(vhost)
         return row.permission if row is not None else None
 
     def check_vhost_access(self, user: str, vhost: str) -> NotAllowed | None:
-        """530 where connection.open must be refused."""
+        """The 530 if connection.open must be refused."""
         if vhost not in self._context.vhosts:
             return NotAllowed(f"vhost {vhost} not found")
         if self.permission(user, vhost) is None:
@@ -52,7 +54,7 @@ class Accounts:
         return None
 
     def vhosts_of(self, user: str) -> list[str]:
-        """The vhosts that a user may enter."""
+        """The vhosts that a user may access."""
         return list(self._permissions.get(user, {}))
 
     def permissions(self) -> Iterator[tuple[str, str, Permission]]:
@@ -76,7 +78,7 @@ class Accounts:
         )
 
     def check_access(self, user: str, vhost: str, action: str, kind: str, name: str) -> AccessRefused | None:
-        """403 where the user may not do that.
+        """The 403 if the user's permissions deny an action.
 
         Args:
             action: configure, write or read.
@@ -91,7 +93,7 @@ class Accounts:
     def check_topic(
         self, user: str, vhost: str, action: str, exchange: str, routing_keys: Iterable[str]
     ) -> AccessRefused | None:
-        """403 where the user may not use one of the routing keys at a topic exchange; others know no such bounds.
+        """The 403 if topic permissions deny one of the routing keys. They apply to topic exchanges only.
 
         Args:
             action: write or read.
@@ -103,8 +105,8 @@ class Accounts:
         if node is None or node.record.type != "topic":
             return None
         pattern = expand_variables(getattr(row.permission, action), user, vhost)
-        refused = [key for key in routing_keys if not allows(pattern, key)]
-        return topic_access_error(refused[0], exchange, vhost, user) if refused else None
+        denied = [key for key in routing_keys if not allows(pattern, key)]
+        return topic_access_error(denied[0], exchange, vhost, user) if denied else None
 
     def require_user(self, name: str) -> UserRecord:
         record = self._users.get(name)
@@ -199,7 +201,7 @@ class Accounts:
         return True
 
     def _put_topic_permission(self, uid: int, user: str, vhost: str, exchange: str, *patterns: str) -> None:
-        row = TopicRow(uid, user, vhost, exchange, TopicPermission(*patterns))
+        row = TopicPermissionRow(uid, user, vhost, exchange, TopicPermission(*patterns))
         self._topic_permissions.setdefault((user, vhost), {})[exchange] = row
         self._context.routes_version.increment()
         self._context.rows.put(RowKind.TOPIC_PERMISSION, uid, row)

@@ -100,5 +100,5 @@ class Policies:
 
     def _update_vhost(self, vhost: str) -> None:
         host = self._context.vhosts[vhost]
-        host.rules.use(self._policies[vhost].values())
-        host.changed()
+        host.vhost_policies.update(self._policies[vhost].values())
+        host.invalidate_routes()

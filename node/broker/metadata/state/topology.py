@@ -11,9 +11,9 @@ from typing import Any
 from node.broker.argument_tables import decode_table
 from node.broker.events import EVENT_EXCHANGE, EVENT_VHOST
 from node.broker.exchanges.routable import RoutableMessage
-from node.broker.metadata.declare_checks import exchange_title, locked, queue_title
+from node.broker.metadata.declare_checks import describe_exchange, describe_queue, locked_error
 from node.broker.metadata.effects import QueueDeleted, QueueEnd
-from node.broker.metadata.graph import IMPLIED, Binding, BindingKey, ExchangeNode, QueueNode
+from node.broker.metadata.graph import IMPLICIT_UID, Binding, BindingKey, ExchangeNode, QueueNode
 from node.broker.metadata.policies.lookup import PolicyLookup
 from node.broker.metadata.records import BindingRecord, ExchangeRecord, Owner, QueueRecord, RouteTrace
 from node.broker.metadata.rows import OnlineRow, RowKind
@@ -36,29 +36,27 @@ class Topology:
 
     @property
     def has_event_bindings(self) -> bool:
-        """Whether anything is bound to the event exchange. If not, nobody makes events."""
+        """Whether anything is bound to the event exchange. If not, no events are generated."""
         host = self._vhosts.get(EVENT_VHOST)
         return host is not None and bool(host.exchanges[EVENT_EXCHANGE].outgoing)
 
     def exchange(self, vhost: str, name: str) -> ExchangeRecord | None:
         """The exchange of this name; '' is the default exchange."""
-        found = self._vhosts.get(vhost)
-        node = found.exchanges.get(name) if found is not None else None
+        host = self._vhosts.get(vhost)
+        node = host.exchanges.get(name) if host is not None else None
         return node.record if node is not None else None
 
     def exchanges(self, vhost: str) -> Iterator[ExchangeRecord]:
         """All exchanges of a vhost, the default exchange first."""
-        found = self._vhosts.get(vhost)
-        return (node.record for node in (list(found.exchanges.values()) if found is not None else ()))
+        host = self._vhosts.get(vhost)
+        return (node.record for node in (list(host.exchanges.values()) if host is not None else ()))
 
     def queue(self, vhost: str, name: str) -> QueueRecord | None:
-        """The queue of this name."""
-        found = self._vhosts.get(vhost)
-        node = found.queues.get(name) if found is not None else None
+        host = self._vhosts.get(vhost)
+        node = host.queues.get(name) if host is not None else None
         return node.record if node is not None else None
 
     def queue_by_uid(self, uid: int) -> QueueRecord | None:
-        """The queue with this uid, in whatever vhost."""
         node = self._queues.get(uid)
         return node.record if node is not None else None
 
@@ -68,95 +66,97 @@ class Topology:
 
     @property
     def queue_count(self) -> int:
-        """How many queues there are, in all vhosts."""
         return len(self._queues)
 
     def queues(self, vhost: str | None = None) -> Iterator[QueueRecord]:
         """All queues of a vhost, or of all vhosts, by uid."""
         if vhost is None:
             return (node.record for node in list(self._queues.values()))
-        found = self._vhosts.get(vhost)
-        return (node.record for node in (list(found.queues.values()) if found is not None else ()))
+        host = self._vhosts.get(vhost)
+        return (node.record for node in (list(host.queues.values()) if host is not None else ()))
 
     def bindings(self, vhost: str) -> Iterator[BindingRecord]:
-        """All bindings of a vhost; first those that every queue has to the default exchange."""
-        found = self._vhosts.get(vhost)
-        names = list(found.queues) if found is not None else []
-        implied = (BindingRecord(vhost, "", name, False, name, {}) for name in names)
-        return chain(implied, self.explicit_bindings(vhost))
+        """All bindings of a vhost, beginning with the implicit ones of the default exchange."""
+        host = self._vhosts.get(vhost)
+        names = list(host.queues) if host is not None else []
+        implicit = (BindingRecord(vhost, "", name, False, name, {}) for name in names)
+        return chain(implicit, self.explicit_bindings(vhost))
 
-    def explicit_bindings(self, vhost: str, most: int | None = None) -> Iterator[BindingRecord]:
-        """The bindings of a vhost that somebody has made. Args: most: of each exchange."""
-        return map(_record, self._made(vhost, most))
+    def explicit_bindings(self, vhost: str, limit: int | None = None) -> Iterator[BindingRecord]:
+        """The declared bindings of a vhost. Args: limit: for each exchange."""
+        return map(_record, self._explicit(vhost, limit))
 
     def bindings_at(
-        self, vhost: str, name: str, most: int | None = None, *, is_exchange: bool
+        self, vhost: str, name: str, limit: int | None = None, *, is_exchange: bool
     ) -> Iterator[BindingRecord]:
-        """The same of one queue, or of one exchange in both directions."""
-        return map(_record, self._at(vhost, name, most, is_exchange=is_exchange))
+        """The declared bindings of one queue, or those from and to one exchange."""
+        return map(_record, self._attached(vhost, name, limit, is_exchange=is_exchange))
 
     def has_binding(self, vhost: str, source: str, key: BindingKey) -> bool:
-        """Whether an exchange has this binding."""
-        found = self._vhosts.get(vhost)
-        exchange = found.exchanges.get(source) if found is not None else None
+        host = self._vhosts.get(vhost)
+        exchange = host.exchanges.get(source) if host is not None else None
         return exchange is not None and key in exchange.outgoing
 
     def search_bindings(
         self, vhost: str, text: str, name: str | None = None, *, is_exchange: bool = False
     ) -> Iterator[BindingRecord | None]:
-        """Those of them whose names or routing key contain a text. None stands for each of the others.
+        """The declared bindings whose names or routing key contain a text.
+
+        Yields None for each of the others, so that the caller can yield to the event loop.
 
         Args:
-            vhost: the vhost.
-            text: in small letters.
-            name: only the bindings at this queue, or exchange, are wanted. Its own name does not count.
-            is_exchange: what the name is.
+            text: in lower case.
+            name: only bindings of this queue or exchange. Its own name is not searched.
         """
-        found = self._made(vhost) if name is None else self._at(vhost, name, is_exchange=is_exchange)
-        for binding in found:
+        bindings = (
+            self._explicit(vhost) if name is None else self._attached(vhost, name, is_exchange=is_exchange)
+        )
+        for binding in bindings:
             source, destination = binding.source.record.name, binding.destination.record.name
-            words = f"{'' if source == name else source}\n{'' if destination == name else destination}"
-            yield _record(binding) if text in f"{words}\n{binding.routing_key}".lower() else None
+            names = f"{'' if source == name else source}\n{'' if destination == name else destination}"
+            yield _record(binding) if text in f"{names}\n{binding.routing_key}".lower() else None
 
-    def _made(self, vhost: str, most: int | None = None) -> Iterator[Binding]:
-        found = self._vhosts.get(vhost)
-        if found is None:
+    def _explicit(self, vhost: str, limit: int | None = None) -> Iterator[Binding]:
+        host = self._vhosts.get(vhost)
+        if host is None:
             return
-        if most is not None:
-            for node in list(found.exchanges.values()):
-                yield from list(islice(node.outgoing.values(), most))
+        if limit is not None:
+            for node in list(host.exchanges.values()):
+                yield from list(islice(node.outgoing.values(), limit))
             return
         # An exchange may have 100,000 bindings, and a queue has few. It takes long to copy a long list in one go.
-        targets: list[QueueNode | ExchangeNode] = [*found.queues.values(), *found.exchanges.values()]
+        targets: list[QueueNode | ExchangeNode] = [*host.queues.values(), *host.exchanges.values()]
         for target in targets:
             yield from list(target.incoming.values())
 
-    def _at(self, vhost: str, name: str, most: int | None = None, *, is_exchange: bool) -> Iterator[Binding]:
-        found = self._vhosts.get(vhost)
-        if found is None:
+    def _attached(
+        self, vhost: str, name: str, limit: int | None = None, *, is_exchange: bool
+    ) -> Iterator[Binding]:
+        host = self._vhosts.get(vhost)
+        if host is None:
             return iter(())
-        node: ExchangeNode | QueueNode | None = (found.exchanges if is_exchange else found.queues).get(name)
-        leaving = list(islice(node.outgoing.values(), most)) if isinstance(node, ExchangeNode) else []
-        coming = list(islice(node.incoming.values(), most)) if node is not None else []
-        return chain(leaving, (binding for binding in coming if binding.source is not node))
+        node: ExchangeNode | QueueNode | None = (host.exchanges if is_exchange else host.queues).get(name)
+        outgoing = list(islice(node.outgoing.values(), limit)) if isinstance(node, ExchangeNode) else []
+        incoming = list(islice(node.incoming.values(), limit)) if node is not None else []
+        return chain(outgoing, (binding for binding in incoming if binding.source is not node))
 
     def route(
         self, vhost: str, exchange: str, routing_key: str, message: RoutableMessage
     ) -> tuple[QueueRecord, ...] | None:
         """The queues that a message reaches, each once, by uid; () if none.
 
-        None if there is no such exchange. `headers` is called once for each headers exchange on the way.
+        None if there is no such exchange. `message.headers` is called once for each headers exchange on the way.
         Internal exchanges and permissions are the caller's to check.
         """
-        found = self._vhosts.get(vhost)
-        return found.route(exchange, routing_key, message) if found is not None else None
+        host = self._vhosts.get(vhost)
+        return host.route(exchange, routing_key, message) if host is not None else None
 
     def route_all(
         self, vhost: str, exchange: str, routing_keys: Sequence[str], message: RoutableMessage
     ) -> tuple[QueueRecord, ...] | None:
-        """As `route`, for a message with several routing keys (CC, BCC); not kept."""
-        found = self._vhosts.get(vhost)
-        return found.route_all(exchange, routing_keys, message) if found is not None else None
+        """As `route`, for a message with several routing keys (CC, BCC). The result is not cached."""
+        host = self._vhosts.get(vhost)
+        return host.route_all(exchange, routing_keys, message) if host is not None else None
 
     def trace(
         self,
@@ -168,12 +168,12 @@ class Topology:
         bindings_max: int,
     ) -> RouteTrace | None:
         """As `route_all`, with the first `bindings_max` bindings that the message would follow."""
-        found = self._vhosts.get(vhost)
-        traced = found.trace(exchange, routing_keys, message) if found is not None else None
+        host = self._vhosts.get(vhost)
+        traced = host.trace(exchange, routing_keys, message) if host is not None else None
         if traced is None:
             return None
         queues, followed = traced[0], traced[1][:bindings_max]
-        alternates = [binding for binding in followed if binding.uid == IMPLIED and binding.to_exchange]
+        alternates = [binding for binding in followed if binding.uid == IMPLICIT_UID and binding.to_exchange]
         return RouteTrace(
             queues,
             tuple([_record(binding) for binding in followed if binding not in alternates]),
@@ -181,19 +181,17 @@ class Topology:
         )
 
     def find_queue(self, vhost: str, name: str, owner: Owner) -> QueueRecord | SoftError:
-        """The queue, if there is one and `owner` may use it (passive declare, consume, get, purge, delete);
-        404, 405.
-        """
+        """The queue, or 404, or 405 if it is exclusive to another owner. For methods that need no command."""
         record = self.queue(vhost, name)
         if record is None:
-            return NotFound(f"no {queue_title(vhost, name)}")
+            return NotFound(f"no {describe_queue(vhost, name)}")
         if record.owner is not None and record.owner != owner:
-            return locked(record)
+            return locked_error(record)
         return record
 
     def find_exchange(self, vhost: str, name: str) -> ExchangeRecord | SoftError:
-        """The exchange, if there is one (passive declare, publish); 404."""
-        return self.exchange(vhost, name) or NotFound(f"no {exchange_title(vhost, name)}")
+        """The exchange, or 404."""
+        return self.exchange(vhost, name) or NotFound(f"no {describe_exchange(vhost, name)}")
 
     # -- for the machine
 
@@ -207,7 +205,7 @@ class Topology:
         return node
 
     def put_online(self, node: QueueNode, record: QueueRecord) -> None:
-        """Somebody has changed arguments of a queue while it runs."""
+        """Store the arguments of a queue that were changed online."""
         self._drop_online(node.record)
         self._context.rows.put(RowKind.ONLINE, record.changed, OnlineRow(record.uid, record.online))
         self._vhosts[record.vhost].change_queue(node, record)
@@ -250,16 +248,22 @@ class Topology:
             case RowKind.EXCHANGE:
                 vhost, name, type_, durable, auto_delete, internal, raw = fields
                 host, table = self._vhosts[vhost], decode_table(raw)
-                governed = PolicyLookup(host.rules, "exchange", name)
+                policy_lookup = PolicyLookup(host.vhost_policies, "exchange", name)
                 host.add_exchange(
-                    ExchangeRecord(uid, vhost, name, type_, durable, auto_delete, internal, table, governed)
+                    ExchangeRecord(
+                        uid, vhost, name, type_, durable, auto_delete, internal, table, policy_lookup
+                    )
                 )
             case RowKind.QUEUE:
                 vhost, name, group, durable, auto_delete, arguments, exclusive, node, session = fields
                 owner = Owner(node, session) if exclusive else None
-                governed = PolicyLookup(self._vhosts[vhost].rules, settings_of(arguments).type, name)
+                policy_lookup = PolicyLookup(
+                    self._vhosts[vhost].vhost_policies, settings_of(arguments).type, name
+                )
                 self.put_queue(
-                    QueueRecord(uid, vhost, name, group, durable, auto_delete, arguments, owner, governed)
+                    QueueRecord(
+                        uid, vhost, name, group, durable, auto_delete, arguments, owner, policy_lookup
+                    )
                 )
             case RowKind.BINDING:
                 vhost, source, to_exchange, destination, key, arguments = fields

@@ -17,9 +17,9 @@ from node.broker.metadata.declare_checks import (
     check_queue_arguments,
     check_same_exchange,
     check_same_queue,
-    exchange_title,
-    locked,
-    queue_title,
+    describe_exchange,
+    describe_queue,
+    locked_error,
 )
 from node.broker.metadata.effects import ExchangeDeclared, QueueDeclared, QueueEnd
 from node.broker.metadata.graph import ExchangeNode, QueueNode
@@ -50,10 +50,10 @@ class TopologyCommands:
             return None
         return host.exchanges.get(name)
 
-    def _find_exchange(self, host: Vhost, name: str) -> ExchangeNode:
+    def _require_exchange(self, host: Vhost, name: str) -> ExchangeNode:
         node = self._exchange(host, name)
         if node is None:
-            raise NotFound(f"no {exchange_title(host.name, name)}")
+            raise NotFound(f"no {describe_exchange(host.name, name)}")
         return node
 
     def apply_declare_exchange(
@@ -71,16 +71,18 @@ class TopologyCommands:
         kind = ExchangeType.find(exchange_type, self._context.version)
         _check_not_default(name)
         table = decode_table(arguments)
-        wanted = ExchangeRecord(0, vhost, name, exchange_type, durable, auto_delete, internal, table)
+        requested = ExchangeRecord(0, vhost, name, exchange_type, durable, auto_delete, internal, table)
         node = self._exchange(host, name)
         if node is not None:
-            check_same_exchange(node.record, wanted)
+            check_same_exchange(node.record, requested)
             return ExchangeDeclared(node.record, created=False)
         _check_not_reserved("exchange", name)
         check_alternate(vhost, name, table)
         kind.check_arguments(table, self._context.version)
         record = replace(
-            wanted, uid=self._context.new_uid(meta), governed=PolicyLookup(host.rules, "exchange", name)
+            requested,
+            uid=self._context.new_uid(meta),
+            policy_lookup=PolicyLookup(host.vhost_policies, "exchange", name),
         )
         return ExchangeDeclared(host.add_exchange(record).record, created=True)
 
@@ -88,12 +90,12 @@ class TopologyCommands:
         host = self._context.require_vhost(vhost)
         _check_not_default(name)
         if name.startswith(RESERVED_PREFIX):
-            raise AccessRefused(f"deletion of system {exchange_title(vhost, name)} not allowed")
+            raise AccessRefused(f"deletion of system {describe_exchange(vhost, name)} not allowed")
         node = host.exchanges.get(name)
         if node is None:
             return
         if if_unused and node.outgoing:
-            raise PreconditionFailed(f"{exchange_title(vhost, name)} in use")
+            raise PreconditionFailed(f"{describe_exchange(vhost, name)} in use")
         host.remove_exchange(node)
 
     # bindings
@@ -103,10 +105,10 @@ class TopologyCommands:
     ) -> None:
         host = self._context.require_vhost(vhost)
         _check_not_default(exchange)
-        source = self._find_exchange(host, exchange)
+        source = self._require_exchange(host, exchange)
         target = host.queues.get(queue)
         if target is None:
-            raise NotFound(f"no {queue_title(vhost, queue)}")
+            raise NotFound(f"no {describe_queue(vhost, queue)}")
         _check_owner(target, Owner(meta.origin, session))
         self._bind(meta, host, source, target, key, arguments)
 
@@ -116,8 +118,8 @@ class TopologyCommands:
         host = self._context.require_vhost(vhost)
         _check_not_default(source)
         _check_not_default(destination)
-        node = self._find_exchange(host, source)
-        target = self._find_exchange(host, destination)
+        node = self._require_exchange(host, source)
+        target = self._require_exchange(host, destination)
         if is_event_exchange(vhost, destination):
             raise AccessRefused(NO_DESTINATION)
         self._bind(meta, host, node, target, key, arguments)
@@ -142,7 +144,7 @@ class TopologyCommands:
         binding = (False, queue, key, arguments)
         node, target = host.exchanges.get(exchange), host.queues.get(queue)
         if target is not None and node is not None and binding in node.outgoing:
-            # What is not bound is unbound already, whoever asks.
+            # Unbinding what is not bound succeeds for any session.
             _check_owner(target, Owner(meta.origin, session))
         _unbind(host, exchange, binding)
 
@@ -194,11 +196,11 @@ class TopologyCommands:
         )
         if "x-name-prefix" in table:
             arguments = encode_table({key: table[key] for key in table if key != "x-name-prefix"})
-        place = transient_group_of(meta.origin) if exclusive else group
+        home_group = transient_group_of(meta.origin) if exclusive else group
         flags = (durable and not exclusive, auto_delete)
-        governed = PolicyLookup(host.rules, settings_of(arguments).type, name)
+        policy_lookup = PolicyLookup(host.vhost_policies, settings_of(arguments).type, name)
         record = QueueRecord(
-            self._context.new_uid(meta), vhost, name, place, *flags, arguments, owner, governed
+            self._context.new_uid(meta), vhost, name, home_group, *flags, arguments, owner, policy_lookup
         )
         self._topology.put_queue(record)
         return QueueDeclared(record, created=True)
@@ -206,9 +208,9 @@ class TopologyCommands:
     def apply_change_queue(self, meta: Meta, vhost: str, name: str, arguments: bytes) -> QueueRecord:
         node = self._context.require_vhost(vhost).queues.get(name)
         if node is None:
-            raise NotFound(f"no {queue_title(vhost, name)}")
+            raise NotFound(f"no {describe_queue(vhost, name)}")
         if node.record.exclusive:
-            raise locked(node.record)
+            raise locked_error(node.record)
         online = encode_table(changed_online(node.record, decode_table(arguments)))
         if online != node.record.online:
             self._topology.put_online(
@@ -230,7 +232,7 @@ def _unbind(host: Vhost, source: str, key: tuple[bool, str, str, bytes]) -> None
 
 def _check_owner(queue: QueueNode, owner: Owner) -> None:
     if queue.record.owner is not None and queue.record.owner != owner:
-        raise locked(queue.record)
+        raise locked_error(queue.record)
 
 
 def _check_not_default(exchange: str) -> None:

@@ -43,7 +43,9 @@ class Matches(Resource, path="matches/{vhost}"):
         table = await _read(pattern)
         metadata = call.node.core.metadata
         queues = ((record.type, record.name) for record in metadata.topology.queues(vhost))
-        records = (each for each in metadata.topology.exchanges(vhost) if apply_to is None or each.governed)
+        records = (
+            each for each in metadata.topology.exchanges(vhost) if apply_to is None or each.policy_lookup
+        )
         exchanges = (("exchange", record.name) for record in records)
         if apply_to is None:
             # Permissions know the default exchange by a name, and policies do not know it.
