@@ -312,7 +312,7 @@ def set_policy(
     """
     check_apply_to(apply_to)
     if not -PRIORITY_BIAS <= priority < PRIORITY_BIAS:
-        raise PreconditionFailed(f"{priority} is no valid priority")
+        raise PreconditionFailed(f"{priority} is not a valid priority")
     check_definition(definition, is_operator=is_operator)
     automaton = compile_pattern(pattern)
     names = (is_operator, vhost, name)

@@ -1,5 +1,5 @@
-"""Definitions: all that was declared and set up in a cluster, as one JSON object that RabbitMQ can read and write, too.
+"""Export and import of definitions: a cluster's metadata as one JSON object that RabbitMQ can read and write, too.
 
-Each kind of thing is a `Section` (section.py). `definitions.py` writes all sections. `plan.py` compares a file with
-what is there, and says what an import would change. `importer.py` has it changed. Nothing here knows HTTP or files.
+Each kind of entity is a `Section` (section.py). `definitions.py` exports all sections. `plan.py` diffs a file
+against the metadata, and `importer.py` applies that plan. Nothing here knows HTTP or the file system.
 """

@@ -18,164 +18,156 @@ from node.management.definitions.section import (
     EntityKey,
     InvalidDefinitions,
     Section,
-    flag,
-    shown,
-    table,
-    text,
+    describe,
+    get_bool,
+    get_object,
+    get_string,
 )
 
 
 class VhostSection(Section):
-    """The vhosts."""
-
     name = "vhosts"
     title = "vhost"
-    members = frozenset({"name", "description", "tags", "metadata", "default_queue_type", "tracing"})
+    fields = frozenset({"name", "description", "tags", "metadata", "default_queue_type", "tracing"})
     identity = ("name",)
     is_in_vhost = False
 
-    def present(self, metadata: MetadataMachine) -> Iterable[Entity]:
-        """All of them."""
-        for name in metadata.vhosts.names():
-            notes = metadata.vhosts.metadata(name)
-            yield {"name": name, "description": notes.description, "tags": list(notes.tags)}
+    def existing(self, metadata: MetadataMachine) -> Iterable[Entity]:
 
-    def read(self, written: Entity) -> Entity:
-        """A vhost. Newer versions of RabbitMQ have what people wrote about it in `metadata`."""
-        vhost: Entity = {"name": text(written, "name")}
-        notes = table(written, "metadata") | written
-        if "description" in notes:
-            vhost["description"] = text(notes, "description", "")
-        if "tags" in notes:
-            vhost["tags"] = _tags(notes)
+        for name in metadata.vhosts.names():
+            info = metadata.vhosts.metadata(name)
+            yield {"name": name, "description": info.description, "tags": list(info.tags)}
+
+    def parse(self, raw: Entity) -> Entity:
+        """Newer versions of RabbitMQ nest the description and the tags in `metadata`."""
+        vhost: Entity = {"name": get_string(raw, "name")}
+        info = get_object(raw, "metadata") | raw
+        if "description" in info:
+            vhost["description"] = get_string(info, "description", "")
+        if "tags" in info:
+            vhost["tags"] = _tags(info)
         return vhost
 
-    def without_effect(self, written: Entity) -> Iterator[str]:
+    def warnings(self, raw: Entity) -> Iterator[str]:
         """Warren has neither tracing nor a default type of queues."""
-        yield from super().without_effect(written)
-        kind = (table(written, "metadata") | written).get("default_queue_type")
+        yield from super().warnings(raw)
+        kind = (get_object(raw, "metadata") | raw).get("default_queue_type")
         if kind not in (None, "", "classic", "undefined"):
             yield "default_queue_type has no effect: a queue without x-queue-type counts as classic"
-        if written.get("tracing"):
+        if raw.get("tracing"):
             yield "tracing has no effect: Warren cannot trace messages"
 
-    def commands(self, thing: Entity) -> list[Command]:
-        """Make it, and keep what people wrote about it."""
-        name, notes = thing["name"], VhostMetadata(thing.get("description", ""), tuple(thing.get("tags", ())))
-        make: Command = lambda request_id: changes.add_vhost(request_id, name)  # noqa: E731
-        return [make, lambda request_id: changes.set_vhost_metadata(request_id, name, notes)]
+    def commands(self, entity: Entity) -> list[Command]:
+        name, info = (
+            entity["name"],
+            VhostMetadata(entity.get("description", ""), tuple(entity.get("tags", ()))),
+        )
+        add_vhost: Command = lambda request_id: changes.add_vhost(request_id, name)  # noqa: E731
+        return [add_vhost, lambda request_id: changes.set_vhost_metadata(request_id, name, info)]
 
-    def needs(self, thing: Entity) -> list[EntityKey]:  # noqa: ARG002  # the same for all
-        """Nothing."""
+    def dependencies(self, entity: Entity) -> list[EntityKey]:  # noqa: ARG002  # the same for all
+
         return []
 
 
 class UserSection(Section):
-    """The users, with the hashes of their passwords."""
-
     name = "users"
     title = "user"
-    members = frozenset({"name", "tags", "administrator", "password_hash", "hashing_algorithm", "limits"})
+    fields = frozenset({"name", "tags", "administrator", "password_hash", "hashing_algorithm", "limits"})
     identity = ("name",)
     is_in_vhost = False
 
-    def present(self, metadata: MetadataMachine) -> Iterable[Entity]:
-        """All of them."""
+    def existing(self, metadata: MetadataMachine) -> Iterable[Entity]:
+
         for user in metadata.accounts.users():
             limits = metadata.limits.of(Scope.USER, user.name)
             yield {"name": user.name, **hash_of(user), "tags": list(user.tags), "limits": dict(limits)}
 
-    def written(self, thing: Entity) -> Entity:
-        """The user as RabbitMQ can have it, too."""
-        return portable(thing)
+    def to_json(self, entity: Entity) -> Entity:
+        return portable(entity)
 
-    def read(self, written: Entity) -> Entity:
-        """A user. What the file does not say stays as it is."""
-        user: Entity = {"name": text(written, "name"), "tags": sorted(_tags(written))}
-        if "password" in written:
-            raise InvalidDefinitions(f"password must be a text, without a password_hash, in {shown(written)}")
-        if "tags" not in written and flag(written, "administrator"):  # from before there were tags
+    def parse(self, raw: Entity) -> Entity:
+        """A field that the file omits keeps its current value."""
+        user: Entity = {"name": get_string(raw, "name"), "tags": sorted(_tags(raw))}
+        if "password" in raw:
+            raise InvalidDefinitions(
+                f"password must be a string, without a password_hash, in {describe(raw)}"
+            )
+        if "tags" not in raw and get_bool(raw, "administrator"):  # from before there were tags
             user["tags"] = ["administrator"]
-        if "password_hash" in written and not _flaw_of_hash(written):
-            user |= {key: text(written, key) for key in ("password_hash", "hashing_algorithm")}
-        if "limits" in written:
-            user["limits"] = table(written, "limits")
+        if "password_hash" in raw and not _hash_error(raw):
+            user |= {key: get_string(raw, key) for key in ("password_hash", "hashing_algorithm")}
+        if "limits" in raw:
+            user["limits"] = get_object(raw, "limits")
         return user
 
-    def without_effect(self, written: Entity) -> Iterator[str]:
-        """RabbitMQ imports a user with a hash that fits no password. A certificate or a later password lets it in."""
-        yield from super().without_effect(written)
-        if "password_hash" in written and (flaw := _flaw_of_hash(written)):
-            yield f"the password is not set: {flaw}"
+    def warnings(self, raw: Entity) -> Iterator[str]:
+        """Like RabbitMQ, import a user whose hash is invalid: a certificate or a later password lets it in."""
+        yield from super().warnings(raw)
+        if "password_hash" in raw and (error := _hash_error(raw)):
+            yield f"the password is not set: {error}"
 
-    def commands(self, thing: Entity) -> list[Command]:
-        """Add the user, or change all of it."""
-        name, tags = thing["name"], tuple(thing["tags"])
-        salt, digest = import_hash(thing.get("password_hash", ""), thing.get("hashing_algorithm", ""))
+    def commands(self, entity: Entity) -> list[Command]:
+        name, tags = entity["name"], tuple(entity["tags"])
+        salt, digest = import_hash(entity.get("password_hash", ""), entity.get("hashing_algorithm", ""))
         commands: list[Command] = [lambda request_id: changes.add_user(request_id, name, salt, digest, tags)]
-        if "limits" in thing:
-            limits = dict.fromkeys(LIMIT_NAMES[Scope.USER]) | thing["limits"]
+        if "limits" in entity:
+            limits = dict.fromkeys(LIMIT_NAMES[Scope.USER]) | entity["limits"]
             commands.append(lambda request_id: changes.set_limits(request_id, Scope.USER, name, limits))
         return commands
 
-    def needs(self, thing: Entity) -> list[EntityKey]:  # noqa: ARG002  # the same for all
-        """Nothing."""
+    def dependencies(self, entity: Entity) -> list[EntityKey]:  # noqa: ARG002  # the same for all
+
         return []
 
 
 class PermissionSection(Section):
-    """What users may do in vhosts."""
-
     name = "permissions"
     title = "permission"
-    members = frozenset({"user", "vhost", "configure", "write", "read"})
+    fields = frozenset({"user", "vhost", "configure", "write", "read"})
     identity = ("vhost", "user")
     is_in_vhost = False
 
-    def present(self, metadata: MetadataMachine) -> Iterable[Entity]:
-        """All of them."""
+    def existing(self, metadata: MetadataMachine) -> Iterable[Entity]:
+
         for user, vhost, permission in metadata.accounts.permissions():
             yield {"user": user, "vhost": vhost, **permission._asdict()}
 
-    def read(self, written: Entity) -> Entity:
-        """All three patterns must be there."""
-        return {key: text(written, key) for key in ("user", "vhost", "configure", "write", "read")}
+    def parse(self, raw: Entity) -> Entity:
+        return {key: get_string(raw, key) for key in ("user", "vhost", "configure", "write", "read")}
 
-    def commands(self, thing: Entity) -> list[Command]:
-        """Set them."""
-        values = [thing[key] for key in ("user", "vhost", "configure", "write", "read")]
+    def commands(self, entity: Entity) -> list[Command]:
+
+        values = [entity[key] for key in ("user", "vhost", "configure", "write", "read")]
         return [lambda request_id: changes.set_permissions(request_id, *values)]
 
-    def version(self, thing: Entity) -> Behaviour:
+    def min_version(self, entity: Entity) -> Behaviour:
         """Older nodes do not understand all patterns."""
-        return _version_of(thing["configure"], thing["write"], thing["read"])
+        return _version_of(entity["configure"], entity["write"], entity["read"])
 
-    def needs(self, thing: Entity) -> list[EntityKey]:
-        """The user and the vhost."""
-        return [*super().needs(thing), EntityKey("users", (thing["user"],))]
+    def dependencies(self, entity: Entity) -> list[EntityKey]:
+
+        return [*super().dependencies(entity), EntityKey("users", (entity["user"],))]
 
 
 class TopicPermissionSection(Section):
-    """The routing keys that users may use at topic exchanges."""
-
     name = "topic_permissions"
     title = "topic permission"
-    members = frozenset({"user", "vhost", "exchange", "write", "read"})
+    fields = frozenset({"user", "vhost", "exchange", "write", "read"})
     identity = ("vhost", "user", "exchange")
     is_in_vhost = False
 
-    def present(self, metadata: MetadataMachine) -> Iterable[Entity]:
-        """All of them."""
+    def existing(self, metadata: MetadataMachine) -> Iterable[Entity]:
+
         for user, vhost, exchange, permission in metadata.accounts.topic_permissions():
             yield {"user": user, "vhost": vhost, "exchange": exchange, **permission._asdict()}
 
-    def read(self, written: Entity) -> Entity:
-        """Both patterns must be there."""
-        return {key: text(written, key) for key in ("user", "vhost", "exchange", "write", "read")}
+    def parse(self, raw: Entity) -> Entity:
+        return {key: get_string(raw, key) for key in ("user", "vhost", "exchange", "write", "read")}
 
-    def commands(self, thing: Entity) -> list[Command]:
-        """Set them."""
-        values = [thing[key] for key in ("user", "vhost", "exchange", "write", "read")]
+    def commands(self, entity: Entity) -> list[Command]:
+
+        values = [entity[key] for key in ("user", "vhost", "exchange", "write", "read")]
 
         def command(request_id: int) -> changes.Parts:
             return changes.set_topic_permission(request_id, *values)
@@ -183,37 +175,37 @@ class TopicPermissionSection(Section):
         try:
             command(0)
         except PreconditionFailed as error:
-            # Whoever has no topic permission may use all routing keys. So none is ever left out.
-            raise InvalidDefinitions(f"{error.text.strip()} in {shown(thing)}") from None
+            # A user without a topic permission may use all routing keys, so skipping one would fail open.
+            raise InvalidDefinitions(f"{error.text.strip()} in {describe(entity)}") from None
         return [command]
 
-    def version(self, thing: Entity) -> Behaviour:
+    def min_version(self, entity: Entity) -> Behaviour:
         """Older nodes do not understand all patterns."""
         return _version_of(
-            *[expand_variables(thing[key], thing["user"], thing["vhost"]) for key in ("write", "read")]
+            *[expand_variables(entity[key], entity["user"], entity["vhost"]) for key in ("write", "read")]
         )
 
-    def needs(self, thing: Entity) -> list[EntityKey]:
-        """The user and the vhost. The exchange may come later."""
-        return [*super().needs(thing), EntityKey("users", (thing["user"],))]
+    def dependencies(self, entity: Entity) -> list[EntityKey]:
+        """The exchange need not exist yet."""
+        return [*super().dependencies(entity), EntityKey("users", (entity["user"],))]
 
 
 def _version_of(*patterns: str) -> Behaviour:
     return Behaviour.RABBITMQ_4 if needs_new_syntax(*patterns) else Behaviour.RELEASE_0_3
 
 
-def _flaw_of_hash(written: Entity) -> str:
+def _hash_error(raw: Entity) -> str:
     try:
-        import_hash(text(written, "password_hash"), text(written, "hashing_algorithm"))
+        import_hash(get_string(raw, "password_hash"), get_string(raw, "hashing_algorithm"))
     except PreconditionFailed as error:
         return error.text
     return ""
 
 
-def _tags(written: Entity) -> list[str]:
-    """Tags as a list, or as a text with commas between."""
-    tags: Any = written.get("tags") or []
+def _tags(raw: Entity) -> list[str]:
+    """Tags come as a list, or as a comma-separated string."""
+    tags: Any = raw.get("tags") or []
     parts = [tags] if isinstance(tags, str) else tags
     if not isinstance(parts, list) or not all(isinstance(part, str | int) for part in parts):
-        raise InvalidDefinitions(f"tags must be a list of texts in {shown(written)}")
+        raise InvalidDefinitions(f"tags must be a list of strings in {describe(raw)}")
     return [tag.strip() for tag in ",".join(map(str, parts)).split(",") if tag.strip()]

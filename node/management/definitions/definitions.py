@@ -1,4 +1,4 @@
-"""The definitions of the cluster that a node belongs to: written, and compared with others."""
+"""The entry point: exports a cluster's definitions, and plans their import."""
 
 from collections.abc import Iterator, Mapping
 from typing import Any
@@ -11,9 +11,9 @@ from node.management.definitions.accounts import (
     UserSection,
     VhostSection,
 )
-from node.management.definitions.exporting import refused_by_rabbitmq
+from node.management.definitions.export_notes import refused_by_rabbitmq
 from node.management.definitions.normalize import unnest, with_owner
-from node.management.definitions.passwords import OWN, with_hashes
+from node.management.definitions.passwords import WARREN_HASH, with_hashes
 from node.management.definitions.plan import ImportPlan, make_plan
 from node.management.definitions.policies import GlobalParameterSection, ParameterSection, PolicySection
 from node.management.definitions.section import Entity, Section
@@ -26,12 +26,10 @@ FOR_RABBITMQ = "RabbitMQ cannot check passwords that were set in Warren. After a
 
 
 class Definitions:
-    """Args: core: of this node."""
-
     def __init__(self, core: NodeCore) -> None:
         self._core = core
-        # In the order in which things need each other. Policies go before queues, so that no queue changes again. The
-        # limits of vhosts stand among the parameters: the last, so that they do not keep out what the file holds.
+        # In dependency order. Policies precede queues, so that a new queue is not reconfigured at once. Parameters\n
+        # # come last: they include the vhost limits, which must not block the file's own queues.
         self._sections: list[Section] = [
             VhostSection(),
             UserSection(),
@@ -46,47 +44,50 @@ class Definitions:
         ]
 
     async def export(self, vhost: str | None = None) -> dict[str, Any]:
-        """All there is, for RabbitMQ too.
+        """The definitions, in a form that RabbitMQ imports too.
 
-        A list is an iterator, because it can be long. None in it stands for something that is not part of it.
+        A list is an iterator, because it can be long. It yields None for each entity that is filtered out.
 
         Args:
-            vhost: only what is in it, without its name.
+            vhost: export only this vhost, and omit its name.
         """
         version = AmqpOptions().version
-        found: dict[str, Any] = {"rabbit_version": version, "rabbitmq_version": version}
+        exported: dict[str, Any] = {"rabbit_version": version, "rabbitmq_version": version}
         if vhost is None:
-            found |= {"product_name": PRODUCT, "product_version": node.__version__}
+            exported |= {"product_name": PRODUCT, "product_version": node.__version__}
         for section in self._sections:
             if vhost is None or section.is_in_vhost:
-                found[section.name] = self._things(section, vhost)
+                exported[section.name] = self._entities(section, vhost)
         notes = await map_cooperatively(str, refused_by_rabbitmq(self._core.metadata, vhost))
         if vhost is None:
-            users = found[UserSection.name] = await map_cooperatively(
-                lambda user: user, found[UserSection.name]
+            users = exported[UserSection.name] = await map_cooperatively(
+                lambda user: user, exported[UserSection.name]
             )
-            without = [user["name"] for user in users if OWN in user and not user["password_hash"]]
-            if without:
-                notes.append(f"{FOR_RABBITMQ} {', '.join(without)}")
-        return found | {"notes": notes} if notes else found
+            unportable = [user["name"] for user in users if WARREN_HASH in user and not user["password_hash"]]
+            if unportable:
+                notes.append(f"{FOR_RABBITMQ} {', '.join(unportable)}")
+        return exported | {"notes": notes} if notes else exported
 
-    def _things(self, section: Section, vhost: str | None) -> Iterator[Entity | None]:
-        for thing in section.present(self._core.metadata):
-            yield section.written(thing) if vhost is None or thing.pop("vhost") == vhost else None
+    def _entities(self, section: Section, vhost: str | None) -> Iterator[Entity | None]:
+        for entity in section.existing(self._core.metadata):
+            yield section.to_json(entity) if vhost is None or entity.pop("vhost") == vhost else None
 
     async def plan(
-        self, wanted: Mapping[str, Any], vhost: str | None = None, owner: str | None = None
+        self, definitions: Mapping[str, Any], vhost: str | None = None, owner: str | None = None
     ) -> ImportPlan:
-        """What an import would change. Raises WrongDefinitions.
+        """What an import would change. Raises InvalidDefinitions.
 
         Args:
             vhost: see `make_plan`.
             owner: the user who gets all permissions in new vhosts, as in RabbitMQ. An export of Warren comes back
                 exactly as it was, so it gives none.
         """
-        metadata, wanted = self._core.metadata, unnest(wanted, vhost)
+        metadata, definitions = self._core.metadata, unnest(definitions, vhost)
         if vhost is None:
-            if owner is not None and wanted.get("product_name") != PRODUCT:
-                wanted = with_owner(wanted, owner, set(metadata.vhosts.names()))
-            wanted = {**wanted, UserSection.name: await with_hashes(metadata, wanted.get(UserSection.name))}
-        return await make_plan(metadata, self._sections, wanted, vhost)
+            if owner is not None and definitions.get("product_name") != PRODUCT:
+                definitions = with_owner(definitions, owner, set(metadata.vhosts.names()))
+            definitions = {
+                **definitions,
+                UserSection.name: await with_hashes(metadata, definitions.get(UserSection.name)),
+            }
+        return await make_plan(metadata, self._sections, definitions, vhost)

@@ -12,43 +12,43 @@ from typing import Any
 from node.broker.argument_tables import Arguments, decode_table, encode_table
 from node.errors import AmqpError
 from node.management.definitions.section import (
-    EXACT,
+    EXACT_KEYS,
     Entity,
     InvalidDefinitions,
     canonical,
-    shown,
-    table,
-    text,
+    describe,
+    get_object,
+    get_string,
 )
 
 
 def write_table(key: str, stored: Arguments) -> Entity:
-    """The members that stand for a stored table in a thing."""
+    """The JSON fields that represent a stored table."""
     if not stored:
         return {key: {}}
     plain, encoded = _as_json(dict(stored)), encode_table(stored)
     if _encode_or_none(plain) == encoded:
         return {key: plain}
-    return {key: plain, EXACT[key]: b64encode(encoded).decode()}
+    return {key: plain, EXACT_KEYS[key]: b64encode(encoded).decode()}
 
 
-def read_table(written: Entity, key: str) -> Entity:
-    """The members that stand for a table of a file, as `write_table` makes them. Raises InvalidDefinitions."""
-    plain, name = table(written, key), EXACT[key]
-    if name not in written:
+def read_table(raw: Entity, key: str) -> Entity:
+    """Parse a table of a file into the fields that `write_table` gives. Raises InvalidDefinitions."""
+    plain, name = get_object(raw, key), EXACT_KEYS[key]
+    if name not in raw:
         return {key: plain}
     try:
-        members = write_table(key, decode_table(b64decode(text(written, name), validate=True)))
+        fields = write_table(key, decode_table(b64decode(get_string(raw, name), validate=True)))
     except (ValueError, AmqpError):
-        raise InvalidDefinitions(f"{name} is no field table in base64 in {shown(written)}") from None
-    if canonical(members[key]) != canonical(plain):
-        raise InvalidDefinitions(f"{key} differs from {name}, so remove {name} in {shown(written)}")
-    return members
+        raise InvalidDefinitions(f"{name} is not a base64 field table in {describe(raw)}") from None
+    if canonical(fields[key]) != canonical(plain):
+        raise InvalidDefinitions(f"{key} differs from {name}, so remove {name} in {describe(raw)}")
+    return fields
 
 
-def exact_table(thing: Entity, key: str) -> Arguments:
-    """The table to store for a thing that `read_table` has read."""
-    return decode_table(b64decode(thing[EXACT[key]])) if EXACT[key] in thing else thing[key]
+def exact_table(entity: Entity, key: str) -> Arguments:
+    """The table to store, from the fields that `read_table` gives."""
+    return decode_table(b64decode(entity[EXACT_KEYS[key]])) if EXACT_KEYS[key] in entity else entity[key]
 
 
 def _encode_or_none(plain: Entity) -> bytes | None:

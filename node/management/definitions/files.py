@@ -1,4 +1,4 @@
-"""Turns the bytes of a file of definitions into its JSON, and several files into one."""
+"""Parses a definitions file, and merges several."""
 
 import json
 from collections.abc import Iterable
@@ -9,7 +9,7 @@ from node.limits import JSON_DEPTH_MAX
 from node.message.table_size import is_deeper
 
 REPEATED = "warren_repeated_keys"
-"""The member that `note_repeated` adds. It travels with the definitions from the command to the node."""
+"""The field that `note_repeated` adds. It travels with the definitions from the CLI to the node."""
 
 
 def parse_definitions(raw: bytes, name: str) -> dict[str, Any]:
@@ -25,13 +25,13 @@ def parse_definitions(raw: bytes, name: str) -> dict[str, Any]:
     repeated: list[str] = []
 
     def make_object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-        made: dict[str, Any] = {}
+        fields: dict[str, Any] = {}
         for key, value in pairs:
-            if key in made:
-                repeated.append(key)  # the first one counts, as in RabbitMQ
+            if key in fields:
+                repeated.append(key)  # the first one wins, as in RabbitMQ
             else:
-                made[key] = value
-        return made
+                fields[key] = value
+        return fields
 
     try:
         definitions = json.loads(text, object_pairs_hook=make_object)
@@ -48,13 +48,13 @@ def parse_definitions(raw: bytes, name: str) -> dict[str, Any]:
 
 
 def note_repeated(definitions: object, keys: list[str]) -> None:
-    """Keep the keys that stood twice in one object of a file, so that the import can name them."""
+    """Record the duplicate keys of a file, so that the import can warn of them."""
     if keys and isinstance(definitions, dict):
         definitions[REPEATED] = list(dict.fromkeys(keys))
 
 
 def merge(files: Iterable[dict[str, Any]]) -> dict[str, Any]:
-    """All that the files hold, in their order. A section that is no list stays so, and the import refuses it."""
+    """Concatenate the sections of several files. A section that is not a list is kept, for the import to reject."""
     merged: dict[str, Any] = {}
     for definitions in files:
         for name, section in definitions.items():

@@ -1,4 +1,4 @@
-"""Has the cluster carry out a plan, and says what came of it."""
+"""Applies an import plan to the cluster."""
 
 import logging
 from collections.abc import Awaitable, Callable, Sequence
@@ -10,16 +10,16 @@ from node.management.definitions.section import Command
 from node.system.cooperative import yield_if_due
 
 ChangeAll = Callable[[Sequence[Command]], Awaitable[list[Any]]]
-"""Has the metadata group carry out commands in their order; see `node.management.administration`."""
+"""Submits commands to the metadata group in order, and returns their replies; see `node.management.administration`."""
 
 logger = logging.getLogger(__name__)
 
 
 async def run_import(plan: ImportPlan, change_all: ChangeAll, logged_max: int | None = None) -> list[Remark]:
-    """Import what is planned, and log the remarks. Returns what the cluster has refused in spite of the plan.
+    """Apply the plan and log its remarks. Returns the steps that the cluster rejected.
 
     Args:
-        logged_max: lines of each kind. None: all, because nobody gets an answer with them.
+        logged_max: lines of each kind. None: all, for an import without an HTTP response.
     """
     await _log(plan.left_out, "left out", logged_max)
     await _log(plan.no_effect, "no effect", logged_max)
@@ -36,8 +36,8 @@ async def run_import(plan: ImportPlan, change_all: ChangeAll, logged_max: int | 
 
 async def _log(remarks: list[Remark], label: str, logged_max: int | None) -> None:
     logged = remarks[:logged_max]
-    for each in logged:
-        logger.warning("definitions: %s: %s: %s", label, each.subject, each.reason)
+    for remark in logged:
+        logger.warning("definitions: %s: %s: %s", label, remark.subject, remark.reason)
         await yield_if_due()
     if len(remarks) > len(logged):
         logger.warning("definitions: %s: %d more, which the answer names", label, len(remarks) - len(logged))

@@ -1,7 +1,7 @@
 """Passwords in the definitions: always as hashes, and RabbitMQ's among them as they are.
 
-RabbitMQ cannot check what Warren made of a password. For such a user it reads that no password is right, and Warren
-reads its own hash, which stands beside that.
+RabbitMQ cannot verify Warren's hashes. Such a user is exported with an empty `password_hash`, which accepts no
+password, and with Warren's hash in a field of its own.
 """
 
 import asyncio
@@ -25,13 +25,14 @@ from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import UserRecord
 from node.management.definitions.section import Entity, InvalidDefinitions
 
-OWN = "warren_password_hash"
+WARREN_HASH = "warren_password_hash"
 """The key of Warren's own hash: its algorithm, a colon, and the hash in base64."""
 _RABBITMQ = "rabbit_"
 
-_FORMED = b64encode(GUEST_SALT + GUEST_HASH).decode()
-_GUEST = b64encode(GUEST_SALT[:4] + hashlib.sha256(GUEST_SALT[:4] + b"guest").digest()).decode()
-"""The password guest, which is no secret, as RabbitMQ keeps it: else nobody could log in after an import there."""
+_DEFAULT_GUEST_HASH = b64encode(GUEST_SALT + GUEST_HASH).decode()
+_RABBITMQ_GUEST_HASH = b64encode(GUEST_SALT[:4] + hashlib.sha256(GUEST_SALT[:4] + b"guest").digest()).decode()
+"""The password guest, which is no secret, as RabbitMQ hashes it: otherwise nobody could log in after an import there.
+"""
 
 
 def hash_of(user: UserRecord) -> Entity:
@@ -45,24 +46,24 @@ def portable(user: Entity) -> Entity:
     algorithm, exported = user["hashing_algorithm"], user["password_hash"]
     if algorithm.startswith(_RABBITMQ):
         return user
-    known = _GUEST if exported == _FORMED else ""
-    own = {OWN: f"{algorithm}:{exported}"} if exported else {}
-    return user | {"password_hash": known, "hashing_algorithm": RABBITMQ_DEFAULT} | own
+    rabbitmq_hash = _RABBITMQ_GUEST_HASH if exported == _DEFAULT_GUEST_HASH else ""
+    own = {WARREN_HASH: f"{algorithm}:{exported}"} if exported else {}
+    return user | {"password_hash": rabbitmq_hash, "hashing_algorithm": RABBITMQ_DEFAULT} | own
 
 
 async def with_hashes(metadata: MetadataMachine, users: Any) -> Any:
     """The users of a file, each with one hash instead of a password or several hashes.
 
-    What is no user, or has a password that is no text, is left for the section to refuse.
+    Malformed entries are left for the section to reject.
     """
     if not isinstance(users, list):
         return users
     return [await _with_hash(metadata, user) if isinstance(user, dict) else user for user in users]
 
 
-async def _with_hash(metadata: MetadataMachine, written: Entity) -> Entity:
-    user = dict(written)
-    own = user.pop(OWN, None)
+async def _with_hash(metadata: MetadataMachine, raw: Entity) -> Entity:
+    user = dict(raw)
+    own = user.pop(WARREN_HASH, None)
     if isinstance(own, str):
         user["hashing_algorithm"], _, user["password_hash"] = own.partition(":")
     password = user.get("password")
@@ -71,7 +72,7 @@ async def _with_hash(metadata: MetadataMachine, written: Entity) -> Entity:
         record = metadata.accounts.user(str(user.get("name")))
         user |= await asyncio.to_thread(_hash, record, password)
     if "password_hash" in user and not user["password_hash"]:
-        user |= {"password_hash": "", "hashing_algorithm": ARGON2ID}  # no password is right
+        user |= {"password_hash": "", "hashing_algorithm": ARGON2ID}  # accepts no password
     elif isinstance(user.get("password_hash"), str):
         exported = user["password_hash"] = "".join(user["password_hash"].split())  # `base64` wraps its lines
         user["hashing_algorithm"] = user.get("hashing_algorithm") or algorithm_of(exported)
@@ -79,7 +80,7 @@ async def _with_hash(metadata: MetadataMachine, written: Entity) -> Entity:
 
 
 def _hash(record: UserRecord | None, password: str) -> Entity:
-    """A new hash, or that of the user if it is of this password: then nothing changes."""
+    """Hash a password. If it is the user's current one, return the current hash, so that the import changes nothing."""
     if not password:
         return {"password_hash": ""}
     try:

@@ -1,8 +1,8 @@
-"""What an import of definitions would change: each thing of a file is compared with what there is.
+"""Plans an import: diffs each entity of a file against the metadata.
 
-A plan is all that an import does, so a dry run that shows it tells the truth. A thing that Warren cannot have, such as
-a stream, is left out with the reason, and everything else is imported all the same. What is imported and does nothing
-here, such as a shovel, is named too. But JSON that makes no sense is refused as a whole.
+The plan is all that an import does, so a dry run is exact. An entity that Warren cannot have, such as a stream, is
+skipped with the reason, and the rest is imported. One that is imported but has no effect, such as a shovel, gets a
+warning. Malformed JSON rejects the whole file.
 """
 
 from collections import Counter
@@ -21,9 +21,9 @@ from node.management.definitions.section import (
     EntityKey,
     InvalidDefinitions,
     Section,
+    describe,
     is_comment,
     is_empty,
-    shown,
     without_exact,
 )
 from node.system.cooperative import clear_cooperatively, map_cooperatively, yield_if_due
@@ -34,11 +34,11 @@ HEADER = frozenset(
         "original_cluster_name", "original_vhost_name", "explanation", "metadata", "notes",
     }
 )  # fmt: skip
-"""Members of an export that say where it comes from."""
+"""The fields of an export that describe its source."""
 
 
 class ImportStep(NamedTuple):
-    """A thing that is to be made or changed. Args: before: what is there now; None: nothing."""
+    """An entity to create or update. Args: before: its current value; None if it is new."""
 
     section: Section
     entity: Entity
@@ -47,35 +47,32 @@ class ImportStep(NamedTuple):
 
 
 class Remark(NamedTuple):
-    """Why a part of the file does not do what it says. Args: names: its kind, and the members that identify it."""
+    """Why a part of the file is skipped or has no effect. Args: names: its kind, and the fields that identify it."""
 
     names: Entity
     reason: str
 
     @classmethod
-    def on(cls, section: Section, thing: Entity, reason: str) -> "Remark":
-        """A remark on a thing."""
-        return cls(_show(section, thing), reason)
+    def on(cls, section: Section, entity: Entity, reason: str) -> "Remark":
+        return cls(_identify(section, entity), reason)
 
     @property
     def subject(self) -> str:
-        """The part of the file, in words."""
         kind, *names = self.names.values()
         return f"{kind} {names}"
 
     def show(self) -> Entity:
-        """The remark in JSON."""
         return {**self.names, "reason": self.reason}
 
 
 @dataclass(slots=True, frozen=True)
 class ImportPlan:
-    """What is to be done, in this order, and what is not.
+    """The steps of an import, in order, and its remarks.
 
     Args:
-        left_out: things and sections of the file that stay out, or as they are.
-        no_effect: things that are imported, or are there already, but of which all or a part does nothing.
-        same: how many things of each kind are there already as the file has them, by title.
+        left_out: entities and sections that are skipped.
+        no_effect: entities that are imported or exist already, but are wholly or partly without effect.
+        same: how many entities are unchanged, by section title.
     """
 
     steps: list[ImportStep] = field(default_factory=list)
@@ -84,8 +81,8 @@ class ImportPlan:
     same: Counter[str] = field(default_factory=Counter)
 
     async def version(self) -> Behaviour:
-        """The version that all nodes must have reached before the plan is carried out."""
-        versions = await map_cooperatively(lambda step: step.section.version(step.entity), self.steps)
+        """The version that all nodes must have reached before the plan is applied."""
+        versions = await map_cooperatively(lambda step: step.section.min_version(step.entity), self.steps)
         return max(versions, default=Behaviour.RELEASE_0_3)
 
     def show(self) -> Entity:
@@ -94,7 +91,7 @@ class ImportPlan:
             "changes": (
                 {
                     "action": "add" if step.before is None else "change",
-                    **_show(step.section, step.entity),
+                    **_identify(step.section, step.entity),
                     "before": step.before,
                     "after": step.entity,
                 }
@@ -109,8 +106,8 @@ class ImportPlan:
         return {"left_out": map(Remark.show, self.left_out), "no_effect": map(Remark.show, self.no_effect)}
 
 
-def _show(section: Section, thing: Entity) -> Entity:
-    return {"kind": section.title, **{key: thing[key] for key in section.identity}}
+def _identify(section: Section, entity: Entity) -> Entity:
+    return {"kind": section.title, **{key: entity[key] for key in section.identity}}
 
 
 async def make_plan(
@@ -119,30 +116,28 @@ async def make_plan(
     definitions: Mapping[str, Any],
     vhost: str | None = None,
 ) -> ImportPlan:
-    """Compare definitions with what there is.
+    """Diff definitions against the metadata.
 
     Args:
-        topology: what there is.
-        sections: all kinds of things, in the order in which they need each other.
-        definitions: the JSON.
-        vhost: only what belongs into a vhost is read, and all of it is for this one.
+        sections: in dependency order.
+        vhost: import into this vhost only, and read only the sections that belong to a vhost.
 
     Raises:
-        InvalidDefinitions: they make no sense.
+        InvalidDefinitions: they are malformed.
     """
     planner = _Planner(metadata, sections)
-    planner.plan.left_out.extend(_unread(sections, definitions, vhost))
+    planner.plan.left_out.extend(_skipped_parts(sections, definitions, vhost))
     for section in sections:
-        is_wanted = vhost is None or section.is_in_vhost
-        await planner.read(section, _written(section, definitions, vhost) if is_wanted else [])
-    await planner.forget()
+        is_in_scope = vhost is None or section.is_in_vhost
+        await planner.add_section(section, _raw_entities(section, definitions, vhost) if is_in_scope else [])
+    await planner.release()
     return planner.plan
 
 
-def _unread(
+def _skipped_parts(
     sections: Sequence[Section], definitions: Mapping[str, Any], vhost: str | None
 ) -> Iterator[Remark]:
-    known = {section.name: section for section in sections}
+    by_name = {section.name: section for section in sections}
     for name, value in definitions.items():
         if name in HEADER or is_empty(value) or is_comment(name):
             continue
@@ -153,24 +148,26 @@ def _unread(
                 )
             continue
         names = {"kind": "section", "name": name[:NAME_BYTES_MAX]}
-        if name not in known:
+        if name not in by_name:
             yield Remark(names, "definitions have no such section")
-        elif vhost is not None and not known[name].is_in_vhost:
+        elif vhost is not None and not by_name[name].is_in_vhost:
             yield Remark(names, "an import into one vhost does not read it")
         elif isinstance(value, list):
             for number, entry in enumerate(value, 1):
                 if not isinstance(entry, dict):  # RabbitMQ skips such entries
                     yield Remark(
-                        {"kind": known[name].title, "name": f"number {number}"}, "it is not an object"
+                        {"kind": by_name[name].title, "name": f"number {number}"}, "it is not an object"
                     )
 
 
-def _written(section: Section, definitions: Mapping[str, Any], vhost: str | None) -> list[Entity]:
-    things = definitions.get(section.name) or []
-    if not isinstance(things, list):
+def _raw_entities(section: Section, definitions: Mapping[str, Any], vhost: str | None) -> list[Entity]:
+    entities = definitions.get(section.name) or []
+    if not isinstance(entities, list):
         raise InvalidDefinitions(f"{section.name} must be a list of objects")
     return [
-        thing if vhost is None else {**thing, "vhost": vhost} for thing in things if isinstance(thing, dict)
+        entity if vhost is None else {**entity, "vhost": vhost}
+        for entity in entities
+        if isinstance(entity, dict)
     ]
 
 
@@ -179,72 +176,72 @@ class _Planner:
         self.plan = ImportPlan()
         self._sections = {section.name: section for section in sections}
         self._metadata = metadata
-        self._there: dict[EntityKey, Entity] = {}  # now, or after the steps so far
+        self._entities: dict[EntityKey, Entity] = {}  # the metadata as it is after the steps so far
         self._missing: set[EntityKey] = set()  # what the file has, and the cluster cannot have
 
-    async def read(self, section: Section, written: list[Entity]) -> None:
-        for thing in section.present(self._metadata):
-            self._there[section.named(thing)] = thing
+    async def add_section(self, section: Section, raw: list[Entity]) -> None:
+        for entity in section.existing(self._metadata):
+            self._entities[section.key_of(entity)] = entity
             # A file without exact types means this binding too. A second one would outlive the client's unbind.
-            plain = without_exact(thing)
-            if len(plain) < len(thing):
-                self._there.setdefault(section.named(plain), plain)
+            plain = without_exact(entity)
+            if len(plain) < len(entity):
+                self._entities.setdefault(section.key_of(plain), plain)
             await yield_if_due()
-        for one in written:
-            thing = section.read(one)
-            if self._add(section, thing):
+        for raw_entity in raw:
+            entity = section.parse(raw_entity)
+            if self._add(section, entity):
                 self.plan.no_effect.extend(
-                    Remark.on(section, thing, line) for line in section.without_effect(one)
+                    Remark.on(section, entity, line) for line in section.warnings(raw_entity)
                 )
             await yield_if_due()
 
-    async def forget(self) -> None:
-        """Let go of what there is."""
-        there = list(self._there.items())
-        self._there.clear()
-        await clear_cooperatively(there)
+    async def release(self) -> None:
+        """Free the index in slices: freeing a large one at once would stall the event loop."""
+        entities = list(self._entities.items())
+        self._entities.clear()
+        await clear_cooperatively(entities)
 
-    def _add(self, section: Section, thing: Entity) -> bool:
-        """Plan a thing. False: it is left out."""
-        name = section.named(thing)
+    def _add(self, section: Section, entity: Entity) -> bool:
+        """Plan an entity. Returns False if it is skipped."""
+        name = section.key_of(entity)
         before = self._find(name)
         if before is not None:
-            if section.is_same(before, thing):
+            if section.is_same(before, entity):
                 self.plan.same[section.title] += 1
                 return True
-            thing = without_exact(before) | thing
-        reason = self._lacks(section, thing)
-        if before is not None and not section.replaces:
+            entity = without_exact(before) | entity
+        reason = self._missing_dependency(section, entity)
+        if before is not None and not section.is_updatable:
             reason = "it is there with other properties, and stays as it is"
         commands: list[Command] = []
         try:
             if not reason:
-                commands = section.commands(thing)
+                commands = section.commands(entity)
             for command in commands:
-                command(0)  # raises for what no command can carry
+                command(0)  # a trial encoding, which raises for invalid values
         except AmqpError as error:
             reason = error.text.strip().splitlines()[-1]
         except UnicodeEncodeError:
-            raise InvalidDefinitions(f"no valid Unicode in {shown(thing)}") from None
+            raise InvalidDefinitions(f"no valid Unicode in {describe(entity)}") from None
         if reason:
-            self.plan.left_out.append(Remark.on(section, thing, reason))
+            self.plan.left_out.append(Remark.on(section, entity, reason))
             if before is None:
                 self._missing.add(name)
             return False
-        self._there[name] = thing
-        self.plan.steps.append(ImportStep(section, thing, before, commands))
+        self._entities[name] = entity
+        self.plan.steps.append(ImportStep(section, entity, before, commands))
         return True
 
     def _find(self, name: EntityKey) -> Entity | None:
-        return self._there.get(name) or self._sections[name.section].built_in(self._metadata, name)
+        return self._entities.get(name) or self._sections[name.section].built_in(self._metadata, name)
 
-    def _lacks(self, section: Section, thing: Entity) -> str:
-        """What the thing needs and does not find. Raises InvalidDefinitions if that is a vhost or a user."""
-        for needed in section.needs(thing):
-            if self._find(needed) is not None:
+    def _missing_dependency(self, section: Section, entity: Entity) -> str:
+        """Why a dependency keeps the entity out, or ''. Raises InvalidDefinitions for an unknown vhost or user."""
+        for dependency in section.dependencies(entity):
+            if self._find(dependency) is not None:
                 continue
-            title = f"{needed.section[:-1]} {needed.key[-1]!r}"
-            if needed.section in ("vhosts", "users") and needed not in self._missing:
-                raise InvalidDefinitions(f"there is no {title}, which is in {shown(thing)}")
+            title = f"{dependency.section[:-1]} {dependency.key[-1]!r}"
+            if dependency.section in ("vhosts", "users") and dependency not in self._missing:
+                raise InvalidDefinitions(f"there is no {title}, which is in {describe(entity)}")
             return f"there is no {title}"
         return ""

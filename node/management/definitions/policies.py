@@ -12,53 +12,50 @@ from node.broker.metadata.records import Scope
 from node.errors import PreconditionFailed
 from node.management.definitions.field_tables import exact_table, read_table, write_table
 from node.management.definitions.section import (
-    EXACT,
+    EXACT_KEYS,
     Command,
     Entity,
     EntityKey,
     InvalidDefinitions,
     Section,
-    shown,
-    table,
-    text,
+    describe,
+    get_object,
+    get_string,
 )
-from node.management.definitions.unsupported import feature_of, idle_policy_keys
+from node.management.definitions.unsupported import ignored_policy_keys, unsupported_reason
 
 OPERATOR_POLICY = "operator_policy"
 LIMITS = "vhost-limits"
 LOADED = "warren_definitions_loaded"
 """The global parameter with the checksum of the file that a node has imported at its start. No export has it."""
-IS_TEXT = "warren_value_is_json"
-"""True: `value` is a text with the JSON of the real value, which nests too deep to stand in the file itself."""
+IS_JSON_TEXT = "warren_value_is_json"
+"""True: `value` is a string with the JSON of the real value, which nests too deep for the file itself."""
 
 
 class PolicySection(Section):
-    """The policies."""
-
     name = "policies"
     title = "policy"
-    members = frozenset(
-        {"vhost", "name", "pattern", "apply-to", "priority", "definition", EXACT["definition"]}
+    fields = frozenset(
+        {"vhost", "name", "pattern", "apply-to", "priority", "definition", EXACT_KEYS["definition"]}
     )
 
-    def present(self, metadata: MetadataMachine) -> Iterable[Entity]:
-        """All policies."""
+    def existing(self, metadata: MetadataMachine) -> Iterable[Entity]:
+
         for vhost in metadata.vhosts.names():
             for policy in metadata.policies.in_vhost(vhost, is_operator=False):
-                yield {"vhost": vhost, "name": policy.name, **_show(policy)}
+                yield {"vhost": vhost, "name": policy.name, **_policy_to_json(policy)}
 
-    def read(self, written: Entity) -> Entity:
-        """A policy is for all things, with priority 0, unless the file says otherwise."""
-        return {"vhost": text(written, "vhost"), "name": text(written, "name"), **_read(written)}
+    def parse(self, raw: Entity) -> Entity:
+        return {"vhost": get_string(raw, "vhost"), "name": get_string(raw, "name"), **_parse_policy(raw)}
 
-    def without_effect(self, written: Entity) -> Iterator[str]:
+    def warnings(self, raw: Entity) -> Iterator[str]:
         """Keys that are kept for RabbitMQ's sake."""
-        yield from super().without_effect(written)
-        yield from idle_policy_keys(text(written, "apply-to", "all"), table(written, "definition"))
+        yield from super().warnings(raw)
+        yield from ignored_policy_keys(get_string(raw, "apply-to", "all"), get_object(raw, "definition"))
 
-    def commands(self, thing: Entity) -> list[Command]:
-        """Set it."""
-        return [_setting(thing["vhost"], thing["name"], thing, is_operator=False)]
+    def commands(self, entity: Entity) -> list[Command]:
+
+        return [_set_policy_command(entity["vhost"], entity["name"], entity, is_operator=False)]
 
 
 class ParameterSection(Section):
@@ -66,44 +63,44 @@ class ParameterSection(Section):
 
     name = "parameters"
     title = "parameter"
-    members = frozenset({"vhost", "component", "name", "value", IS_TEXT})
+    fields = frozenset({"vhost", "component", "name", "value", IS_JSON_TEXT})
     identity = ("vhost", "component", "name")
 
-    def present(self, metadata: MetadataMachine) -> Iterable[Entity]:
+    def existing(self, metadata: MetadataMachine) -> Iterable[Entity]:
         """The parameters, and what RabbitMQ counts among them."""
         for vhost in metadata.vhosts.names():
             for parameter in metadata.parameters.in_vhost(vhost):
                 yield _parameter(vhost, parameter.component, parameter.name, parameter.value)
             for policy in metadata.policies.in_vhost(vhost, is_operator=True):
-                yield _parameter(vhost, OPERATOR_POLICY, policy.name, _show(policy))
+                yield _parameter(vhost, OPERATOR_POLICY, policy.name, _policy_to_json(policy))
             limits = metadata.limits.of(Scope.VHOST, vhost)
             if limits:
                 yield _parameter(vhost, LIMITS, "limits", dict(limits))
 
-    def read(self, written: Entity) -> Entity:
-        """A parameter."""
-        vhost, component, name = [text(written, key) for key in self.identity]
-        value = _read_value(written)
+    def parse(self, raw: Entity) -> Entity:
+
+        vhost, component, name = [get_string(raw, key) for key in self.identity]
+        value = _read_value(raw)
         if component == OPERATOR_POLICY:
-            value = _read(table(written, "value"))
+            value = _parse_policy(get_object(raw, "value"))
         elif component == LIMITS:
-            value = table(written, "value")
+            value = get_object(raw, "value")
         return _parameter(vhost, component, name, value)
 
-    def without_effect(self, written: Entity) -> Iterator[str]:
+    def warnings(self, raw: Entity) -> Iterator[str]:
         """Every other component belongs to a plugin of RabbitMQ."""
-        yield from super().without_effect(written)
-        component = written["component"]
+        yield from super().warnings(raw)
+        component = raw["component"]
         if component == OPERATOR_POLICY:
-            yield from PolicySection().without_effect(table(written, "value"))
+            yield from PolicySection().warnings(get_object(raw, "value"))
         elif component != LIMITS:
-            yield f"it is only stored: {feature_of(component) or 'Warren has no such component'}"
+            yield f"it is only stored: {unsupported_reason(component) or 'Warren has no such component'}"
 
-    def commands(self, thing: Entity) -> list[Command]:
-        """Set it."""
-        vhost, component, name, value = [thing[key] for key in (*self.identity, "value")]
+    def commands(self, entity: Entity) -> list[Command]:
+
+        vhost, component, name, value = [entity[key] for key in (*self.identity, "value")]
         if component == OPERATOR_POLICY:
-            return [_setting(vhost, name, value, is_operator=True)]
+            return [_set_policy_command(vhost, name, value, is_operator=True)]
         if component == LIMITS:
             limits = dict.fromkeys(LIMIT_NAMES[Scope.VHOST]) | value
             return [lambda request_id: changes.set_limits(request_id, Scope.VHOST, vhost, limits)]
@@ -115,32 +112,32 @@ class GlobalParameterSection(Section):
 
     name = "global_parameters"
     title = "global parameter"
-    members = frozenset({"name", "value", IS_TEXT})
+    fields = frozenset({"name", "value", IS_JSON_TEXT})
     identity = ("name",)
     is_in_vhost = False
 
-    def present(self, metadata: MetadataMachine) -> Iterable[Entity]:
-        """All of them."""
+    def existing(self, metadata: MetadataMachine) -> Iterable[Entity]:
+
         for parameter in metadata.parameters.in_vhost(""):
             if parameter.name != LOADED:
                 yield {"name": parameter.name, **_value(parameter.value)}
 
-    def read(self, written: Entity) -> Entity:
-        """A global parameter."""
-        return {"name": text(written, "name"), **_value(_read_value(written))}
+    def parse(self, raw: Entity) -> Entity:
 
-    def without_effect(self, written: Entity) -> Iterator[str]:
-        """Most global parameters are only stored by RabbitMQ, too. Those of its plugins are named."""
-        yield from super().without_effect(written)
-        if written["name"].startswith("mqtt_"):
-            yield f"it is only stored: {feature_of(written['name'])}"
+        return {"name": get_string(raw, "name"), **_value(_read_value(raw))}
 
-    def commands(self, thing: Entity) -> list[Command]:
-        """Set it."""
-        return [lambda request_id: changes.set_parameter(request_id, "", "", thing["name"], thing["value"])]
+    def warnings(self, raw: Entity) -> Iterator[str]:
+        """Most global parameters are only stored by RabbitMQ, too. Those of its plugins get a warning."""
+        yield from super().warnings(raw)
+        if raw["name"].startswith("mqtt_"):
+            yield f"it is only stored: {unsupported_reason(raw['name'])}"
 
-    def needs(self, thing: Entity) -> list[EntityKey]:  # noqa: ARG002  # the same for all
-        """Nothing."""
+    def commands(self, entity: Entity) -> list[Command]:
+
+        return [lambda request_id: changes.set_parameter(request_id, "", "", entity["name"], entity["value"])]
+
+    def dependencies(self, entity: Entity) -> list[EntityKey]:  # noqa: ARG002  # the same for all
+
         return []
 
 
@@ -149,14 +146,14 @@ def _parameter(vhost: str, component: str, name: str, value: Any) -> Entity:
 
 
 def _value(value: Any) -> Entity:
-    return {"value": value, IS_TEXT: True} if isinstance(value, JsonText) else {"value": value}
+    return {"value": value, IS_JSON_TEXT: True} if isinstance(value, JsonText) else {"value": value}
 
 
-def _read_value(written: Entity) -> Any:
-    return JsonText(text(written, "value")) if written.get(IS_TEXT) else written.get("value")
+def _read_value(raw: Entity) -> Any:
+    return JsonText(get_string(raw, "value")) if raw.get(IS_JSON_TEXT) else raw.get("value")
 
 
-def _show(policy: Policy) -> Entity:
+def _policy_to_json(policy: Policy) -> Entity:
     return {
         "pattern": policy.pattern,
         "apply-to": policy.apply_to,
@@ -165,30 +162,30 @@ def _show(policy: Policy) -> Entity:
     }
 
 
-def _read(written: Entity) -> Entity:
-    priority = written.get("priority") or 0
+def _parse_policy(raw: Entity) -> Entity:
+    priority = raw.get("priority") or 0
     if isinstance(priority, float) and priority.is_integer():
         priority = int(priority)
     if not isinstance(priority, int | float) or isinstance(priority, bool):
-        raise InvalidDefinitions(f"priority must be a whole number in {shown(written)}")
+        raise InvalidDefinitions(f"priority must be a whole number in {describe(raw)}")
     return {
-        "pattern": text(written, "pattern"),
-        "apply-to": text(written, "apply-to", "all"),
-        **read_table(written, "definition"),
+        "pattern": get_string(raw, "pattern"),
+        "apply-to": get_string(raw, "apply-to", "all"),
+        **read_table(raw, "definition"),
         "priority": priority,
     }
 
 
-def _setting(vhost: str, name: str, thing: Entity, *, is_operator: bool) -> Command:
-    if isinstance(thing["priority"], float):
+def _set_policy_command(vhost: str, name: str, entity: Entity, *, is_operator: bool) -> Command:
+    if isinstance(entity["priority"], float):
         raise PreconditionFailed("its priority must be a whole number")
     return lambda request_id: changes.set_policy(
         request_id,
         vhost,
         name,
-        pattern=thing["pattern"],
-        definition=exact_table(thing, "definition"),
-        apply_to=thing["apply-to"],
-        priority=thing["priority"],
+        pattern=entity["pattern"],
+        definition=exact_table(entity, "definition"),
+        apply_to=entity["apply-to"],
+        priority=entity["priority"],
         is_operator=is_operator,
     )

@@ -14,46 +14,48 @@ _FEATURES = {
     "ha-": "every durable queue is replicated without it",
     "mqtt_": "Warren has no MQTT",
 }
-"""Why something does nothing, by the start of its name."""
+"""Why a feature has no effect, by the prefix of its names."""
 
 
-def feature_of(name: str) -> str | None:
+def unsupported_reason(name: str) -> str | None:
     """Why a parameter, a component or a policy key does nothing, if it belongs to a known feature of RabbitMQ."""
-    return next((reason for start, reason in _FEATURES.items() if name.startswith(start)), None)
+    return next((reason for prefix, reason in _FEATURES.items() if name.startswith(prefix)), None)
 
 
-def is_followed(argument: str) -> bool:
+def has_effect(argument: str) -> bool:
     """Whether a queue acts on an argument."""
     row = QUEUE_ARGUMENTS.get(argument)
     return row is not None and bool(row.setting)
 
 
-def idle_queue_arguments(arguments: Entity) -> Iterator[str]:
-    """A line about each argument that seems meant for the broker, and does nothing. Others are people's own labels."""
+def ignored_queue_arguments(arguments: Entity) -> Iterator[str]:
+    """A warning for each argument that seems meant for the broker but has no effect. Others are user labels."""
     for key in arguments:
-        if is_followed(f"x-{key}"):
+        if has_effect(f"x-{key}"):
             yield f"the argument {key!r} has no effect: write 'x-{key}'"
-        elif key.startswith("x-") and not is_followed(key):
-            yield _idle("argument", key)
+        elif key.startswith("x-") and not has_effect(key):
+            yield _no_effect("argument", key)
 
 
-def idle_exchange_arguments(kind: str, arguments: Entity) -> Iterator[str]:
-    """The same for an exchange of a type."""
-    found = ExchangeType.by_name.get(kind)
-    followed = found.fixed_arguments if found is not None else ()
-    return (_idle("argument", key) for key in arguments if key.startswith("x-") and key not in followed)
+def ignored_exchange_arguments(kind: str, arguments: Entity) -> Iterator[str]:
+    exchange_type = ExchangeType.by_name.get(kind)
+    effective = exchange_type.fixed_arguments if exchange_type is not None else ()
+    return (_no_effect("argument", key) for key in arguments if key.startswith("x-") and key not in effective)
 
 
-def idle_policy_keys(apply_to: str, definition: Entity) -> Iterator[str]:
-    """A line about each key of a policy that does nothing, or one about all of it."""
+def ignored_policy_keys(apply_to: str, definition: Entity) -> Iterator[str]:
+    """A warning for each key that has no effect, or one for the whole policy."""
     if apply_to == "streams":
         yield "it applies to streams, and Warren has none"
         return
     for key in definition:
-        if key != ALTERNATE and not is_followed(f"x-{key}"):
-            yield _idle("key", key)
+        if key != ALTERNATE and not has_effect(f"x-{key}"):
+            yield _no_effect("key", key)
 
 
-def _idle(kind: str, key: str) -> str:
-    line, reason = f"the {kind} {key[:NAME_BYTES_MAX]!r} has no effect", feature_of(key.removeprefix("x-"))
+def _no_effect(kind: str, key: str) -> str:
+    line, reason = (
+        f"the {kind} {key[:NAME_BYTES_MAX]!r} has no effect",
+        unsupported_reason(key.removeprefix("x-")),
+    )
     return f"{line}: {reason}" if reason else line

@@ -13,7 +13,7 @@ from node.broker.metadata import changes
 from node.broker.metadata.accounts.passwords import verify_password
 from node.broker.metadata.records import Scope
 from node.management.definitions.definitions import FOR_RABBITMQ
-from node.management.definitions.exporting import REFUSED
+from node.management.definitions.export_notes import REFUSED
 from node.management.definitions.topology import BindingSection
 from tests.broker.metadata.driver import Topology
 from tests.management.api.client import Asking
@@ -256,7 +256,7 @@ def test_what_cannot_be_here_is_left_out_with_the_reason(
     [
         ({"queues": {}}, ""),
         ({"queues": QUEUE}, "queues must be a list of objects"),
-        ({"queues": [{"vhost": "/"}]}, "name must be a text in {'vhost': '/'}"),
+        ({"queues": [{"vhost": "/"}]}, "name must be a string in {'vhost': '/'}"),
         (
             {"queues": [QUEUE | {"arguments": 1}]},
             "arguments must be an object in {'vhost': '/', 'name': 'jobs'}",
@@ -271,9 +271,9 @@ def test_what_cannot_be_here_is_left_out_with_the_reason(
         ),
         ({"bindings": [BINDING | {"destination_type": "x"}]}, "destination_type must be queue or exchange"),
         ({"queues": [QUEUE | {"name": "\ud800"}]}, "no valid Unicode"),
-        ({"users": [{"name": "u", "password": 5}]}, "password must be a text"),
+        ({"users": [{"name": "u", "password": 5}]}, "password must be a string"),
         ({"users": [ANNA | {"password": "p"}]}, "without a password_hash"),
-        ({"users": [{"name": "u", "tags": [{}]}]}, "tags must be a list of texts"),
+        ({"users": [{"name": "u", "tags": [{}]}]}, "tags must be a list of strings"),
         ({"permissions": [PERMISSION | {"user": "u", "vhost": "/"}]}, "there is no user 'u'"),
         # Whoever has no topic permission may use all routing keys.
         (
@@ -315,7 +315,7 @@ def test_no_binding_is_exported_whose_queue_was_deleted_meanwhile() -> None:
     for name, is_exclusive in (("stays", False), ("goes", True)):
         topology.queue(name, exclusive=is_exclusive)
         topology.bind("news", name)
-    found = iter(BindingSection().present(topology.machine))
+    found = iter(BindingSection().existing(topology.machine))
     assert next(iter(found))["destination"] == "stays"
     gone = topology.machine.topology.queue("/", "goes")
     assert gone is not None

@@ -121,7 +121,7 @@ def import_hash(text: str, algorithm: str = RABBITMQ_DEFAULT) -> tuple[bytes, by
     except (Error, ValueError):
         raw = b""
     if len(raw) != spec.salt_size_bytes + spec.hash_size_bytes:
-        raise PreconditionFailed(f"the password hash is no hash of {algorithm}")
+        raise PreconditionFailed(f"the password hash is not a hash of {algorithm}")
     return raw[: spec.salt_size_bytes], _with_algorithm(algorithm, raw[spec.salt_size_bytes :])
 
 

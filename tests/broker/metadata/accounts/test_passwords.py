@@ -22,7 +22,7 @@ from tests.broker.metadata.driver import Topology
 
 SALT = bytes(range(16))
 MODERN = UserRecord(1, "modern", SALT, hash_password("secret", SALT), ())
-OLD = UserRecord(2, "old", SALT, ALGORITHMS[SCRYPT].make(b"secret", SALT), ())
+OLD = UserRecord(2, "old", SALT, ALGORITHMS[SCRYPT].derive(b"secret", SALT), ())
 SHORT = bytes(4)
 MOVED = UserRecord(
     3, "moved", SHORT, b"rabbit_password_hashing_sha256:" + hashlib.sha256(SHORT + b"secret").digest(), ()
@@ -67,6 +67,6 @@ def test_right_password_takes_its_own_hash_only(user: UserRecord, slow: list[str
 
 def test_guest_of_the_formation_counts_as_no_old_hash() -> None:
     """Else each cluster that has a guest would take longer for each refusal."""
-    assert ALGORITHMS[SCRYPT].make(GUEST_PASSWORD, GUEST_SALT) == GUEST_HASH
+    assert ALGORITHMS[SCRYPT].derive(GUEST_PASSWORD, GUEST_SALT) == GUEST_HASH
     assert GUEST is not None
     assert [uses_scrypt([each]) for each in (GUEST, MODERN, MOVED, OLD)] == [False, False, False, True]

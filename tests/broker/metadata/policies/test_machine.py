@@ -243,7 +243,7 @@ def test_vhost_takes_its_policies_along() -> None:
         ({"definition": {"max-priority": 3}}, '[{<<"max-priority">>,3}] are not recognised policy settings'),
         ({"definition": {}}, "no policy provided"),
         ({"apply_to": "all queues"}, "apply-to 'all queues' unrecognised; there are all, queues"),
-        ({"priority": 1 << 40}, "1099511627776 is no valid priority"),
+        ({"priority": 1 << 40}, "1099511627776 is not a valid priority"),
         (
             {"definition": {"dead-letter-exchange": "d"}, "is_operator": True},
             '[{<<"dead-letter-exchange">>,<<"d">>}] are not recognised policy settings',

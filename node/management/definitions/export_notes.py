@@ -1,4 +1,4 @@
-"""The notes of an export: what keeps RabbitMQ 4.2 from importing it. The export itself stays whole, for Warren."""
+"""The notes of an export: what would make RabbitMQ 4.2 reject it. The export itself stays complete, for Warren."""
 
 from collections.abc import Iterator
 
@@ -7,13 +7,13 @@ from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import Scope
 
 _OWN_KEYS = ("ha-", "delayed-retry-", "consumer-disconnected-timeout", "quorum-target-group-size")
-"""How the policy keys begin that RabbitMQ 4.2 refuses with any plugins: those of older and of newer releases."""
+"""Prefixes of the policy keys that RabbitMQ 4.2 rejects with any plugins: those of older and of newer releases."""
 _OWN_LIMITS = (PUBLISH_RATE, STORED_BYTES)
 REFUSED = "RabbitMQ 4.2 refuses this file unless you remove"
 
 
 def refused_by_rabbitmq(metadata: MetadataMachine, vhost: str | None) -> Iterator[str]:
-    """A line about each policy key and limit. Args: vhost: only what is in it."""
+    """One note for each policy or set of limits that RabbitMQ rejects. Args: vhost: None for all."""
     for name in metadata.vhosts.names() if vhost is None else (vhost,):
         for policy in metadata.policies.in_vhost(name, is_operator=False):
             if keys := [key for key in policy.definition if key.startswith(_OWN_KEYS)]:
