@@ -17,7 +17,7 @@ EMPTY = b"\x00\x00\x00\x00"
 """The bytes of an empty table."""
 
 KEPT_MAX = 1024
-"""How many decoded tables are kept. Many queues are declared with the same few tables."""
+"""How many decoded tables are cached. Many queues are declared with the same few tables."""
 KEPT_BYTES_MAX = 256
 """A table with more encoded bytes than this is decoded each time, because clients may send very long ones."""
 TERM_VALUES_MAX = 64
@@ -49,7 +49,7 @@ def encode_table(table: Arguments | None) -> bytes:
         return EMPTY
     try:
         encoded = codec.write_table(_in_order(table))
-        # Every replica must be able to decode the table. If it cannot be decoded, the client must hear it now.
+        # Every replica must be able to decode the table. If it cannot be decoded, the client must get the error now.
         decode_table(encoded)
     except (ValueError, KeyError, TypeError, RecursionError, AmqpError) as error:
         raise PreconditionFailed(f"invalid arguments: {error}") from None
@@ -58,7 +58,7 @@ def encode_table(table: Arguments | None) -> bytes:
 
 def decode_table(data: bytes) -> Arguments:
     """The table that `encode_table` has encoded, with its keys in order. Callers share the object: do not change it."""
-    return _decode_kept(data) if len(data) <= KEPT_BYTES_MAX else _decode(data)
+    return _decode_cached(data) if len(data) <= KEPT_BYTES_MAX else _decode(data)
 
 
 def _decode(data: bytes) -> Arguments:
@@ -67,7 +67,7 @@ def _decode(data: bytes) -> Arguments:
     return table
 
 
-_decode_kept = lru_cache(KEPT_MAX)(_decode)
+_decode_cached = lru_cache(KEPT_MAX)(_decode)
 
 
 def _in_order(table: Arguments) -> dict[str, Any]:
@@ -94,7 +94,7 @@ def type_class(value: Any) -> str:
 
 
 def is_same(one: Any, other: Any) -> bool:
-    """Whether two arguments are equivalent. 1 as an octet and 1 as a long are; 1, true and 1.0 are not."""
+    """Whether two arguments are equivalent. 1 as a byte and 1 as a long are; 1, true and 1.0 are not."""
     return type_class(one) == type_class(other) and bool(one == other)
 
 

@@ -1,7 +1,7 @@
-"""Reads the entries of messages again whose queue has new settings. The leader of the queue's shard does it.
+"""The leader's half of a backfill: it rereads the entries of messages whose queue has new settings.
 
-`handlers.reconfigure` says why. The leader puts what it has read into the command `backfill`, which every
-member applies. After a change of leader, the new leader goes on from what was applied.
+`handlers.reconfigure` has the reason. The leader replicates what it has read by the command `backfill`. A new leader
+resumes from what was applied.
 """
 
 from collections.abc import Callable
@@ -15,21 +15,21 @@ from node.broker.queues.handlers.reconfigure import Backfill
 from node.broker.queues.machine import QueueMachine
 
 ENTRIES_MAX = 16_384
-"""Entries of which one command tells. Each command has all members go through the whole queue."""
+"""Entries that one command covers. Each command makes all members scan the whole queue."""
 READ_BYTES_MAX = 4 << 20
 """Bytes of entries that are read in one tick; one more entry is always read."""
 
 
-class _Reading(NamedTuple):
-    """What is read for a queue, or was told and is not applied yet. Args: unreviewed: of the queue, as it began."""
+class _Progress(NamedTuple):
+    """A backfill that is being read, or was submitted and is not applied yet. `backfill_pending` is as it began."""
 
     backfill_pending: tuple[int, int]
-    wanted: Backfill
-    facts: list[EntryTraits]
+    request: Backfill
+    entry_traits: list[EntryTraits]
 
 
 class Backfiller:
-    """See the module.
+    """Reads a bounded amount in each tick, so that a backfill does not block the node.
 
     Args:
         read: returns an entry of a group with live messages; see `cluster.repair.entry_repair.EntryRepair.entry`.
@@ -41,47 +41,49 @@ class Backfiller:
     ) -> None:
         self._read = read
         self._submit = submit
-        self._readings: dict[int, dict[int, _Reading]] = {}  # by group and uid
+        self._progress: dict[int, dict[int, _Progress]] = {}  # by group and uid
 
     def step(self, group: int, machine: QueueMachine) -> None:
-        """Read more entries for each queue of the group that needs a review. This node must lead the group.
+        """Read more entries for each queue with a pending backfill, and submit those that are complete.
 
-        When all entries for one review are read, the review is sent to the group.
+        This node must lead the group.
         """
-        readings = self._readings.setdefault(group, {})
+        by_uid = self._progress.setdefault(group, {})
         for uid, backfill_pending in machine.backfill_pending.items():
-            reading = readings.get(uid)
-            if reading is None or reading.backfill_pending != backfill_pending:
-                reading = _Reading(backfill_pending, machine.to_backfill(uid, ENTRIES_MAX), [])
-            elif not reading.wanted.commands:
-                continue  # it was told
-            readings[uid] = reading
-            if self._read_on(group, reading):
-                wanted = reading.wanted
-                self._submit(group, commands.backfill(uid, wanted.revision, wanted.last, reading.facts))
+            progress = by_uid.get(uid)
+            if progress is None or progress.backfill_pending != backfill_pending:
+                progress = _Progress(backfill_pending, machine.to_backfill(uid, ENTRIES_MAX), [])
+            elif not progress.request.commands:
+                continue  # submitted already
+            by_uid[uid] = progress
+            if self._read_more(group, progress):
+                request = progress.request
+                self._submit(
+                    group, commands.backfill(uid, request.revision, request.last, progress.entry_traits)
+                )
 
     def leave(self, group: int) -> None:
-        """Another node leads the group now, or nothing in it is unreviewed."""
-        self._readings.pop(group, None)
+        """Another node leads the group now, or it has no pending backfill."""
+        self._progress.pop(group, None)
 
-    def _read_on(self, group: int, reading: _Reading) -> bool:
+    def _read_more(self, group: int, progress: _Progress) -> bool:
         """Read some more entries; returns whether all are read."""
-        _, wanted, facts = reading
+        _, request, entry_traits = progress
         left_bytes = READ_BYTES_MAX
         entry = None
-        while wanted.commands and left_bytes > 0:
-            index, command_offset = wanted.commands[-1]
+        while request.commands and left_bytes > 0:
+            index, command_offset = request.commands[-1]
             if entry is None or entry.index != index:
                 try:
                     entry = self._read(group, index)
                 except RepairPending:
                     return False
                 except KeyError:
-                    wanted.commands.pop()  # nobody will get these messages
+                    request.commands.pop()  # nobody will get these messages
                     continue
                 left_bytes -= len(entry.data)
-            wanted.commands.pop()
-            facts.append(
-                commands.read_traits(entry.data, index, command_offset, entry.ts, has_sizes=wanted.has_sizes)
+            request.commands.pop()
+            entry_traits.append(
+                commands.read_traits(entry.data, index, command_offset, entry.ts, has_sizes=request.has_sizes)
             )
-        return not wanted.commands
+        return not request.commands

@@ -1,7 +1,7 @@
-"""Effects: what `apply` wants clients to be told. They are data, never functions.
+"""Effects: what `apply` has for clients. They are data, never functions.
 
-Every node applies every group. Each machine returns only the effects for clients of its own node. The order of effects
-counts: the reply to `attach` comes before the first delivery, and `Cancelled` after the last one.
+Every node applies every group. Each machine returns only the effects for clients of its own node. Their order
+matters: the reply to `attach` comes before the first delivery, and `Cancelled` after the last one.
 """
 
 from enum import Enum
@@ -19,11 +19,11 @@ class Rejection(Enum):
 
 
 class Overflowed(NamedTuple):
-    """Full queues have refused messages of an enqueue command (x-overflow). The publisher must get a nack for them.
+    """Full queues have rejected messages of an enqueue command (x-overflow). The publisher must get a nack for them.
 
     Args:
-        ranges: first and last number of the refused messages within the command, from 0, ascending. Empty: the refused
-            messages belong to earlier commands that asked for no reply.
+        ranges: first and last number of the rejected messages within the command, from 0, ascending. Empty: the
+            rejected messages belong to earlier commands that asked for no reply.
     """
 
     ranges: tuple[tuple[int, int], ...]
@@ -40,7 +40,7 @@ class Slice(NamedTuple):
         count: number of messages, at least 1.
         first_id: delivery id of the first message. The others follow without gaps.
         redelivered: whether the messages were sent to a consumer before.
-        attempts: how often their delivery has failed before (x-delivery-count). 0 if the queue does not tell it.
+        attempts: how often their delivery has failed before (x-delivery-count). 0 if the queue does not report it.
     """
 
     index: int  # type: ignore[assignment]  # the word of the log; tuple.index is not used
@@ -61,11 +61,10 @@ class Reply(NamedTuple):
     """The answer to the command that carried `request_id` (never 0).
 
     Args:
-        request_id: the ticket of the command.
+        request_id: of the command.
         value: None: the command is done, or the queue is empty (get). A `Rejection`: it changed nothing. delete_queue
-            and
-            purge: the number of messages. get: a `GetResult`. enqueue: the number of queues that do not exist, or
-            `Overflowed`. For a question about a queue: its `QueueState`.
+            and purge: the number of messages. get: a `GetResult`. enqueue: the number of queues that do not exist, or
+            `Overflowed`. probe: a `QueueState`.
     """
 
     request_id: int
@@ -73,15 +72,15 @@ class Reply(NamedTuple):
 
 
 class Probed(NamedTuple):
-    """Another node asks whether this node's memory has a queue. The answer is the command `commands.answer`."""
+    """Another node probes whether this node has a transient queue. The reply is the command `commands.answer`."""
 
     origin: int
-    question: int  # the ticket by which the other node finds its question
+    question: int  # the request id of the probe
     is_here: bool
 
 
 class QueueState(NamedTuple):
-    """What a group tells about a queue.
+    """The counts of a queue, as in declare-ok.
 
     Args:
         ready: number of messages that wait in the queue.
@@ -93,12 +92,12 @@ class QueueState(NamedTuple):
 
 
 class QueueFlow(NamedTuple):
-    """How the consumers of a queue get on.
+    """The progress of a queue's consumers, for back-pressure.
 
     Args:
         settled: number of messages that they have acknowledged since the node last asked.
         waiting: number of messages that wait in the queue now.
-        is_dry: a client has room for a message, and the queue has none that is ready.
+        is_dry: a consumer has credit, and the queue has none that is ready.
     """
 
     settled: int
@@ -111,8 +110,8 @@ class GetResult(NamedTuple):
 
     Args:
         slice: the message. The holder that the command named has it under the delivery id `first_id`.
-        remaining: number of messages that are still in the queue: ready ones, and those that lie ahead of consumers.
-        ahead: messages for the next basic.gets of the same holder. So it need not ask the group for them.
+        remaining: number of messages that are still in the queue: ready ones, and read-ahead.
+        ahead: read-ahead for the next basic.gets of the same holder, which then need no Raft round.
     """
 
     slice: Slice
@@ -126,7 +125,7 @@ class Deliver(NamedTuple):
     Args:
         consumer: id of the consumer.
         slices: the messages.
-        is_late: the messages were ready earlier, but had to wait until the group heard the acks of this consumer.
+        is_late: the messages were ready earlier, but had to wait until the group applied the acks of this consumer.
     """
 
     consumer: int
@@ -144,13 +143,12 @@ class Cancelled(NamedTuple):
 
 
 class Recall(NamedTuple):
-    """The node of a consumer must give back messages that were not sent: others could have them at once, or nobody may.
+    """The node of a consumer must return messages that were not sent: others could have them at once, or nobody may.
 
     Args:
         consumer: id of the consumer on this node, or of the holder of a basic.get.
         is_asked: the group waits for an answer, also if there is no message to give back.
-        is_all: the queue is paused. So all messages come back that were not sent, also those that the client has room
-            for.
+        is_all: the queue is paused. So all messages come back that were not sent, also those within the prefetch.
     """
 
     consumer: int
@@ -159,7 +157,7 @@ class Recall(NamedTuple):
 
 
 class Rewound(NamedTuple):
-    """The group has carried out a `commands.rewind` of a consumer of this node.
+    """The group has applied a `commands.rewind` of a consumer of this node.
 
     The deliveries that the group has taken back come before this effect, and all new ones come after it.
     """

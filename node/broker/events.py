@@ -35,7 +35,7 @@ def is_event_exchange(vhost: str, exchange: str) -> bool:
 
 
 def event_properties(event: Event, now_ms: int) -> BasicProperties:
-    """The properties of the message. Headers that are too large, or that AMQP cannot carry, are named in `OMITTED`."""
+    """The properties of the message. Headers that are too large, or that AMQP cannot encode, are named in `OMITTED`."""
     headers: Table = {"timestamp_in_ms": Long(now_ms)}
     sizes: dict[str, int] = {}
     for name, value in event.headers.items():

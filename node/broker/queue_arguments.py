@@ -1,8 +1,8 @@
 """The x-* arguments of queues: one table, with a row for each argument.
 
-The topology checks declarations by this table. The queue machine and sessions read from it what the arguments mean. A
-check returns the Erlang term that RabbitMQ writes into the text of its 406. Limits, order and texts are those of
-RabbitMQ 4.x (rabbit_amqqueue:declare_args).
+The metadata machine checks declarations by this table. The queue machine and sessions read from it what the arguments
+mean. A check returns the Erlang term that RabbitMQ writes into the text of its 406. Limits, order and texts are those
+of RabbitMQ 4.x (rabbit_amqqueue:declare_args).
 """
 
 from collections.abc import Callable, Mapping
@@ -63,10 +63,10 @@ def _text(value: Any, _: Arguments) -> str | None:
     return None if isinstance(value, str) else f"{{unacceptable_type,{type_name(value)}}}"
 
 
-def _one_of(*known: str, otherwise: str) -> Check:
+def _one_of(*allowed: str, otherwise: str) -> Check:
     def check(value: Any, arguments: Arguments) -> str | None:
-        wrong = otherwise.format(value=value)
-        return _text(value, arguments) or (None if value in known else wrong)
+        error = otherwise.format(value=value)
+        return _text(value, arguments) or (None if value in allowed else error)
 
     return check
 
@@ -86,17 +86,17 @@ def unsupported_version(value: int) -> str:
 
 
 def _max_age(value: Any, arguments: Arguments) -> str | None:
-    wrong = _text(value, arguments)
-    if wrong is not None:
-        return wrong
+    error = _text(value, arguments)
+    if error is not None:
+        return error
     count, unit = value[:-1], value[-1:]
     valid = count.isascii() and count.isdigit() and count.strip("0") != "" and unit in tuple("YMDhms")
     return None if valid else "invalid_max_age"
 
 
 def _filter_size(value: Any, arguments: Arguments) -> str | None:
-    wrong = '"Invalid value for x-stream-filter-size-bytes"'
-    return _not_negative(value, arguments) or (None if 16 <= value <= 255 else wrong)
+    error = '"Invalid value for x-stream-filter-size-bytes"'
+    return _not_negative(value, arguments) or (None if 16 <= value <= 255 else error)
 
 
 _STRATEGY = _one_of("at-most-once", "at-least-once", otherwise="invalid_dlx_strategy")
@@ -117,7 +117,7 @@ class QueueArgument(NamedTuple):
 
     Args:
         name: as in queue.declare.
-        check: finds out what is wrong with a value.
+        check: returns what is wrong with a value.
         setting: the field of `Settings` that it sets. Empty: the argument is kept and compared, but has no effect.
         by_policy: a policy may set it, too.
         online: it may change while the queue runs.
@@ -132,7 +132,7 @@ class QueueArgument(NamedTuple):
     streams_only: bool = False
 
 
-def _both(name: str, check: Check, setting: str) -> QueueArgument:
+def _online(name: str, check: Check, setting: str) -> QueueArgument:
     """An argument that a policy may set, and that may change while the queue runs."""
     return QueueArgument(name, check, setting, by_policy=True, online=True)
 
@@ -141,17 +141,17 @@ def _both(name: str, check: Check, setting: str) -> QueueArgument:
 QUEUE_ARGUMENTS: dict[str, QueueArgument] = {
     row.name: row
     for row in (
-        _both("x-expires", _expires, "expires_ms"),
-        _both("x-message-ttl", _milliseconds, "ttl_ms"),
-        _both("x-dead-letter-exchange", _text, "dead_letter_exchange"),
-        _both("x-dead-letter-routing-key", _dead_letter_routing_key, "dead_letter_routing_key"),
-        _both("x-dead-letter-strategy", _STRATEGY, "dead_letter_strategy"),
-        _both("x-max-length", _not_negative, "length_max"),
-        _both("x-max-length-bytes", _not_negative, "bytes_max"),
+        _online("x-expires", _expires, "expires_ms"),
+        _online("x-message-ttl", _milliseconds, "ttl_ms"),
+        _online("x-dead-letter-exchange", _text, "dead_letter_exchange"),
+        _online("x-dead-letter-routing-key", _dead_letter_routing_key, "dead_letter_routing_key"),
+        _online("x-dead-letter-strategy", _STRATEGY, "dead_letter_strategy"),
+        _online("x-max-length", _not_negative, "length_max"),
+        _online("x-max-length-bytes", _not_negative, "bytes_max"),
         QueueArgument("x-max-in-memory-length", _not_negative, by_policy=True),
         QueueArgument("x-max-in-memory-bytes", _not_negative, by_policy=True),
         QueueArgument("x-max-priority", _priority, "priority_max"),
-        _both("x-overflow", _OVERFLOW, "overflow"),
+        _online("x-overflow", _OVERFLOW, "overflow"),
         QueueArgument("x-queue-mode", _MODE, by_policy=True),
         QueueArgument("x-queue-version", _queue_version, by_policy=True),
         QueueArgument("x-single-active-consumer", _boolean, "single_active"),
@@ -163,7 +163,7 @@ QUEUE_ARGUMENTS: dict[str, QueueArgument] = {
         QueueArgument("x-stream-filter-size-bytes", _filter_size, streams_only=True),
         QueueArgument("x-initial-cluster-size", _positive, streams_only=True),
         QueueArgument("x-queue-leader-locator", _LOCATOR, by_policy=True),
-        _both("x-delivery-limit", _integer, "delivery_limit"),
+        _online("x-delivery-limit", _integer, "delivery_limit"),
         QueueArgument("x-consumer-timeout", _not_negative, "consumer_timeout_ms", by_policy=True),
         QueueArgument("x-consumer-disconnected-timeout", _not_negative, by_policy=True),
         QueueArgument("x-delayed-retry-type", _RETRY, "retry_type", by_policy=True),
@@ -188,12 +188,12 @@ class Settings:
         length_max: most ready messages, -1: no limit.
         bytes_max: most bytes of ready bodies, -1: no limit.
         overflow: what a full queue does.
-        dead_letter_exchange: the exchange that gets the messages that the queue gives up. None: they are dropped.
+        dead_letter_exchange: the exchange that gets the dead letters. None: they are dropped.
         dead_letter_routing_key: the routing key of dead letters. None: each keeps its own.
         dead_letter_strategy: at-least-once: if no queue takes a dead letter, it waits until one does.
         priority_max: the highest priority that counts, 0: all messages are equal.
         single_active: only one consumer is served at a time.
-        delivery_limit: a message is given up if its delivery has failed more often than this. Negative: no limit.
+        delivery_limit: a message is dead-lettered if its delivery has failed more often than this. Negative: no limit.
         retry_type: which returned messages wait before they are ready again.
         retry_ms: how long they wait, times the number of their returns. 0: not at all.
         retry_max_ms: the longest wait. If `retry_ms` is longer, that counts.
@@ -223,23 +223,23 @@ class Settings:
         return self.length_max >= 0 or self.bytes_max >= 0
 
     @cached_property
-    def is_plain_line(self) -> bool:
-        """Whether new messages leave the ready ones alone: none passes them by priority, and no limit counts them."""
+    def is_plain_fifo(self) -> bool:
+        """Whether new messages never affect the ready ones: the queue has no priorities and no length limit."""
         return not (self.priority_max or self.length_max >= 0 or 0 <= self.bytes_max < NEVER_REACHED_BYTES)
 
     @cached_property
-    def refuses(self) -> bool:
-        """Whether a full queue refuses new messages. If not, it drops the oldest ones."""
+    def rejects_publish(self) -> bool:
+        """Whether a full queue rejects new messages. If not, it drops the oldest ones."""
         return self.overflow != "drop-head"
 
     @cached_property
     def can_refuse(self) -> bool:
-        """Whether the queue may refuse a new message."""
-        return self.refuses and self.is_limited
+        """Whether the queue may reject a new message."""
+        return self.rejects_publish and self.is_limited
 
     @cached_property
     def dead_letters_rejected(self) -> bool:
-        """Whether refused messages become dead letters."""
+        """Whether rejected messages become dead letters."""
         return self.overflow == "reject-publish-dlx"
 
     @cached_property
@@ -264,7 +264,7 @@ class Settings:
 
     @cached_property
     def counts_attempts(self) -> bool:
-        """Whether consumers are told how often the delivery of a message has failed (x-delivery-count)."""
+        """Whether deliveries report how often the delivery of a message has failed (x-delivery-count)."""
         return self.delivery_limit >= 0 or self.type == "quorum"
 
 
@@ -281,7 +281,7 @@ def read_settings(arguments: Arguments) -> Settings:
 
 def settings_of(table: bytes) -> Settings:
     """The settings that follow from an encoded table of arguments."""
-    return _kept_settings(table) if len(table) <= KEPT_BYTES_MAX else _decoded_settings(table)
+    return _cached_settings(table) if len(table) <= KEPT_BYTES_MAX else _decoded_settings(table)
 
 
 def _decoded_settings(table: bytes) -> Settings:
@@ -291,4 +291,4 @@ def _decoded_settings(table: bytes) -> Settings:
         return Settings()
 
 
-_kept_settings = lru_cache(KEPT_MAX)(_decoded_settings)
+_cached_settings = lru_cache(KEPT_MAX)(_decoded_settings)

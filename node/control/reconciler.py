@@ -63,7 +63,7 @@ class Reconciler:
             record = self._topology.queue_by_uid(uid)
             if record is None or not self._host.all[record.group].leads:
                 continue
-            followed = self._queues[record.group].followed(uid)
+            followed = self._queues[record.group].arguments_of(uid)
             if followed is None:
                 if record.group in self._host.groups:  # only its owner may create an exclusive queue
                     self._submit(record.group, create_command(self._metadata, record))

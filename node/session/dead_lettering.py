@@ -332,7 +332,7 @@ class DeadLetterForwarder:
             message.properties,
             queue=record.name,
             is_dead_letter=arrival.is_dead_letter,
-            way=(message.exchange, message.routing_key),
+            route=(message.exchange, message.routing_key),
             is_redriven=letter.reason == DeathReason.REDRIVEN,
         )
         target = self._context.node.metadata.topology.queue_by_uid(letter.target)

@@ -183,7 +183,7 @@ def test_shard_hears_of_a_policy_though_nobody_tells_it() -> None:
     alone.wait(40)
     machine = alone.core.shards[SHARD]
     for record in alone.core.metadata.topology.queues("/"):
-        followed = machine.followed(record.uid)
+        followed = machine.arguments_of(record.uid)
         assert followed is not None
         assert followed[0] == record.effective_arguments != record.table
     submitted = alone.core.host.stream(SHARD).submitted

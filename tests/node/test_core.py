@@ -253,13 +253,13 @@ def test_shard_hears_of_changed_arguments_though_nobody_tells_it() -> None:
     node.turn()
     machine = node.core.shards[SHARD]
     (uid,) = machine.queue_uids()
-    before = machine.followed(uid)
+    before = machine.arguments_of(uid)
     assert before is not None
     assert before[1] == 0
     node.wait(20)
     record = node.core.metadata.topology.queue_by_uid(uid)
     assert record is not None
-    followed = machine.followed(uid)
+    followed = machine.arguments_of(uid)
     assert followed is not None
     assert followed[0] == record.effective_arguments != record.table
     submitted = node.core.host.stream(SHARD).submitted
@@ -276,6 +276,6 @@ def test_shard_gets_a_queue_with_its_changed_arguments() -> None:
     node.wait(20)
     machine = node.core.shards[SHARD]
     (uid,) = machine.queue_uids()
-    followed = machine.followed(uid)
+    followed = machine.arguments_of(uid)
     assert followed is not None
     assert followed[1] > 0

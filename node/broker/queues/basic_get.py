@@ -1,4 +1,4 @@
-"""basic.get: a client gets one message. If it asks again and again, some more lie ahead of it."""
+"""basic.get: a client takes one message. If it polls again and again, it gets read-ahead."""
 
 from node.broker.effects import GetResult, Slice
 from node.broker.queues.read_ahead import may_read_ahead
@@ -8,12 +8,12 @@ from node.broker.queues.state.runs import COUNT, FAILURES, FIRST, LOG_INDEX, OFF
 
 
 def take(queue: Queue, holder: Consumer, more: int, now: int) -> GetResult:
-    """Take the next message, and let up to `more` lie ahead of the holder. The queue must have a ready message."""
+    """Take the next message, and up to `more` as the holder's read-ahead. The queue must have a ready message."""
     if more or holder.read_ahead:
         holder.window = holder.unacked
     first = _take_slice(queue, holder, 1)
     ahead: list[Slice] = []
-    while more and queue.settings.is_plain_line and may_read_ahead(queue, now):
+    while more and queue.settings.is_plain_fifo and may_read_ahead(queue, now):
         ahead.append(_take_slice(queue, holder, more))
         more -= ahead[-1].count
     holder.read_ahead = sum([piece.count for piece in ahead])

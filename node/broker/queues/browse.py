@@ -1,7 +1,7 @@
-"""Looks into a queue and changes nothing: which messages it has, in their order, and who has them.
+"""Browses a queue without changing it: its messages in their order, and who holds them.
 
-A queue may have millions of messages, and clients wait while somebody looks. So a look is a generator that does a
-little at a time. The queue may change in between: each step finds its place again by a `RowLocation`.
+A queue may have millions of messages, and clients wait while it is browsed. So `browse` is a generator that does a
+little at a time. The queue may change in between: each step resumes from a `Position`.
 """
 
 from bisect import bisect_right, insort
@@ -28,7 +28,7 @@ from node.broker.queues.state.runs import (
 )
 
 Position = tuple[int, int, int, int, int, int]
-"""The place of a message among all that have the same state. A look finds messages in the order of their spots.
+"""A cursor: the place of a message among all in the same state. Browsing yields ascending positions.
 
 The last three numbers name the message: log index, command offset, record. Before them stand
 
@@ -42,7 +42,7 @@ RUNS_AT_ONCE = 250
 DELAYED_AT_ONCE = 1000
 """Delayed runs that one search finds."""
 BLOCKS_AT_ONCE = 100
-"""Blocks of delayed runs that one step looks at."""
+"""Blocks of delayed runs that one step scans."""
 
 
 class MessageState(IntEnum):
@@ -58,12 +58,12 @@ class BrowsedRun(NamedTuple):
     """Consecutive messages of a run.
 
     Args:
-        spot: of the first message.
+        position: of the first message.
         state: of all of them.
         messages: how many they are.
         returns: how often they came back from a consumer.
         expires_ms: when they expire, 0: never.
-        since_ms: when the consumer got them. 0: nobody knows, because the consumer may hold them as long as it likes.
+        since_ms: when the consumer got them. 0: unknown, because the consumer has no timeout.
     """
 
     position: Position
@@ -75,7 +75,7 @@ class BrowsedRun(NamedTuple):
 
 
 class ConsumerInfo(NamedTuple):
-    """An attached consumer as the admin sees it.
+    """An attached consumer as the management API shows it.
 
     Args:
         prefetch: 0: no limit.
@@ -93,29 +93,29 @@ class ConsumerInfo(NamedTuple):
     is_active: bool
 
 
-def cursor_after(seen: BrowsedRun, skipped: int) -> Position:
-    """The spot of the message that comes `skipped` messages after the first one."""
-    first, second, third, index, offset, record = seen.position
-    if seen.state <= MessageState.AHEAD:
+def cursor_after(browsed: BrowsedRun, skipped: int) -> Position:
+    """The position of the message that comes `skipped` messages after the first one."""
+    first, second, third, index, offset, record = browsed.position
+    if browsed.state <= MessageState.AHEAD:
         third += skipped
     return first, second, third, index, offset, record + skipped
 
 
 def browse(queue: Queue, state: MessageState, start: Position) -> Iterator[list[BrowsedRun]]:
-    """Find messages from a spot on, in steps. A step may find nothing. HELD also finds messages that lie ahead."""
+    """Yield messages from a position on, in steps. A step may be empty. HELD includes read-ahead."""
     if state == MessageState.DELAYED:
         yield from _delayed(queue, start)
         return
     find = _ready if state == MessageState.READY else _held
-    while found := find(queue, start):
-        start = cursor_after(found[-1], found[-1].messages)
-        yield found
+    while batch := find(queue, start):
+        start = cursor_after(batch[-1], batch[-1].messages)
+        yield batch
 
 
 def first_waiting(queue: Queue) -> int:
-    """Return the log index of the oldest message that stands first in a lane. 0: no message waits.
+    """Return the log index of the oldest message at the head of a lane. 0: no message waits.
 
-    What lies ahead of a consumer was in the queue a moment ago. So it counts only if nothing else waits.
+    Read-ahead was in the queue a moment ago. So it counts only if nothing else waits.
     """
     if queue.ready_count:
         return min([index for lane in queue.in_order if (index := lane.first_index)])
@@ -143,8 +143,8 @@ def attached(queue: Queue) -> list[ConsumerInfo]:
     ]
 
 
-def _seen(spot: Position, state: MessageState, run: Run, since_ms: int = 0) -> BrowsedRun:
-    return BrowsedRun(spot, state, run[COUNT], run[RETURNS], run[TRAITS][EXPIRES_AT], since_ms)
+def _browsed(position: Position, state: MessageState, run: Run, since_ms: int = 0) -> BrowsedRun:
+    return BrowsedRun(position, state, run[COUNT], run[RETURNS], run[TRAITS][EXPIRES_AT], since_ms)
 
 
 # --- ready messages ----------------------------------------------------------------------------------
@@ -159,37 +159,36 @@ def _ready(queue: Queue, start: Position) -> list[BrowsedRun]:
         if not begin[1]:
             runs = lane.returned_from(begin[3:], RUNS_AT_ONCE)
             if runs:
-                return [_seen((rank, 0, 0, *run[:3]), MessageState.READY, run) for run in runs]
+                return [_browsed((rank, 0, 0, *run[:3]), MessageState.READY, run) for run in runs]
             begin = START
-        found = _never_delivered(lane, rank, begin)
-        if found:
-            return found
+        batch = _never_delivered(lane, rank, begin)
+        if batch:
+            return batch
     return []
 
 
 def _never_delivered(lane: Lane, rank: int, start: Position) -> list[BrowsedRun]:
-    """Find runs from a spot on."""
     message = start[3:]
-    place = _place_of(lane, max(start[2] - lane.head, 0), message)
-    found = []
-    for at, run in enumerate(lane.part(place, RUNS_AT_ONCE), lane.head + place):
+    index = _index_of(lane, max(start[2] - lane.head, 0), message)
+    batch = []
+    for at, run in enumerate(lane.part(index, RUNS_AT_ONCE), lane.head + index):
         if run[:2] == message[:2] and run[FIRST] < message[2]:
             skipped = message[2] - run[FIRST]
             if skipped >= run[COUNT]:
                 continue
             run = last_part(run, skipped)
-        found.append(_seen((rank, 1, at, *run[:3]), MessageState.READY, run))
-    return found
+        batch.append(_browsed((rank, 1, at, *run[:3]), MessageState.READY, run))
+    return batch
 
 
-def _place_of(lane: Lane, place: int, message: tuple[int, int, int]) -> int:
-    """Return where to look for a message that was at `place`. If others were removed, it may have moved.
+def _index_of(lane: Lane, index: int, message: tuple[int, int, int]) -> int:
+    """Return the index of a message that was at `index`. If others were removed, it may have moved.
 
     The search needs runs in the order of the log. Messages that were delayed may stand elsewhere. So a lane in which
     nothing has moved must not be searched.
     """
-    if message == START[3:] or any(run[:2] == message[:2] for run in lane.part(place, 1)):
-        return place
+    if message == START[3:] or any(run[:2] == message[:2] for run in lane.part(index, 1)):
+        return index
     low, high = 0, lane.end - lane.head
     while low < high:
         middle = (low + high) // 2
@@ -200,9 +199,9 @@ def _place_of(lane: Lane, place: int, message: tuple[int, int, int]) -> int:
     return low
 
 
-def _is_behind(lane: Lane, place: int, message: tuple[int, int, int]) -> bool:
-    """Whether the run at a place ends behind the message."""
-    (run,) = lane.part(place, 1)
+def _is_behind(lane: Lane, index: int, message: tuple[int, int, int]) -> bool:
+    """Whether the run at an index ends behind the message."""
+    (run,) = lane.part(index, 1)
     return (*run[:2], run[FIRST] + run[COUNT]) > message
 
 
@@ -217,34 +216,31 @@ def _held(queue: Queue, start: Position) -> list[BrowsedRun]:
         consumer = queue.consumers.by_key[key]
         ahead_id = _first_ahead(consumer)[0] if key in queue.consumers.reading_ahead else consumer.next_id
         for number, chunk in consumer.chunks.items():
-            found: list[BrowsedRun] = []
+            batch: list[BrowsedRun] = []
             for run_id, run in chunk if number >= first_id >> HELD_SHIFT else ():
-                found += _seen_held(consumer, max(run_id, first_id), ahead_id, run_id, run)
-            if found:
-                return found
+                batch += _browsed_held(consumer, max(run_id, first_id), ahead_id, run_id, run)
+            if batch:
+                return batch
     return []
 
 
-def _seen_held(consumer: Consumer, low: int, ahead_id: int, run_id: int, run: Run) -> Iterator[BrowsedRun]:
-    """What is seen of a run from the delivery id `low` on: what the client has, and what lies ahead of it."""
+def _browsed_held(consumer: Consumer, low: int, ahead_id: int, run_id: int, run: Run) -> Iterator[BrowsedRun]:
+    """The parts of a run from delivery id `low` on: what the client holds, and what is read-ahead."""
     end = run_id + run[COUNT]
     middle = min(max(ahead_id, low), end)
     for state, first, last in ((MessageState.HELD, low, middle), (MessageState.AHEAD, middle, end)):
         if first < last:
             part = first_part(last_part(run, first - run_id), last - first)
-            yield _seen((*consumer.key, first, *part[:3]), state, part, _since(consumer, first))
+            yield _browsed((*consumer.key, first, *part[:3]), state, part, _since(consumer, first))
 
 
 def _since(consumer: Consumer, delivery_id: int) -> int:
-    place = bisect_right(consumer.given, (delivery_id, TIME_MAX))
-    return consumer.given[place - 1][1] if place else 0
+    index = bisect_right(consumer.assigned_at, (delivery_id, TIME_MAX))
+    return consumer.assigned_at[index - 1][1] if index else 0
 
 
 def _first_ahead(consumer: Consumer) -> tuple[int, int]:
-    """Return the first delivery id of the messages that lie ahead, and the log index of this message.
-
-    These are the newest messages of the consumer.
-    """
+    """Return the first delivery id of a consumer's read-ahead (its newest messages), and that message's log index."""
     left = read_ahead_count([consumer])
     for chunk in reversed(consumer.chunks.values()):
         for run_id, run in reversed(chunk):
@@ -258,30 +254,30 @@ def _first_ahead(consumer: Consumer) -> tuple[int, int]:
 
 
 def _delayed(queue: Queue, start: Position) -> Iterator[list[BrowsedRun]]:
-    """Find what is due first. For this, the beginning of each block is looked at."""
+    """Yield the runs in the order in which they are due, by merging the heads of all blocks."""
     begin = (start[0], *start[3:])
     while True:
-        found = nsmallest(DELAYED_AT_ONCE, [item for item in queue.delayed.fresh if _is_after(item, begin)])
-        # Blocks never change, so this list stays whole while the queue goes on.
+        batch = nsmallest(DELAYED_AT_ONCE, [item for item in queue.delayed.fresh if _is_after(item, begin)])
+        # Blocks never change, so this list stays valid while the queue changes.
         for number, remainder in enumerate(list(queue.delayed.blocks.values()), 1):
-            _merge_earliest(found, remainder, begin)
+            _merge_earliest(batch, remainder, begin)
             if number % BLOCKS_AT_ONCE == 0:
                 yield []
-        if not found:
+        if not batch:
             return
-        yield [_seen_delayed(due, run, begin) for due, run in found]
-        due, run = found[-1]
+        yield [_browsed_delayed(due, run, begin) for due, run in batch]
+        due, run = batch[-1]
         begin = (due, *_end(run))
 
 
-def _merge_earliest(found: list[Item], remainder: Remainder, begin: tuple[int, ...]) -> None:
-    """Merge the runs of a block from `begin` on into the sorted list `found`, and keep its first `DELAYED_AT_ONCE`."""
+def _merge_earliest(batch: list[Item], remainder: Remainder, begin: tuple[int, ...]) -> None:
+    """Merge the runs of a block from `begin` on into the sorted list `batch`, and keep its first `DELAYED_AT_ONCE`."""
     for item in remainder.items_from(begin[0]):
-        if len(found) == DELAYED_AT_ONCE and item > found[-1]:
+        if len(batch) == DELAYED_AT_ONCE and item > batch[-1]:
             return
         if _is_after(item, begin):
-            insort(found, item)
-            del found[DELAYED_AT_ONCE:]
+            insort(batch, item)
+            del batch[DELAYED_AT_ONCE:]
 
 
 def _is_after(item: Item, begin: tuple[int, ...]) -> bool:
@@ -292,7 +288,7 @@ def _end(run: Run) -> tuple[int, int, int]:
     return run[0], run[1], run[FIRST] + run[COUNT]
 
 
-def _seen_delayed(due: int, run: Run, begin: tuple[int, ...]) -> BrowsedRun:
+def _browsed_delayed(due: int, run: Run, begin: tuple[int, ...]) -> BrowsedRun:
     if (due, *run[:2]) == begin[:3] and run[FIRST] < begin[3]:
         run = last_part(run, begin[3] - run[FIRST])
-    return _seen((due, 0, 0, *run[:3]), MessageState.DELAYED, run)
+    return _browsed((due, 0, 0, *run[:3]), MessageState.DELAYED, run)

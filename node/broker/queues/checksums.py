@@ -1,4 +1,4 @@
-"""Checksums of queues. Replicas compare them to find out whether they are still the same.
+"""Checksums of queues. Replicas compare them to detect divergence.
 
 A checksum covers the counters of a queue, the first and the last message of each lane, and what each consumer holds. So
 it takes as long for a million messages as for one. A difference in the middle of a long queue shows when it comes to
@@ -29,8 +29,10 @@ def checksums(
     """Make checksums of at most `size` queues, from the uid `start` on; see `StateMachine.checksums`."""
     uids = sorted([*queues, *expired] if expired else queues)
     first = bisect_left(uids, start)
-    sums = {uid: _checksum(queues[uid]) if uid in queues else _EXPIRED for uid in uids[first : first + size]}
-    return sums, uids[first + size] if first + size < len(uids) else 0
+    by_uid = {
+        uid: _checksum(queues[uid]) if uid in queues else _EXPIRED for uid in uids[first : first + size]
+    }
+    return by_uid, uids[first + size] if first + size < len(uids) else 0
 
 
 def _checksum(queue: Queue) -> int:
@@ -96,8 +98,8 @@ def _add_consumers(queue: Queue, numbers: list[int]) -> None:
             first_id, run = next(iter(consumer.chunks.values()))[0]
             held += consumer.unacked + first_id + run[LOG_INDEX]
         total += held * (consumer.number + 1)
-    for priority, line in queue.consumers.with_credit.items():
-        total += line[0].number * (priority + 1)
+    for priority, rotation in queue.consumers.with_credit.items():
+        total += rotation[0].number * (priority + 1)
     numbers += (queue.consumers.attached_count, total & _MASK)
     if queue.consumers.active is not None:
         numbers.append(queue.consumers.active.number)

@@ -1,4 +1,5 @@
-"""The headers that tell how a dead letter died: x-death and others. They also show whether dead letters go in a cycle.
+"""The headers that record how a dead letter died: x-death and others. They also show whether dead letters go in a
+cycle.
 
 Names and rules are those of RabbitMQ (docs/dlx). Like RabbitMQ 4, this module ignores an x-death that a client wrote,
 and reads only what a broker wrote.
@@ -40,7 +41,7 @@ def keys_in(header: Sequence[FieldValue]) -> list[str]:
 
 def with_death_headers(
     properties: BasicProperties,
-    letter: DeadLetter,
+    dead_letter: DeadLetter,
     *,
     queue: str,
     exchange: str,
@@ -52,32 +53,32 @@ def with_death_headers(
 
     Args:
         properties: the properties of the message before its death.
-        letter: says why and when the message died.
+        dead_letter: why and when the message died.
         queue: the queue in which it died.
         exchange, routing_keys: how it came into that queue.
         is_dead_letter: the message was a dead letter before. So a broker wrote its x-death.
         has_key: the queue gives its dead letters a routing key, which replaces the keys in CC.
     """
     headers: Table = dict(properties.headers or {})
-    reason = REASONS[letter.reason]
+    reason = REASONS[dead_letter.reason]
     death: dict[str, Any] = {
         "count": Long(1),
         "reason": reason,
         "queue": queue,
-        "time": Timestamp(letter.ts // 1000),
+        "time": Timestamp(dead_letter.ts // 1000),
         "exchange": exchange,
         "routing-keys": list(routing_keys),
     }
     if properties.expiration is not None:
         death["original-expiration"] = properties.expiration
-    known: Any = headers.get("x-death") if is_dead_letter else None
+    earlier: Any = headers.get("x-death") if is_dead_letter else None
     others: Deaths = []
-    for table in known or ():
+    for table in earlier or ():
         if table.get("queue") == queue and table.get("reason") == reason:
             death = {**table, "count": Long(table["count"] + 1)}
         else:
             others.append(table)
-    if not known:
+    if not earlier:
         headers |= {
             "x-first-death-reason": reason,
             "x-first-death-queue": queue,
@@ -103,22 +104,27 @@ def origin_of(properties: BasicProperties, queue: str) -> tuple[str, str, str] |
 
 
 def moved(
-    properties: BasicProperties, *, queue: str, is_dead_letter: bool, way: tuple[str, str], is_redriven: bool
+    properties: BasicProperties,
+    *,
+    queue: str,
+    is_dead_letter: bool,
+    route: tuple[str, str],
+    is_redriven: bool,
 ) -> tuple[BasicProperties, tuple[str, str]]:
-    """Return the properties of a message that somebody sends to another queue, and its exchange and routing key.
+    """Return the properties of a message that an operator moves, and its exchange and routing key.
 
     Args:
         queue: where it is.
         is_dead_letter: it came there as a dead letter.
-        way: its present exchange and routing key.
+        route: its present exchange and routing key.
         is_redriven: it gets back those that it had before it died.
     """
     if not is_dead_letter:
-        # In its next queue it will look like a dead letter. Then its x-death must not be that of a client.
+        # In its next queue it will pass for a dead letter. Then its x-death must not be that of a client.
         headers = {name: value for name, value in (properties.headers or {}).items() if name != "x-death"}
-        return replace(properties, headers=headers if properties.headers is not None else None), way
+        return replace(properties, headers=headers if properties.headers is not None else None), route
     origin = origin_of(properties, queue) if is_redriven else None
-    return properties, (origin[1], origin[2]) if origin is not None else way
+    return properties, (origin[1], origin[2]) if origin is not None else route
 
 
 def is_cycle(queue: str, properties: BasicProperties) -> bool:

@@ -224,7 +224,7 @@ class QueueMachine:
         return waiting, queue.unacked_count + queue.ready_count - waiting, queue.consumers.attached_count
 
     def state(self, uid: int) -> QueueState | Rejection:
-        """Return what a client may ask of a queue, or `Rejection.NO_QUEUE`."""
+        """Return the counts for declare-ok, or `Rejection.NO_QUEUE`."""
         ready, _, consumers = self.counts(uid)
         return QueueState(ready, consumers) if uid in self._queues else Rejection.NO_QUEUE
 
@@ -250,14 +250,14 @@ class QueueMachine:
         return queue.stored_bytes if queue.counts_bytes and not queue.backfill_pending[1] else None
 
     def holding(self, indexes: Iterable[int]) -> dict[int, int]:
-        """Return uid -> number of messages in these log entries. This is slow, as it looks at all messages."""
-        wanted = list(indexes)
-        found = {}
+        """Return uid -> number of messages in these log entries. This is slow, as it scans all messages."""
+        log_indexes = list(indexes)
+        counts = {}
         for uid, queue in self._queues.items():
             live = live_counts([queue])
-            if count := sum([live.get(index, 0) for index in wanted]):
-                found[uid] = count
-        return found
+            if count := sum([live.get(index, 0) for index in log_indexes]):
+                counts[uid] = count
+        return counts
 
     def consumers(self, uid: int) -> list[ConsumerInfo]:
         """Return the attached consumers of a queue, by origin and id."""
@@ -275,12 +275,12 @@ class QueueMachine:
         return queue.consumers.pause if queue is not None else None
 
     def browse(self, uid: int, state: MessageState, start: Position) -> Iterator[list[BrowsedRun]]:
-        """Find the messages of a queue in steps; see `browse`."""
+        """Yield the messages of a queue in steps; see `browse`."""
         queue = self._queues.get(uid)
         return browse(queue, state, start) if queue is not None else iter(())
 
     def take_flows(self) -> dict[int, QueueFlow]:
-        """Tell by uid of the queues whose consumers have acknowledged messages since the last call.
+        """Return by uid the flow of the queues whose consumers have acked messages since the last call.
 
         A queue is left out if a new message need not wait for all others: it has priorities, or a limit of length.
         """
@@ -288,7 +288,7 @@ class QueueMachine:
         flows = {}
         for uid, count in settled.items():
             queue = self._queues.get(uid)
-            if queue is not None and queue.settings.is_plain_line:
+            if queue is not None and queue.settings.is_plain_fifo:
                 flows[uid] = QueueFlow(count, queue.waiting_count, bool(queue.consumers.with_credit))
         return flows
 
@@ -310,11 +310,11 @@ class QueueMachine:
         return queue.outbox if queue is not None else ()
 
     def to_backfill(self, uid: int, entries_max: int) -> Backfill:
-        """Say what the leader must read next for a queue that is in `backfill_pending`."""
+        """Return what the leader must read next for a queue that is in `backfill_pending`."""
         return reconfigure.to_backfill(self._queues[uid], entries_max)
 
-    def followed(self, uid: int) -> tuple[bytes, int] | None:
-        """The arguments that a queue follows, encoded, and their revision. None: the queue is not here."""
+    def arguments_of(self, uid: int) -> tuple[bytes, int] | None:
+        """The effective arguments of a queue, encoded, and their revision. None: the queue is not here."""
         queue = self._queues.get(uid)
         return (queue.config.arguments, queue.revision) if queue is not None else None
 

@@ -1,11 +1,10 @@
-"""Messages ahead: messages that a consumer is assigned although its client has no room for them yet.
+"""Read-ahead: messages that are assigned to a consumer beyond its prefetch.
 
-They wait on the node of the consumer. So an ack lets the next message go out at once, and no client waits for a round
-between the nodes. The node of the consumer says how many messages may lie ahead: about as many as the client settles
-in such a round.
+They wait on the consumer's node. So an ack releases the next message at once, and no client waits for a Raft round.
+That node sets the size of the read-ahead: about as many messages as the client settles in one round.
 
-A message ahead was never sent, so it counts as ready. It comes back when another consumer could have it at once
-(`Recall`), or when it has lain ahead for too long. Then it is in the queue as if it had never left.
+Such a message was never sent, so it counts as ready. It is recalled when another consumer could have it at once
+(`Recall`), or when it has waited for too long. Then it is in the queue as if it had never left.
 
 Only a plain FIFO queue reads ahead. With priorities, a more urgent message may still arrive. A length limit counts
 ready messages and drops the oldest, so the group must know exactly which they are.
@@ -16,21 +15,21 @@ from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import EXPIRES_AT, TRAITS
 
 READ_AHEAD_MAX = 2000
-"""The most messages that lie ahead of one consumer."""
+"""The largest read-ahead of one consumer, in messages."""
 FAST_READ_AHEAD = 32
-"""A consumer that wants so many messages ahead needs hardly longer for a message than the nodes need for a round."""
+"""A consumer with this read-ahead needs hardly longer for a message than Raft needs for a round."""
 SHORT_COUNT = 4
 """A queue is short while it has at most so many ready messages for each other consumer."""
 EXPIRY_MS_MIN = 1000
 """A message that expires in less time than this stays in its queue. There it expires in time."""
 TIMEOUT_MS_MIN = 60_000
-"""Nothing lies ahead of a consumer with a shorter timeout, because the timeout counts from the assignment."""
+"""A consumer with a shorter timeout gets no read-ahead, because the timeout counts from the assignment."""
 NEAR_TIMEOUT_MS = 2000
-"""When its timeout is at most this far away, a consumer gives back its messages ahead and gets no new ones."""
+"""This close to its timeout, a consumer returns its read-ahead and gets no more."""
 
 
 def needs_more(consumer: Consumer) -> bool:
-    """Whether a consumer has all the messages that it may have, so that its node should ask for more ahead."""
+    """Whether a consumer has used all its credit, so that its node should raise the read-ahead."""
     return (
         consumer.unacked >= consumer.window + consumer.read_ahead
         and not 0 < consumer.timeout_ms < TIMEOUT_MS_MIN
@@ -38,17 +37,17 @@ def needs_more(consumer: Consumer) -> bool:
 
 
 def is_near_timeout(consumer: Consumer, now: int) -> bool:
-    """Whether a consumer will time out soon. A timeout marks all its messages as redelivered, also those ahead."""
+    """Whether a consumer will time out soon. That marks all its messages as redelivered, also the read-ahead."""
     return consumer.timeout_ms > 0 and consumer.deadline() <= now + NEAR_TIMEOUT_MS
 
 
 def is_worth_filling(queue: Queue) -> bool:
-    """Whether a consumer in `reserve` should get messages ahead now.
+    """Whether to assign read-ahead now.
 
     In a short queue, a job is better off if it waits for whichever worker is free first. That costs the worker a round,
     which matters only to a fast one.
     """
-    if not (queue.consumers.with_read_ahead_credit and queue.settings.is_plain_line):
+    if not (queue.consumers.with_read_ahead_credit and queue.settings.is_plain_fifo):
         return False
     if queue.settings.single_active:
         return True

@@ -27,13 +27,13 @@ from node.broker.queues.machine import HANDLERS, QueueMachine
 _NUMBER = struct.Struct(">Q")
 
 
-def encode_rejection(request_id: int, refused: Overflowed) -> RemoteReply:
+def encode_rejection(request_id: int, overflowed: Overflowed) -> RemoteReply:
     """Make the reply for a publisher on another node."""
-    return RemoteReply(b"".join(map(_NUMBER.pack, [request_id, *chain.from_iterable(refused.ranges)])))
+    return RemoteReply(b"".join(map(_NUMBER.pack, [request_id, *chain.from_iterable(overflowed.ranges)])))
 
 
 def decode_rejection(reply: RemoteReply) -> Reply:
-    """Read what `encode_rejection` has made. Bytes that make no sense are a reply to nothing."""
+    """Decode `encode_rejection`. Malformed bytes become a reply to request id 0, for which nobody waits."""
     if len(reply.data) % (2 * _NUMBER.size) != _NUMBER.size:
         return Reply(0, None)
     request_id, *numbers = [number for (number,) in _NUMBER.iter_unpack(reply.data)]
@@ -73,7 +73,12 @@ class TransientQueueMachine(QueueMachine):
     def idle_consumer(self, uid: int) -> tuple[int, int] | None:
         """Who would get a plain message of a queue at once and for good; see `NodePort.idle_consumer`."""
         queue = self._queues.get(uid)
-        if queue is None or queue.ready_count or not queue.takes_as_is or len(queue.consumers.by_key) != 1:
+        if (
+            queue is None
+            or queue.ready_count
+            or not queue.skips_admission
+            or len(queue.consumers.by_key) != 1
+        ):
             return None
         (consumer,) = queue.consumers.by_key.values()
         return (consumer.key[1], consumer.next_id) if consumer.no_ack and consumer.has_credit else None

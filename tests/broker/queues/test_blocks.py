@@ -38,7 +38,7 @@ def use_tiny_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
     """So that a few messages meet all edges."""
     for module in (lane, queue, delayed, admission):
         monkeypatch.setattr(module, "BLOCK_RUNS", 3)
-    monkeypatch.setattr(dead_letter_outbox, "BLOCK_LETTERS", 2)
+    monkeypatch.setattr(dead_letter_outbox, "BLOCK_DEAD_LETTERS", 2)
     monkeypatch.setattr(refcounts, "PACK_ENTRIES_MIN", 1)
     monkeypatch.setattr(refcounts, "PAGE_ENTRIES_MIN", 2)
     monkeypatch.setattr(reconfigure, "COMMANDS_MAX", 4)

@@ -146,7 +146,7 @@ def _rules(who: str, queue: Queue) -> None:
     size = sum(run[3] * run[6][2] for run in ready)
     if settings.bytes_max >= 0 and size != queue.ready_bytes:
         raise Violation("counts", f"{who}: {size} bytes, not {queue.ready_bytes}")
-    if settings.refuses:
+    if settings.rejects_publish:
         # What comes back, from a consumer or after a delay, comes in whatever there is.
         ready = [run for lane in queue.lanes.values() for run in lane.runs()]
     count = sum(run[3] for run in ready)

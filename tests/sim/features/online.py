@@ -55,7 +55,7 @@ class Online(Plain):
             records = [core.metadata.topology.queue("/", self.name) for core in cores]
             return all(
                 record is not None
-                and (followed := core.shards[GroupId(record.group)].followed(record.uid)) is not None
+                and (followed := core.shards[GroupId(record.group)].arguments_of(record.uid)) is not None
                 and followed[0] == record.effective_arguments
                 and not core.shards[GroupId(record.group)].backfill_pending
                 for core, record in zip(cores, records, strict=True)
@@ -105,14 +105,14 @@ class Administrator(Actor):
         queue = core.shards[GroupId(record.group)]._queues.get(record.uid) if record is not None else None
         if queue is None or record is None or queue.backfill_pending[1]:
             return
-        unpacked = [run for block in queue.blocks(has_letters=False) for run in packed.unpack(block)]
-        for run in unpacked[:10] + queue.loose_runs(has_letters=False)[:10]:
+        unpacked = [run for block in queue.blocks(with_dead_letters=False) for run in packed.unpack(block)]
+        for run in unpacked[:10] + queue.loose_runs(with_dead_letters=False)[:10]:
             try:
                 entry = core.host.repair.entry(record.group, run[0])
             except Exception:  # its row is damaged, and comes from another node
                 continue
             said = commands.read_traits(entry.data, run[0], run[1], entry.ts, has_sizes=queue.counts_bytes)
-            judged = reconfigure._judged(queue, run, said)
+            judged = reconfigure.with_current_traits(queue, run, said)
             expected = [(part[6][1], part[6][2] if queue.counts_bytes else 0) for part in judged]
             if expected != [(run[6][1], run[6][2] if queue.counts_bytes else 0)]:
                 self.run.violate("not reviewed", f"n{core.node_id} {run}, by its entry {judged}")

@@ -300,7 +300,7 @@ def settlements_do_not_wait_for_the_commit(patch: Patch) -> None:
 
 def changes_are_not_brought(patch: Patch) -> None:
     """A queue's group hears of other arguments only from the node that changed them."""
-    patch.setattr(QueueMachine, "followed", lambda *_: None)
+    patch.setattr(QueueMachine, "arguments_of", lambda *_: None)
 
 
 def messages_keep_their_time_to_live(patch: Patch) -> None:

@@ -22,20 +22,20 @@ TAKEN = struct.Struct(">I")
 
 
 def all_rows(queue: Queue) -> Iterator[tuple[bytes, bytes]]:
-    for place, values in queue.saved_blocks.items():
+    for section, values in queue.saved_blocks.items():
         for number, value in values.items():
-            yield LANE_KEY.pack(b"Q", queue.uid, *place, number), value
+            yield LANE_KEY.pack(b"Q", queue.uid, *section, number), value
 
 
 def add_changes(queue: Queue, rows: Rows) -> None:
     """Compare all blocks with those in the store. That is quick: a block that has not changed is the same object."""
     saved, present = queue.saved_blocks, pack(queue)
-    for place in {**saved, **present}:
-        before, now = saved.get(place, {}), present.get(place, {})
+    for section in {**saved, **present}:
+        before, now = saved.get(section, {}), present.get(section, {})
         changed = [number for number in before if number not in now]
         changed += [number for number, value in now.items() if before.get(number) != value]
         for number in changed:
-            rows[LANE_KEY.pack(b"Q", queue.uid, *place, number)] = now.get(number)
+            rows[LANE_KEY.pack(b"Q", queue.uid, *section, number)] = now.get(number)
     queue.saved_blocks = present
 
 
@@ -57,7 +57,7 @@ def pack(queue: Queue) -> dict[tuple[int, int], dict[int, bytes]]:
     if queue.outbox.run_count:
         queue.outbox.pack()
         values[DEAD_LETTER_BLOCK, 0] = dict(queue.outbox.blocks)
-    return {place: found for place, found in values.items() if found}
+    return {section: by_number for section, by_number in values.items() if by_number}
 
 
 def read_block(queue: Queue, key: bytes, value: bytes) -> None:

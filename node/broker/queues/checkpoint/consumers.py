@@ -22,7 +22,7 @@ CONSUMER_VALUE = struct.Struct(">QQBiQQQ")  # session, window, flags, priority, 
 READ_AHEAD = struct.Struct(">QQQ")  # read-ahead, purged, request id
 HAS_READ_AHEAD = 8
 """Flags a consumer whose row has the `READ_AHEAD` part, because one of its three values is not 0."""
-GIVEN = struct.Struct(">QQ")  # first delivery id, time of assignment
+ASSIGNED_AT = struct.Struct(">QQ")  # first delivery id, time of assignment
 HELD_VALUE = struct.Struct(">QQIIIHHBQI")
 SINCE = struct.Struct(">Q")  # before the name of the user who has paused the queue
 
@@ -87,8 +87,8 @@ def _consumer_value(consumer: Consumer) -> bytes:
         consumer.timeout_ms,
         consumer.number,
     )
-    consumer.deadline()  # this also removes old times from `given`, so that equal states give equal rows
-    return head + ahead + b"".join([GIVEN.pack(*mark) for mark in consumer.given])
+    consumer.deadline()  # this also removes old times from `assigned_at`, so that equal states give equal rows
+    return head + ahead + b"".join([ASSIGNED_AT.pack(*mark) for mark in consumer.assigned_at])
 
 
 def read_consumer(queue: Queue, key: bytes, value: bytes) -> None:
@@ -110,7 +110,7 @@ def read_consumer(queue: Queue, key: bytes, value: bytes) -> None:
     if flags & HAS_READ_AHEAD:
         consumer.read_ahead, consumer.purged, consumer.request_id = READ_AHEAD.unpack_from(value, at)
         at += READ_AHEAD.size
-    consumer.given.extend((first_id, ts) for first_id, ts in GIVEN.iter_unpack(value[at:]))
+    consumer.assigned_at.extend((first_id, ts) for first_id, ts in ASSIGNED_AT.iter_unpack(value[at:]))
     queue.consumers.by_key[consumer.key] = consumer
     if consumer.request_id:
         queue.consumers.pending_gets[consumer.key] = consumer

@@ -18,7 +18,7 @@ from node.broker.queues.state.queue import Queue
 
 
 class DirtyQueues:
-    """Knows which queues have changed since the last checkpoint. Each queue knows what has changed in it."""
+    """Tracks which queues have changed since the last checkpoint. Each queue tracks what has changed in it."""
 
     def __init__(self, *, is_started: bool = False) -> None:
         self._is_started = is_started  # the store has the row of the version
@@ -27,15 +27,14 @@ class DirtyQueues:
         self._gone: dict[bytes, None] = {}
 
     def touch(self, uid: int) -> None:
-        """Note a change in a queue."""
         self._touched[uid] = None
 
     def expire(self, uid: int) -> None:
-        """Note that a queue has expired, or that an expired queue was forgotten."""
+        """Record that a queue has expired, or that an expired queue was deleted."""
         self._expired[uid] = None
 
     def drop(self, queue: Queue) -> None:
-        """Note that a queue is gone, with all its rows."""
+        """Delete all rows of a queue at the next checkpoint."""
         self._gone.update(dict.fromkeys(_saved_keys(queue)))
         self._touched.pop(queue.uid, None)
 
@@ -184,7 +183,7 @@ def _saved_keys(queue: Queue) -> Iterator[bytes]:
 
 
 def _mark_saved(queue: Queue) -> None:
-    """Note that the store has exactly the present state of this queue."""
+    """Record that the store has exactly the present state of this queue."""
     queue.saved_consumers = {}
     for key, consumer in queue.consumers.by_key.items():
         consumer.dirty_chunks = {}

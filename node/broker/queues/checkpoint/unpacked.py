@@ -29,7 +29,7 @@ from node.broker.queues.state.queue import DelayedKey, Queue
 from node.broker.queues.state.runs import TRAITS, Run, size_of
 
 DEAD_LETTER_VALUE = struct.Struct(">BQQIIIHHBQI")
-TARGET = struct.Struct(">Q")  # behind a letter that somebody sends to a queue
+TARGET = struct.Struct(">Q")  # follows if an operator moves the messages to a queue
 
 
 def all_rows(queue: Queue) -> Iterator[tuple[bytes, bytes]]:
@@ -38,8 +38,8 @@ def all_rows(queue: Queue) -> Iterator[tuple[bytes, bytes]]:
         yield from _ready_rows(uid, lane.priority, list(lane.runs()), lane.head)
     for due, run in queue.delayed:
         yield DELAYED_KEY.pack(b"Q", uid, DELAYED, due, *run[:3]), encode_runs((run,))
-    for first, letter in queue.outbox:
-        yield NUMBER_KEY.pack(b"Q", uid, DEAD_LETTER, first), _dead_letter_value(letter)
+    for first, dead_letter in queue.outbox:
+        yield NUMBER_KEY.pack(b"Q", uid, DEAD_LETTER, first), _dead_letter_value(dead_letter)
 
 
 def add_changes(queue: Queue, rows: Rows) -> None:
@@ -48,8 +48,10 @@ def add_changes(queue: Queue, rows: Rows) -> None:
         _ready_changes(uid, lane, rows)
     for delayed_key, run in queue.dirty_delayed.items():
         rows[DELAYED_KEY.pack(b"Q", uid, DELAYED, *delayed_key)] = encode_runs((run,)) if run else None
-    for first, letter in queue.dirty_dead_letters.items():
-        rows[NUMBER_KEY.pack(b"Q", uid, DEAD_LETTER, first)] = _dead_letter_value(letter) if letter else None
+    for first, dead_letter in queue.dirty_dead_letters.items():
+        rows[NUMBER_KEY.pack(b"Q", uid, DEAD_LETTER, first)] = (
+            _dead_letter_value(dead_letter) if dead_letter else None
+        )
 
 
 def _ready_changes(uid: int, lane: Lane, rows: Rows) -> None:
@@ -112,9 +114,11 @@ def read_delayed(queue: Queue, key: bytes, value: bytes, decoder: RunDecoder) ->
     queue.is_timed = True
 
 
-def _dead_letter_value(letter: DeadLetter) -> bytes:
-    value = DEAD_LETTER_VALUE.pack(letter.reason, letter.ts, *letter.run[:6], *letter.run[TRAITS])
-    return value + TARGET.pack(letter.target) if letter.target else value
+def _dead_letter_value(dead_letter: DeadLetter) -> bytes:
+    value = DEAD_LETTER_VALUE.pack(
+        dead_letter.reason, dead_letter.ts, *dead_letter.run[:6], *dead_letter.run[TRAITS]
+    )
+    return value + TARGET.pack(dead_letter.target) if dead_letter.target else value
 
 
 def read_dead_letter(queue: Queue, key: bytes, value: bytes, decoder: RunDecoder) -> None:

@@ -16,7 +16,7 @@ from node.broker.queues.commands.publishing import EntryTraits
 
 CONFIG_VERSION = 1
 USER_BYTES_MAX = 255
-"""A longer name of a user is cut."""
+"""A longer user name is truncated."""
 
 DELETE = struct.Struct(">QQB")
 CHANGE = struct.Struct(">QQQ")
@@ -28,11 +28,11 @@ PAUSE = struct.Struct(">QQB")
 
 
 class QueueConfig(NamedTuple):
-    """What the machine is told when a queue is created.
+    """The configuration with which a queue is created.
 
     Args:
         durable: as declared. The machine treats durable queues like all others.
-        exclusive: as declared. The topology checks who owns the queue.
+        exclusive: as declared. The metadata checks who owns the queue.
         auto_delete: the queue ends when its last consumer goes.
         arguments: the arguments in force, as an encoded field table; see `node.broker.queue_arguments`.
     """
@@ -62,22 +62,22 @@ class QueueConfig(NamedTuple):
 
 
 class MessageAction(IntEnum):
-    """What happens to picked messages."""
+    """What a message operation does with the selected messages."""
 
     DELETE = 1
-    MOVE = 2  # to another queue, by the way of dead letters
+    MOVE = 2  # to another queue, through the dead-letter outbox
     REDRIVE = 3  # the same, with the exchange and routing key that they had before they died
     DELAY = 4  # until another time
 
 
 class MessageRange(NamedTuple):
-    """Consecutive messages of one enqueue command that somebody has picked.
+    """Consecutive messages of one enqueue command that an operator has selected.
 
     Args:
         index: log index of the command.
         command_offset: where it begins in the entry.
         first_record, messages: which of its messages.
-        due_ms: when they are due, as far as the picker knows. 0: they were ready.
+        due_ms: when they are due, as browsed. 0: they were ready.
     """
 
     index: int  # type: ignore[assignment]  # the word of the log; tuple.index is not used
@@ -99,7 +99,7 @@ def create_queue(request_id: int, uid: int, config: bytes) -> Parts:
 
 
 def decode_create_queue(data: bytes, body: int, end: int) -> tuple[int, int, QueueConfig]:
-    """Return (ticket, uid, config)."""
+    """Return (request_id, uid, config)."""
     if end - body < U64_PAIR.size:
         raise MalformedCommand
     request_id, uid = U64_PAIR.unpack_from(data, body)
@@ -107,7 +107,7 @@ def decode_create_queue(data: bytes, body: int, end: int) -> tuple[int, int, Que
 
 
 def change_queue(request_id: int, uid: int, revision: int, arguments: bytes) -> Parts:
-    """Let a queue follow other arguments from now on. The reply is None or a `Rejection`.
+    """Replace the arguments of a queue. The reply is None or a `Rejection`.
 
     Args:
         request_id: names the reply.
@@ -119,35 +119,35 @@ def change_queue(request_id: int, uid: int, revision: int, arguments: bytes) -> 
 
 
 def decode_change_queue(data: bytes, body: int, end: int) -> tuple[int, int, int, bytes]:
-    """Return (ticket, uid, revision, arguments)."""
+    """Return (request_id, uid, revision, arguments)."""
     if end - body < CHANGE.size:
         raise MalformedCommand
     request_id, uid, revision = CHANGE.unpack_from(data, body)
     return request_id, uid, revision, data[body + CHANGE.size : end]
 
 
-def backfill(uid: int, revision: int, last: int, facts: Sequence[EntryTraits]) -> Parts:
-    """Apply the present settings of a queue to messages that are older than the settings; see `online`.
+def backfill(uid: int, revision: int, last: int, entry_traits: Sequence[EntryTraits]) -> Parts:
+    """Apply the present settings of a queue to messages that are older than the settings; see `reconfigure`.
 
     Args:
         uid: of the queue.
         revision: of the settings for which the leader has read the entries.
-        last: log index. With this command, all messages up to this entry are reviewed.
-        facts: what the entries tell about the messages.
+        last: log index. With this command, all messages up to this entry are backfilled.
+        entry_traits: what the leader has read in the entries.
     """
     parts = [BACKFILL.pack(uid, revision, last)]
-    for one in facts:
+    for one in entry_traits:
         parts.append(ENTRY_TRAITS.pack(*one[:4], len(one.sizes)))
         parts.append(struct.pack(f">{len(one.sizes)}I", *one.sizes))
     return frame(CommandKind.BACKFILL, b"".join(parts))
 
 
 def decode_backfill(data: bytes, body: int, end: int) -> tuple[int, int, int, list[EntryTraits]]:
-    """Return (uid, revision, last, facts)."""
+    """Return (uid, revision, last, entry_traits)."""
     if end - body < BACKFILL.size:
         raise MalformedCommand
     uid, revision, last = BACKFILL.unpack_from(data, body)
-    facts = []
+    entry_traits = []
     at = body + BACKFILL.size
     while at < end:
         start = at + ENTRY_TRAITS.size
@@ -157,8 +157,8 @@ def decode_backfill(data: bytes, body: int, end: int) -> tuple[int, int, int, li
         at = start + 4 * count
         if at > end:
             raise MalformedCommand
-        facts.append(EntryTraits._make((*fixed, struct.unpack_from(f">{count}I", data, start))))
-    return uid, revision, last, facts
+        entry_traits.append(EntryTraits._make((*fixed, struct.unpack_from(f">{count}I", data, start))))
+    return uid, revision, last, entry_traits
 
 
 def delete_queue(request_id: int, uid: int, *, if_unused: bool, if_empty: bool) -> Parts:
@@ -167,7 +167,7 @@ def delete_queue(request_id: int, uid: int, *, if_unused: bool, if_empty: bool) 
 
 
 def decode_delete_queue(data: bytes, body: int, end: int) -> tuple[int, int, bool, bool]:
-    """Return (ticket, uid, if_unused, if_empty)."""
+    """Return (request_id, uid, if_unused, if_empty)."""
     if end - body != DELETE.size:
         raise MalformedCommand
     request_id, uid, flags = DELETE.unpack_from(data, body)
@@ -180,21 +180,16 @@ def purge(request_id: int, uid: int) -> Parts:
 
 
 def pause_queue(request_id: int, uid: int, *, is_paused: bool, by: str) -> Parts:
-    """Pause the consumers of a queue, or let them go on. Reply: None, or NO_QUEUE. Only for `Behaviour.RELEASE_0_3`.
+    """Pause or resume the consumers of a queue (`Behaviour.RELEASE_0_3`). The reply is None or a `Rejection`.
 
-    If the queue is paused already, nothing changes, and the first user is remembered.
-
-    Args:
-        ticket, uid: as in all commands.
-        is_paused: False: the consumers go on.
-        by: the user who wants it.
+    `by` names the user. If the queue is paused already, the first user stays recorded.
     """
     body = PAUSE.pack(request_id, uid, is_paused) + by.encode(errors="replace")[:USER_BYTES_MAX]
     return frame(CommandKind.PAUSE, body)
 
 
 def decode_pause(data: bytes, body: int, end: int) -> tuple[int, int, bool, bytes]:
-    """Return (ticket, uid, is_paused, by)."""
+    """Return (request_id, uid, is_paused, by)."""
     start = body + PAUSE.size
     if not start <= end <= start + USER_BYTES_MAX:
         raise MalformedCommand
@@ -203,37 +198,37 @@ def decode_pause(data: bytes, body: int, end: int) -> tuple[int, int, bool, byte
 
 
 def message_op(
-    request_id: int, uid: int, deed: MessageAction, value: int, picks: Iterable[MessageRange]
+    request_id: int, uid: int, action: MessageAction, value: int, selection: Iterable[MessageRange]
 ) -> Parts:
     """Apply an action to single messages (`Behaviour.RELEASE_0_3`). The reply is their number or a `Rejection`.
 
-    Messages that a consumer has, or that have left the queue, are passed over.
+    Messages that a consumer has, or that have left the queue, are skipped.
 
     Args:
         request_id: names the reply.
         uid: of the queue.
-        deed: what to do.
+        action: what happens to them.
         value: the uid of the queue that they go to, or the time at which delayed messages are ready; else 0.
-        picks: the messages. Only DELETE and DELAY find delayed ones.
+        selection: the messages. Only DELETE and DELAY find delayed ones.
     """
-    picked = b"".join([MESSAGE_RANGE.pack(*each) for each in picks])
-    return frame(CommandKind.MESSAGE_OP, MESSAGE_OP.pack(request_id, uid, deed, value) + picked)
+    encoded = b"".join([MESSAGE_RANGE.pack(*each) for each in selection])
+    return frame(CommandKind.MESSAGE_OP, MESSAGE_OP.pack(request_id, uid, action, value) + encoded)
 
 
 def decode_message_op(
     data: bytes, body: int, end: int
 ) -> tuple[int, int, MessageAction, int, list[MessageRange]]:
-    """Return (ticket, uid, deed, value, picks)."""
+    """Return (request_id, uid, deed, value, picks)."""
     start = body + MESSAGE_OP.size
     if start > end or (end - start) % MESSAGE_RANGE.size:
         raise MalformedCommand
-    request_id, uid, deed, value = MESSAGE_OP.unpack_from(data, body)
-    if not MessageAction.DELETE <= deed <= MessageAction.DELAY:
+    request_id, uid, action, value = MESSAGE_OP.unpack_from(data, body)
+    if not MessageAction.DELETE <= action <= MessageAction.DELAY:
         raise MalformedCommand
     return (
         request_id,
         uid,
-        MessageAction(deed),
+        MessageAction(action),
         value,
         list(map(MessageRange._make, MESSAGE_RANGE.iter_unpack(data[start:end]))),
     )

@@ -20,13 +20,13 @@ REQUEUE = struct.Struct(">QBI")
 _PREFETCH_MAX = 0xFFFFFFFF
 
 UNSENT = 2
-"""The value of `failed` in a GIVE_BACK of deliveries that were never sent."""
+"""The value of `failed` in a REQUEUE of deliveries that were never sent."""
 ALL_IDS = 1 << 62
 """A delivery id that no consumer reaches."""
 UNLIMITED_WINDOW = 1 << 62
 """The window of a consumer that may hold any number of messages. Nobody can reach it."""
 NO_ACK_WINDOW = 2000
-"""Most messages that may be on their way to the socket of a consumer without acks."""
+"""Most messages that may be in flight to the socket of a consumer without acks."""
 
 
 def attach(
@@ -63,7 +63,9 @@ def attach(
 
 
 def decode_attach(data: bytes, body: int, end: int) -> tuple[int, int, int, int, int, int, int, int]:
-    """Return (ticket, session, consumer, uid, prefetch, flags, priority, timeout_ms). Flags: 1 no_ack, 2 exclusive."""
+    """Return (request_id, session, consumer, uid, prefetch, flags, priority, timeout_ms). Flags: 1 no_ack, 2
+    exclusive.
+    """
     if end - body != ATTACH.size:
         raise MalformedCommand
     request_id, session, consumer, uid, prefetch, flags, priority, timeout_ms = ATTACH.unpack_from(data, body)
@@ -81,7 +83,7 @@ def resize(consumer: int, window: int) -> Parts:
 
 
 def set_read_ahead(consumer: int, count: int) -> Parts:
-    """Change how many messages may lie ahead of a consumer, beyond its window (`Behaviour.RELEASE_0_3`)."""
+    """Set how many messages a consumer may be assigned beyond its window (`Behaviour.RELEASE_0_3`)."""
     return frame(CommandKind.SET_READ_AHEAD, U64_PAIR.pack(consumer, count))
 
 
@@ -125,13 +127,13 @@ def requeue(consumer: int, ranges: Sequence[Range], *, failed: bool) -> Parts:
 def unsent(consumer: int, ranges: Sequence[Range]) -> Parts:
     """Make deliveries ready again that were never sent to the client. They do not count as attempts.
 
-    The consumer gets no more messages ahead, until its acks have shown again how fast it is.
+    The consumer gets no more read-ahead, until its acks have shown again how fast it is.
     """
     return frame(CommandKind.REQUEUE, REQUEUE.pack(consumer, UNSENT, len(ranges)) + _pack_ranges(ranges))
 
 
 def rewind(consumer: int, first_id: int) -> Parts:
-    """Like `unsent`, for all deliveries from `first_id` on, also those that the node has not heard of yet."""
+    """Like `unsent`, for all deliveries from `first_id` on, also those that the node has not applied yet."""
     return unsent(consumer, [(first_id, ALL_IDS)])
 
 
@@ -165,14 +167,14 @@ def get_one(request_id: int, session: int, consumer: int, uid: int) -> Parts:
         request_id: names the reply.
         session: when it ends, the message is ready again.
         consumer: an id that holds the message until it is settled. It must not be the id of an attached consumer. When
-            it holds nothing any more, the machine forgets it, and its delivery ids start from 1 again.
+            it holds nothing any more, the machine removes it, and its delivery ids start from 1 again.
         uid: of the queue.
     """
     return frame(CommandKind.GET, GET.pack(request_id, session, consumer, uid))
 
 
 def decode_get(data: bytes, body: int, end: int) -> tuple[int, int, int, int]:
-    """Return (ticket, session, consumer, uid)."""
+    """Return (request_id, session, consumer, uid)."""
     if end - body != GET.size:
         raise MalformedCommand
     request_id, session, consumer, uid = GET.unpack_from(data, body)
@@ -180,12 +182,12 @@ def decode_get(data: bytes, body: int, end: int) -> tuple[int, int, int, int]:
 
 
 def get_some(request_id: int, session: int, consumer: int, uid: int, more: int) -> Parts:
-    """Like `get_one`, but up to `more` messages then lie ahead, for the next basic.gets (`Behaviour.RELEASE_0_3`)."""
+    """Like `get_one`, with up to `more` messages as read-ahead for the next basic.gets (`Behaviour.RELEASE_0_3`)."""
     return frame(CommandKind.GET_SOME, GET_SOME.pack(request_id, session, consumer, uid, more))
 
 
 def decode_get_some(data: bytes, body: int, end: int) -> tuple[int, int, int, int, int]:
-    """Return (ticket, session, consumer, uid, more)."""
+    """Return (request_id, session, consumer, uid, more)."""
     if end - body != GET_SOME.size:
         raise MalformedCommand
     request_id, session, consumer, uid, more = GET_SOME.unpack_from(data, body)

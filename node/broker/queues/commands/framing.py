@@ -22,7 +22,7 @@ U64_PAIR = struct.Struct(">QQ")
 
 
 class CommandKind(IntEnum):
-    """The first octet of a command. A number is never used again for another kind.
+    """The first byte of a command. A number is never reused.
 
     Number 1 was an enqueue command whose messages all had the same exchange and routing key.
     """
@@ -91,7 +91,7 @@ def frames(data: bytes, offset: int) -> list[tuple[int, int, int, int]]:
     Raises:
         UnknownCommand: the kind of a command is not in `CommandKind`.
     """
-    found = []
+    batch = []
     size = len(data)
     unpack = HEAD.unpack_from
     while offset < size:
@@ -105,27 +105,27 @@ def frames(data: bytes, offset: int) -> list[tuple[int, int, int, int]]:
         end = body + length
         if end > size:
             break
-        found.append((kind, offset, body, end))
+        batch.append((kind, offset, body, end))
         offset = end
-    return found
+    return batch
 
 
 def request_ids(parts: Parts) -> list[int]:
-    """Return the tickets of several commands, without those that are 0. Each command must begin with a new part."""
-    found = []
+    """Return the request ids of the commands that expect a reply. Each command must begin with a new part."""
+    ids = []
     left = 0
     for part in parts:
         if left == 0:
             kind, length = HEAD.unpack_from(part)
             left = HEAD.size + length
             if kind not in _WITHOUT_REPLY and (request_id := U64.unpack_from(part, HEAD.size)[0]):
-                found.append(request_id)
+                ids.append(request_id)
         left -= len(part)
-    return found
+    return ids
 
 
 def decode_one(data: bytes, body: int, end: int) -> int:
-    """Return the number that is the body of some commands. fence: the ticket; forget_source: the uid."""
+    """Return the number that is the body of fence (request id) and forget_source (uid)."""
     if end - body != U64.size:
         raise MalformedCommand
     (value,) = U64.unpack_from(data, body)
@@ -135,8 +135,9 @@ def decode_one(data: bytes, body: int, end: int) -> int:
 def decode_pair(data: bytes, body: int, end: int) -> tuple[int, int]:
     """Return the two numbers that are the body of some commands.
 
-    - purge, probe: (ticket, uid); detach: (ticket, consumer); close_session: (ticket, session); answer: (ticket, value)
-    - letters_done: (uid, last); resize: (consumer, window); set_ahead: (consumer, count)
+    - purge, probe: (request_id, uid); detach: (request_id, consumer); close_session: (request_id, session)
+    - answer: (request_id, value); dead_letters_done: (uid, last)
+    - resize: (consumer, window); set_read_ahead: (consumer, count)
     """
     if end - body != U64_PAIR.size:
         raise MalformedCommand

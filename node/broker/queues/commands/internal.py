@@ -4,7 +4,7 @@ from node.broker.queues.commands.framing import U64, U64_PAIR, CommandKind, Part
 
 
 def tick() -> Parts:
-    """Let the machine do what is due, and go on with unfinished work (`LeaderTasks.unfinished`)."""
+    """Let the machine fire its timers and resume unfinished work (`LeaderTasks.unfinished`)."""
     return frame(CommandKind.TICK, b"")
 
 
@@ -14,20 +14,20 @@ def fence(request_id: int) -> Parts:
 
 
 def probe(request_id: int, uid: int) -> Parts:
-    """Ask the owner of a memory group whether it has a queue. The owner replies by the command `answer`."""
+    """Query whether a transient group has a queue. Its owner replies by the command `answer`."""
     return frame(CommandKind.PROBE, U64_PAIR.pack(request_id, uid))
 
 
 def answer(request_id: int, value: int) -> Parts:
-    """Answer `probe` with 1 or 0. This command goes into the memory group of the node that asked."""
+    """Answer `probe` with 1 or 0. This command goes into the transient group of the probing node."""
     return frame(CommandKind.ANSWER, U64_PAIR.pack(request_id, value))
 
 
 def dead_letters_done(uid: int, last: int) -> Parts:
-    """Tell a queue that its dead letters up to number `last` have reached their queues, or that no queue takes them."""
+    """Remove a queue's dead letters up to number `last`: they have reached their queues, or are unroutable."""
     return frame(CommandKind.DEAD_LETTERS_DONE, U64_PAIR.pack(uid, last))
 
 
 def forget_source(uid: int) -> Parts:
-    """Forget a queue that has sent dead letters here: it is deleted, and none of its letters is under way."""
+    """Drop the deduplication state for a deleted source queue, none of whose dead letters is in flight."""
     return frame(CommandKind.FORGET_SOURCE, U64.pack(uid))

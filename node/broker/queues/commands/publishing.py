@@ -28,12 +28,12 @@ KIND_ENQUEUE_WITH = int(CommandKind.ENQUEUE_WITH)
 
 
 class MessageOptions(NamedTuple):
-    """What the properties of messages ask of their queues. All messages of a command ask the same.
+    """Message properties that queues act on. They are the same for all messages of a command.
 
     Args:
         priority: 0 to 255; a queue without priorities ignores it.
         ttl_ms: the message's own time to live, -1: none.
-        delay_ms: how long the message is kept back, 0: not at all.
+        delay_ms: how long the message is delayed, 0: not at all.
         deliver_at_ms: when it may be delivered, in ms since 1970, 0: at once. If `delay_ms` is later, that counts.
         source_uid: the queue that sends the message as a dead letter; 0: the message is no dead letter.
         source_low: all dead letters of that queue with a number below this one are settled.
@@ -55,7 +55,7 @@ class MessageOptions(NamedTuple):
 
 
 class EntryTraits(NamedTuple):
-    """What an entry tells about the messages of one enqueue command.
+    """What a backfill needs to know of the messages of one enqueue command.
 
     Args:
         index: of the entry.
@@ -96,7 +96,7 @@ def enqueue(request_id: int, uids: bytes, count: int, packed: Iterable[bytes]) -
 
 
 def decode_enqueue(data: bytes, body: int, end: int) -> tuple[int, int, tuple[int, ...]]:
-    """Return (ticket, count, uids).
+    """Return (request_id, count, uids).
 
     Args:
         data: of the entry.
@@ -121,9 +121,9 @@ def decode_enqueue(data: bytes, body: int, end: int) -> tuple[int, int, tuple[in
 def enqueue_with(
     request_id: int, uids: bytes, count: int, packed: Iterable[bytes], options: MessageOptions
 ) -> Parts:
-    """Like `enqueue`, for messages that ask something of their queues.
+    """Like `enqueue`, for messages with options.
 
-    If a full queue refused messages, the reply to both commands is `effects.Overflowed`.
+    If a full queue rejected messages, the reply to both commands is `effects.Overflowed`.
     """
     dedup = b"".join([bytes((len(name),)) + name for name in options.dedup_ids])
     extra = OPTIONS.pack(*options[:7], len(options.dedup_ids)) + dedup + options.bcc
@@ -135,7 +135,7 @@ def enqueue_with(
 
 
 def decode_enqueue_with(data: bytes, body: int, end: int) -> tuple[int, int, tuple[int, ...], MessageOptions]:
-    """Return (ticket, count, uids, options)."""
+    """Return (request_id, count, uids, options)."""
     request_id, count, uids = decode_enqueue(data, body, end)
     at = body + ENQUEUE_BODY.size + UID_BYTES * len(uids)
     start = at + OPTIONS_LENGTH.size
@@ -178,7 +178,7 @@ def unpack_keys(packed: bytes) -> list[str]:
 def are_valid(data: bytes, offset: int) -> bool:
     """Whether all commands in `data[offset:]` have a known kind, and whether their messages can be read.
 
-    `apply` ignores other bodies that make no sense. But it does not look at messages, and later somebody delivers them.
+    `apply` ignores other malformed bodies. But it does not read messages, so damaged ones would reach a delivery.
     """
     try:
         for kind, command_offset, _, end in frames(data, offset):
@@ -252,7 +252,7 @@ def body_sizes(data: bytes, offset: int, count: int) -> list[int]:
 def read_traits(
     entry_data: bytes, index: int, command_offset: int, ts: int, *, has_sizes: bool
 ) -> EntryTraits:
-    """Return what an entry tells about the messages of an enqueue command. `ts` is the time of the entry."""
+    """Read the traits of an enqueue command's messages from its entry. `ts` is the time of the entry."""
     begins_ms, ttl_ms = ts, -1
     kind, length = HEAD.unpack_from(entry_data, command_offset)
     if kind == KIND_ENQUEUE_WITH:

@@ -18,11 +18,11 @@ from node.broker.version import Behaviour
 
 def settle(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
     number, ranges = decode_settle(data, body, end)
-    found = engine.consumers.by_key.get((meta.origin, number))
-    if found is None:
+    indexed = engine.consumers.by_key.get((meta.origin, number))
+    if indexed is None:
         return
-    consumer, queue = found
-    if queue.ready_count and needs_more(consumer) and queue.settings.is_plain_line:
+    consumer, queue = indexed
+    if queue.ready_count and needs_more(consumer) and queue.settings.is_plain_fifo:
         engine.effects.late = consumer
     held = consumer.unacked
     engine.refcounts.release(queue, _release(engine, consumer, queue, ranges))
@@ -34,10 +34,10 @@ def settle(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None
 
 def discard(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
     number, ranges = decode_settle(data, body, end)
-    found = engine.consumers.by_key.get((meta.origin, number))
-    if found is None:
+    indexed = engine.consumers.by_key.get((meta.origin, number))
+    if indexed is None:
         return
-    consumer, queue = found
+    consumer, queue = indexed
     queue.dead_letter(_release(engine, consumer, queue, ranges), DeathReason.REJECTED, meta.ts)
     serve_or_remove(engine, consumer, queue)
     engine.follow_up(queue)
@@ -45,10 +45,10 @@ def discard(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Non
 
 def requeue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
     number, failed, ranges = decode_requeue(data, body, end)
-    found = engine.consumers.by_key.get((meta.origin, number))
-    if found is None:
+    indexed = engine.consumers.by_key.get((meta.origin, number))
+    if indexed is None:
         return
-    consumer, queue = found
+    consumer, queue = indexed
     if failed == UNSENT:
         if consumer.purged:
             purged = [(first, min(last, consumer.purged)) for first, last in pairs(ranges)]

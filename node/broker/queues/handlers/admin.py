@@ -20,7 +20,7 @@ from node.broker.version import Behaviour
 
 def create_queue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
     request_id, uid, config = decode_create_queue(data, body, end)
-    # An expired queue is not created again: it is on its way out of the topology.
+    # An expired queue is not created again: it is on its way out of the metadata.
     if uid not in engine.queues and uid not in engine.expired:
         engine.queues[uid] = Queue(uid, config, is_in_blocks=engine.version >= Behaviour.BLOCKS)
     queue = engine.queues.get(uid)
@@ -42,11 +42,11 @@ def change_queue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
 
 
 def backfill(engine: Engine, _meta: Meta, data: bytes, body: int, end: int) -> None:
-    uid, revision, last, facts = decode_backfill(data, body, end)
+    uid, revision, last, entry_traits = decode_backfill(data, body, end)
     queue = engine.queues.get(uid)
     if queue is not None and revision == queue.revision:
-        reconfigure.backfill(queue, last, facts)
-        engine.unsaved_runs += len(facts)
+        reconfigure.backfill(queue, last, entry_traits)
+        engine.unsaved_runs += len(entry_traits)
         _reconfigured(engine, queue)
 
 
@@ -112,12 +112,12 @@ def pause(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
 
 
 def message_op(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
-    request_id, uid, deed, value, picks = decode_message_op(data, body, end)
+    request_id, uid, action, value, selection = decode_message_op(data, body, end)
     queue = engine.queues.get(uid)
     if queue is None:
         engine.effects.reply(meta, request_id, Rejection.NO_QUEUE)
         return
-    found = message_ops.apply_action(queue, deed, value, picks, meta.ts)
+    count = message_ops.apply_action(queue, action, value, selection, meta.ts)
     engine.dirty.touch(uid)
     engine.follow_up(queue)
-    engine.effects.reply(meta, request_id, found)
+    engine.effects.reply(meta, request_id, count)

@@ -1,6 +1,6 @@
-"""How new messages get into a queue if there are rules for them: deduplication, expiry, delay, limits.
+"""Admits new messages under the rules of a queue: deduplication, expiry, delay, length limits.
 
-Plain messages for a queue without such rules do not pass through this module.
+Plain messages for a queue without such rules bypass this module.
 """
 
 from collections.abc import Callable, Sequence
@@ -25,7 +25,7 @@ from node.broker.queues.state.runs import (
     size_of,
 )
 
-_NOTHING = MessageOptions()
+_NO_OPTIONS = MessageOptions()
 
 
 def admit(  # noqa: PLR0917 - called per run and queue: no object, no keywords
@@ -41,43 +41,43 @@ def admit(  # noqa: PLR0917 - called per run and queue: no object, no keywords
     Args:
         queue: messages that it does not keep are then in `queue.gone` or among its dead letters.
         run: has plain traits, and is not in the queue yet.
-        options: what the messages ask for.
+        options: None for plain messages.
         sizes: bytes of the body of each message of the command. Empty if no queue counts them.
         now: time of the entry.
-        follow_up: serves the consumers. It is called when that can make room.
+        follow_up: serves the consumers. It is called when that can free capacity.
 
     Returns:
-        The refused messages: ranges of their numbers within the command.
+        The rejected messages: ranges of their numbers within the command.
     """
-    options = options or _NOTHING
+    options = options or _NO_OPTIONS
     settings = queue.settings
-    names = options.dedup_ids
-    runs = _unknown(queue, run, names) if names else [run]
+    dedup_ids = options.dedup_ids
+    runs = _without_duplicates(queue, run, dedup_ids) if dedup_ids else [run]
     if settings.bytes_max >= 0:
         runs = [part for one in runs for part in by_size(one, sizes)]
         queue.stored_bytes += size_of(runs)
-    lives = [ttl_ms for ttl_ms in (settings.ttl_ms, options.ttl_ms) if ttl_ms >= 0]
+    ttls_ms = [ttl_ms for ttl_ms in (settings.ttl_ms, options.ttl_ms) if ttl_ms >= 0]
     due = max(options.deliver_at_ms, now + options.delay_ms)
-    expires_at = max(due, now) + min(lives) if lives else 0
+    expires_at = max(due, now) + min(ttls_ms) if ttls_ms else 0
     if expires_at:
         queue.is_timed = True
     priority = min(options.priority, settings.priority_max)
-    refused: list[Range] = []
+    rejected: list[Range] = []
     for part in runs:
         traits = (priority, expires_at, part[TRAITS][SIZE])
         new = (*part[:6], traits if traits != PLAIN else PLAIN)
         if due > now:
             queue.delay(new, due)
         elif settings.can_refuse:
-            refused += _put_or_refuse(queue, new, now, follow_up)
+            rejected += _put_or_reject(queue, new, now, follow_up)
         else:
             queue.put(new)
-    if names:
-        refused += _note(queue, run, names, refused)
+    if dedup_ids:
+        rejected += _remember_ids(queue, run, dedup_ids, rejected)
     follow_up(queue)
     if queue.ready_count > BLOCK_RUNS:
         queue.pack_backlog()
-    return refused
+    return rejected
 
 
 def sizes_for(queues: list[Queue], data: bytes, command_offset: int) -> list[int]:
@@ -88,35 +88,35 @@ def sizes_for(queues: list[Queue], data: bytes, command_offset: int) -> list[int
     return []
 
 
-def forget_dead_letters(queue: Queue, options: MessageOptions, refused: list[Range]) -> None:
-    """Note that a full queue has refused dead letters. Their source queue may keep them and send them again."""
+def unmark_dead_letters(queue: Queue, options: MessageOptions, rejected: list[Range]) -> None:
+    """Unmark the dead letters that a full queue has rejected. Their source may keep them and send them again."""
     source, shift = queue.sources[options.source_uid], options.source_seq
-    for first, last in refused:
+    for first, last in rejected:
         source.refuse(first + shift, last + shift)
 
 
-def merged(refused: list[Range]) -> tuple[Range, ...]:
-    """Join the ranges of messages that several queues refused. Each message is named once, in order."""
-    found: list[Range] = []
-    for first, last in sorted(refused):
-        if found and first <= found[-1][1] + 1:
-            found[-1] = (found[-1][0], max(found[-1][1], last))
+def merged(rejected: list[Range]) -> tuple[Range, ...]:
+    """Join the ranges of messages that several queues rejected. Each message is named once, in order."""
+    ranges: list[Range] = []
+    for first, last in sorted(rejected):
+        if ranges and first <= ranges[-1][1] + 1:
+            ranges[-1] = (ranges[-1][0], max(ranges[-1][1], last))
         else:
-            found.append((first, last))
-    return tuple(found)
+            ranges.append((first, last))
+    return tuple(ranges)
 
 
-def _put_or_refuse(queue: Queue, run: Run, now: int, follow_up: Callable[[Queue], None]) -> list[Range]:
-    """Put messages into the queue while there is room or consumers make some. Refuse the rest."""
+def _put_or_reject(queue: Queue, run: Run, now: int, follow_up: Callable[[Queue], None]) -> list[Range]:
+    """Enqueue messages while there is capacity, or consumers free some. Reject the rest."""
     while True:
-        room = min(queue.capacity(run[TRAITS][SIZE]), run[COUNT])
-        if not room:
+        capacity = min(queue.capacity(run[TRAITS][SIZE]), run[COUNT])
+        if not capacity:
             break
-        queue.put(first_part(run, room))
+        queue.put(first_part(run, capacity))
         follow_up(queue)
-        if room == run[COUNT]:
+        if capacity == run[COUNT]:
             return []
-        run = last_part(run, room)
+        run = last_part(run, capacity)
     if queue.settings.dead_letters_rejected:
         queue.dead_letter([run], DeathReason.MAXLEN, now)
     else:
@@ -124,15 +124,15 @@ def _put_or_refuse(queue: Queue, run: Run, now: int, follow_up: Callable[[Queue]
     return [(run[FIRST], run[FIRST] + run[COUNT] - 1)]
 
 
-def _unknown(queue: Queue, run: Run, names: tuple[bytes, ...]) -> list[Run]:
+def _without_duplicates(queue: Queue, run: Run, dedup_ids: tuple[bytes, ...]) -> list[Run]:
     """The parts of a run whose x-dedup-ids are new to the queue. The other parts go to `queue.gone`."""
     parts: list[Run] = []
     is_new: list[bool] = []
     known = queue.dedup_window.known
-    seen: set[bytes] = set()  # asked, never iterated
-    for name in names[run[FIRST] : run[FIRST] + run[COUNT]]:
-        is_new.append(not name or (name not in known and name not in seen))
-        seen.add(name)
+    seen: set[bytes] = set()  # never iterated: its order differs between replicas
+    for dedup_id in dedup_ids[run[FIRST] : run[FIRST] + run[COUNT]]:
+        is_new.append(not dedup_id or (dedup_id not in known and dedup_id not in seen))
+        seen.add(dedup_id)
     start = 0
     for at in range(1, len(is_new) + 1):
         if at == len(is_new) or is_new[at] != is_new[start]:
@@ -142,28 +142,28 @@ def _unknown(queue: Queue, run: Run, names: tuple[bytes, ...]) -> list[Run]:
     return parts
 
 
-def _note(queue: Queue, run: Run, names: tuple[bytes, ...], refused: list[Range]) -> list[Range]:
-    """Remember the ids of the messages that were taken. Refused messages may come again.
+def _remember_ids(queue: Queue, run: Run, dedup_ids: tuple[bytes, ...], rejected: list[Range]) -> list[Range]:
+    """Remember the ids of the messages that were taken. Rejected messages may come again.
 
     Returns:
-        More refused messages: each has the id of a message before it in the run, and that one was refused.
+        More rejected messages: each has the id of a message before it in the run, and that one was rejected.
     """
-    refused_at = {at for first, last in refused for at in range(first, last + 1)}
-    lost = {names[at] for at in refused_at}
+    rejected_at = {at for first, last in rejected for at in range(first, last + 1)}
+    lost = {dedup_ids[at] for at in rejected_at}
     more: list[Range] = []
     for at in range(run[FIRST], run[FIRST] + run[COUNT]):
-        name = names[at]
-        if not name or at in refused_at:
+        dedup_id = dedup_ids[at]
+        if not dedup_id or at in rejected_at:
             continue
-        if name in lost:
+        if dedup_id in lost:
             more.append((at, at))
         else:
-            queue.dedup_window.add(name)
+            queue.dedup_window.add(dedup_id)
     return more
 
 
 def by_size(run: Run, sizes: Sequence[int]) -> list[Run]:
-    """Cut a run into parts whose bodies have the same size, and note the size in their traits."""
+    """Cut a run into parts whose bodies have the same size, and record the size in their traits."""
     parts: list[Run] = []
     first, end = run[FIRST], run[FIRST] + run[COUNT]
     start = first

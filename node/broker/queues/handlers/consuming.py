@@ -115,7 +115,7 @@ def end_sessions(engine: Engine, sessions: list[ConsumerKey], now: int, *, faile
 
 
 def serve_or_remove(engine: Engine, consumer: Consumer, queue: Queue) -> None:
-    """Serve a consumer again after it has released messages, or forget it if nothing is left of it."""
+    """Serve a consumer again after it has released messages, or remove it if nothing is left of it."""
     if consumer.attached:
         queue.consumers.serve(consumer)
     elif not (consumer.unacked or consumer.request_id):

@@ -23,8 +23,8 @@ def _serve_get(engine: Engine, meta: Meta, request: tuple[int, int, int, int, in
         engine.effects.reply(meta, request_id, Rejection.NO_QUEUE)
         return
     key = (meta.origin, number)
-    holder, home = engine.consumers.by_key.get(key, (None, queue))
-    if home is not queue or (holder is not None and holder.attached):
+    holder, holder_queue = engine.consumers.by_key.get(key, (None, queue))
+    if holder_queue is not queue or (holder is not None and holder.attached):
         engine.effects.reply(meta, request_id, Rejection.DUPLICATE)
         return
     queue.used_ts = meta.ts
@@ -39,13 +39,13 @@ def _serve_get(engine: Engine, meta: Meta, request: tuple[int, int, int, int, in
         queue.consumers.by_key[key] = holder
         engine.consumers.add(holder, queue)
     if queue.ready_count:
-        found = basic_get.take(queue, holder, more, meta.ts)
+        result = basic_get.take(queue, holder, more, meta.ts)
         # Expired messages behind this one are next now. They go, and are not counted.
         engine.follow_up(queue)
         remaining = queue.waiting_count - holder.read_ahead
-        engine.effects.reply(meta, request_id, found._replace(remaining=remaining))
+        engine.effects.reply(meta, request_id, result._replace(remaining=remaining))
     else:
-        # Messages lie ahead of other consumers. The queue is empty only if all of those were sent: ask for them.
+        # Other consumers have read-ahead. The queue is empty only if all of it was sent, so recall it.
         holder.request_id = request_id
         queue.consumers.pending_gets[key] = holder
         queue.consumers.dirty[key] = None

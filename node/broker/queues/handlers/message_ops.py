@@ -1,10 +1,9 @@
-"""Does something with single messages of a queue that somebody has picked: the command `pick`.
+"""Deletes, moves, redrives or delays selected messages of a queue: the command `message_op`.
 
-A message is picked by its name: log index, command offset and record. It may have left the queue since somebody saw it.
-Then it is passed over. Messages that a consumer has cannot be picked.
+A message is selected by log index, command offset and record. It is skipped if it has left the queue since it was
+browsed, or if a consumer holds it.
 
-This looks at all blocks of the queue, and unpacks those that may have a picked message. So one command is for many
-messages.
+This scans all blocks of the queue, and unpacks those that may match. So one command should select many messages.
 """
 
 from bisect import bisect_left
@@ -19,23 +18,23 @@ from node.broker.queues.state.lane import Lane
 from node.broker.queues.state.queue import TIME_MAX, Queue
 from node.broker.queues.state.runs import COUNT, FIRST, LOG_INDEX, SIZE, TRAITS, Run, first_part, last_part
 
-Picked = dict[tuple[int, int], list[Range]]
+Selected = dict[tuple[int, int], list[Range]]
 """By log index and command offset: ranges of records, ascending."""
 
 
 def apply_action(
-    queue: Queue, deed: MessageAction, value: int, picks: Sequence[MessageRange], now: int
+    queue: Queue, action: MessageAction, value: int, selection: Sequence[MessageRange], now: int
 ) -> int:
-    """Do something with the picked messages that are in the queue. Returns how many they are.
+    """Apply an action to the selected messages that are in the queue. Returns how many they are.
 
     Args:
-        value: what the deed needs; see `commands.message_op`.
+        value: the argument of the action; see `commands.message_op`.
         now: time of the entry.
     """
-    items = _take_delayed(queue, picks) if deed in (MessageAction.DELETE, MessageAction.DELAY) else []
-    items += [(now, run) for run in _take_ready(queue, _by_command(picks))]
+    items = _take_delayed(queue, selection) if action in (MessageAction.DELETE, MessageAction.DELAY) else []
+    items += [(now, run) for run in _take_ready(queue, _by_command(selection))]
     runs = [run for _, run in items]
-    match deed:
+    match action:
         case MessageAction.DELETE:
             queue.gone += runs
         case MessageAction.DELAY:
@@ -48,16 +47,16 @@ def apply_action(
                     queue.end_delay(later, now)
         case _:
             queue.send(
-                runs, DeathReason.MOVED if deed == MessageAction.MOVE else DeathReason.REDRIVEN, value, now
+                runs, DeathReason.MOVED if action == MessageAction.MOVE else DeathReason.REDRIVEN, value, now
             )
     return sum([run[COUNT] for run in runs])
 
 
-def _by_command(picks: Iterable[MessageRange]) -> Picked:
-    picked: Picked = {}
-    for index, command_offset, first, count, _ in sorted(picks):
-        picked.setdefault((index, command_offset), []).append((first, first + count - 1))
-    return picked
+def _by_command(selection: Iterable[MessageRange]) -> Selected:
+    selected: Selected = {}
+    for index, command_offset, first, count, _ in sorted(selection):
+        selected.setdefault((index, command_offset), []).append((first, first + count - 1))
+    return selected
 
 
 def _later(run: Run, ms: int) -> Run:
@@ -69,47 +68,47 @@ def _later(run: Run, ms: int) -> Run:
 # --- ready messages ----------------------------------------------------------------------------------
 
 
-def _take_ready(queue: Queue, picked: Picked) -> list[Run]:
-    taken = [run for lane in queue.in_order for run in _take_from(lane, picked)]
+def _take_ready(queue: Queue, selected: Selected) -> list[Run]:
+    taken = [run for lane in queue.in_order for run in _take_from(lane, selected)]
     queue.ready_count -= sum([run[COUNT] for run in taken])
     queue.ready_bytes -= sum([run[COUNT] * run[TRAITS][SIZE] for run in taken])
     return taken
 
 
-def _take_from(lane: Lane, picked: Picked) -> list[Run]:
-    """Take the picked messages out of a lane. Returns their runs in the order of the lane."""
-    back = _Sieve(picked, 0)
-    returned = back.sift(lane.returned)
-    if back.changed >= 0:
+def _take_from(lane: Lane, selected: Selected) -> list[Run]:
+    """Take the selected messages out of a lane. Returns their runs in the order of the lane."""
+    from_returned = _Extractor(selected, 0)
+    returned = from_returned.extract(lane.returned)
+    if from_returned.changed >= 0:
         lane.returned[:] = sorted(returned, reverse=True)
-        lane.returned_kept = min(lane.returned_kept, back.changed)
-    new, end = _Sieve(picked, lane.head), lane.end
-    _sift_deque(lane.ready, new)
+        lane.returned_kept = min(lane.returned_kept, from_returned.changed)
+    from_new, end = _Extractor(selected, lane.head), lane.end
+    _extract_from_deque(lane.ready, from_new)
     if lane.packed:
         blocks = []
         for number, block in lane.packed:
-            if not new.is_wanted(block):
-                new.position += columns.length(block)
+            if not from_new.may_match(block):
+                from_new.position += columns.length(block)
                 blocks.append((number, block))
-            elif rest := new.sift(packed.unpack(block)):
+            elif rest := from_new.extract(packed.unpack(block)):
                 blocks.append((number, packed.pack(rest)))
-        _sift_deque(lane.tail, new)
+        _extract_from_deque(lane.tail, from_new)
         lane.repack(blocks)
-    if new.changed >= 0:
-        lane.note_removal(new.changed, new.changed_last, end - lane.end)
-    return sorted(back.taken) + new.taken
+    if from_new.changed >= 0:
+        lane.note_removal(from_new.changed, from_new.changed_last, end - lane.end)
+    return sorted(from_returned.taken) + from_new.taken
 
 
-def _sift_deque(runs: deque[Run], sieve: "_Sieve") -> None:
-    before = len(sieve.taken)
-    rest = sieve.sift(runs)
-    if len(sieve.taken) > before:
+def _extract_from_deque(runs: deque[Run], extractor: "_Extractor") -> None:
+    before = len(extractor.taken)
+    rest = extractor.extract(runs)
+    if len(extractor.taken) > before:
         runs.clear()
         runs.extend(rest)
 
 
-class _Sieve:
-    """Takes picked messages out of the runs of a lane, which pass it in their order.
+class _Extractor:
+    """Takes selected messages out of the runs of a lane, which pass it in their order.
 
     Attributes:
         taken: what was taken.
@@ -117,29 +116,31 @@ class _Sieve:
         changed, changed_last: positions of the first and the last run of which something was taken; -1: there is none.
     """
 
-    __slots__ = ("_ascending", "_indexes", "_picked", "changed", "changed_last", "position", "taken")
+    __slots__ = ("_ascending", "_indexes", "_selected", "changed", "changed_last", "position", "taken")
 
-    def __init__(self, picked: Picked, position: int) -> None:
+    def __init__(self, selected: Selected, position: int) -> None:
         self.taken: list[Run] = []
         self.position = position
         self.changed = self.changed_last = -1
-        self._picked = picked
-        self._indexes = {index for index, _ in picked}  # asked, never iterated
+        self._selected = selected
+        self._indexes = {
+            index for index, _ in selected
+        }  # never iterated unsorted: its order differs between replicas
         self._ascending = sorted(self._indexes)
 
-    def is_wanted(self, block: bytes) -> bool:
-        """Whether a block may have a picked message."""
+    def may_match(self, block: bytes) -> bool:
+        """Whether a block may have a selected message."""
         low, high = columns.bounds(block, LOG_INDEX)
         return bisect_left(self._ascending, low) < bisect_left(self._ascending, high + 1)
 
-    def sift(self, runs: Iterable[Run]) -> list[Run]:
+    def extract(self, runs: Iterable[Run]) -> list[Run]:
         """Return what is left of the runs."""
-        wanted = self._indexes
+        indexes = self._indexes
         all_runs = list(runs)
         kept: list[Run] = []
         begin = 0  # of the runs that are not in `kept` yet
-        for at in [at for at, run in enumerate(all_runs) if run[LOG_INDEX] in wanted]:
-            left, cut = split(all_runs[at], self._picked.get(all_runs[at][:2], ()))
+        for at in [at for at, run in enumerate(all_runs) if run[LOG_INDEX] in indexes]:
+            left, cut = split(all_runs[at], self._selected.get(all_runs[at][:2], ()))
             if cut:
                 kept += all_runs[begin:at] + left
                 begin = at + 1
@@ -171,20 +172,20 @@ def _part(run: Run, low: int, high: int) -> Run:
 # --- delayed messages --------------------------------------------------------------------------------
 
 
-def _take_delayed(queue: Queue, picks: Sequence[MessageRange]) -> list[Item]:
-    """Take the picked messages out of those that wait for their time."""
+def _take_delayed(queue: Queue, selection: Sequence[MessageRange]) -> list[Item]:
+    """Take the selected messages out of the delayed ones."""
     by_due: dict[int, list[MessageRange]] = {}
-    for pick in picks:
-        if pick.due_ms:
-            by_due.setdefault(pick.due_ms, []).append(pick)
+    for message_range in selection:
+        if message_range.due_ms:
+            by_due.setdefault(message_range.due_ms, []).append(message_range)
     taken: list[Item] = []
-    indexes = sorted({pick[LOG_INDEX] for picked in by_due.values() for pick in picked})
+    indexes = sorted({message_range[LOG_INDEX] for selected in by_due.values() for message_range in selected})
     for due, run in queue.delayed.take_of(indexes, by_due) if indexes else ():
         left, cut = split(run, _by_command(by_due.get(due, ())).get(run[:2], ()))
         if not cut:
             queue.delayed.add(due, run)
             continue
-        queue.note_undelayed(run, due)
+        queue.mark_undelayed(run, due)
         for part in left:
             queue.delay(part, due)
         taken += [(due, part) for part in cut]

@@ -6,7 +6,7 @@ from node.broker.queues.commands import MalformedCommand, MessageOptions, Range
 from node.broker.queues.commands.framing import HEAD
 from node.broker.queues.commands.publishing import decode_enqueue, decode_enqueue_with
 from node.broker.queues.engine import Engine
-from node.broker.queues.handlers.admission import admit, forget_dead_letters, merged, sizes_for
+from node.broker.queues.handlers.admission import admit, merged, sizes_for, unmark_dead_letters
 from node.broker.queues.state.dead_letter_sources import DeadLetterSource
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, PLAIN
@@ -27,7 +27,7 @@ def enqueue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Non
         touch = engine.dirty.touch
         for queue in queues:
             touch(queue.uid)
-            if queue.takes_as_is:
+            if queue.skips_admission:
                 queue.put(run)
                 if queue.consumers.with_credit or queue.consumers.with_read_ahead_credit or queue.is_timed:
                     engine.follow_up(queue)
@@ -57,7 +57,7 @@ def enqueue_with(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
                 overflow = admit(queue, run, options, sizes, meta.ts, engine.follow_up)
                 rejected += overflow
                 if options.source_uid:
-                    forget_dead_letters(queue, options, overflow)
+                    unmark_dead_letters(queue, options, overflow)
     if rejected or engine.effects.has_unreported_overflow:
         engine.effects.reply_overflowed(meta, request_id, Overflowed(merged(rejected)))
     else:

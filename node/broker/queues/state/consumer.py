@@ -1,4 +1,4 @@
-"""A consumer of a queue as the queue machine keeps it: what it may hold, and what it holds."""
+"""A consumer in the queue machine: its credit and its unacked deliveries."""
 
 from bisect import bisect_left
 from collections import deque
@@ -23,7 +23,7 @@ _NO_RUN: Run = (-1, 0, 0, 0, 0, 0, PLAIN)
 class Consumer:
     """A consumer of a queue, or the holder of what a basic.get took. A holder is never attached.
 
-    The machine forgets a consumer that is not attached, holds nothing and waits for nothing.
+    The machine removes a consumer that is not attached, holds nothing and waits for nothing.
     """
 
     key: ConsumerKey
@@ -37,14 +37,14 @@ class Consumer:
     number: int = 0  # the queue numbers its consumers from 1, in the order in which they came
     next_id: int = 1
     unacked: int = 0
-    has_credit: bool = False  # it is in the queue's `service`
-    read_ahead: int = 0  # how many messages may lie ahead of it, beyond `window`; see `queues.ahead`
-    has_read_ahead_credit: bool = False  # it is in the queue's `reserve`
+    has_credit: bool = False  # it is in `ConsumerSet.with_credit`
+    read_ahead: int = 0  # how many messages it may be assigned beyond `window`
+    has_read_ahead_credit: bool = False  # it is in `ConsumerSet.with_read_ahead_credit`
     purged: int = 0  # a purge drops the messages up to this delivery id, if they come back unsent
-    request_id: int = 0  # of a basic.get that waits until messages ahead of others come back; 0: none waits
+    request_id: int = 0  # of a basic.get that waits for the read-ahead of others; 0: none waits
     chunks: dict[int, list[Held]] = field(default_factory=dict)  # ascending numbers, each list ascending ids
     dirty_chunks: dict[int, None] = field(default_factory=dict)
-    given: deque[tuple[int, int]] = field(default_factory=deque)  # (first delivery id, when), with a timeout
+    assigned_at: deque[tuple[int, int]] = field(default_factory=deque)  # (first id, when), with a timeout
 
     def hold(self, run: Run) -> int:
         """Give a run to the consumer. Returns the delivery id of its first message."""
@@ -52,7 +52,7 @@ class Consumer:
         self.next_id = end = first_id + run[COUNT]
         self.unacked += run[COUNT]
         start = first_id
-        # Cut the run where a chunk ends. So the id of a delivery tells in which chunk it is.
+        # Cut the run where a chunk ends. So the id of a delivery determines its chunk.
         while (end - 1) >> HELD_SHIFT != start >> HELD_SHIFT:
             size = (((start >> HELD_SHIFT) + 1) << HELD_SHIFT) - start
             self._append(start, first_part(run, size))
@@ -88,21 +88,21 @@ class Consumer:
         return released
 
     def mark(self, first_id: int, now: int) -> None:
-        """Note when the deliveries from `first_id` on were assigned."""
-        if not self.given or self.given[-1][1] != now:
-            self.given.append((first_id, now))
+        """Record when the deliveries from `first_id` on were assigned."""
+        if not self.assigned_at or self.assigned_at[-1][1] != now:
+            self.assigned_at.append((first_id, now))
 
     def deadline(self) -> int:
         """Return when the time for its oldest delivery ends. 0: it holds none, or may keep them."""
-        given = self.given
+        assigned_at = self.assigned_at
         if not self.unacked:
-            given.clear()
-        if not given:
+            assigned_at.clear()
+        if not assigned_at:
             return 0
         oldest = next(iter(self.chunks.values()))[0][0]
-        while len(given) > 1 and given[1][0] <= oldest:
-            given.popleft()
-        return given[0][1] + self.timeout_ms
+        while len(assigned_at) > 1 and assigned_at[1][0] <= oldest:
+            assigned_at.popleft()
+        return assigned_at[0][1] + self.timeout_ms
 
     def _append(self, first_id: int, run: Run) -> None:
         number = first_id >> HELD_SHIFT
@@ -115,7 +115,7 @@ class Consumer:
 
 
 def read_ahead_count(consumers: Iterable[Consumer]) -> int:
-    """How many messages lie ahead of these consumers, as far as the group knows."""
+    """How many messages these consumers hold as read-ahead, as far as the group knows."""
     return sum([min(consumer.unacked - consumer.window, consumer.read_ahead) for consumer in consumers])
 
 

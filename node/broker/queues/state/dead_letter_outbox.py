@@ -1,7 +1,7 @@
 """The dead letters of a queue that wait to be forwarded, in their order.
 
-Each message has a number, one more than the message before it. Millions of messages may expire at once, so letters
-are packed like the runs of a lane, and a packed block of a lane becomes letters without being unpacked.
+Each message has a number, one more than the message before it. Millions of messages may expire at once, so dead
+letters are packed like the runs of a lane, and a lane's block is dead-lettered without being unpacked.
 """
 
 from collections import deque
@@ -12,8 +12,8 @@ from typing import Final, NamedTuple
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.runs import COUNT, Run, first_part, last_part
 
-BLOCK_LETTERS = 256
-"""Letters that are packed into one block."""
+BLOCK_DEAD_LETTERS = 256
+"""Runs of dead letters in one block."""
 FIELDS: Final = packed.FIELDS + 3
 """The columns of a block: those of the runs, then reason, time and target."""
 
@@ -25,7 +25,7 @@ class DeathReason(IntEnum):
     EXPIRED = 2
     MAXLEN = 3
     DELIVERY_LIMIT = 4
-    MOVED = 5  # these two did not die: somebody sends them to another queue
+    MOVED = 5  # these two did not die: an operator moves them to another queue
     REDRIVEN = 6
 
 
@@ -33,7 +33,7 @@ class DeadLetter(NamedTuple):
     """A run of dead letters that wait to be forwarded.
 
     Args:
-        target: uid of the queue that somebody sends them to. 0: they go by the dead letter exchange.
+        target: uid of the queue that an operator moves them to. 0: they go by the dead letter exchange.
     """
 
     reason: DeathReason
@@ -43,15 +43,14 @@ class DeadLetter(NamedTuple):
 
 
 Numbered = tuple[int, DeadLetter]
-"""A letter, and the number of its first message."""
+"""A run of dead letters, and the number of its first message."""
 
 
 class DeadLetterOutbox:
-    """See the module. Letters stand in `_front`, `blocks` and `_tail`, in this order.
+    """Invariant: `_front`, `blocks` and `_tail`, in this order, number their messages without gaps up to
+    `next_number`.
 
-    Attributes:
-        run_count: letters.
-        blocks: each with the number of its first message.
+    `run_count` counts their runs. Each of `blocks` stands with the number of its first message.
     """
 
     __slots__ = ("_front", "_tail", "blocks", "next_number", "run_count")
@@ -64,25 +63,24 @@ class DeadLetterOutbox:
         self._tail: list[Numbered] = []
 
     def __iter__(self) -> Iterator[Numbered]:
-        """Go through all letters in their order."""
         yield from reversed(self._front)
         for first, block in self.blocks:
             yield from _unpack(first, block)
         yield from self._tail
 
     def loose_runs(self) -> list[Run]:
-        """Return the runs of the letters that are not packed."""
-        return [letter.run for _, letter in (*self._front, *self._tail)]
+        """Return the runs that are not packed."""
+        return [dead_letter.run for _, dead_letter in (*self._front, *self._tail)]
 
     @property
     def message_count(self) -> int:
         return self.next_number - self.peek()[0] if self.run_count else 0
 
-    def append(self, letter: DeadLetter) -> int:
+    def append(self, dead_letter: DeadLetter) -> int:
         """Add new dead letters. Returns the number of the first."""
         first = self.next_number
-        self.add(first, letter)
-        self.next_number += letter.run[COUNT]
+        self.add(first, dead_letter)
+        self.next_number += dead_letter.run[COUNT]
         return first
 
     def append_block(self, block: bytes, reason: DeathReason, ts: int) -> None:
@@ -90,21 +88,21 @@ class DeadLetterOutbox:
         self.add_block(self.next_number, columns.extended(block, (reason, ts, 0)))
         self.next_number += packed.message_count(block)
 
-    def add(self, first: int, letter: DeadLetter) -> None:
-        """Add a letter at the end."""
+    def add(self, first: int, dead_letter: DeadLetter) -> None:
+        """Append dead letters that already have their numbers."""
         self.run_count += 1
-        self._tail.append((first, letter))
-        if len(self._tail) >= BLOCK_LETTERS:
+        self._tail.append((first, dead_letter))
+        if len(self._tail) >= BLOCK_DEAD_LETTERS:
             self._pack_tail()
 
     def add_block(self, first: int, block: bytes) -> None:
-        """Add packed letters at the end."""
+        """Like `add`, for a packed block."""
         self._pack_tail()
         self.run_count += columns.length(block)
         self.blocks.append((first, block))
 
     def peek(self) -> Numbered:
-        """Return the first letter. There must be one."""
+        """Return the first run. There must be one."""
         if not self._front:
             if self.blocks:
                 self._front = _unpack(*self.blocks.popleft())
@@ -114,17 +112,17 @@ class DeadLetterOutbox:
         return self._front[-1]
 
     def take(self, limit: int) -> Run:
-        """Remove the first letter, or its first `limit` (>= 1) messages. Returns their run."""
-        first, letter = self.peek()
-        if limit < letter.run[COUNT]:
-            self._front[-1] = (first + limit, letter._replace(run=last_part(letter.run, limit)))
-            return first_part(letter.run, limit)
+        """Remove the first run, or its first `limit` (>= 1) messages. Returns their run."""
+        first, dead_letter = self.peek()
+        if limit < dead_letter.run[COUNT]:
+            self._front[-1] = (first + limit, dead_letter._replace(run=last_part(dead_letter.run, limit)))
+            return first_part(dead_letter.run, limit)
         self._front.pop()
         self.run_count -= 1
-        return letter.run
+        return dead_letter.run
 
     def take_untargeted_block(self) -> bytes | None:
-        """Remove and return the block that is next, if all its letters go by the dead letter exchange."""
+        """Remove and return the block that is next, if all its runs go by the dead letter exchange."""
         if self._front or not self.blocks or columns.bounds(self.blocks[0][1], FIELDS - 1)[1]:
             return None
         _, block = self.blocks.popleft()
@@ -132,7 +130,6 @@ class DeadLetterOutbox:
         return block
 
     def pack(self) -> None:
-        """Pack all letters."""
         if self._front:
             self.blocks.appendleft(_pack(self._front[::-1]))
             self._front = []
@@ -144,15 +141,15 @@ class DeadLetterOutbox:
             self._tail = []
 
 
-def _pack(letters: Sequence[Numbered]) -> tuple[int, bytes]:
-    reasons, times, runs, targets = zip(*[letter for _, letter in letters], strict=True)
-    return letters[0][0], packed.pack(runs, reasons, times, targets)
+def _pack(dead_letters: Sequence[Numbered]) -> tuple[int, bytes]:
+    reasons, times, runs, targets = zip(*[dead_letter for _, dead_letter in dead_letters], strict=True)
+    return dead_letters[0][0], packed.pack(runs, reasons, times, targets)
 
 
 def _unpack(first: int, block: bytes) -> list[Numbered]:
     reasons, times, targets = [columns.column(block, field) for field in range(packed.FIELDS, FIELDS)]
-    letters = []
+    dead_letters = []
     for reason, ts, run, target in zip(reasons, times, packed.unpack(block), targets, strict=True):
-        letters.append((first, DeadLetter(DeathReason(reason), ts, run, target)))
+        dead_letters.append((first, DeadLetter(DeathReason(reason), ts, run, target)))
         first += run[COUNT]
-    return letters
+    return dead_letters

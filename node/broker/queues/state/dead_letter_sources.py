@@ -1,7 +1,8 @@
-"""A queue remembers which dead letters it has taken from another queue. So a letter that is sent twice is taken once.
+"""Deduplicates dead letters: a queue accepts one only once, however often its source sends it.
 
-A letter carries the uid of its source queue, its number there, and `low`: all letters below `low` are settled at the
-source. So the queue remembers only numbers from `low` on. They are few, because the source sends few letters at once.
+A dead letter comes with the uid of its source queue, its number there, and a low-water mark `low`: all numbers below
+it are settled at the source. So the queue remembers only numbers from `low` on. They are few, because the source has
+few in flight.
 """
 
 from dataclasses import dataclass, field
@@ -12,13 +13,13 @@ Range = tuple[int, int]
 
 @dataclass(slots=True, eq=False)
 class DeadLetterSource:
-    """The letters of one source queue that need not come again: all below `low`, and those in the ranges `taken`."""
+    """The dead letters of one source queue that would be duplicates: all below `low`, and the ranges `taken`."""
 
     low: int = 0
     taken: list[Range] = field(default_factory=list)
 
     def accept(self, low: int, first: int, count: int) -> list[Range]:
-        """Note that the letters `first .. first + count - 1` came. Returns the new ones among them, as ranges."""
+        """Mark the numbers `first .. first + count - 1` as taken. Returns the new ones among them, as ranges."""
         if low > self.low:
             self.low = low
             self.taken = [(max(start, low), end) for start, end in self.taken if end >= low]
@@ -39,7 +40,7 @@ class DeadLetterSource:
         return new
 
     def refuse(self, first: int, last: int) -> None:
-        """Note that the queue could not keep these letters after all. They may come again."""
+        """Unmark dead letters that the queue has rejected after all. They may come again."""
         left: list[Range] = []
         for start, end in self.taken:
             left += [(start, min(end, first - 1))] if start < first else []

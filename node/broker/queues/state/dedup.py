@@ -1,6 +1,6 @@
 """Deduplication: a queue remembers the last x-dedup-ids. So it stores a message once that is published twice.
 
-A queue knows an id until `IDS_MAX` newer ones have come, and some ids a little longer: it forgets them chunk by chunk.
+A queue knows an id until `IDS_MAX` newer ones have come, and some ids a little longer: it evicts them chunk by chunk.
 """
 
 from collections import deque
@@ -18,17 +18,17 @@ class DedupWindow:
 
     head: int = 0  # position of ids[0], always the first of a chunk
     ids: deque[bytes] = field(default_factory=deque)
-    known: set[bytes] = field(default_factory=set)  # asked, never iterated
+    known: set[bytes] = field(default_factory=set)  # never iterated: its order differs between replicas
     saved_low: int = 0  # chunk numbers [saved_low, saved_high) are in the store
     saved_high: int = 0
     saved_tail: int = 0  # the position after the last id that is saved
 
-    def add(self, name: bytes) -> bool:
+    def add(self, dedup_id: bytes) -> bool:
         """Remember an id. Returns whether it is new."""
-        if name in self.known:
+        if dedup_id in self.known:
             return False
-        self.known.add(name)
-        self.ids.append(name)
+        self.known.add(dedup_id)
+        self.ids.append(dedup_id)
         if len(self.ids) >= IDS_MAX + (1 << CHUNK_SHIFT):
             for _ in range(1 << CHUNK_SHIFT):
                 self.known.discard(self.ids.popleft())
@@ -49,29 +49,29 @@ class DedupWindow:
     def chunk(self, number: int) -> bytes:
         """Return the ids of a chunk, each after its length."""
         low = (number << CHUNK_SHIFT) - self.head
-        names = islice(self.ids, low, low + (1 << CHUNK_SHIFT))
-        return b"".join([bytes((len(name),)) + name for name in names])
+        ids = islice(self.ids, low, low + (1 << CHUNK_SHIFT))
+        return b"".join([bytes((len(dedup_id),)) + dedup_id for dedup_id in ids])
 
     def read_chunk(self, number: int, value: bytes) -> None:
         """Restore a chunk from what `chunk` returned. Chunks must come in order."""
         if not self.ids:
             self.head = number << CHUNK_SHIFT
-        names = split_names(value)
-        self.ids.extend(names)
-        self.known.update(names)
+        ids = split_ids(value)
+        self.ids.extend(ids)
+        self.known.update(ids)
 
     def mark_saved(self) -> None:
-        """Note that the store has all chunks."""
+        """Record that the store has all chunks."""
         self.saved_low, self.saved_high = self.chunk_range()
         self.saved_tail = self.tail
 
 
-def split_names(value: bytes) -> list[bytes]:
-    """Split bytes into names. Before each name stands its length, in one octet."""
-    names = []
+def split_ids(value: bytes) -> list[bytes]:
+    """Split a chunk into ids. Each follows its length, in one byte."""
+    ids = []
     at = 0
     while at < len(value):
         end = at + 1 + value[at]
-        names.append(value[at + 1 : end])
+        ids.append(value[at + 1 : end])
         at = end
-    return names
+    return ids

@@ -1,6 +1,6 @@
-"""The runs of a queue that wait for their time.
+"""The delayed runs of a queue.
 
-New runs stand in a heap. When they are `BLOCK_RUNS`, or at a checkpoint, they are sorted and packed into a block that
+New runs go into a heap. When they are `BLOCK_RUNS`, or at a checkpoint, they are sorted and packed into a block that
 never changes. A second heap has the first run of each block, so the runs come out as from a merge sort. A new run thus
 touches no older block, and a checkpoint writes only new blocks and how far the others are taken.
 
@@ -32,7 +32,6 @@ class Remainder(NamedTuple):
 
     @property
     def run_count(self) -> int:
-        """How many they are."""
         return columns.length(self.block) - self.taken
 
     def as_block(self) -> bytes:
@@ -55,7 +54,7 @@ class Remainder(NamedTuple):
 
 
 class DelayedRuns:
-    """See the module.
+    """Invariant: each run is in `fresh` or in one block, and `_heads` has the first remaining run of each block.
 
     Attributes:
         count: messages.
@@ -69,19 +68,16 @@ class DelayedRuns:
         self.count = 0
         self.fresh: list[Item] = []
         self.blocks: dict[int, Remainder] = {}
-        self._heads: list[
-            tuple[Item, int]
-        ] = []  # a heap: the first run of each block, and the block's number
+        self._heads: list[tuple[Item, int]] = []  # a heap of (first run, block number)
         self._next_number = 0
 
     def __iter__(self) -> Iterator[Item]:
-        """Go through all runs, in no order."""
+        """In no order."""
         yield from self.fresh
         for remainder in self.blocks.values():
             yield from remainder.items()
 
     def add(self, due: int, run: Run) -> None:
-        """Add a run."""
         self.count += run[COUNT]
         heappush(self.fresh, (due, run))
         if len(self.fresh) >= BLOCK_RUNS:
@@ -132,13 +128,13 @@ class DelayedRuns:
             indexes: of the entries, ascending.
             dues: only runs that are due at one of these times. None: at any time.
         """
-        wanted = set(indexes)  # asked, never iterated
+        index_set = set(indexes)  # never iterated: its order differs between replicas
 
-        def is_wanted(due: int, index: int) -> bool:
-            return index in wanted and (dues is None or due in dues)
+        def is_match(due: int, index: int) -> bool:
+            return index in index_set and (dues is None or due in dues)
 
-        found = [item for item in self.fresh if is_wanted(item[0], item[1][LOG_INDEX])]
-        self.fresh = [item for item in self.fresh if not is_wanted(item[0], item[1][LOG_INDEX])]
+        matches = [item for item in self.fresh if is_match(item[0], item[1][LOG_INDEX])]
+        self.fresh = [item for item in self.fresh if not is_match(item[0], item[1][LOG_INDEX])]
         heapify(self.fresh)
         heads = {number: item for item, number in self._heads}
         for number, remainder in list(self.blocks.items()):
@@ -146,17 +142,17 @@ class DelayedRuns:
             if bisect_left(indexes, low) == bisect_left(indexes, high + 1):
                 continue
             block = remainder.as_block()
-            marks = map(is_wanted, columns.column(block, DUE), columns.column(block, LOG_INDEX))
+            marks = map(is_match, columns.column(block, DUE), columns.column(block, LOG_INDEX))
             if positions := [at for at, is_marked in enumerate(marks) if is_marked]:
-                found += [_item(block, at) for at in positions]
+                matches += [_item(block, at) for at in positions]
                 if rest := _without(block, positions):
                     self.blocks[number], heads[number] = Remainder(rest), _item(rest, 0)
                 else:
                     del self.blocks[number], heads[number]
         self._heads = [(item, number) for number, item in heads.items()]
         heapify(self._heads)
-        self.count -= sum([run[COUNT] for _, run in found])
-        return found
+        self.count -= sum([run[COUNT] for _, run in matches])
+        return matches
 
     def _add_block(self, remainder: Remainder) -> None:
         self.blocks[self._next_number] = remainder

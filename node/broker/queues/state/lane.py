@@ -39,7 +39,7 @@ class SavedLane:
 
 @dataclass(slots=True, eq=False)
 class Lane:
-    """See the module. Runs that were never delivered stand in `ready`, `packed` and `tail`, in this order.
+    """Invariant: the runs that were never delivered are those of `ready`, `packed` and `tail`, in this order.
 
     Attributes:
         packed: blocks of runs, with ascending numbers. If there are none, `tail` and `ready` are the same deque.
@@ -65,7 +65,6 @@ class Lane:
 
     @property
     def is_empty(self) -> bool:
-        """Whether no message is ready."""
         return not (self.ready or self.returned or self.packed)
 
     @property
@@ -124,7 +123,7 @@ class Lane:
             self.tail = self.ready
 
     def repack(self, blocks: Iterable[tuple[int, bytes]]) -> None:
-        """Have these blocks from now on. There were blocks before."""
+        """Replace the blocks. The lane must have had some."""
         self.packed = deque(blocks)
         self.packed_count = sum([columns.length(block) for _, block in self.packed])
         self._join_ends()
@@ -142,7 +141,7 @@ class Lane:
         return block
 
     def note_removal(self, first: int, last: int, removed: int) -> None:
-        """Note that runs were removed between two positions, which were changed themselves.
+        """Record that runs were removed between two positions, which were changed themselves.
 
         The runs before them or those behind them now have other positions, whichever are fewer. So the store gets few
         rows if messages are removed near an end of the lane.
@@ -198,7 +197,6 @@ class Lane:
         self.returned_kept = min(self.returned_kept, place)
 
     def clear(self) -> None:
-        """Remove all runs."""
         self.is_head_taken = True
         self.head = self.end
         self.returned_kept = self.packed_count = 0
@@ -227,13 +225,13 @@ class Lane:
         """Return the last `count` (>= 1) of the runs that were never delivered, in their order."""
         parts = [list(islice(reversed(self.tail), count))]
         parts[0].reverse()
-        found = len(parts[0])
+        collected = len(parts[0])
         for _, block in reversed(self.packed):
-            if found >= count:
+            if collected >= count:
                 break
             parts.append(packed.unpack(block))
-            found += len(parts[-1])
-        if self.packed and found < count:
+            collected += len(parts[-1])
+        if self.packed and collected < count:
             parts.append(list(self.ready))
         return list(chain.from_iterable(reversed(parts)))[-count:]
 
@@ -277,11 +275,12 @@ def _part(runs: deque[Run], start: int, count: int) -> list[Run]:
     count = min(count, len(runs) - start)
     if count <= 1:
         return [runs[start]] if count == 1 else []
-    # In the middle of a long deque each index takes long. To turn the deque there and back takes less than ten of them.
+    # In the middle of a long deque each index takes long. To rotate the deque there and back takes less than ten of
+    # them.
     runs.rotate(-start)
-    found = list(islice(runs, count))
+    part = list(islice(runs, count))
     runs.rotate(start)
-    return found
+    return part
 
 
 def _place(descending: list[Run], run: tuple[Any, ...]) -> int:

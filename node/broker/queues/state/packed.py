@@ -25,7 +25,6 @@ def pack(runs: Iterable[Run], *more: Sequence[int]) -> bytes:
 
 
 def unpack(block: bytes) -> list[Run]:
-    """Return all runs."""
     fields = [columns.column(block, field) for field in range(FIELDS)]
     traits = [PLAIN if one == PLAIN else one for one in zip(*fields[TRAITS:], strict=True)]
     return list(zip(*fields[:TRAITS], traits, strict=True))
@@ -46,12 +45,10 @@ def run_of(values: Sequence[int]) -> Run:
 
 
 def first_run(block: bytes) -> Run:
-    """Return the first run."""
     return run_of(columns.record(block, 0))
 
 
 def last_run(block: bytes) -> Run:
-    """Return the last run."""
     return run_of(columns.record(block, columns.length(block) - 1))
 
 

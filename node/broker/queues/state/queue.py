@@ -1,9 +1,6 @@
-"""The state of one queue: its ready runs, delayed runs and dead letters, and what each consumer holds.
+"""The messages of one queue, and the rules that move them: requeueing, delays, expiry, limits and dead-lettering.
 
-Each message is in exactly one place: in a lane, in `delayed`, in a dead letter, or in a chunk of one `Consumer`. Runs
-that leave the queue for good go to `gone` or `gone_blocks`, and the machine takes them from there.
-
-Nothing here makes effects. `assignment` moves runs to consumers, and `checkpoint` makes rows of them for the store.
+`assignment` moves runs to consumers, and `checkpoint` makes rows of them.
 """
 
 from collections.abc import Iterator
@@ -47,16 +44,17 @@ DelayedKey = tuple[int, int, int, int]
 
 @dataclass(slots=True, eq=False)
 class Queue:
-    """One queue."""
+    """Invariant: each message is in one place: a lane, `delayed`, `outbox`, or a chunk of one `Consumer`.
+
+    Runs that leave for good go to `gone` or `gone_blocks`, from where the engine releases them.
+    """
 
     uid: int
     config: QueueConfig
     is_in_blocks: bool = False
-    """The store has the runs in blocks, as since version 14. Else `dirty_dead_letters` and `dirty_delayed` are
-    needed.
-    """
+    """Its checkpoints have blocks (version 14). Only otherwise are `dirty_dead_letters` and `dirty_delayed` kept."""
     settings: Settings = field(init=False)
-    takes_as_is: bool = field(init=False)  # no rule of the queue concerns new plain messages
+    skips_admission: bool = field(init=False)  # no rule of the queue concerns new plain messages
     is_limited: bool = field(init=False)  # the number of messages or of bytes has a limit
     counts_bytes: bool = field(init=False)  # the number of bytes has a limit
     base: Lane = field(init=False)  # the lane of priority 0; most queues have no other
@@ -93,11 +91,11 @@ class Queue:
         self.use(self.config)
 
     def use(self, config: QueueConfig) -> None:
-        """Follow these arguments from now on."""
+        """Put a configuration into effect."""
         self.config = config
         settings = self.settings = settings_of(config.arguments)
         self.is_limited = settings.is_limited
-        self.takes_as_is = settings.ttl_ms < 0 and not settings.is_limited
+        self.skips_admission = settings.ttl_ms < 0 and not settings.is_limited
         self.is_timed = self.is_timed or settings.ttl_ms >= 0 or settings.expires_ms > 0
         self.counts_bytes = settings.bytes_max >= 0
         self.consumers.is_single_active = settings.single_active
@@ -106,12 +104,12 @@ class Queue:
 
     @property
     def waiting_count(self) -> int:
-        """Number of messages that no client has: those that are ready here, and those that lie ahead of consumers."""
+        """Number of messages that no client has: the ready ones, and the read-ahead of consumers."""
         holders = self.consumers.reading_ahead
         return self.ready_count + read_ahead_count(holders.values()) if holders else self.ready_count
 
     def lane(self, priority: int) -> Lane:
-        """Return the lane of a priority."""
+        """Return the lane of a priority, which is created if need be."""
         lane = self.lanes.get(priority)
         if lane is None:
             lane = self.lanes[priority] = Lane(priority)
@@ -119,7 +117,7 @@ class Queue:
         return lane
 
     def put(self, run: Run) -> None:
-        """Add a new run at the end."""
+        """Append a new run to the lane of its priority."""
         traits = run[TRAITS]
         self.ready_count += run[COUNT]
         if traits is PLAIN:
@@ -169,7 +167,6 @@ class Queue:
         return block
 
     def drop_ready(self) -> None:
-        """Let all ready messages go."""
         for lane in self.in_order:
             self.gone += lane.loose_runs()
             self.gone_blocks += lane.blocks()
@@ -178,31 +175,31 @@ class Queue:
 
     # --- all messages ---
 
-    def loose_runs(self, *, has_letters: bool = True) -> list[Run]:
+    def loose_runs(self, *, with_dead_letters: bool = True) -> list[Run]:
         """Return the runs that are not packed, wherever they wait or whoever holds them, in no order."""
         runs = [run for lane in self.in_order for run in lane.loose_runs()]
         runs += [run for _, run in self.delayed.fresh]
         for consumer in self.consumers.by_key.values():
             runs += [run for chunk in consumer.chunks.values() for _, run in chunk]
-        return runs + self.outbox.loose_runs() if has_letters else runs
+        return runs + self.outbox.loose_runs() if with_dead_letters else runs
 
-    def blocks(self, *, has_letters: bool = True) -> Iterator[bytes]:
+    def blocks(self, *, with_dead_letters: bool = True) -> Iterator[bytes]:
         """Yield the blocks with all other runs."""
         for lane in self.in_order:
             yield from lane.blocks()
         for remainder in self.delayed.blocks.values():
             yield remainder.as_block()
-        for _, block in self.outbox.blocks if has_letters else ():
+        for _, block in self.outbox.blocks if with_dead_letters else ():
             yield block
 
-    # --- messages that come back ---
+    # --- returned messages ---
 
     def requeue(self, runs: list[Run], *, failed: bool, now: int) -> None:
         """Make returned runs ready again, in their old order. Each has one more return, and a failure if `failed`."""
         if not runs:
             return
         settings = self.settings
-        runs = self._unspent(returned_runs(runs, failed=failed), now)
+        runs = self._within_delivery_limit(returned_runs(runs, failed=failed), now)
         if settings.retries_failed if failed else settings.retries_returned:
             wait_ms_max = max(settings.retry_ms, settings.retry_max_ms)
             for run in runs:
@@ -220,16 +217,16 @@ class Queue:
             is_marked: the runs count as redelivered although they were never sent.
         """
         runs = returned_runs(runs, failed=False) if is_marked else sorted(runs)
-        self._make_ready_again(self._unspent(runs, now))
+        self._make_ready_again(self._within_delivery_limit(runs, now))
 
-    def _unspent(self, runs: list[Run], now: int) -> list[Run]:
-        """Give up the runs whose delivery has failed too often. Returns the others."""
+    def _within_delivery_limit(self, runs: list[Run], now: int) -> list[Run]:
+        """Dead-letter the runs that exceed the delivery limit. Returns the others."""
         limit = self.settings.delivery_limit
         if limit < 0:
             return runs
-        spent = [run for run in runs if run[FAILURES] > limit]
-        if spent:
-            self.dead_letter(spent, DeathReason.DELIVERY_LIMIT, now)
+        exhausted = [run for run in runs if run[FAILURES] > limit]
+        if exhausted:
+            self.dead_letter(exhausted, DeathReason.DELIVERY_LIMIT, now)
             runs = [run for run in runs if run[FAILURES] <= limit]
         return runs
 
@@ -242,7 +239,7 @@ class Queue:
         for priority, part in by_priority.items():
             self.lane(priority).requeue(part)
 
-    # --- messages that wait for their time ---
+    # --- delayed messages ---
 
     def delay(self, run: Run, due: int) -> None:
         """Keep a run back until the time `due`."""
@@ -252,31 +249,27 @@ class Queue:
             self.dirty_delayed[due, run[LOG_INDEX], run[OFFSET], run[FIRST]] = run
         self.is_timed = True
 
-    def note_undelayed(self, run: Run, due: int) -> None:
-        """Note for the store that a run was taken out of `delayed`."""
+    def mark_undelayed(self, run: Run, due: int) -> None:
+        """Record for the next checkpoint that a run has left `delayed`."""
         if not self.is_in_blocks:
             self.dirty_delayed[due, run[LOG_INDEX], run[OFFSET], run[FIRST]] = None
 
     def release_delayed(self, now: int, runs_max: int) -> int:
-        """Make runs ready that are due, at most `runs_max`. A run that was delivered before gets its old place.
-
-        Returns:
-            How many runs they were.
-        """
+        """Make at most `runs_max` due runs ready, and return their number. A retried run gets its old place."""
         released = 0
         while released < runs_max and (item := self.delayed.take(now)) is not None:
             due, run = item
             released += 1
-            self.note_undelayed(run, due)
+            self.mark_undelayed(run, due)
             self.end_delay(run, now)
         if released:
             self.pack_backlog()
         return released
 
     def end_delay(self, run: Run, now: int) -> None:
-        """Make a run ready that was kept back."""
+        """Make a delayed run ready."""
         if run[RETURNS]:
-            self._make_ready_again(self._unspent([run], now))
+            self._make_ready_again(self._within_delivery_limit([run], now))
         else:
             self.put(run)
 
@@ -296,7 +289,7 @@ class Queue:
                 block = lane.next_block() if lane.packed else None
                 if block is not None and all(0 < ts < now for ts in packed.expiries(block)):
                     self.dead_letter(expired, DeathReason.EXPIRED, now)
-                    self._bury_block(self._take_block(lane), DeathReason.EXPIRED, now)
+                    self._dead_letter_block(self._take_block(lane), DeathReason.EXPIRED, now)
                     expired = []
                     continue
                 run = lane.next_run()
@@ -306,12 +299,12 @@ class Queue:
             if expired:
                 self.dead_letter(expired, DeathReason.EXPIRED, now)
 
-    # --- messages that are given up ---
+    # --- length limits and dead letters ---
 
     def enforce_length_limits(self, now: int) -> None:
         """Drop messages until the queue is within its limits: the lowest priority first, and of that the oldest."""
         settings = self.settings
-        if settings.refuses:
+        if settings.rejects_publish:
             return
         dropped: list[Run] = []
         lanes = reversed(self.in_order)
@@ -328,7 +321,7 @@ class Queue:
                 excess >= packed.message_count(block) or excess_bytes > packed.size_of(block)
             ):
                 self.dead_letter(dropped, DeathReason.MAXLEN, now)
-                self._bury_block(self._take_block(lane), DeathReason.MAXLEN, now)
+                self._dead_letter_block(self._take_block(lane), DeathReason.MAXLEN, now)
                 dropped = []
                 continue
             run = lane.next_run()
@@ -343,20 +336,20 @@ class Queue:
     def capacity(self, size: int) -> int:
         """Return how many more messages of `size` bytes the limits of the queue allow."""
         settings = self.settings
-        room = settings.length_max - self.ready_count if settings.length_max >= 0 else 1 << 62
+        count = settings.length_max - self.ready_count if settings.length_max >= 0 else 1 << 62
         if settings.bytes_max >= 0 and size:
-            room = min(room, (settings.bytes_max - self.ready_bytes) // size)
-        return max(room, 0)
+            count = min(count, (settings.bytes_max - self.ready_bytes) // size)
+        return max(count, 0)
 
     def dead_letter(self, runs: list[Run], reason: DeathReason, now: int) -> None:
-        """Give up runs. They become dead letters if the queue has a dead letter exchange."""
+        """Dead-letter runs, or drop them if the queue has no dead letter exchange."""
         if not self.settings.dead_letters:
             self.gone += runs
             return
         self.send(runs, reason, 0, now)
 
-    def _bury_block(self, block: bytes, reason: DeathReason, now: int) -> None:
-        """Give up packed runs. They stay packed, because they may be millions."""
+    def _dead_letter_block(self, block: bytes, reason: DeathReason, now: int) -> None:
+        """Dead-letter packed runs. They stay packed, because they may be millions."""
         if not self.settings.dead_letters:
             self.gone_blocks.append(block)
         elif self.is_in_blocks:
@@ -365,41 +358,41 @@ class Queue:
             self.send(packed.unpack(block), reason, 0, now)
 
     def send(self, runs: list[Run], reason: DeathReason, target: int, now: int) -> None:
-        """Let runs wait to be forwarded; see `DeadLetter`."""
+        """Put runs into the outbox; see `DeadLetter` for `target`."""
         for run in runs:
-            letter = DeadLetter(reason, now, run, target)
-            number = self.outbox.append(letter)
+            dead_letter = DeadLetter(reason, now, run, target)
+            number = self.outbox.append(dead_letter)
             if not self.is_in_blocks:
-                self.dirty_dead_letters[number] = letter
+                self.dirty_dead_letters[number] = dead_letter
 
     def dead_letters_done(self, last: int) -> None:
-        """Forget the dead letters up to number `last`: they have reached their queues, or no queue takes them."""
-        letters = self.outbox
-        while letters.run_count and letters.peek()[0] <= last:
-            first, letter = letters.peek()
-            done = letters.take(last - first + 1)
+        """Remove the dead letters up to number `last`: they have reached their queues, or are unroutable."""
+        dead_letters = self.outbox
+        while dead_letters.run_count and dead_letters.peek()[0] <= last:
+            first, dead_letter = dead_letters.peek()
+            done = dead_letters.take(last - first + 1)
             self.gone.append(done)
             if not self.is_in_blocks:
                 self.dirty_dead_letters[first] = None
-                if done[COUNT] < letter.run[COUNT]:
-                    self.dirty_dead_letters[last + 1] = letters.peek()[1]
+                if done[COUNT] < dead_letter.run[COUNT]:
+                    self.dirty_dead_letters[last + 1] = dead_letters.peek()[1]
 
     def drop_dead_letters(self) -> None:
-        """Forget the dead letters that are next if they have nowhere to go, because the queue has new arguments."""
-        letters = self.outbox
-        while letters.run_count and not self.settings.dead_letters:
-            if self.is_in_blocks and (block := letters.take_untargeted_block()) is not None:
+        """Drop the dead letters at the head of the outbox if the queue no longer has a dead letter exchange."""
+        dead_letters = self.outbox
+        while dead_letters.run_count and not self.settings.dead_letters:
+            if self.is_in_blocks and (block := dead_letters.take_untargeted_block()) is not None:
                 self.gone_blocks.append(block)
                 continue
-            first, letter = letters.peek()
-            if letter.target:
+            first, dead_letter = dead_letters.peek()
+            if dead_letter.target:
                 break
-            self.dead_letters_done(first + letter.run[COUNT] - 1)
+            self.dead_letters_done(first + dead_letter.run[COUNT] - 1)
 
     # --- time ---
 
     def next_due(self) -> int:
-        """Return when time will change something here, 0: never. The answer is in the past if work was put off."""
+        """Return when time will change something here, 0: never. The answer is in the past if work was deferred."""
         due = self.delayed.next_due()
         for lane in self.in_order:
             run = lane.next_run()

@@ -68,11 +68,11 @@ def follows(run: Run, later: Run) -> bool:
 
 def joined(runs: list[Run]) -> list[Run]:
     """Join neighbours in an ascending list of runs. So a run that came back in parts is one run again."""
-    found = [runs[0]]
+    result = [runs[0]]
     for run in runs[1:]:
-        last = found[-1]
+        last = result[-1]
         if follows(last, run):
-            found[-1] = first_part(last, last[COUNT] + run[COUNT])
+            result[-1] = first_part(last, last[COUNT] + run[COUNT])
         else:
-            found.append(run)
-    return found
+            result.append(run)
+    return result

@@ -169,6 +169,6 @@ def test_what_was_saved_before_settings_could_change_is_read(driver: Driver) -> 
     machine.restore(
         [(key, value) for key, value in driver.machine.checkpoint(full=True) if value is not None]
     )
-    followed = machine.followed(Q)
+    followed = machine.arguments_of(Q)
     assert followed is not None
     assert followed[1] == 1
