@@ -1,4 +1,4 @@
-"""Commands for golden logs: each is drawn from few queues, consumers and names, so that they meet."""
+"""Commands for golden logs: each is drawn from few queues, consumers and names, so that they interact."""
 
 import random
 from collections.abc import Callable
@@ -77,7 +77,7 @@ def _enqueue_with(rng: random.Random) -> Parts:
     return commands.enqueue_with(1, commands.targets(uids), count, [_records(rng, count)], options)
 
 
-def _take_turns(rng: random.Random) -> Parts:
+def _single_active_handover(rng: random.Random) -> Parts:
     """In a new queue, a single active consumer is detached while it holds a message. Another consumer waits."""
     uid = rng.randrange(100, 10_000, 2)
     made = commands.create_queue(1, uid, QueueConfig(arguments=encode_table(QUEUES[5])).encode())
@@ -113,26 +113,26 @@ def _change_queue(rng: random.Random) -> Parts:
     return commands.change_queue(1, rng.choice(OFTEN), rng.randint(1, REVISION_MAX), encode_table(arguments))
 
 
-def _review(rng: random.Random) -> Parts:
+def _backfill(rng: random.Random) -> Parts:
     """As the leader reads the first command of each entry; perhaps for other settings than there are."""
     last, sizes = rng.choice((60, 110, 160)), rng.choice(((), (0, 1, 30, 30, 1, 0)))
-    facts = [
+    entry_traits = [
         EntryTraits(index, HEADER.size, 1_700_000_000_000 + 300 * index, -1, sizes)
         for index in range(last - 50, last)
     ]
-    return commands.backfill(rng.choice(OFTEN), rng.randint(1, REVISION_MAX), last, facts)
+    return commands.backfill(rng.choice(OFTEN), rng.randint(1, REVISION_MAX), last, entry_traits)
 
 
-def _pick(rng: random.Random) -> Parts:
+def _message_op(rng: random.Random) -> Parts:
     """Messages of many entries, because nobody knows here which are in the queue."""
     times = [1_700_000_000_000 + ms for ms in (15_000, 30_000, 45_000)]
-    deed = rng.choice(list(MessageAction))
-    value = rng.choice(times) if deed == MessageAction.DELAY else rng.choice(OFTEN)
+    action = rng.choice(list(MessageAction))
+    value = rng.choice(times) if action == MessageAction.DELAY else rng.choice(OFTEN)
     low, due = rng.randint(1, 120), rng.choice((0, 0, *times))
-    picks = [
+    selection = [
         MessageRange(index, HEADER.size, rng.choice((0, 0, 1)), 2, due) for index in range(low, low + 30)
     ]
-    return commands.message_op(1, rng.choice(OFTEN), deed, value, picks)
+    return commands.message_op(1, rng.choice(OFTEN), action, value, selection)
 
 
 def _flags(rng: random.Random, *names: str) -> Any:
@@ -177,10 +177,10 @@ COMMANDS: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
     ),
     (2, lambda rng: commands.dead_letters_done(rng.choice((2, 4, 8)), rng.randint(1, 30))),
     (1, lambda rng: commands.forget_source(rng.choice((2, 4)))),
-    (2, _take_turns),
+    (2, _single_active_handover),
     (6, _change_queue),
-    (9, _review),
-    (5, _pick),
+    (9, _backfill),
+    (5, _message_op),
     (
         4,
         lambda rng: pause_queue(1, rng.choice(list(QUEUES)), is_paused=rng.random() < 0.4, by="ann"),

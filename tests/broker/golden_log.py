@@ -39,18 +39,18 @@ GROUPS = {"topology": METADATA_GROUP, "shard": SHARD}
 ENTRIES = 160
 ATTEMPTS = 50
 """So many logs are drawn to find one that has all."""
-RISE = 20
+UPGRADE_INDEX = 20
 """Index of the entry by which the group comes to the newest version."""
 START_MS = 1_700_000_000_000
 NODES = (1, 2, 3)
 LOCAL_KINDS = {CommandKind.PROBE, CommandKind.ANSWER}
-"""They go to the memories of nodes, which have no logs."""
+"""They go to transient groups, which have no logs."""
 
-Sums = dict[int, int]
+Checksums = dict[int, int]
 """A checksum of the whole state by the index of the entry that led to it."""
 
 
-def replay(group: GroupId, log: list[Entry]) -> Sums:
+def replay(group: GroupId, log: list[Entry]) -> Checksums:
     """Start a node whose disk holds this log, all of it committed and none of it applied."""
     disk = Disk()
     disk.form(group, Configuration(NODES))
@@ -58,13 +58,13 @@ def replay(group: GroupId, log: list[Entry]) -> Sums:
         image.log, image.last = {entry.index: entry for entry in log}, len(log)
         image.hard_state = HardState(log[-1].term, 0, len(log))
     machine = QueueMachine(1) if group else MetadataMachine(1)
-    sums: Sums = {}
+    checksums: Checksums = {}
 
     def watch(call: Callable[..., Any]) -> Callable[..., Any]:
         def watched(meta: Meta, *rest: Any) -> Any:
             effects = call(meta, *rest)
             rows = machine.checkpoint(full=True)
-            sums[meta.index] = zlib.crc32(repr(sorted(rows)).encode())
+            checksums[meta.index] = zlib.crc32(repr(sorted(rows)).encode())
             return effects
 
         return watched
@@ -77,7 +77,7 @@ def replay(group: GroupId, log: list[Entry]) -> Sums:
         turn = host.flush(START_MS)
         disk.submit(turn.number, turn.writes)
         host.persisted(disk.sync())
-    return sums
+    return checksums
 
 
 def make(group: GroupId) -> list[Entry]:
@@ -97,7 +97,7 @@ def _draw(group: GroupId, rng: random.Random) -> list[Entry]:
     while len(log) < ENTRIES:
         index, ts, node = len(log) + 1, log[-1].ts + rng.choice((0, 1, 40, 900)), rng.choice(NODES)
         epoch, seq = streams[node]
-        if index == RISE:
+        if index == UPGRADE_INDEX:
             kind, data = EntryKind.VERSION, version.encode(NEWEST)
         elif rng.random() < 0.02 and seq > 1:
             kind, data = EntryKind.ORIGIN_GONE, GONE.pack(node, epoch)
@@ -112,30 +112,32 @@ def _draw(group: GroupId, rng: random.Random) -> list[Entry]:
 
 
 def _missing(group: GroupId, log: list[Entry]) -> set[Any]:
-    made: set[int] = set()
+    kinds: set[int] = set()
     for entry in log:
         if entry.kind == EntryKind.BATCH:
-            found = frames(entry.data, HEADER.size) if group else decode_commands(entry.data, HEADER.size)
-            made.update(command[0] for command in found)
-    return set(CommandKind) - LOCAL_KINDS - made if group else set(ChangeKind) - made
+            commands = frames(entry.data, HEADER.size) if group else decode_commands(entry.data, HEADER.size)
+            kinds.update(command[0] for command in commands)
+    return set(CommandKind) - LOCAL_KINDS - kinds if group else set(ChangeKind) - kinds
 
 
-def write(file: Path, log: list[Entry], sums: Sums) -> None:
+def write(file: Path, log: list[Entry], checksums: Checksums) -> None:
     """A line for each entry: kind, time, data, and the checksum of the state after it, or 0."""
-    lines = [f"{entry.kind} {entry.ts} {entry.data.hex() or '-'} {sums.get(entry.index, 0)}" for entry in log]
+    lines = [
+        f"{entry.kind} {entry.ts} {entry.data.hex() or '-'} {checksums.get(entry.index, 0)}" for entry in log
+    ]
     file.parent.mkdir(parents=True, exist_ok=True)
     file.write_text("\n".join(lines) + "\n")
 
 
-def read(file: Path) -> tuple[list[Entry], Sums]:
+def read(file: Path) -> tuple[list[Entry], Checksums]:
     """What `write` wrote."""
-    log, sums = [], {}
+    log, checksums = [], {}
     for index, line in enumerate(file.read_text().splitlines(), 1):
-        kind, ts, data, found = line.split()
+        kind, ts, data, checksum = line.split()
         log.append(Entry(index, 1, int(kind), int(ts), bytes.fromhex(data.strip("-"))))
-        if int(found):
-            sums[index] = int(found)
-    return log, sums
+        if int(checksum):
+            checksums[index] = int(checksum)
+    return log, checksums
 
 
 def main() -> int:

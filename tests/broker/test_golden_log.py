@@ -10,15 +10,15 @@ from tests.broker.golden_log import FOLDER, GROUPS, read, replay
 
 def test_each_version_has_its_logs() -> None:
     """`make golden-log` makes those of a new version."""
-    wanted = {f"{version}-{name}.txt" for version in Behaviour for name in GROUPS}
-    assert {file.name for file in FOLDER.iterdir()} == wanted
+    expected_names = {f"{version}-{name}.txt" for version in Behaviour for name in GROUPS}
+    assert {file.name for file in FOLDER.iterdir()} == expected_names
 
 
 @pytest.mark.parametrize("file", sorted(FOLDER.iterdir()), ids=lambda file: file.stem)
 def test_a_log_leads_to_the_state_that_it_has_always_led_to(file: Path) -> None:
     """Else a node that applies old entries when it starts, or has not been upgraded yet, differs from the others."""
-    log, known = read(file)
-    found = replay(GROUPS[file.stem.partition("-")[2]], log)
-    different = [index for index in known if found.get(index) != known[index]]
+    log, expected = read(file)
+    actual = replay(GROUPS[file.stem.partition("-")[2]], log)
+    different = [index for index in expected if actual.get(index) != expected[index]]
     assert not different, f"the state is another one from entry {different[0]} on: {log[different[0] - 1]}"
-    assert found == known
+    assert actual == expected

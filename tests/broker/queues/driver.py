@@ -114,7 +114,7 @@ class Driver:
                 self.store[key] = value
 
     def wait(self, ms: int) -> list[QueueEffect]:
-        """Let time pass, then have the leader say so; returns the effects at node 1."""
+        """Let time pass, then apply a tick; returns the effects at node 1."""
         self.ts += ms - 1
         return self.run(commands.tick())
 
@@ -124,22 +124,24 @@ class Driver:
         machine.restore(self.store.items())
         return machine
 
-    def read(self, uid: int, entries_max: int) -> Parts:
-        """Return the command that tells what entries say of messages of a queue with changed settings."""
-        wanted = self.machine.to_backfill(uid, entries_max)
-        facts = []
-        for index, offset in wanted.commands:
+    def backfill_command(self, uid: int, entries_max: int) -> Parts:
+        """Return the next `backfill` command for a queue with changed settings, as its leader would make it."""
+        request = self.machine.to_backfill(uid, entries_max)
+        entry_traits = []
+        for index, offset in request.commands:
             meta, data = self.log[index - 1]
             assert data is not None
-            facts.append(commands.read_traits(data, index, offset, meta.ts, has_sizes=wanted.has_sizes))
-        return commands.backfill(uid, wanted.revision, wanted.last, facts)
+            entry_traits.append(
+                commands.read_traits(data, index, offset, meta.ts, has_sizes=request.has_sizes)
+            )
+        return commands.backfill(uid, request.revision, request.last, entry_traits)
 
     def queue(self, uid: int = 7, config: bytes = CONFIG) -> None:
         """Create a queue."""
         self.run(commands.create_queue(REQUEST_ID, uid, config))
 
     def publish(self, count: int, *uids: int) -> list[QueueEffect]:
-        """Enqueue one run as one entry (to queue 7 unless told otherwise)."""
+        """Enqueue one run as one entry (to queue 7 by default)."""
         return self.run(enqueue(uids or (7,), count))
 
     def attach(

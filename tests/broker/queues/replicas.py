@@ -14,14 +14,14 @@ from tests.broker.queues.driver import HEADER_BYTES
 START_MS = 1_000_000
 TICKS_MAX = 1000
 ENTRIES_MAX = 2
-"""So few entries are read at once that most reviews come in pieces."""
+"""So few entries are read at once that most backfills come in pieces."""
 
 Effects = list[tuple[int, QueueEffect]]
-"""What an entry has brought about, each with the node that is to act on it."""
+"""The effects of an entry, each with the node that is to act on it."""
 
 
 class Replicas:
-    """The machines of nodes 1 and 2, and one more of node 1 that begins anew from the store again and again.
+    """The machines of nodes 1 and 2, and one more of node 1 that restarts from the store before each entry.
 
     Attributes:
         machine: that of node 1.
@@ -36,9 +36,9 @@ class Replicas:
         self._log = [b""]
         self._times = [0]
 
-    def submit(self, made: Parts, origin: int = 1) -> Effects:
+    def submit(self, command: Parts, origin: int = 1) -> Effects:
         """Apply a command as an entry of its own."""
-        data = bytes(HEADER_BYTES) + b"".join(made)
+        data = bytes(HEADER_BYTES) + b"".join(command)
         return self._apply(data, origin, lambda machine, meta: machine.apply(meta, data, HEADER_BYTES))
 
     def end(self, node: int) -> Effects:
@@ -46,7 +46,7 @@ class Replicas:
         return self._apply(b"", node, QueueMachine.origin_gone)
 
     def wait(self, ms: int) -> Effects:
-        """Let time pass, and tell the machines so when they are due, as a leader does, and at no other time."""
+        """Let time pass, and apply a tick whenever a timer is due, as a leader does, and at no other time."""
         end, effects = self.now_ms + ms, []
         for _ in range(TICKS_MAX):
             # Any replica may lead, so none may be due too late.
@@ -58,18 +58,18 @@ class Replicas:
             effects += self.submit(commands.tick())
         raise AssertionError("time changes something again and again")
 
-    def read_again(self, uid: int) -> Effects:
-        """Tell all replicas what the entries of a queue with other settings say of its messages, as a leader does."""
+    def backfill(self, uid: int) -> Effects:
+        """Run the pending backfill of a queue to its end, as a leader does."""
         effects: Effects = []
         while uid in self.machine.backfill_pending:
-            wanted = self.machine.to_backfill(uid, ENTRIES_MAX)
-            facts = [
+            request = self.machine.to_backfill(uid, ENTRIES_MAX)
+            entry_traits = [
                 commands.read_traits(
-                    self._log[index], index, offset, self._times[index], has_sizes=wanted.has_sizes
+                    self._log[index], index, offset, self._times[index], has_sizes=request.has_sizes
                 )
-                for index, offset in wanted.commands
+                for index, offset in request.commands
             ]
-            effects += self.submit(commands.backfill(uid, wanted.revision, wanted.last, facts))
+            effects += self.submit(commands.backfill(uid, request.revision, request.last, entry_traits))
         return effects
 
     def bodies(self, run: Run | Slice) -> Iterator[bytes]:

@@ -1,4 +1,4 @@
-"""Carries out the commands of a transcript, and says in words what follows from each (see transcripts/README.md)."""
+"""Runs the commands of a transcript, and formats what follows from each (see transcripts/README.md)."""
 
 from collections.abc import Iterable, Iterator
 from itertools import groupby
@@ -43,54 +43,54 @@ class Scene:
         self._deliveries: dict[tuple[str, str], int] = {}  # consumer, message -> delivery id
         self._shown: dict[str, str] = {}
         self._revision = 0
-        self._asker = ""  # whose basic.get is not answered yet
+        self._poller = ""  # whose basic.get is not answered yet
 
     def run(self, line: str) -> list[str]:
-        """Carry out a command; returns what clients are told, then the queues that have changed."""
-        told = list(self._run(line.split()))
+        """Run a command. Returns the effects for clients, then the queues that have changed."""
+        lines = list(self._run(line.split()))
         for name, uid in self._queues.items():
             state = self._describe(uid)
             if state != self._shown.get(name, "empty"):
-                told.append(f"{name}: {state}")
+                lines.append(f"{name}: {state}")
             self._shown[name] = state
-        return told
+        return lines
 
     # --- commands ---
 
     def _run(self, words: list[str]) -> Iterator[str]:
         match words:
             case ["wait", ms]:
-                return self._tell(self._replicas.wait(int(ms)))
+                return self._format_effects(self._replicas.wait(int(ms)))
             case ["node", number, "dies"]:
-                return self._tell(self._replicas.end(int(number)))
+                return self._format_effects(self._replicas.end(int(number)))
             case ["publish", queues, *rest]:
                 return self._publish(queues.split(","), rest)
             case ["change", queue, *arguments]:
                 return self._change(self._queues[queue], arguments)
-            case ["send", "letters", "of", queue, "to", other]:
-                return self._send_letters(self._queues[queue], self._queues[other])
+            case ["send", "dead", "letters", "of", queue, "to", other]:
+                return self._forward_dead_letters(self._queues[queue], self._queues[other])
             case [name, "polls", queue, *rest]:
-                node, number, session = self._meet(name, _options(rest))
+                node, number, session = self._register(name, _options(rest))
                 more = int(_options(rest).get("more", 0))
-                made = commands.get_some(REQUEST_ID, session, number, self._queues[queue], more)
-                self._asker = name
-                return self._tell(self._replicas.submit(made, node))
+                command = commands.get_some(REQUEST_ID, session, number, self._queues[queue], more)
+                self._poller = name
+                return self._format_effects(self._replicas.submit(command, node))
             case [name, "consumes", queue, *rest]:
-                node, number, session = self._meet(name, _options(rest))
-                made = _attach(session, number, self._queues[queue], _options(rest))
-                return self._tell(self._replicas.submit(made, node))
+                node, number, session = self._register(name, _options(rest))
+                command = _attach(session, number, self._queues[queue], _options(rest))
+                return self._format_effects(self._replicas.submit(command, node))
             case [name, *rest] if name in self._consumers:
-                made = self._made_by_consumer(name, rest)
-                return self._tell(self._replicas.submit(made, self._consumers[name][0]))
-        return self._tell(self._replicas.submit(self._made_for_queue(words)))
+                command = self._consumer_command(name, rest)
+                return self._format_effects(self._replicas.submit(command, self._consumers[name][0]))
+        return self._format_effects(self._replicas.submit(self._queue_command(words)))
 
-    def _made_for_queue(self, words: list[str]) -> Parts:
+    def _queue_command(self, words: list[str]) -> Parts:
         match words:
             case ["declare", queue, *arguments]:
                 uid = self._queues.setdefault(queue, len(self._queues) + 1)
                 return commands.create_queue(REQUEST_ID, uid, _config(arguments))
-            case ["pick", queue, deed, *rest]:
-                return self._pick(self._queues[queue], commands.MessageAction[deed.upper()], rest)
+            case ["select", queue, action, *rest]:
+                return self._message_op(self._queues[queue], commands.MessageAction[action.upper()], rest)
             case ["pause" | "continue" as what, queue]:
                 return pause_queue(REQUEST_ID, self._queues[queue], is_paused=what == "pause", by="eve")
             case ["purge", queue]:
@@ -98,17 +98,17 @@ class Scene:
             case ["delete", queue, *rest]:
                 conditions = {"if_unused": "if-unused" in rest, "if_empty": "if-empty" in rest}
                 return commands.delete_queue(REQUEST_ID, self._queues[queue], **conditions)
-            case ["letters", "of", queue, "are", "taken", "up", "to", message]:
+            case ["dead", "letters", "of", queue, "are", "taken", "up", "to", message]:
                 uid = self._queues[queue]
                 numbers = {
                     name: number
-                    for first, letter in self._replicas.machine.dead_letters(uid)
-                    for number, name in enumerate(self._names(letter.run), first)
+                    for first, dead_letter in self._replicas.machine.dead_letters(uid)
+                    for number, name in enumerate(self._names(dead_letter.run), first)
                 }
                 return commands.dead_letters_done(uid, numbers[message])
         raise ValueError(f"transcripts/README.md has no such command: {' '.join(words)}")
 
-    def _made_by_consumer(self, name: str, words: list[str]) -> Parts:
+    def _consumer_command(self, name: str, words: list[str]) -> Parts:
         _, number = self._consumers[name]
         match words:
             case ["acks", *messages]:
@@ -117,7 +117,7 @@ class Scene:
                 return commands.discard(number, self._ranges(name, messages))
             case ["requeues", *messages]:
                 return commands.requeue(number, self._ranges(name, messages), failed=True)
-            case ["has", "no", "room", "for", *messages]:
+            case ["returns", "unsent", *messages]:
                 return commands.unsent(number, self._ranges(name, messages))
             case ["may", "have", count, "ahead"]:
                 return commands.set_read_ahead(number, int(count))
@@ -132,52 +132,52 @@ class Scene:
     def _publish(self, queues: list[str], rest: list[str]) -> Iterator[str]:
         options = _options(word for word in rest if "=" in word)
         names = [word for word in rest if "=" not in word and word != "dedup"]
-        wanted: dict[str, Any] = {OPTIONS[name]: int(value) for name, value in options.items()}
+        fields: dict[str, Any] = {OPTIONS[name]: int(value) for name, value in options.items()}
         if "x-deliver-at" in options:
-            wanted["deliver_at_ms"] += self._replicas.now_ms
+            fields["deliver_at_ms"] += self._replicas.now_ms
         if "dedup" in rest:
-            wanted["dedup_ids"] = tuple([name.encode() for name in names])
+            fields["dedup_ids"] = tuple([name.encode() for name in names])
         uids = [self._queues[queue] for queue in queues]
-        return self._enqueue(uids, names, MessageOptions(**wanted) if wanted else None)
+        return self._enqueue(uids, names, MessageOptions(**fields) if fields else None)
 
     def _change(self, uid: int, arguments: list[str]) -> Iterator[str]:
         """Have a queue follow these arguments alone, whatever it followed before."""
         self._revision += 1
-        made = commands.change_queue(REQUEST_ID, uid, self._revision, _table(arguments))
-        yield from self._tell(self._replicas.submit(made))
-        yield from self._tell(self._replicas.read_again(uid))
+        command = commands.change_queue(REQUEST_ID, uid, self._revision, _table(arguments))
+        yield from self._format_effects(self._replicas.submit(command))
+        yield from self._format_effects(self._replicas.backfill(uid))
 
-    def _pick(self, uid: int, deed: commands.MessageAction, words: list[str]) -> Parts:
-        """Pick messages wherever they are; what the deed needs stands before them."""
+    def _message_op(self, uid: int, action: commands.MessageAction, words: list[str]) -> Parts:
+        """Select messages wherever they are. The argument of the action comes before their names."""
         value = 0
-        if deed == commands.MessageAction.DELAY:
+        if action == commands.MessageAction.DELAY:
             value = self._replicas.now_ms + int(words.pop(0))
-        elif deed != commands.MessageAction.DELETE:
+        elif action != commands.MessageAction.DELETE:
             value = self._queues[words.pop(0)]
         places = {}
         for state in MessageState:
             for step in self._replicas.machine.browse(uid, state, START):
-                for seen in step:
-                    for at in range(seen.messages):
-                        index, offset, record = cursor_after(seen, at)[3:]
-                        due = seen.position[0] if state == MessageState.DELAYED else 0
+                for browsed in step:
+                    for at in range(browsed.messages):
+                        index, offset, record = cursor_after(browsed, at)[3:]
+                        due = browsed.position[0] if state == MessageState.DELAYED else 0
                         one = Slice(index, offset, record, 1, 0, 0)
                         places[self._names(one)[0]] = commands.MessageRange(index, offset, record, 1, due)
-        return commands.message_op(REQUEST_ID, uid, deed, value, [places[name] for name in words])
+        return commands.message_op(REQUEST_ID, uid, action, value, [places[name] for name in words])
 
-    def _send_letters(self, uid: int, other: int) -> Iterator[str]:
+    def _forward_dead_letters(self, uid: int, other: int) -> Iterator[str]:
         """Send all dead letters, as each new leader does: it does not know which of them have come."""
-        letters = list(self._replicas.machine.dead_letters(uid))
-        for first, letter in letters:
-            options = MessageOptions(source_uid=uid, source_low=letters[0][0], source_seq=first)
-            yield from self._enqueue([other], list(self._names(letter.run)), options)
+        dead_letters = list(self._replicas.machine.dead_letters(uid))
+        for first, dead_letter in dead_letters:
+            options = MessageOptions(source_uid=uid, source_low=dead_letters[0][0], source_seq=first)
+            yield from self._enqueue([other], list(self._names(dead_letter.run)), options)
 
     def _enqueue(self, uids: list[int], names: list[str], options: MessageOptions | None) -> Iterator[str]:
         run = (REQUEST_ID, commands.targets(uids), len(names), [_record(name) for name in names])
-        made = commands.enqueue(*run) if options is None else commands.enqueue_with(*run, options)
-        return self._tell(self._replicas.submit(made), published=names)
+        command = commands.enqueue(*run) if options is None else commands.enqueue_with(*run, options)
+        return self._format_effects(self._replicas.submit(command), published=names)
 
-    def _meet(self, name: str, options: dict[str, str]) -> tuple[int, int, int]:
+    def _register(self, name: str, options: dict[str, str]) -> tuple[int, int, int]:
         """The node and the number of a consumer, new or not, and its session: its own unless it shares another's."""
         node, number = self._consumers.setdefault(
             name, (int(options.get("node", 1)), len(self._consumers) + 1)
@@ -190,34 +190,34 @@ class Scene:
 
     # --- in words ---
 
-    def _tell(self, effects: Effects, published: Iterable[str] = ()) -> Iterator[str]:
+    def _format_effects(self, effects: Effects, published: Iterable[str] = ()) -> Iterator[str]:
         for node, effect in effects:
-            yield from self._tell_one(node, effect, list(published))
+            yield from self._format_effect(node, effect, list(published))
 
-    def _tell_one(self, node: int, effect: QueueEffect, published: list[str]) -> Iterator[str]:
+    def _format_effect(self, node: int, effect: QueueEffect, published: list[str]) -> Iterator[str]:
         match effect:
-            case Reply(_, Rejection() as refusal):
-                yield f"refused: {refusal.value}"
+            case Reply(_, Rejection() as rejection):
+                yield f"refused: {rejection.value}"
             case Reply(_, Overflowed() as refused):
                 names = [name for first, last in refused.ranges for name in published[first : last + 1]]
                 yield f"refused: {' '.join(names)}"
             case Reply(_, GetResult(slice_, remaining, ahead)):
-                yield from self._tell_deliveries(self._asker, [slice_, *ahead])
+                yield from self._format_deliveries(self._poller, [slice_, *ahead])
                 yield f"{remaining} left"
-                self._asker = ""
-            case Reply(_, None) if self._asker:
-                yield f"{self._asker} gets nothing"
-                self._asker = ""
+                self._poller = ""
+            case Reply(_, None) if self._poller:
+                yield f"{self._poller} gets nothing"
+                self._poller = ""
             case Deliver(number, slices):
-                yield from self._tell_deliveries(self._name_of(node, number), slices)
+                yield from self._format_deliveries(self._name_of(node, number), slices)
             case Recall(number, _, True):
                 yield f"{self._name_of(node, number)} gets no more for now"
             case Recall(number):
-                yield f"others want what lies ahead of {self._name_of(node, number)}"
+                yield f"read-ahead is recalled from {self._name_of(node, number)}"
             case Cancelled(number):
                 yield f"{self._name_of(node, number)} is cancelled"
 
-    def _tell_deliveries(self, consumer: str, slices: list[Slice]) -> Iterator[str]:
+    def _format_deliveries(self, consumer: str, slices: list[Slice]) -> Iterator[str]:
         for (again, failures), pieces in groupby(slices, lambda piece: (piece.redelivered, piece.attempts)):
             names: list[str] = []
             for piece in pieces:
@@ -242,9 +242,10 @@ class Scene:
             places[f"ahead of {self._name_of(*key)}"] = held[sent:]
         places["delayed"] = self._listed([run for _, run in sorted(queue.delayed)])
         parts = [f"{place} {' '.join(names)}" for place, names in places.items() if names]
-        letters = groupby(queue.outbox, lambda numbered: numbered[1].reason.name.lower())
+        dead_letters = groupby(queue.outbox, lambda numbered: numbered[1].reason.name.lower())
         parts += [
-            f"letters {' '.join(self._listed(one.run for _, one in same))} ({why})" for why, same in letters
+            f"dead letters {' '.join(self._listed(one.run for _, one in same))} ({why})"
+            for why, same in dead_letters
         ]
         if queue.consumers.pause is not None:
             parts.append("paused")

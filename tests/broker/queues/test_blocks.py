@@ -35,7 +35,7 @@ CONFIGS = (
 
 
 def use_tiny_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
-    """So that a few messages meet all edges."""
+    """So that a few messages reach all boundaries."""
     for module in (lane, queue, delayed, admission):
         monkeypatch.setattr(module, "BLOCK_RUNS", 3)
     monkeypatch.setattr(dead_letter_outbox, "BLOCK_DEAD_LETTERS", 2)
@@ -65,12 +65,14 @@ def draw_commands(draw: random.Random, driver: Driver) -> Iterator[Parts]:
         for state in (MessageState.READY, MessageState.DELAYED)
         for one in seen(driver.machine, state)
     ]
-    picks = [MessageRange(*one.position[3:], 1, due) for one, due in draw.sample(found, min(len(found), 3))]
-    deed, value = draw.choice(
+    selection = [
+        MessageRange(*one.position[3:], 1, due) for one, due in draw.sample(found, min(len(found), 3))
+    ]
+    action, value = draw.choice(
         [(MessageAction.DELETE, 0), (MessageAction.DELAY, driver.ts + 90), (MessageAction.MOVE, 8)]
     )
     others = {
-        commands.message_op(1, Q, deed, value, picks) if picks else commands.tick(): 4,
+        commands.message_op(1, Q, action, value, selection) if selection else commands.tick(): 4,
         commands.dead_letters_done(Q, draw.randint(1, driver.index + 1)): 4,
         commands.get_one(1, 1, 1, Q): 4,
         commands.requeue(1, [(1, driver.index)], failed=False): 2,
@@ -102,7 +104,7 @@ def random_history(seed: int) -> Driver:
         driver.ts += draw.choice((0, 0, 5, 20, 20, 300))
         driver.run(*draw_commands(draw, driver))
         if Q in driver.machine.backfill_pending:
-            driver.run(driver.read(Q, entries_max=3))
+            driver.run(driver.backfill_command(Q, entries_max=3))
         if step == seed * 5 % 40:
             version = driver.machine.version = Behaviour.BLOCKS
         if draw.random() < 0.4:
@@ -171,7 +173,7 @@ def test_waiting_message_takes_few_bytes(kind: str, per_entry: int) -> None:
 
 @pytest.mark.parametrize("kind", ["delay", "ttl"])
 def test_runs_with_times_of_their_own_are_packed_before_a_checkpoint(kind: str) -> None:
-    """There is no checkpoint while a snapshot is under way."""
+    """There is no checkpoint while a snapshot is in flight."""
     driver = Driver()
     del driver.machines[2]
     driver.queue()

@@ -1,4 +1,4 @@
-"""Looking into a queue: each message is found once, in its order, wherever a look begins."""
+"""Browsing a queue yields each message once, in order, from whichever position it starts."""
 
 from itertools import chain
 
@@ -13,7 +13,7 @@ Message = tuple[int, int]
 """Log index and record."""
 
 
-def look(machine: QueueMachine, state: MessageState, start: Position = START) -> list[BrowsedRun]:
+def browse_all(machine: QueueMachine, state: MessageState, start: Position = START) -> list[BrowsedRun]:
     return list(chain.from_iterable(machine.browse(7, state, start)))
 
 
@@ -21,7 +21,7 @@ def messages(seen: list[BrowsedRun]) -> list[Message]:
     return [(each.position[3], each.position[5] + at) for each in seen for at in range(each.messages)]
 
 
-def spots(seen: list[BrowsedRun]) -> list[Position]:
+def positions(seen: list[BrowsedRun]) -> list[Position]:
     """Of each message."""
     return [cursor_after(each, at) for each in seen for at in range(each.messages)]
 
@@ -38,9 +38,9 @@ def driver() -> Driver:
     return driver
 
 
-def test_look_finds_ready_messages_as_consumers_will_get_them(driver: Driver) -> None:
+def test_browse_finds_ready_messages_as_consumers_will_get_them(driver: Driver) -> None:
     """The higher priority first; of one priority, what came back first. Indexes: 2 and 4 have priority 0, 3 has 3."""
-    assert messages(look(driver.machine, MessageState.READY)) == [
+    assert messages(browse_all(driver.machine, MessageState.READY)) == [
         *((3, 1), (3, 2)),
         *((2, 0), (2, 1), (2, 3)),
         *((4, 0), (4, 1), (4, 2), (4, 3)),
@@ -48,16 +48,16 @@ def test_look_finds_ready_messages_as_consumers_will_get_them(driver: Driver) ->
 
 
 @pytest.mark.parametrize("state", [MessageState.HELD, MessageState.READY, MessageState.DELAYED])
-def test_look_goes_on_at_any_message(driver: Driver, state: MessageState) -> None:
+def test_browse_resumes_at_any_message(driver: Driver, state: MessageState) -> None:
     """Also where packed runs are read, after a restart."""
     for delay_ms in (200_000, 5, 200_000):
         driver.run(enqueue_with([7], 3, delay_ms=delay_ms))
     driver.checkpoint()
     for machine in (driver.machine, driver.restored()):
-        seen = look(machine, state)
+        seen = browse_all(machine, state)
         assert seen
-        for at, spot in enumerate(spots(seen)):
-            assert messages(look(machine, state, spot)) == messages(seen)[at:]
+        for at, position in enumerate(positions(seen)):
+            assert messages(browse_all(machine, state, position)) == messages(seen)[at:]
 
 
 def test_oldest_waiting_message_is_known(driver: Driver) -> None:
@@ -69,7 +69,7 @@ def test_oldest_waiting_message_is_known(driver: Driver) -> None:
     assert (driver.machine.first_waiting(7), driver.machine.first_waiting(8)) == (0, 0)
 
 
-def test_oldest_waiting_message_may_lie_ahead() -> None:
+def test_oldest_waiting_message_may_be_read_ahead() -> None:
     """The client has the first two, so the third has waited longest."""
     driver = Driver()
     driver.queue()
@@ -83,39 +83,43 @@ def test_oldest_waiting_message_may_lie_ahead() -> None:
 
 @pytest.mark.parametrize("place", [5, 20, 100, 200, 290])
 @pytest.mark.parametrize("first", [0, 30, 150, 250])
-def test_look_goes_on_where_it_was_when_messages_are_removed(first: int, place: int) -> None:
+def test_browse_resumes_where_it_was_when_messages_are_removed(first: int, place: int) -> None:
     """Those behind the gap or those before it have moved."""
     driver = Driver()
     driver.queue()
     for _ in range(300):
         driver.publish(1)
-    before = spots(look(driver.machine, MessageState.READY))
+    before = positions(browse_all(driver.machine, MessageState.READY))
     gone = before[first : first + 40]
     driver.run(
         commands.message_op(
-            9, 7, commands.MessageAction.DELETE, 0, [commands.MessageRange(*spot[3:], 1) for spot in gone]
+            9,
+            7,
+            commands.MessageAction.DELETE,
+            0,
+            [commands.MessageRange(*position[3:], 1) for position in gone],
         )
     )
-    left = [(spot[3], spot[5]) for spot in before[place:] if spot not in gone]
-    assert messages(look(driver.machine, MessageState.READY, before[place])) == left
+    left = [(position[3], position[5]) for position in before[place:] if position not in gone]
+    assert messages(browse_all(driver.machine, MessageState.READY, before[place])) == left
 
 
-def test_look_ends_where_a_delayed_message_came_late() -> None:
+def test_browse_ends_where_a_delayed_message_came_late() -> None:
     """The older message stands behind the newer ones."""
     driver = Driver()
     driver.queue()
     driver.run(enqueue_with([7], 1, delay_ms=50))
     driver.publish(2)
     driver.wait(60)
-    assert messages(look(driver.machine, MessageState.READY)) == [(3, 0), (3, 1), (2, 0)]
+    assert messages(browse_all(driver.machine, MessageState.READY)) == [(3, 0), (3, 1), (2, 0)]
 
 
-def test_look_tells_since_when_a_consumer_has_a_message(driver: Driver) -> None:
+def test_browse_shows_since_when_a_consumer_has_a_message(driver: Driver) -> None:
     driver = Driver()
     driver.queue(7, config(x_consumer_timeout=60_000))
     driver.attach(1)
     driver.publish(2)
-    (seen,) = look(driver.machine, MessageState.HELD)
+    (seen,) = browse_all(driver.machine, MessageState.HELD)
     assert (seen.position[:3], seen.state, seen.messages, seen.since_ms) == (
         (1, 1, 1),
         MessageState.HELD,
@@ -124,14 +128,14 @@ def test_look_tells_since_when_a_consumer_has_a_message(driver: Driver) -> None:
     )
 
 
-def test_look_tells_what_lies_ahead_of_a_consumer() -> None:
-    """The client has room for 2 messages, and got these."""
+def test_browse_shows_the_read_ahead_of_a_consumer() -> None:
+    """The client has a prefetch of 2, and got these."""
     driver = Driver()
     driver.queue()
     driver.attach(1, prefetch=2)
     driver.run(commands.set_read_ahead(1, 3))
     driver.publish(9)
-    seen = look(driver.machine, MessageState.HELD)
+    seen = browse_all(driver.machine, MessageState.HELD)
     assert [(each.state, each.messages) for each in seen] == [(MessageState.HELD, 2), (MessageState.AHEAD, 3)]
 
 
@@ -140,4 +144,4 @@ def test_delayed_messages_are_found_in_the_order_of_their_time() -> None:
     driver.queue()
     for delay_ms in (500_000, 20, 900_000, 400):
         driver.run(enqueue_with([7], 1, delay_ms=delay_ms))
-    assert [index for index, _ in messages(look(driver.machine, MessageState.DELAYED))] == [3, 5, 2, 4]
+    assert [index for index, _ in messages(browse_all(driver.machine, MessageState.DELAYED))] == [3, 5, 2, 4]

@@ -1,4 +1,4 @@
-"""How the state of the queue machine is saved: few rows for a long queue, and the same bytes everywhere."""
+"""Checkpoints of the queue machine: few rows for a long queue, and the same bytes everywhere."""
 
 import os
 import random
@@ -72,7 +72,7 @@ def random_log(driver: Driver, seed: int, steps: int = 400) -> None:
         ]
         driver.run(*draw.choices(batch, [15, 9, 3, 2, 2, 9, 20, 6, 4, 3, 1, 1, 1, 2], k=3), origin=origin)
         if uid in driver.machine.backfill_pending:
-            driver.run(driver.read(uid, entries_max=9))
+            driver.run(driver.backfill_command(uid, entries_max=9))
         if step % 97 == 96:
             driver.origin_gone(origin)
 
@@ -122,7 +122,7 @@ def test_deleted_queue_leaves_no_rows() -> None:
     assert driver.store == before
 
 
-def test_deleted_queue_takes_delayed_messages_and_letters_along() -> None:
+def test_deleted_queue_takes_delayed_messages_and_dead_letters_along() -> None:
     """Nothing of it stays alive or in the store."""
     driver = Driver()
     driver.queue(8)

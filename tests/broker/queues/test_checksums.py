@@ -72,7 +72,7 @@ def test_checksum_is_the_same_under_other_hash_seeds() -> None:
         "from tests.broker.queues.driver import Driver; from tests.broker.queues.test_checkpoint import random_log;"
         "driver = Driver(); random_log(driver, seed=5, steps=80); print(driver.machine.checksums(0, 1000))"
     )
-    told = {
+    outputs = {
         subprocess.run(
             [sys.executable, "-c", code],
             env={**os.environ, "PYTHONHASHSEED": seed, "PYTHONPATH": os.pathsep.join(sys.path)},
@@ -82,4 +82,4 @@ def test_checksum_is_the_same_under_other_hash_seeds() -> None:
         ).stdout
         for seed in ("1", "2")
     }
-    assert len(told) == 1
+    assert len(outputs) == 1

@@ -68,7 +68,7 @@ INTEGERS = [0, 1, 2, 7, 8, 9, 0xFFFF, 1 << 31, (1 << 32) - 1, 1 << 63, (1 << 64)
 
 @st.composite
 def bodies(draw: st.DrawFn) -> bytes:
-    """A command of a known kind with a body of random bytes, of telling integers, or of a damaged command."""
+    """A command of a known kind with a body of random bytes, of boundary integers, or of a damaged command."""
     kind = draw(st.sampled_from(CommandKind))
     shape = draw(st.sampled_from(["bytes", "integers", "damaged"]))
     if shape == "bytes":
@@ -110,7 +110,7 @@ def busy_driver() -> Driver:
 @settings(max_examples=250)
 @given(st.lists(bodies(), max_size=6), st.binary(max_size=8), st.sampled_from(NODES))
 def test_apply_is_total_for_known_kinds(batch: list[bytes], rest: bytes, origin: int) -> None:
-    """raft.md: apply is a total function; replicas stay equal and can be saved, whatever they were told."""
+    """raft.md: apply is a total function; replicas stay equal and can be saved, whatever the commands."""
     driver = busy_driver()
     tail = bytes([CommandKind.SETTLE]) + rest  # a command that is cut off
     driver.run_everywhere(bytes(HEADER_BYTES) + b"".join(batch) + tail, origin)

@@ -1,4 +1,4 @@
-"""What the queue machine owes to the nodes and to the log. What it does for clients is told in transcripts/."""
+"""What the queue machine owes to the nodes and to the log. What it does for clients is in transcripts/."""
 
 from functools import partial
 
@@ -169,7 +169,7 @@ def test_long_assignment_goes_on_in_later_entries(driver: Driver, monkeypatch: p
 
 
 def test_timers_of_a_moving_queue_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A long time to live and much traffic leave no trail of moments at which nothing happens."""
+    """A long time to live and much traffic do not fill the heap with stale timers."""
     monkeypatch.setattr(timers, "STALE_TIMERS_MAX", 5)
     driver, settings = Driver(), config(x_message_ttl=3_600_000, x_expires=3_600_000)
     driver.queue(7, settings)
@@ -209,8 +209,8 @@ def test_consumers_are_listed_for_the_admin(driver: Driver) -> None:
     assert list(driver.machine.queue_uids()) == [7]
 
 
-def test_commands_whose_messages_are_none_are_not_understood() -> None:
-    """Asked before a command gets into a log: `apply` does not look at messages, and would let it pass."""
+def test_commands_with_damaged_messages_are_not_understood() -> None:
+    """Checked before a command is appended to a log: `apply` does not read messages, and would let it pass."""
     machine = QueueMachine(1)
     record = pack_record("", "q", BasicProperties(), b"body")
     for make in (commands.enqueue, partial(commands.enqueue_with, options=commands.MessageOptions())):

@@ -40,7 +40,7 @@ class Handler:
 
 
 class Model:
-    """Queues as lists of messages. Who gets which is taken from the machine and judged, not computed."""
+    """Queues as lists of messages. Who gets which is taken from the machine and checked, not computed."""
 
     def __init__(self) -> None:
         self.ready: dict[int, list[Message]] = {}
@@ -73,9 +73,9 @@ class Model:
                 self.ready[taker.uid].append(message)
                 known = self.returned.get((taker.uid, message), 0)
                 self.returned[taker.uid, message] = SENT if known == SENT else back
-        self.forget(key)
+        self.remove(key)
 
-    def forget(self, key: tuple[int, int]) -> None:
+    def remove(self, key: tuple[int, int]) -> None:
         taker = self.handlers.get(key)
         if taker and not taker.attached and not taker.held:
             del self.handlers[key]
@@ -84,7 +84,7 @@ class Model:
         for key in keys:
             self.handlers[key].attached = False
             self.release(key, list(self.handlers[key].held), back=SENT)
-            self.forget(key)
+            self.remove(key)
         for uid in auto_delete:
             if uid in self.ready and not self.attached(uid):
                 self.drop(uid)
@@ -104,7 +104,7 @@ class Model:
 
 
 class QueueRules(RuleBasedStateMachine):
-    """Random commands from two nodes; small chunks and bounds, so that their edges are met."""
+    """Random commands from two nodes; small chunks and bounds, so that their boundaries are reached."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -201,7 +201,7 @@ class QueueRules(RuleBasedStateMachine):
         taker = self.model.handlers.get((origin, consumer))
         if taker and taker.attached:
             taker.attached = False
-            self.model.forget((origin, consumer))
+            self.model.remove((origin, consumer))
             self.model.end([], self.auto_delete & {taker.uid})
         self.send(commands.detach(REQUEST_ID, consumer), origin=origin)
 
@@ -243,7 +243,7 @@ class QueueRules(RuleBasedStateMachine):
         taker = self.model.handlers.get(key)
         self.drain()
         if uid in self.model.ready and not self.model.ready[uid] and self.ahead(uid):
-            return  # the answer would wait until a consumer gives back what lies ahead of it
+            return  # the answer would wait until a consumer returns its read-ahead
         (value,) = self.send(
             commands.get_one(REQUEST_ID, session, consumer, uid), origin=origin, getting=True
         )
@@ -261,16 +261,16 @@ class QueueRules(RuleBasedStateMachine):
             assert message == self.model.in_turn(uid)[0]
             self.model.deliver(key, slice_.first_id, [message], slice_.redelivered)
             assert value.remaining == self.waiting(uid)
-        self.judge_work()
+        self.check_progress()
 
     @rule(origin=st.sampled_from(NODES), consumer=st.sampled_from(CONSUMERS), count=st.integers(0, 4))
     def set_read_ahead(self, origin: int, consumer: int, count: int) -> None:
-        """Messages that no client has room for lie ahead of it."""
+        """Messages for which no consumer has credit become its read-ahead."""
         self.send(commands.set_read_ahead(consumer, count), origin=origin)
 
     @rule(uid=st.sampled_from(UIDS), is_paused=st.booleans())
     def pause(self, uid: int, is_paused: bool) -> None:
-        """Nobody gets messages of a paused queue. The nodes give back later what lay ahead of clients."""
+        """Nobody gets messages of a paused queue. The nodes return the read-ahead later."""
         self.drain()
         if uid in self.model.ready:
             self.model.paused = self.model.paused - {uid} | ({uid} if is_paused else set())
@@ -286,27 +286,27 @@ class QueueRules(RuleBasedStateMachine):
         assert self.send(commands.purge(REQUEST_ID, uid)) == [expected]
 
     @rule(uid=st.sampled_from(UIDS), data=st.data())
-    def pick(self, uid: int, data: Any) -> None:
-        """Somebody deletes messages: some that are ready, and one that a consumer has or that is gone."""
+    def delete_messages(self, uid: int, data: Any) -> None:
+        """An operator deletes messages: some that are ready, and one that a consumer has or that is gone."""
         self.drain()
         ready = sorted(self.model.ready.get(uid, ()))
-        picked = data.draw(st.lists(st.sampled_from(ready), unique=True, max_size=6)) if ready else []
-        picks = [commands.MessageRange(*message, 1) for message in [*picked, (1, HEADER_BYTES, 0)]]
-        expected = len(picked) if uid in self.model.ready else Rejection.NO_QUEUE
-        for message in picked:
+        selected = data.draw(st.lists(st.sampled_from(ready), unique=True, max_size=6)) if ready else []
+        selection = [commands.MessageRange(*message, 1) for message in [*selected, (1, HEADER_BYTES, 0)]]
+        expected = len(selected) if uid in self.model.ready else Rejection.NO_QUEUE
+        for message in selected:
             self.model.ready[uid].remove(message)
-        assert self.send(commands.message_op(REQUEST_ID, uid, commands.MessageAction.DELETE, 0, picks)) == [
-            expected
-        ]
+        assert self.send(
+            commands.message_op(REQUEST_ID, uid, commands.MessageAction.DELETE, 0, selection)
+        ) == [expected]
 
     @rule(uid=st.sampled_from(UIDS), counts_bytes=st.booleans(), entries_max=st.integers(1, 9))
     def change(self, uid: int, counts_bytes: bool, entries_max: int) -> None:
-        """Limits that are never reached: all messages are judged anew, some of them now, and none may move."""
+        """Limits that are never reached: all messages are backfilled, some of them now, and none may move."""
         arguments = {"x-max-length-bytes": 1 << 40} if counts_bytes else {"x-message-ttl": 10**9}
         command = commands.change_queue(REQUEST_ID, uid, self.driver.index + 1, encode_table(arguments))
         assert self.send(command) == [None if uid in self.model.ready else Rejection.NO_QUEUE]
         if uid in self.driver.machine.backfill_pending:
-            self.send(self.driver.read(uid, entries_max))
+            self.send(self.driver.backfill_command(uid, entries_max))
 
     @rule(uid=st.sampled_from(UIDS), if_unused=st.booleans(), if_empty=st.booleans())
     def delete(self, uid: int, if_unused: bool, if_empty: bool) -> None:
@@ -338,7 +338,7 @@ class QueueRules(RuleBasedStateMachine):
         if session:
             assert self.send(commands.close_session(REQUEST_ID, session), origin=origin) == [None]
         else:
-            self.judge(self.driver.origin_gone(origin))
+            self.check_effects(self.driver.origin_gone(origin))
 
     @rule()
     def restart(self) -> None:
@@ -368,7 +368,7 @@ class QueueRules(RuleBasedStateMachine):
         self.driver.store = {key: value for key, value in rows if value is not None}
 
     def ahead(self, uid: int) -> int:
-        """Messages that lie ahead of consumers. The model has them there, and the machine counts them as ready."""
+        """Read-ahead messages. The model has them there, and the machine counts them as ready."""
         return read_ahead_count(self.driver.machine._queues[uid].consumers.reading_ahead.values())
 
     def waiting(self, uid: int) -> int:
@@ -376,17 +376,17 @@ class QueueRules(RuleBasedStateMachine):
         return len(self.model.ready[uid]) + self.ahead(uid)
 
     def drain(self) -> None:
-        """Finish put-off assignments, so that the model knows what is ready before the next command."""
+        """Finish deferred assignments, so that the model knows what is ready before the next command."""
         while self.driver.machine.leader_tasks().unfinished:
             self.send(commands.tick())
 
     def send(self, *batch: Parts, origin: int = 1, getting: bool = False) -> list[Any]:
         data = bytes(HEADER_BYTES) + b"".join(b"".join(parts) for parts in batch)
         effects = self.driver.run_everywhere(data, origin)
-        self.judge(effects, working=not getting)
+        self.check_effects(effects, working=not getting)
         return [effect.value for effect in effects[origin] if isinstance(effect, Reply)]
 
-    def judge(self, effects: dict[int, list[Any]], *, working: bool = True) -> None:
+    def check_effects(self, effects: dict[int, list[Any]], *, working: bool = True) -> None:
         turns = {uid: self.model.in_turn(uid) for uid in self.model.ready}
         taken: Counter[int] = Counter()
         for node in NODES:
@@ -410,9 +410,9 @@ class QueueRules(RuleBasedStateMachine):
         for uid, turn in turns.items():  # what went is what was first
             assert self.model.in_turn(uid) == turn[taken[uid] :]
         if working:
-            self.judge_work()
+            self.check_progress()
 
-    def judge_work(self) -> None:
+    def check_progress(self) -> None:
         if not self.driver.machine.leader_tasks().unfinished:
             for uid, ready in self.model.ready.items():
                 assert (

@@ -20,7 +20,7 @@ def played(part: str) -> str:
             continue
         lines.append(line)
         if line and not line.startswith("#"):
-            lines += [INDENT + told for told in scene.run(line)]
+            lines += [INDENT + result for result in scene.run(line)]
     return "\n".join(lines)
 
 

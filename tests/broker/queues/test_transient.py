@@ -1,4 +1,4 @@
-"""The queue machine of a node's memory, and what joined commands are answered by."""
+"""The queue machine of a transient group, and the request ids of joined commands."""
 
 import tracemalloc
 
@@ -16,17 +16,17 @@ def _apply(machine: TransientQueueMachine, origin: int, *batch: commands.Parts) 
     return machine.apply(Meta(1, 1000, origin), data, HEADER_BYTES)
 
 
-def test_question_of_another_node_is_an_effect_here_and_a_reply_there() -> None:
+def test_probe_of_another_node_is_an_effect_here_and_a_reply_there() -> None:
     owner, asker = TransientQueueMachine(1), TransientQueueMachine(2)
     _apply(owner, 1, commands.create_queue(0, 7, CONFIG))
     effects = _apply(owner, 2, commands.probe(REQUEST_ID, 7), commands.probe(REQUEST_ID + 1, 8))
     assert effects == [Probed(2, REQUEST_ID, is_here=True), Probed(2, REQUEST_ID + 1, is_here=False)]
     answers = [commands.answer(REQUEST_ID, 1), commands.answer(REQUEST_ID + 1, 0)]
-    told = [Reply(REQUEST_ID, QueueState(0, consumers=1)), Reply(REQUEST_ID + 1, Rejection.NO_QUEUE)]
-    assert _apply(asker, 1, *answers) == told
+    replies = [Reply(REQUEST_ID, QueueState(0, consumers=1)), Reply(REQUEST_ID + 1, Rejection.NO_QUEUE)]
+    assert _apply(asker, 1, *answers) == replies
 
 
-def test_question_of_the_own_node_is_answered_at_once() -> None:
+def test_probe_of_the_own_node_is_answered_at_once() -> None:
     machine = TransientQueueMachine(1)
     _apply(machine, 1, commands.create_queue(0, 7, CONFIG), enqueue([7], 3, request_id=0))
     effects = _apply(machine, 1, commands.probe(REQUEST_ID, 7), commands.probe(REQUEST_ID + 1, 8))
@@ -36,8 +36,8 @@ def test_question_of_the_own_node_is_answered_at_once() -> None:
     ]
 
 
-def test_tickets_of_joined_commands_are_found() -> None:
-    """The owner of another memory does not reply; that it has carried all out answers each."""
+def test_request_ids_of_joined_commands_are_found() -> None:
+    """The owner of another transient group does not reply. That it has applied them all answers each."""
     parts = (
         *enqueue([7], 2, request_id=5),
         *commands.settle(6, [(1, 2)]),

@@ -36,10 +36,10 @@ def change(driver: Driver, revision: int = 1, **arguments: Any) -> object:
     return replies(driver.run(commands.change_queue(REQUEST_ID, Q, revision, table)))[0]
 
 
-def review(driver: Driver, entries_max: int = ENTRIES_MAX) -> None:
-    """Carry on as the leader does until nothing is unreviewed."""
+def backfill(driver: Driver, entries_max: int = ENTRIES_MAX) -> None:
+    """Act as the leader until no backfill is pending."""
     while driver.machine.backfill_pending:
-        driver.run(driver.read(Q, entries_max))
+        driver.run(driver.backfill_command(Q, entries_max))
 
 
 def counts(driver: Driver) -> tuple[int, int]:
@@ -78,22 +78,22 @@ def test_change_of_no_queue_is_refused(driver: Driver) -> None:
 
 
 @pytest.mark.parametrize("entries_max", [1, 2, 3])
-def test_review_in_pieces_comes_to_the_same(driver: Driver, entries_max: int) -> None:
+def test_backfill_in_pieces_comes_to_the_same(driver: Driver, entries_max: int) -> None:
     """Each piece covers whole entries, and a replica that starts in between goes on."""
     driver.queue()
     for size in (10, 20, 30, 40, 50):
         driver.run(enqueue([Q], 1, packed(1, size)), enqueue([Q], 2, packed(2, size)))
     change(driver, x_max_length_bytes=300, x_message_ttl=10_000)
-    driver.run(driver.read(Q, entries_max))
+    driver.run(driver.backfill_command(Q, entries_max))
     check(driver)
     assert driver.restored().backfill_pending == driver.machine.backfill_pending != {}
-    review(driver, entries_max)
+    backfill(driver, entries_max)
     assert counts(driver) == (7, 0)
     check(driver)
 
 
-def test_review_changes_nothing_that_came_under_the_same_settings(driver: Driver) -> None:
-    """What `admit` gives to a new message, and what a review finds, are the same."""
+def test_backfill_changes_nothing_that_came_under_the_same_settings(driver: Driver) -> None:
+    """What `admit` gives to a new message, and what a backfill computes, are the same."""
     arguments = {"x_max_length_bytes": 1000, "x_message_ttl": 700, "x_max_priority": 5}
     driver.queue(config=config(**arguments))
     driver.run(enqueue([Q], 2, packed(1, 10) + packed(1, 20)))
@@ -103,7 +103,7 @@ def test_review_changes_nothing_that_came_under_the_same_settings(driver: Driver
     before = [list(lane.runs()) for lane in queue.in_order], sorted(queue.delayed), queue.ready_bytes
     change(driver, x_max_length_bytes=1000, x_message_ttl=701, x_max_priority=5)
     change(driver, 2, **arguments)
-    review(driver)
+    backfill(driver)
     assert before == (
         [list(lane.runs()) for lane in queue.in_order],
         sorted(queue.delayed),
@@ -111,16 +111,16 @@ def test_review_changes_nothing_that_came_under_the_same_settings(driver: Driver
     )
 
 
-def test_review_for_earlier_settings_is_ignored(driver: Driver) -> None:
+def test_backfill_for_earlier_settings_is_ignored(driver: Driver) -> None:
     """It may lack what is wanted since."""
     driver.queue()
     driver.run(enqueue([Q], 3, packed(3, 10)))
     change(driver, x_message_ttl=10_000)
-    late = driver.read(Q, ENTRIES_MAX)
+    late = driver.backfill_command(Q, ENTRIES_MAX)
     change(driver, 2, x_message_ttl=10_000, x_max_length_bytes=20)
     driver.run(late)
     assert counts(driver) == (3, 0)
-    review(driver)
+    backfill(driver)
     assert counts(driver) == (2, 0)
 
 
@@ -134,20 +134,20 @@ def test_each_change_has_the_leader_begin_again(driver: Driver) -> None:
     assert before != driver.machine.backfill_pending != {}
 
 
-def test_review_that_makes_no_sense_changes_nothing(driver: Driver) -> None:
+def test_backfill_that_makes_no_sense_changes_nothing(driver: Driver) -> None:
     """`apply` never raises: too few sizes, a time that never comes, an entry that is not there."""
     driver.queue()
     driver.run(enqueue([Q], 3, packed(3, 10)))
     change(driver, x_message_ttl=10_000, x_max_length_bytes=100)
     most = (1 << 63) - 1
-    facts = [EntryTraits(2, HEADER_BYTES, most, most, (10,)), EntryTraits(99, 1, 1, 1, ())]
-    driver.run(commands.backfill(Q, 1, driver.index, facts), commands.backfill(8, 1, 1, []))
+    entry_traits = [EntryTraits(2, HEADER_BYTES, most, most, (10,)), EntryTraits(99, 1, 1, 1, ())]
+    driver.run(commands.backfill(Q, 1, driver.index, entry_traits), commands.backfill(8, 1, 1, []))
     assert counts(driver) == (3, 0)
     check(driver)
 
 
-def test_refusal_is_told_with_the_next_reply_where_none_was_asked_for(driver: Driver) -> None:
-    """A node that has not heard of the change yet asks for one reply to several commands."""
+def test_overflow_is_reported_with_the_next_reply_where_none_was_asked_for(driver: Driver) -> None:
+    """A node that has not applied the change yet asks for one reply to several commands."""
     driver.queue()
     change(driver, x_max_length=1, x_overflow="reject-publish")
     driver.publish(1)

@@ -29,7 +29,7 @@ def test_block_has_its_records_and_columns(records: list[list[int]]) -> None:
 
 
 @given(RECORDS)
-def test_block_that_was_cut_or_has_other_columns_is_not_sound(records: list[list[int]]) -> None:
+def test_block_that_was_cut_or_has_other_columns_is_invalid(records: list[list[int]]) -> None:
     block = columns.encode(list(zip(*records, strict=True)))
     assert columns.is_valid(block, 3)
     assert not columns.is_valid(block, 2)

@@ -1,10 +1,10 @@
-"""Which dead letters of another queue have come; what that is for is told in transcripts/dead-letters.txt."""
+"""Deduplication of dead letters. transcripts/dead-letters.txt shows what it is for."""
 
 from node.broker.queues import commands
 from tests.broker.queues.driver import Driver, enqueue_with, replies
 
 
-def test_a_letter_comes_once_however_often_it_is_sent() -> None:
+def test_a_dead_letter_is_accepted_once_however_often_it_is_sent() -> None:
     """Numbers that came are not taken again, in whatever order and cut they come; a gap may be filled later."""
     driver = Driver()
     driver.queue()

@@ -1,11 +1,11 @@
-"""The ids of messages that a queue has seen last; what they are for is told in transcripts/deduplication.txt."""
+"""The window of recent x-dedup-ids. transcripts/deduplication.txt shows what it is for."""
 
 import pytest
 
 from tests.broker.queues.driver import Driver, enqueue_with
 
 
-def test_dedup_window_forgets_the_oldest(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_dedup_window_evicts_the_oldest(monkeypatch: pytest.MonkeyPatch) -> None:
     """The window is bounded, and its rows with it."""
     monkeypatch.setattr("node.broker.queues.state.dedup.IDS_MAX", 300)
     driver = Driver()

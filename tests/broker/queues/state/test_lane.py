@@ -1,4 +1,4 @@
-"""Lanes whose runs are still as the store has them against lanes that have read all."""
+"""A lane with packed runs behaves like one with loose runs."""
 
 from typing import Any
 
@@ -30,7 +30,7 @@ def test_packed_runs_are_as_others(chunks: list[list[int]], data: st.DataObject)
         eager.tail.extend(runs)
         index += len(sizes)
     for _ in range(data.draw(st.integers(0, 30))):
-        match data.draw(st.sampled_from(("put", "take", "give back", "look", "pack", "clear"))):
+        match data.draw(st.sampled_from(("put", "take", "give back", "peek", "pack", "clear"))):
             case "put":
                 new = runs_from(index, data.draw(counts))
                 index += len(new)
@@ -43,7 +43,7 @@ def test_packed_runs_are_as_others(chunks: list[list[int]], data: st.DataObject)
                 taken = [lane.take(2) for lane in (lazy, eager)]
                 lazy.requeue(taken[:1])
                 eager.requeue(taken[1:])
-            case "look":
+            case "peek":
                 assert lazy.next_run() == eager.next_run()
                 ready = list(eager.runs())
                 for count in range(1, len(ready) + 1):
@@ -61,9 +61,7 @@ def test_packed_runs_are_as_others(chunks: list[list[int]], data: st.DataObject)
     st.sets(st.integers(0, 7)),
     st.tuples(st.integers(0, 255), st.integers(0, 9), st.integers(0, 9)),
 )
-def test_what_is_told_of_packed_runs(
-    sizes: list[int], others: set[int], traits: tuple[int, int, int]
-) -> None:
+def test_summaries_of_packed_runs(sizes: list[int], others: set[int], traits: tuple[int, int, int]) -> None:
     runs = [
         (*run[:6], traits) if place in others else run for place, run in enumerate(runs_from(2**40, sizes))
     ]

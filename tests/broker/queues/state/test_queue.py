@@ -21,7 +21,7 @@ def consumer() -> Consumer:
     return Consumer((1, 1), (1, 1), window=1 << 62, attached=True)
 
 
-def test_give_back_counts_returns_and_failures_of_each_piece() -> None:
+def test_requeue_counts_returns_and_failures_of_each_piece() -> None:
     """A run is one again only where its pieces have the same history."""
     queue = Queue(7, QueueConfig())
     queue.requeue([run(1, 0, 2), run(1, 2, 2)], failed=False, now=0)
@@ -31,7 +31,7 @@ def test_give_back_counts_returns_and_failures_of_each_piece() -> None:
     assert queue.ready_count == 8
 
 
-def test_give_back_merges_in_old_order() -> None:
+def test_requeue_merges_in_old_order() -> None:
     """Whatever the order in which pieces come back, the oldest is taken first."""
     queue = Queue(7, QueueConfig())
     queue.requeue([run(5, 0, 1), run(2, 0, 1), run(9, 0, 1)], failed=False, now=0)

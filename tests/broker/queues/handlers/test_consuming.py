@@ -39,7 +39,7 @@ def test_window_of_nothing_assigns_nothing() -> None:
     assert driver.machine.counts(7) == (7, 0, 1)
 
 
-def test_consumer_that_stood_in_line_leaves_it_when_its_window_is_full() -> None:
+def test_consumer_leaves_the_rotation_when_its_window_is_full() -> None:
     driver = Driver()
     driver.queue()
     driver.publish(2)
