@@ -15,7 +15,7 @@ from node.management.ports import (
 LEADERLESS_MS_MAX = 5_000
 """A group without a leader for this long is an alarm, not an election."""
 CLOCK_MS_MAX = 5_000
-"""A clock that differs for this long is wrong, not a node that stood still."""
+"""A skew that lasts this long is a wrong clock, not a stalled node."""
 
 QUEUES_NAMED_MAX = 3
 """In an alarm."""
@@ -24,7 +24,7 @@ LOST_MS = 24 * 3600 * 1000
 
 
 class LocalAlarm(NamedTuple):
-    """An alarm about this node's machine. `text` says what is wrong, or returns None."""
+    """An alarm about this node's machine. `text` returns the description, or None while it is inactive."""
 
     name: str
     text: Callable[[], str | None]
@@ -46,12 +46,10 @@ class Alarms:
         self._local_alarms = local_alarms
         self._leaderless: dict[int, int] = {}
         self._local_since_ms: dict[str, int] = {}
-        self._healing_since_ms = 0
+        self._recovering_since_ms = 0
         self._full_since_ms = 0
         self._lead_since_ms = 0
-        self._held: dict[
-            tuple[int, int], dict[int, int]
-        ] = {}  # damaged entries: how many messages of which queues
+        self._affected: dict[tuple[int, int], dict[int, int]] = {}  # by corrupt entry: counts by uid
 
     def active(self) -> list[AlarmStatus]:
         return [*self._state_alarms(), *self._time_alarms()]
@@ -62,8 +60,8 @@ class Alarms:
         if clock.ahead_ms and clock.now_ms - clock.ahead_since_ms > CLOCK_MS_MAX:
             side = "ahead of" if clock.ahead_ms > 0 else "behind"
             text = (
-                f"the clock of this node is {abs(clock.ahead_ms) // 1000} s {side} the other nodes' clocks, by which "
-                "the cluster goes: set it right, then restart this node"
+                f"the clock of this node is {abs(clock.ahead_ms) // 1000} s {side} the other nodes' clocks, "
+                "which the cluster follows: correct it, then restart this node"
             )
             yield AlarmStatus("clock", text, clock.ahead_since_ms)
         leads = {gid: host.log_time(gid) - clock.ts for gid, group in host.groups.items() if group.leads}
@@ -72,7 +70,7 @@ class Alarms:
         if ahead and clock.now_ms - self._lead_since_ms > CLOCK_MS_MAX:
             text = (
                 f"the time in groups {', '.join(ahead)} is up to {max(leads.values()) // 1000} s ahead, because clocks "
-                "were wrong: until they have caught up, delays and times to live last a ninth longer there"
+                "were wrong: until they have caught up, delays and TTLs last a ninth longer there"
             )
             yield AlarmStatus("time", text, self._lead_since_ms)
 
@@ -80,12 +78,12 @@ class Alarms:
         now = self._core.host.now_ms
         yield from self._health.alarms()
         yield from self._leaderless_alarms(now)
-        yield from self._healing(now)
-        for found in self._core.host.consistency_check.divergences:
-            yield AlarmStatus("replicas_differ", self.format_divergence(found), found.since_ms)
-        yield from self._damaged()
-        for name, ask in self._local_alarms:
-            if text := ask():
+        yield from self._recovery_alarms(now)
+        for divergence in self._core.host.consistency_check.divergences:
+            yield AlarmStatus("replicas_differ", self.format_divergence(divergence), divergence.since_ms)
+        yield from self._corruption_alarms()
+        for name, check in self._local_alarms:
+            if text := check():
                 yield AlarmStatus(name, text, self._local_since_ms.setdefault(name, now))
             else:
                 self._local_since_ms.pop(name, None)
@@ -98,51 +96,54 @@ class Alarms:
         self._full_since_ms = (self._full_since_ms or now_ms) if waiting else 0
         if waiting:
             text = (
-                f"unfinished messages take {frontend.partial_bytes >> 20} MiB, about all that memory_bytes_max leaves "
-                f"for them: {waiting} connections wait until others have finished theirs"
+                f"partially received messages take {frontend.partial_bytes >> 20} MiB, about all that "
+                f"memory_bytes_max leaves for them: {waiting} connections wait for others to complete theirs"
             )
             yield AlarmStatus("memory", text, self._full_since_ms)
 
-    def _healing(self, now_ms: int) -> Iterator[AlarmStatus]:
+    def _recovery_alarms(self, now_ms: int) -> Iterator[AlarmStatus]:
         groups, peers = self._core.host.groups, self._core.host.peers
         recovering = sum(group.raft.recovering for group in groups.values())
         if not recovering:
-            self._healing_since_ms = 0
+            self._recovering_since_ms = 0
             return
-        self._healing_since_ms = self._healing_since_ms or now_ms
-        away = [self._names[node] for node, peer in peers.items() if not peer.up]
-        text = f"{recovering} of {len(groups)} groups get back from the other nodes what this node's disk has lost"
-        if away:
-            text += f"; start {', '.join(away)}: without this node a majority must be up"
-        yield AlarmStatus("healing", text, self._healing_since_ms)
+        self._recovering_since_ms = self._recovering_since_ms or now_ms
+        unreachable = [self._names[node] for node, peer in peers.items() if not peer.up]
+        text = f"{recovering} of {len(groups)} groups are recovering lost data from the peers"
+        if unreachable:
+            text += f"; start {', '.join(unreachable)}: without this node a majority must be up"
+        yield AlarmStatus("healing", text, self._recovering_since_ms)
 
-    def _damaged(self) -> Iterator[AlarmStatus]:
-        """One for all messages that no node gives back and that clients wait for, and one for those that are lost."""
-        mending, now_ms = self._core.host.repair, self._core.host.now_ms
-        overdue = {(one.group, one.index): one for one in mending.overdue()}
-        lost = {entry: at_ms for entry, at_ms in mending.lost.items() if now_ms - at_ms < LOST_MS}
+    def _corruption_alarms(self) -> Iterator[AlarmStatus]:
+        """One alarm for corrupt messages whose repair is overdue, and one for those that are lost."""
+        repair, now_ms = self._core.host.repair, self._core.host.now_ms
+        overdue = {(one.group, one.index): one for one in repair.overdue()}
+        lost = {entry: at_ms for entry, at_ms in repair.lost.items() if now_ms - at_ms < LOST_MS}
         # Counted while the queues still have them.
-        known = self._held
-        self._held = {
-            entry: known[entry] if entry in known else self._holding(*entry) for entry in (*overdue, *lost)
+        previous = self._affected
+        self._affected = {
+            entry: previous[entry] if entry in previous else self._count_messages(*entry)
+            for entry in (*overdue, *lost)
         }
         if overdue:
-            away = [
+            unreachable = [
                 self._names[node] for node in sorted({node for one in overdue.values() for node in one.away})
             ]
             remedy = (
-                f"start {', '.join(away)}, which may have whole copies"
-                if away
-                else "no node has a whole copy"
+                f"start {', '.join(unreachable)}, which may have intact copies"
+                if unreachable
+                else "no node has an intact copy"
             )
             messages = self._messages_in(overdue)
-            text = f"messages are damaged on this node's disk, and consumers wait: {messages}; {remedy}"
+            text = (
+                f"messages are corrupt on this node's disk, and consumers are blocked: {messages}; {remedy}"
+            )
             yield AlarmStatus("damaged_messages", text, min(one.since_ms for one in overdue.values()))
         if lost:
-            text = f"no node has a whole copy of messages, and they were given up: {self._messages_in(lost)}"
+            text = f"messages were dropped because no node has an intact copy: {self._messages_in(lost)}"
             yield AlarmStatus("lost_messages", text, min(lost.values()))
 
-    def _holding(self, group: int, index: int) -> dict[int, int]:
+    def _count_messages(self, group: int, index: int) -> dict[int, int]:
         machine = self._core.queues.get(group)
         return machine.holding([index]) if machine is not None else {}
 
@@ -150,31 +151,32 @@ class Alarms:
         """Name the queues with messages in these log entries, and how many each has."""
         counts = Counter[int]()
         for entry in entries:
-            counts.update(self._held[entry])
-        told = []
+            counts.update(self._affected[entry])
+        parts = []
         for uid, count in counts.items():
             record = self._core.metadata.topology.queue_by_uid(uid)
             name = f"'{record.name}' of vhost '{record.vhost}'" if record is not None else str(uid)
-            told.append(f"{count} of queue {name}")
-        others = len(told) - QUEUES_NAMED_MAX
-        named = ", ".join(told[:QUEUES_NAMED_MAX]) + (f" and of {others} more queues" if others > 0 else "")
-        return named or f"{len({group for group, _ in entries})} groups cannot go on"
+            parts.append(f"{count} of queue {name}")
+        others = len(parts) - QUEUES_NAMED_MAX
+        named = ", ".join(parts[:QUEUES_NAMED_MAX]) + (f" and of {others} more queues" if others > 0 else "")
+        return named or f"{len({group for group, _ in entries})} groups are stalled"
 
-    def format_divergence(self, found: Divergence) -> str:
-        """Say for people which replicas differ, and what comes of it."""
-        sides = [" and ".join([self._names[node] for node in side]) for side in found.sides]
-        text = f"the replicas of group {found.group} differ{self._things(found)} as of entry {found.index}"
-        if found.wrong:
-            wrong = " and ".join([self._names[node] for node in found.wrong])
-            return f"{text}: {wrong} against the majority ({sides[0]}); {wrong} begins anew from the others"
+    def format_divergence(self, divergence: Divergence) -> str:
+        """Describe which replicas have diverged, and the consequence."""
+        sides = [" and ".join([self._names[node] for node in side]) for side in divergence.sides]
+        queues = self._diverged_queues(divergence)
+        text = f"the replicas of group {divergence.group} differ{queues} as of entry {divergence.index}"
+        if divergence.wrong:
+            wrong = " and ".join([self._names[node] for node in divergence.wrong])
+            return f"{text}: {wrong} against the majority ({sides[0]}); {wrong} resyncs from the others"
         return f"{text}: {' against '.join(sides)}; there is no majority that shows which is right"
 
-    def _things(self, found: Divergence) -> str:
+    def _diverged_queues(self, divergence: Divergence) -> str:
         """Name the queues that differ, as far as this node knows them."""
-        records = [self._core.metadata.topology.queue_by_uid(uid) for uid in found.entities]
+        records = [self._core.metadata.topology.queue_by_uid(uid) for uid in divergence.entities]
         names = [f"'{record.name}' of vhost '{record.vhost}'" for record in records if record is not None]
         named = names[:QUEUES_NAMED_MAX]
-        others = len(found.entities) - len(named)
+        others = len(divergence.entities) - len(named)
         if not named:
             return ""
         return f" in queue {', '.join(named)}" + (f" and {others} more" if others else "")

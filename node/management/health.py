@@ -1,4 +1,4 @@
-"""How a node's cluster is, in words: why the node is not ready or may not stop, and the alarms about its peers."""
+"""Describes the cluster's health for operators: readiness, whether this node may stop, and alarms about peers."""
 
 from collections.abc import Iterable, Iterator, Mapping
 
@@ -9,7 +9,7 @@ from node.management.ports import AlarmStatus
 
 
 class ClusterHealth:
-    """Puts into words what the host has found out. Args: names: of all nodes."""
+    """Formats the state of the host's failure detector and availability. `names`: of all nodes, by id."""
 
     def __init__(self, host: Host, names: Mapping[int, str]) -> None:
         self._host = host
@@ -17,16 +17,16 @@ class ClusterHealth:
         self._short_since_ms: dict[Health, int] = {}
 
     def unready_reason(self) -> str | None:
-        """None if this node can serve clients; else why not, as it goes on after "this node"."""
+        """None if this node can serve clients; else the reason, phrased to follow "this node"."""
         host = self._host
         service = host.availability.readiness
         if service is Readiness.SERVING:
             return None
         if not host.failure_detector.has_majority(host.options.nodes):
-            return f"has no majority: it does not reach {self._named(self._out_of_contact())}"
+            return f"has no majority: it does not reach {self._join_names(self._unreachable())}"
         groups = ", ".join(map(str, sorted(host.leases.lapsed)))
         return (
-            f"does not reach the leaders of groups {groups}, or still catches up there"
+            f"does not reach the leaders of groups {groups}, or is still catching up with them"
             if groups
             else "starting"
         )
@@ -37,7 +37,7 @@ class ClusterHealth:
         groups = host.availability.groups_that_need(host.node)
         if not groups:
             return None
-        causes = [f"{self._names[node]} is away" for node in self._out_of_contact()]
+        causes = [f"{self._names[node]} is away" for node in self._unreachable()]
         causes += [
             f"{self._names[node]} recovers its data"
             for node in host.failure_detector.contacts
@@ -54,17 +54,16 @@ class ClusterHealth:
         ]
 
     def alarms(self) -> Iterator[AlarmStatus]:
-        """Those that are on now."""
         host = self._host
         availability, broken = host.availability, host.failure_detector.broken
-        text = f"this node {self.unready_reason()}; it sends its clients to other nodes"
+        text = f"this node {self.unready_reason()}; it disconnects its clients"
         if availability.readiness is Readiness.NO_MAJORITY:
             yield AlarmStatus("no_majority", text, availability.since_ms)
         elif availability.readiness is Readiness.NO_LEADER:
             yield AlarmStatus("cut_off", text, availability.since_ms)
         if broken:
             links = ", ".join([f"{self._names[a]} and {self._names[b]}" for a, b in broken])
-            text = f"nodes are alive but do not reach each other: {links}; look at the network and at DNS"
+            text = f"nodes are alive but do not reach each other: {links}; check the network and DNS"
             yield AlarmStatus("partition", text, min(broken.values()))
         if short := self._peers_low_on(Health.LOW_ON_DISK, "disk space"):
             yield AlarmStatus("peer_disk", *short)
@@ -72,18 +71,18 @@ class ClusterHealth:
             yield AlarmStatus("peer_memory", *short)
 
     def _peers_low_on(self, resource: Health, name: str) -> tuple[str, int] | None:
-        """Text and beginning of an alarm."""
+        """Text and start time of the alarm, if it is active."""
         nodes = [
             node for node, shortage in self._host.failure_detector.shortages().items() if shortage & resource
         ]
         if not nodes:
             self._short_since_ms.pop(resource, None)
             return None
-        text = f"publishers wait, because {name} is low on {self._named(nodes)}"
+        text = f"publishers are blocked because {name} is low on {self._join_names(nodes)}"
         return text, self._short_since_ms.setdefault(resource, self._host.now_ms)
 
-    def _out_of_contact(self) -> list[int]:
+    def _unreachable(self) -> list[int]:
         return [node for node in self._host.peers if node not in self._host.failure_detector.contacts]
 
-    def _named(self, nodes: Iterable[int]) -> str:
+    def _join_names(self, nodes: Iterable[int]) -> str:
         return ", ".join([self._names[node] for node in nodes])

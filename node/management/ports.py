@@ -1,7 +1,7 @@
-"""What the HTTP server asks of the node, and the shape of the answers.
+"""The interfaces between the HTTP server and the node, and the types that cross them.
 
-The dataclasses are the JSON of `/status`, field by field: adding a field is free, renaming one breaks
-dashboards. `node.app` implements `StatusSource`; all calls come from the event loop and must not wait.
+The dataclasses are the JSON of `/status`, field by field: adding a field is free, renaming one breaks dashboards.
+All calls come from the event loop and must not block.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -53,7 +53,7 @@ class QueueStatus:
     """A queue with its counts as of this node's replica.
 
     Args:
-        delayed: messages that wait for their time.
+        delayed: messages that are not due yet.
         dead_letters: those that no target queue has accepted yet.
         letters: deprecated alias of `dead_letters`.
     """
@@ -75,7 +75,7 @@ class QueueStatus:
 
 @dataclass(slots=True, frozen=True)
 class AlarmStatus:
-    """Something an operator should look at. `since_ms`: milliseconds since the epoch."""
+    """An active alarm. `since_ms`: milliseconds since the epoch."""
 
     name: str
     text: str
@@ -84,11 +84,7 @@ class AlarmStatus:
 
 @dataclass(slots=True, frozen=True)
 class NodeStatus:
-    """The answer of `/status`, without the queues.
-
-    Args:
-        failures_tolerated: how many more nodes may fail now, whichever they are, while all queues go on.
-    """
+    """`/status` without the queues. `failures_tolerated`: how many more nodes can fail without an outage."""
 
     node: str
     pid: int
@@ -107,25 +103,23 @@ class NodeStatus:
 
 @dataclass(slots=True, frozen=True)
 class Metric:
-    """A metric beyond those made from the status, named without the prefix `warren_`.
+    """A metric that is not derived from the status.
 
     Args:
-        name: e.g. "messages_published"; a counter gets "_total" on its way out.
-        help: a sentence.
-        kind: which.
-        samples: label values by label name, and the value.
-        spread_ms: of a histogram, which has no samples; it is told in seconds.
+        name: without the prefix `warren_`; a counter gets "_total" appended.
+        samples: pairs of labels and value.
+        histogram_ms: of a histogram, which has no samples; it is exported in seconds.
     """
 
     name: str
     help: str
     kind: Literal["counter", "gauge", "histogram"]
     samples: list[tuple[dict[str, str], float]]
-    spread_ms: Histogram | None = None
+    histogram_ms: Histogram | None = None
 
 
 class StatusSource(Protocol):
-    """What the node tells about itself."""
+    """A node's view of itself."""
 
     def status(self) -> NodeStatus:
         """Everything but the queues."""
@@ -134,33 +128,23 @@ class StatusSource(Protocol):
         """At most `count` queues from the `start`-th in the order of vhost and name."""
 
     def unready_reason(self) -> str | None:
-        """None if the node serves clients: its listeners are open, and it reaches a majority and the groups' leaders.
+        """None if the node is ready: its listeners are open, and it reaches a quorum and the groups' leaders.
 
-        Whether peers are ready does not count, so that nodes can start in any order. A node is not ready either while
-        it gets back what its disk has lost.
+        The readiness of peers does not count, so that nodes can start in any order. A recovering node is not ready.
         """
 
     def unstoppable_reason(self) -> str | None:
-        """None if this node may stop: the others keep a majority without it, or it gives them none."""
+        """None if this node may stop: the others keep a quorum without it, or have none with it either."""
 
     def metrics(self) -> list[Metric]:
         """Counters and gauges of the node's parts."""
 
     async def identify(self, user: str, password: str, address: str) -> Identity | str:
-        """Who it is, or why the login is refused, in the words of the log.
-
-        May wait, because hashes are slow on purpose. Args: address: of the caller's machine.
-        """
+        """Authenticate: the identity, or the reason for the failure as it is logged. Slow, as password hashes are."""
 
 
 class Caller(NamedTuple):
-    """Who wants a change.
-
-    Args:
-        name: of the user.
-        tags: what the user may do beside publishing and consuming; named as RabbitMQ's.
-        grant: what the user's token allows; None: the cluster knows the permissions of the user.
-    """
+    """An authenticated user. `grant`: the scopes of the user's token; None: the stored permissions apply."""
 
     name: str
     tags: tuple[str, ...]
@@ -168,49 +152,50 @@ class Caller(NamedTuple):
 
 
 class UnansweredError(Exception):
-    """No majority of the nodes that have to carry out a change has answered. The change may still happen."""
+    """No quorum responded in time. The change may still be applied."""
 
 
 class AdminPort(Protocol):
-    """What people can have the node change.
-
-    Each method raises AmqpError, as a client that asks for the same is told, and UnansweredError.
-    """
+    """Changes on behalf of callers that are not AMQP clients. Methods raise AmqpError and UnansweredError."""
 
     def caller(self, identity: Identity) -> Caller:
-        """The user whose password or token was right."""
+        """Add the tags to an authenticated identity."""
 
     async def require(self, version: Behaviour) -> None:
-        """Wait until the cluster has come to a version. A new cluster does so as soon as all its nodes have met."""
+        """Wait until the cluster has reached a behaviour version, as a new one does once all nodes have connected.
+
+        Raises:
+            PreconditionFailed: a node runs an older release, or is down.
+        """
 
     async def change(self, caller: Caller, text: str, command: Callable[[int], tuple[bytes, ...]]) -> Any:
-        """Have the metadata group carry out a command, and return its reply.
+        """Commit a metadata command and return its reply. A changed policy has reached its queues by then.
 
         Args:
-            text: the change in words, for the log.
-            command: makes the command with the ticket that it is given; see `node.broker.metadata.changes`.
+            text: describes the change, for the log.
+            command: builds the command for a request id; see `node.broker.metadata.changes`.
         """
 
     async def await_metadata(self) -> None:
-        """Wait until this node knows the metadata of now. It goes on with older ones if that takes too long."""
+        """Wait until this node's metadata is current. Times out silently: a cluster without quorum stays visible."""
 
     async def catch_up(self) -> None:
-        """Wait until this node has applied all changes of the metadata that were made so far."""
+        """Wait until this node has applied all metadata committed so far."""
 
     async def submit(
         self, caller: Caller, change: str, group: int, command: Callable[[int], tuple[bytes, ...]]
     ) -> object:
-        """Have any group carry out a command, and return its reply. Args: change: in words, for the log."""
+        """Commit a command in any group and return its reply. `change` describes it for the log."""
 
     async def query_queue(self, record: QueueRecord) -> object:
-        """Wait until this node has applied all that was done with a queue so far."""
+        """Wait until this node has applied all earlier operations on a queue; returns the queue's state."""
 
     async def change_all(
-        self, caller: Caller, text: str, wanted: Sequence[Callable[[int], tuple[bytes, ...]]]
+        self, caller: Caller, text: str, batch: Sequence[Callable[[int], tuple[bytes, ...]]]
     ) -> list[Any]:
-        """Have the metadata group carry out many commands; an AmqpError among the replies is not raised."""
+        """Like `change` for many commands, in order. An AmqpError among the replies is returned, not raised."""
 
     async def change_queue(
         self, caller: Caller, vhost: str, queue: str, arguments: Mapping[str, Any]
     ) -> None:
-        """Change arguments of a queue while it runs. Args: arguments: as in queue.declare; None: as declared."""
+        """Change arguments of a live queue; in effect on return. None restores an argument's declared value."""

@@ -1,7 +1,4 @@
-"""What a node tells about itself: the `StatusSource` of the admin server, read from the core.
-
-A shell of the composition root; every number is taken when it is asked for, from this node's replica.
-"""
+"""The `StatusSource` of a running node. Every value is read on demand, from this node's replicas."""
 
 import os
 import time
@@ -50,13 +47,11 @@ class CoreStatus:
         refusals: Callable[[], Mapping[int, str]],
         flushes_ms: Histogram,
     ) -> None:
-        """Remember whom to ask.
-
-        Args:
-            login: says whose password it is, or why it is refused. It is slow.
-            log_bytes: of a group.
-            refusals: why there will be no link to a peer, by peer, as it goes on after the peer's name.
-            flushes_ms: how long the disk takes to make a record durable.
+        """Args:
+        login: authenticates a user; slow.
+        log_bytes: of a group.
+        refusals: why a peer's link is rejected, by peer, phrased to follow the peer's name.
+        flushes_ms: latency of syncing the WAL.
         """
         self._config = config
         self._core = core
@@ -71,7 +66,6 @@ class CoreStatus:
         self.serving = False
 
     def status(self) -> NodeStatus:
-        """Everything but the queues."""
         core = self._core
         return NodeStatus(
             node=self._config.name,
@@ -130,15 +124,14 @@ class CoreStatus:
         return ReplicaStatus(name, "voter" if member in raft.configuration.voters else "learner", lag)
 
     def alarms(self) -> list[AlarmStatus]:
-        """What an operator should look at. To be asked now and then: an alarm begins when it is seen first."""
         return self._alarms.active()
 
     def format_divergence(self, divergence: Divergence) -> str:
         return self._alarms.format_divergence(divergence)
 
     def attention(self) -> dict[str, Any]:
-        """What the other nodes tell people of this one: its alarms, its broken links, and replicas that are behind."""
-        # How far a node is that does not answer, nobody knows.
+        """This node's alarms, partitions and lagging replicas, for its row in `/api/nodes`."""
+        # The lag of an unreachable node is unknown.
         up = [self._names[node] for node in self._core.host.failure_detector.contacts]
         behind = [
             {"group": gid, "node": replica.node, "lag": replica.lag}
@@ -151,45 +144,40 @@ class CoreStatus:
         return {"alarms": alarms, "behind": behind, "partitions": self._health.partitions()}
 
     async def queues(self, start: int, count: int) -> list[QueueStatus]:
-        """At most `count` queues from the `start`-th in the order of vhost and name."""
         all_queues = list(self._core.metadata.topology.queues())
-        wanted = slice(start, start + count)
-        records = await sorted_cooperatively(all_queues, lambda record: (record.vhost, record.name), wanted)
+        window = slice(start, start + count)
+        records = await sorted_cooperatively(all_queues, lambda record: (record.vhost, record.name), window)
         return await map_cooperatively(self._queue, records)
 
     def _queue(self, record: QueueRecord) -> QueueStatus:
         machine = self._core.queues.get(record.group)
         ready, unacked, consumers = machine.counts(record.uid) if machine is not None else (0, 0, 0)
         owner = self._names.get(owner_of(record.group))
-        delayed, letters = machine.waiting(record.uid) if machine is not None else (0, 0)
+        delayed, dead_letters = machine.waiting(record.uid) if machine is not None else (0, 0)
         return QueueStatus(
-            record.vhost, record.name, record.group, owner, ready, unacked, consumers, delayed, letters
+            record.vhost, record.name, record.group, owner, ready, unacked, consumers, delayed, dead_letters
         )
 
     def unready_reason(self) -> str | None:
-        """None if the node serves clients."""
         if not self.serving:
             return "starting"
         if any(group.raft.recovering for group in self._core.host.groups.values()):
-            # A rolling restart must not go on to the next node while this one cannot stand in for it.
-            return "gets back from the other nodes what its disk has lost"
+            # A rolling restart must not go on to the next node while this one does not count for a quorum.
+            return "is recovering lost data from its peers"
         host, refusals = self._core.host, self._refusals()
         if refusals and not host.failure_detector.has_majority(host.options.nodes):
             return "; ".join([f"node {self._names[node]} {why}" for node, why in refusals.items()])
         return self._health.unready_reason()
 
     def unstoppable_reason(self) -> str | None:
-        """None if the others keep a majority without this node, or if it gives them none."""
         return self._health.unstoppable_reason()
 
     def metrics(self) -> list[Metric]:
-        """Counters and gauges of the node's parts."""
         return core_metrics(self._core, self._flushes_ms)
 
     async def identify(self, user: str, password: str, address: str) -> Identity | str:
-        """Who it is, or why the login is refused."""
-        answer = await self._login(user, password, address)
-        if isinstance(answer, str):
-            return answer
-        is_from_afar = answer.user in self._config.loopback_users and not is_loopback(address)
-        return NOT_LOOPBACK if is_from_afar else answer
+        identity = await self._login(user, password, address)
+        if isinstance(identity, str):
+            return identity
+        is_remote = identity.user in self._config.loopback_users and not is_loopback(address)
+        return NOT_LOOPBACK if is_remote else identity

@@ -37,7 +37,7 @@ def test_change_is_answered_when_it_is_applied(caplog: pytest.LogCaptureFixture)
 
     asyncio.run(change())
     assert alone.core.metadata.accounts.user("guest") is None
-    assert "user 'admin' asks for a change: the users" in caplog.text
+    assert "user 'admin' requested a change: the users" in caplog.text
 
 
 def test_log_names_no_more_than_the_beginning_of_a_long_change(caplog: pytest.LogCaptureFixture) -> None:
@@ -193,7 +193,7 @@ def test_shard_hears_of_a_policy_though_nobody_tells_it() -> None:
 
 def test_request_waits_for_the_metadata_but_not_for_ever(monkeypatch: pytest.MonkeyPatch) -> None:
     """With a majority, its node knows what was changed on others. Without one, people still want to see the cluster."""
-    monkeypatch.setattr("node.management.administration.CURRENT_S_MAX", 0.01)
+    monkeypatch.setattr("node.management.administration.METADATA_WAIT_S_MAX", 0.01)
     alone = Alone()
     cut_off = Administration(alone.core, lambda: None)
     asyncio.run(cut_off.await_metadata())

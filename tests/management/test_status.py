@@ -71,8 +71,8 @@ def test_node_is_not_ready_until_it_has_back_what_its_disk_lost() -> None:
     cluster.world.start(1)
     cluster.world.run(until_ms=cluster.world.now_ms + 2_000)
     status = status_of(cluster, 1, {})
-    assert status.unready_reason() == "gets back from the other nodes what its disk has lost"
-    assert "2 of 2 groups get back" in status.alarms()[0].text
+    assert status.unready_reason() == "is recovering lost data from its peers"
+    assert "2 of 2 groups are recovering" in status.alarms()[0].text
     assert "start n2: without this node a majority must be up" in status.alarms()[0].text
     cluster.world.start(2)
     cluster.world.run(until_ms=cluster.world.now_ms + 5_000)
@@ -129,12 +129,12 @@ class DamagedMessage:
 
 
 def test_alarm_names_queue_and_count_of_damaged_messages_that_no_node_gives_back() -> None:
-    """And the node that may have whole copies; with it the consumer gets them, and the alarm is over."""
+    """And the node that may have intact copies; with it the consumer gets them, and the alarm is over."""
     damaged = DamagedMessage(1, 2)
     damaged.cluster.crash(3)
     damaged.run(5_000)
     (alarm,) = damaged.status.alarms()
-    assert "wait: 1 of queue 'q' of vhost '/'; start n3, which may have whole copies" in alarm.text
+    assert "blocked: 1 of queue 'q' of vhost '/'; start n3, which may have intact copies" in alarm.text
     assert damaged.consumed == []
     damaged.cluster.world.start(3)
     damaged.run(3_000)
@@ -150,7 +150,7 @@ def test_queues_are_searched_once_for_a_damaged_entry(monkeypatch: pytest.Monkey
         searched.append((group, index))
         return {}
 
-    monkeypatch.setattr(Alarms, "_holding", holding)
+    monkeypatch.setattr(Alarms, "_count_messages", holding)
     damaged = DamagedMessage(1, 2, 3)
     damaged.run(5_000)
     assert damaged.status.alarms() and damaged.status.alarms()
@@ -164,7 +164,7 @@ def test_alarm_names_queue_and_count_of_messages_that_were_given_up() -> None:
     assert [alarm.name for alarm in damaged.status.alarms()] == ["damaged_messages"]
     damaged.run(10_000)
     (alarm,) = damaged.status.alarms()
-    assert alarm.text.endswith("they were given up: 1 of queue 'q' of vhost '/'")
+    assert alarm.text.endswith("no node has an intact copy: 1 of queue 'q' of vhost '/'")
     assert damaged.consumed == [b"whole"]
 
 
@@ -204,7 +204,7 @@ def test_groups_without_a_leader_are_one_alarm() -> None:
     assert status.alarms() == []
     cluster.world.run(until_ms=cluster.world.now_ms + LEADERLESS_MS_MAX + 100)
     assert [alarm.text for alarm in status.alarms()] == [
-        "this node has no majority: it does not reach n2, n3; it sends its clients to other nodes",
+        "this node has no majority: it does not reach n2, n3; it disconnects its clients",
         "groups 0, 1, 2, 3 have no leader; voters that cannot be reached: n2, n3",
     ]
 

@@ -45,7 +45,7 @@ def test_alarm_names_who_is_wrong_and_the_queues() -> None:
     found = Divergence(3, 66, ((1, 3), (2,)), (2,), (*uids, 1 << 60), 0)
     assert status(topology).format_divergence(found) == (
         "the replicas of group 3 differ in queue 'q0' of vhost '/', 'q1' of vhost '/', 'q2' of vhost '/' and 5 more "
-        "as of entry 66: n2 against the majority (n1 and n3); n2 begins anew from the others"
+        "as of entry 66: n2 against the majority (n1 and n3); n2 resyncs from the others"
     )
 
 

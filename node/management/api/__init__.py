@@ -1,1 +1,3 @@
-"""The HTTP API under `/api`. Paths and answers are those of RabbitMQ's management API; README.md says how to add."""
+"""The HTTP API under `/api`, compatible with RabbitMQ's management API; docs/internals/http-api.md says how to
+extend it.
+"""

@@ -1,6 +1,6 @@
-"""What the API answers if it does not do what it was asked: a status, and JSON with `error` and `reason`.
+"""API errors: a status, and JSON with `error` and `reason`.
 
-RabbitMQ's tools know 400, 401 and 404. Some of them fail on 403, so nothing here says 403.
+RabbitMQ's tools expect 400, 401 and 404. Some crash on 403, so it is never used.
 """
 
 from collections.abc import Mapping
@@ -10,12 +10,7 @@ REASON_SIZE_MAX = 2000
 
 
 class ApiError(Exception):
-    """A request is refused.
-
-    Args:
-        reason: for people; tools print it.
-        fields: what is wrong with single parts of the body, so that a form can say it beside them.
-    """
+    """An error response. `fields` has errors by field of the body, for a form to show next to its inputs."""
 
     def __init__(self, status: int, error: str, reason: str, fields: Mapping[str, str] | None = None) -> None:
         if len(reason) > REASON_SIZE_MAX:
@@ -28,15 +23,13 @@ class ApiError(Exception):
 
 
 def not_found() -> ApiError:
-    """404: there is no such thing."""
     return ApiError(404, "Object Not Found", "Not Found")
 
 
 def bad_request(reason: str, fields: Mapping[str, str] | None = None) -> ApiError:
-    """400: the request makes no sense."""
     return ApiError(400, "bad_request", reason, fields)
 
 
 def not_allowed(reason: str) -> ApiError:
-    """401: the caller is known, and may not do that."""
+    """401 for a caller who is authenticated but not authorized."""
     return ApiError(401, "not_authorised", reason)

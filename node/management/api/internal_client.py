@@ -1,7 +1,6 @@
-"""A client inside of the node: what HTTP does with queues and messages goes the way of AMQP, and obeys its rules.
+"""An in-process AMQP client, through which the HTTP API operates on queues and messages.
 
-The client stands in the place of a socket. So the node treats it as any other client: it logs in, it needs permissions,
-and it is told in the same words why something was refused.
+It takes the place of a socket, so it authenticates, needs permissions and gets error texts like any other client.
 """
 
 import asyncio
@@ -37,7 +36,7 @@ CHANNEL = 1
 
 
 class Received(NamedTuple):
-    """What the node says. `header` and `body` belong to methods with content."""
+    """A method from the node, with its content if it has any."""
 
     method: Any
     header: bytes = b""
@@ -48,24 +47,24 @@ class InternalClient(asyncio.Transport):
     """One connection with one channel.
 
     Args:
-        peer: the node's side, which takes this object for its socket.
-        host: address of the machine on whose behalf the client acts.
+        peer: the node's side of the connection, whose transport this object is.
+        host: the HTTP caller's address.
     """
 
     def __init__(self, peer: asyncio.Protocol, host: str) -> None:
         super().__init__({"peername": (host, 0)})
         self._peer = peer
-        self._told: asyncio.Queue[Received] = asyncio.Queue()
+        self._inbox: asyncio.Queue[Received] = asyncio.Queue()
         self._frame_max = INITIAL_FRAME_MAX_BYTES
-        self._rest = b""
-        self._begun: Method | None = None  # its content has not come yet
+        self._buffer = b""
+        self._content_method: Method | None = None  # its content has not come yet
         self._content: list[bytes] = []
         self._missing_bytes = 0
-        self._unsent: list[bytes] | None = None  # None: the node reads
+        self._unsent: list[bytes] | None = None  # not None while the node has paused reading
         self._is_closed = False
         peer.connection_made(self)
 
-    # For whoever uses the client
+    # The client's side
 
     async def open(self, user: str, password: str, vhost: str) -> None:
         """Log in and open the channel. Raises AmqpError."""
@@ -86,31 +85,31 @@ class InternalClient(asyncio.Transport):
         await self.wait_for(ChannelOpenOk)
 
     def send(self, method: Method) -> None:
-        """Say something that has no answer. Raises 406 for what AMQP cannot carry, such as a name that is too long."""
+        """Send without waiting for a reply. Raises 406 for what AMQP cannot encode, such as an overlong name."""
         self._send(self._framed(CHANNEL, method))
 
     async def request(self, method: Method) -> Received:
-        """Say something, and return the answer. Raises AmqpError."""
+        """Send, and return the reply. Raises AmqpError."""
         self.send(method)
         return await self.receive()
 
     async def receive(self) -> Received:
-        """What the node says next. Raises AmqpError if it closes the channel or the connection."""
-        told = await self._told.get()
-        if isinstance(told.method, ChannelClose | ConnectionClose):
-            kind = AmqpError.by_reply_code.get(told.method.reply_code, InternalError)
-            raise kind(told.method.reply_text.removeprefix(f"{kind.reply_name} - "))
-        return told
+        """The next method. Raises AmqpError if the node closes the channel or the connection."""
+        received = await self._inbox.get()
+        if isinstance(received.method, ChannelClose | ConnectionClose):
+            kind = AmqpError.by_reply_code.get(received.method.reply_code, InternalError)
+            raise kind(received.method.reply_text.removeprefix(f"{kind.reply_name} - "))
+        return received
 
     async def wait_for(self, kind: type[Method]) -> Any:
         """The next method of this kind; others are ignored. Raises AmqpError."""
         while True:
-            told = await self.receive()
-            if isinstance(told.method, kind):
-                return told.method
+            received = await self.receive()
+            if isinstance(received.method, kind):
+                return received.method
 
     def publish(self, method: BasicPublish, properties: BasicProperties, body: bytes) -> None:
-        """Publish a message. Raises ValueError if a property does not fit its field, or all not a frame."""
+        """Raises ValueError if a property does not fit its field, or the header does not fit a frame."""
         header = encode_header(len(body), properties)
         if len(header) > self._frame_max:
             raise ValueError(f"the properties have {len(header)} bytes, and a frame has {self._frame_max}")
@@ -119,7 +118,7 @@ class InternalClient(asyncio.Transport):
         self._send(method_frame(CHANNEL, method), frame(2, CHANNEL, header), *bodies)
 
     async def close_connection(self) -> None:
-        """Say goodbye. Everything that was said before is done when this returns."""
+        """Close gracefully. On return, everything sent before has been processed."""
         self._send(method_frame(0, ConnectionClose(200, "Goodbye")))
         await self.wait_for(ConnectionCloseOk)
 
@@ -138,63 +137,56 @@ class InternalClient(asyncio.Transport):
         elif not self._is_closed:
             self._peer.data_received(b"".join(parts))
 
-    # What the node does with a socket
+    # The transport that the node uses
 
     def writelines(self, list_of_data: Iterable[Any]) -> None:
-        """The node sends."""
-        self._rest += b"".join(list_of_data)
-        items, consumed = scan(self._rest, 0, RUN_BYTES_MAX)
-        self._rest = self._rest[consumed:]
+        self._buffer += b"".join(list_of_data)
+        items, consumed = scan(self._buffer, 0, RUN_BYTES_MAX)
+        self._buffer = self._buffer[consumed:]
         for item in items:
-            self._take(item)
+            self._on_frame(item)
 
     def pause_reading(self) -> None:
-        """The node wants to hear no more for now."""
         if self._unsent is None:
             self._unsent = []
 
     def resume_reading(self) -> None:
-        """The node listens again."""
         unsent, self._unsent = self._unsent, None
         if unsent:
             self._send(*unsent)
 
     def get_write_buffer_size(self) -> int:
-        """Everything is read at once."""
         return 0
 
     def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
         """There is no buffer."""
 
     def is_closing(self) -> bool:
-        """Whether the connection has ended."""
         return self._is_closed
 
     def write_eof(self) -> None:
-        """The node has said everything: then the client goes."""
         self.abort()
 
     def abort(self) -> None:
-        """End the connection at once."""
         if not self._is_closed:
             self._is_closed = True
             end = ConnectionClose(InternalError.reply_code, "the node has ended the connection")
-            self._told.put_nowait(Received(end))
+            self._inbox.put_nowait(Received(end))
             asyncio.get_running_loop().call_soon(self._peer.connection_lost, None)
 
-    def _take(self, item: Item) -> None:
+    def _on_frame(self, item: Item) -> None:
         if item[0] == METHOD:
             method = decode_method(item[2], item[3])
             if method.has_content:
-                self._begun, self._content = method, []
+                self._content_method, self._content = method, []
             else:
-                self._told.put_nowait(Received(method))
+                self._inbox.put_nowait(Received(method))
         elif item[0] == ACK:
-            self._told.put_nowait(Received(BasicAck(item[3], item[4])))
+            self._inbox.put_nowait(Received(BasicAck(item[3], item[4])))
         elif item[0] in (HEADER, BODY):
-            self._take_content(item[2])
+            self._on_content(item[2])
 
-    def _take_content(self, payload: bytes) -> None:
+    def _on_content(self, payload: bytes) -> None:
         if self._content:
             self._missing_bytes -= len(payload)
         else:
@@ -202,4 +194,4 @@ class InternalClient(asyncio.Transport):
         self._content.append(payload)
         if not self._missing_bytes:
             header, *bodies = self._content
-            self._told.put_nowait(Received(self._begun, header, b"".join(bodies)))
+            self._inbox.put_nowait(Received(self._content_method, header, b"".join(bodies)))

@@ -21,7 +21,7 @@ INTERVALS_MAX: Final = 500
 SAMPLES_MAX: Final = 50_000
 """Rows of an answer, times the samples of a range."""
 LAG_S: Final = 1
-"""A range ends at least so long ago, because a round of sampling takes a moment."""
+"""A range ends at least this long ago, because a sampling round takes a moment."""
 
 _PARTS: Final = {"messages": LENGTHS, "deliver_get": DELIVERIES, "publish_in": ("publish",)}
 """Numbers that are not sampled under their own names."""
@@ -29,7 +29,7 @@ _INTEGER: Final = re.compile(r"[-+]?[0-9]{1,18}")
 
 
 def show_lengths(ready: int, unacked: int, rates: Iterable[Mapping[str, float]]) -> dict[str, Any]:
-    """Numbers of messages, and how fast they change. Args: rates: parts that are added."""
+    """Message counts with their rates of change, which are the sums of `rates`."""
     ready_rate = unacked_rate = 0.0
     for part in rates:
         ready_rate += part.get(LENGTHS[0], 0)
@@ -48,19 +48,19 @@ class SampleRange:
     """One range of a request. If the query does not have it, the methods do nothing.
 
     Args:
-        call: the request. Raises 400 if its range is empty or has too many samples.
+        request: raises 400 if its range is empty or has too many samples.
         prefix: of the parameters, such as "lengths".
         ends_ahead: the newest sample is the number as it is now, with the time of the next increment.
     """
 
-    def __init__(self, call: ApiRequest, prefix: str, *, ends_ahead: bool = False) -> None:
-        self._facts = call.node.stats
+    def __init__(self, request: ApiRequest, prefix: str, *, ends_ahead: bool = False) -> None:
+        self._stats = request.node.stats
         self._times_s: Sequence[int] = ()
         self._is_ahead = False
         self._changes: Changes = {}
-        age, increment = call.query.get(f"{prefix}_age", ""), call.query.get(f"{prefix}_incr", "")
+        age, increment = request.query.get(f"{prefix}_age", ""), request.query.get(f"{prefix}_incr", "")
         if not (_INTEGER.fullmatch(age) and _INTEGER.fullmatch(increment)):
-            return  # RabbitMQ, too, takes it for no range
+            return  # RabbitMQ, too, ignores an incomplete range
         age_s, step_s = int(age), int(increment)
         if age_s <= 0 or step_s <= 0 or age_s // step_s > INTERVALS_MAX:
             raise errors.bad_request(f"Invalid range parameters: age {age_s}, incr {step_s}")
@@ -69,13 +69,13 @@ class SampleRange:
         self._is_ahead = ends_ahead
 
     async def load(self, keys: Iterable[Key], *, rows: int = 1) -> None:
-        """Ask the nodes for these series. Raises 400 if the answer, which has so many rows, would be too large."""
+        """Fetch these series from the nodes. Raises 400 if a response of `rows` rows would be too large."""
         if not self._times_s:
             return
         if rows * len(self._times_s) > SAMPLES_MAX:
             text = f"{rows} rows with {len(self._times_s)} samples each are more than {SAMPLES_MAX}"
             raise errors.bad_request(f"{text}: ask for a page, or for a larger increment")
-        self._changes = await self._facts.samples(list(keys), self._times_s)
+        self._changes = await self._stats.samples(list(keys), self._times_s)
 
     def add_to(self, shown: dict[str, Any], keys: Iterable[Key]) -> dict[str, Any]:
         """Put the sum of these series into all details of `shown`, and return it."""
@@ -95,7 +95,7 @@ class SampleRange:
         return shown
 
     async def fill(self, shown: dict[str, Any], keys: Sequence[Key]) -> dict[str, Any]:
-        """`load` and `add_to`, for an answer that is no list."""
+        """`load` and `add_to`, for a single object."""
         await self.load(keys)
         return self.add_to(shown, keys)
 

@@ -1,4 +1,4 @@
-"""One request as a resource sees it: who asks, for what, and the node that can do it."""
+"""A request as a resource sees it: the caller, the parameters, and the node that serves it."""
 
 import asyncio
 import datetime as dt
@@ -21,14 +21,14 @@ from node.management.stats.cluster import ClusterStats
 
 M = TypeVar("M", bound=Model)
 NO_JSON = object()
-ANSWER_S_MAX = 15.0
-"""The node gives up a question to a group earlier than that."""
+AMQP_TIMEOUT_S = 15.0
+"""Longer than the node's own timeout for a request to a group."""
 OPEN_S_MAX = HANDSHAKE_TIMEOUT_MS / 1000 - 1
-"""After the timeout the node would end the connection, and not say why."""
+"""Just below the handshake timeout, at which the node would close the connection without a reason."""
 
 
 class Tag(Enum):
-    """What a user must be. Each member names the tags that include it, and what others are told."""
+    """A required user tag: the tags that imply it, and RabbitMQ's error text for users without it."""
 
     MANAGEMENT = (
         frozenset({"management", "policymaker", "monitoring", "administrator"}),
@@ -38,13 +38,13 @@ class Tag(Enum):
     MONITORING = (frozenset({"monitoring", "administrator"}), "Not monitor user")
     ADMINISTRATOR = (frozenset({"administrator"}), "Not administrator user")
 
-    def __init__(self, holders: frozenset[str], refusal: str) -> None:
+    def __init__(self, holders: frozenset[str], error_text: str) -> None:
         self.holders = holders
-        self.refusal = refusal
+        self.error_text = error_text
 
 
 class OpenPort(NamedTuple):
-    """Where a node listens. Args: protocol: as RabbitMQ calls it, such as "amqp" or "amqp/ssl"."""
+    """A listener. `protocol` is RabbitMQ's name for it, such as "amqp" or "amqp/ssl"."""
 
     protocol: str
     host: str
@@ -53,17 +53,14 @@ class OpenPort(NamedTuple):
 
 @dataclass(slots=True, frozen=True)
 class ManagedNode:
-    """What resources use of a node.
+    """The parts of a node that resources use.
 
     Args:
-        core: the state of the node.
-        status: what the node tells about itself.
-        changes: the way to the groups.
-        names: of all nodes, by their ids.
-        accept: makes the node's side of a new client connection.
-        ports: where the node listens.
-        facts: asks all nodes what goes on.
-        expiries: gives the files of this node's certificates for TLS, and when each expires.
+        changes: submits commands to the Raft groups.
+        names: of all nodes, by id.
+        accept: creates the node's side of a new client connection.
+        stats: queries all nodes for their statistics.
+        expiries: this node's TLS certificate files, each with its expiry.
     """
 
     core: NodeCore
@@ -78,18 +75,14 @@ class ManagedNode:
 
 @dataclass(slots=True, frozen=True)
 class ApiRequest:
-    """One request.
+    """An authenticated request.
 
     Args:
-        node: that was asked.
-        method: of HTTP.
-        caller: who asks. The password was right.
-        password: of the caller, or a token.
-        host: address of the caller's machine.
-        path: the parts of the path that have a name, decoded.
-        query: what stands after the question mark.
-        headers: without regard to capitals.
-        content: the body, read as JSON; NO_JSON if it is something else, and None if it is empty.
+        password: the caller's password or token.
+        host: the caller's address.
+        path: the decoded path parameters.
+        headers: case-insensitive.
+        content: the parsed body; NO_JSON if it is not JSON, None if it is empty.
     """
 
     node: ManagedNode
@@ -103,12 +96,12 @@ class ApiRequest:
     content: Any = None
 
     def __getitem__(self, name: str) -> str:
-        """A part of the path."""
+        """A path parameter."""
         return self.path[name]
 
     @property
     def vhost(self) -> str:
-        """The virtual host of the path. Raises 401 if the caller may not enter it, 404 if it is absent."""
+        """The vhost of the path. Raises 401 if the caller cannot access it, 404 if it does not exist."""
         vhost = self.path["vhost"]
         if not self.may_enter(vhost):
             raise errors.not_allowed("User not authorised to access virtual host")
@@ -119,16 +112,15 @@ class ApiRequest:
         return vhost
 
     def has_tag(self, tag: Tag) -> bool:
-        """Whether the caller is that."""
         return not tag.holders.isdisjoint(self.caller.tags)
 
     def require_tag(self, tag: Tag) -> None:
-        """Raise 401 unless the caller is that."""
+        """Raises 401."""
         if not self.has_tag(tag):
-            raise errors.not_allowed(tag.refusal)
+            raise errors.not_allowed(tag.error_text)
 
     def may_enter(self, vhost: str) -> bool:
-        """Whether the caller may see what is in a virtual host."""
+        """Whether the caller can access a vhost."""
         if self.has_tag(Tag.ADMINISTRATOR):
             return True
         if self.caller.grant is not None:
@@ -136,7 +128,7 @@ class ApiRequest:
         return self.node.core.metadata.accounts.permission(self.caller.name, vhost) is not None
 
     def open_vhosts(self) -> list[str]:
-        """The virtual hosts that the caller may enter."""
+        """The vhosts that the caller can access."""
         return [vhost for vhost in self.node.core.metadata.vhosts.names() if self.may_enter(vhost)]
 
     def body(self, model: type[M]) -> M:
@@ -159,21 +151,16 @@ class ApiRequest:
 
     @asynccontextmanager
     async def amqp(self, vhost: str) -> AsyncIterator[InternalClient]:
-        """An AMQP client for what the caller asks, with the caller's permissions.
-
-        Raises:
-            AmqpError: the node refuses something.
-            UnansweredError: it takes too long.
-        """
+        """An internal AMQP client with the caller's permissions. Raises AmqpError, or UnansweredError on timeout."""
         client = InternalClient(self.node.accept(), self.host)
         try:
-            async with asyncio.timeout(ANSWER_S_MAX):
+            async with asyncio.timeout(AMQP_TIMEOUT_S):
                 async with asyncio.timeout(OPEN_S_MAX):
                     await client.open(self.caller.name, self.password, vhost)
                 yield client
                 await client.close_connection()
         except TimeoutError:
-            raise UnansweredError("no majority of the nodes answers; the change may still happen") from None
+            raise UnansweredError("no quorum responded; the change may still be applied") from None
         finally:
             client.abort()
 
@@ -182,14 +169,5 @@ class ApiRequest:
         await self.node.changes.require(version)
 
     async def change(self, text: str, command: Callable[[int], Parts]) -> Any:
-        """Have the metadata group carry out a command, and return its reply.
-
-        Args:
-            text: the change in words, for the log.
-            command: makes the command with the ticket that it is given; see `node.broker.metadata.changes`.
-
-        Raises:
-            AmqpError: the command was refused.
-            UnansweredError: no majority has answered.
-        """
+        """`AdminPort.change` on behalf of the caller."""
         return await self.node.changes.change(self.caller, text, command)

@@ -1,4 +1,4 @@
-"""The resources of the API: each class registers itself under its path. Which one a request means is found here."""
+"""The base class of resources, the results that their handlers return, and path routing."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, ClassVar, TypeAlias
@@ -10,7 +10,7 @@ METHODS = ("GET", "PUT", "POST", "DELETE", "PATCH")
 
 
 class Created:
-    """The answer 201. Args: location: where the new thing is; None: where it was put."""
+    """201, with a Location header if one is given."""
 
     __slots__ = ("location",)
 
@@ -19,7 +19,7 @@ class Created:
 
 
 class Failed:
-    """The answer 503 of a check. Args: body: in JSON."""
+    """503 from a health check, with a JSON body."""
 
     __slots__ = ("body",)
 
@@ -28,7 +28,7 @@ class Failed:
 
 
 class Payload:
-    """The answer 200 that is no JSON, but bytes of a client. Args: body: a browser saves it, and never shows it."""
+    """200 with a message's raw bytes, as an attachment, so that a browser never renders them."""
 
     __slots__ = ("body",)
 
@@ -37,7 +37,7 @@ class Payload:
 
 
 class LargeRows:
-    """The answer 200 that is a list in JSON. Args: rows: each can take megabytes, so they are sent one by one."""
+    """200 with a JSON list that is streamed row by row, because each row can take megabytes."""
 
     __slots__ = ("rows",)
 
@@ -46,41 +46,40 @@ class LargeRows:
 
 
 class EventStream:
-    """The answer 200 that goes on for a while. Args: questions: whose answers are sent again and again."""
+    """200 with server-sent events: the responses for `paths`, whenever they change."""
 
-    __slots__ = ("questions",)
+    __slots__ = ("paths",)
 
-    def __init__(self, questions: Sequence[str]) -> None:
-        self.questions = questions
+    def __init__(self, paths: Sequence[str]) -> None:
+        self.paths = paths
 
 
-Answer: TypeAlias = (
+Result: TypeAlias = (
     Listing[Any] | dict[str, Any] | list[Any] | LargeRows | Payload | EventStream | Created | Failed | None
 )
-"""What a method may return. `Created` is 201, `Failed` 503, None 204, and all others are 200."""
+"""What a handler may return; None is 204."""
 
 
 class Resource:
-    """What stands under one path.
+    """The handlers of one path. Defining a subclass registers it.
 
-    A subclass has a coroutine for each method that it knows: get, put, post, delete, patch. Each takes a `ApiRequest`
-    and returns an `Response`. The description of the API says what its type says, so name only what it does return.
+    A handler is a coroutine named get, put, post, delete or patch. It takes an `ApiRequest`
+    and returns a `Result`. OpenAPI shows its docstring and return type, so annotate only what it does return.
 
     Args:
-        path: below `/api`. A part in braces is a name, which the call knows by the word in the braces.
-        sees: what a user must be for GET.
-        changes: what a user must be for the other methods.
-        is_long: its answers can take many megabytes. A user gets one at a time.
-        is_bulk: it carries all definitions. So its body may be as large as the node's memory allows, and a request
-            may take as long as it needs.
+        path: below `/api`. A segment in braces is a path parameter.
+        read_tag: required for GET.
+        write_tag: required for the other methods.
+        is_long: its responses can take many megabytes, so each user gets one at a time.
+        is_bulk: it transfers all definitions: the body limit scales with memory, and there is no timeout.
         operation: the OpenAPI operation id without its method; by default the name of the class. Generated clients
             depend on it, so a class that is renamed gives its old name here.
     """
 
     registered: ClassVar[list["Resource"]] = []
     parts: ClassVar[tuple[str, ...]]
-    sees: ClassVar[Tag]
-    changes: ClassVar[Tag]
+    read_tag: ClassVar[Tag]
+    write_tag: ClassVar[Tag]
     is_long: ClassVar[bool]
     is_bulk: ClassVar[bool]
     is_deprecated: ClassVar[bool]
@@ -89,34 +88,33 @@ class Resource:
     def __init_subclass__(
         cls,
         path: str,
-        sees: Tag = Tag.MANAGEMENT,
-        changes: Tag = Tag.MANAGEMENT,
+        read_tag: Tag = Tag.MANAGEMENT,
+        write_tag: Tag = Tag.MANAGEMENT,
         *,
         is_long: bool = False,
         is_bulk: bool = False,
         is_deprecated: bool = False,
         operation: str = "",
     ) -> None:
-        """Register the class."""
         cls.parts = tuple(path.split("/"))
-        cls.sees = sees
-        cls.changes = changes
+        cls.read_tag = read_tag
+        cls.write_tag = write_tag
         cls.is_long = is_long
         cls.is_bulk = is_bulk
         cls.is_deprecated = is_deprecated
         cls.operation = operation or cls.__name__
         Resource.registered.append(cls())
-        # A word goes before a name: `users/without-permissions` is no user.
+        # Literal segments match before parameters: `users/without-permissions` is not a user.
         Resource.registered.sort(key=lambda each: [part.startswith("{") for part in each.parts])
 
     @property
     def allowed(self) -> list[str]:
-        """The methods that this resource knows, as the header Allow names them."""
-        known = [method for method in METHODS if hasattr(self, method.lower())]
-        return ["HEAD", *known, "OPTIONS"] if "GET" in known else [*known, "OPTIONS"]
+        """For the header Allow."""
+        methods = [method for method in METHODS if hasattr(self, method.lower())]
+        return ["HEAD", *methods, "OPTIONS"] if "GET" in methods else [*methods, "OPTIONS"]
 
     def match(self, parts: Sequence[str]) -> dict[str, str] | None:
-        """The names in a path; None if the path is not this resource's."""
+        """The path parameters; None if the path is not this resource's."""
         if len(parts) != len(self.parts):
             return None
         names = {}
@@ -129,7 +127,7 @@ class Resource:
 
 
 def find(parts: Sequence[str]) -> tuple[Resource, Mapping[str, str]] | None:
-    """The resource of a path, and the names in the path."""
+    """The resource of a path, and the path parameters."""
     for resource in Resource.registered:
         names = resource.match(parts)
         if names is not None:

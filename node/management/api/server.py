@@ -1,4 +1,4 @@
-"""From an HTTP request to a resource and back: login, tags and the shape of answers are the same for all resources."""
+"""Dispatches HTTP requests to resources: authentication, authorization by tag, and response encoding."""
 
 import asyncio
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -20,13 +20,13 @@ from node.management.api.parsing.json_reader import SHORT_BYTES
 from node.management.api.parsing.request_body import read_content
 from node.management.api.request import ApiRequest, ManagedNode, Tag
 from node.management.api.resource import (
-    Answer,
     Created,
     EventStream,
     Failed,
     LargeRows,
     Payload,
     Resource,
+    Result,
     find,
 )
 from node.management.api.responses.csv_export import make_csv
@@ -42,115 +42,112 @@ UNTIMED: Final = web.AppKey[Callable[[web.Request], None]]("untimed")
 
 
 class Api:
-    """Answers everything under `/api`. Args: refused_logins: is told of each refused login."""
+    """Handles everything under `/api`."""
 
-    def __init__(self, managed: ManagedNode, refused_logins: FailedLoginLog) -> None:
+    def __init__(self, managed: ManagedNode, failed_logins: FailedLoginLog) -> None:
         self._node = managed
-        self._refused_logins = refused_logins
-        self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()  # by user
+        self._failed_logins = failed_logins
+        self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()  # by user
 
-    async def answer(self, request: web.Request) -> web.StreamResponse:
-        """Answer a request."""
+    async def answer(self, http: web.Request) -> web.StreamResponse:
         try:
-            return _ready(await self._answer(request))
-        except errors.ApiError as refusal:
-            return _ready(_refused(refusal))
+            return _finalize(await self._authorize(http))
+        except errors.ApiError as error:
+            return _finalize(_error_response(error))
 
-    async def _answer(self, request: web.Request) -> web.StreamResponse:
-        found = find(_parts(request.rel_url.raw_path, request.query))
-        if found is None:
+    async def _authorize(self, http: web.Request) -> web.StreamResponse:
+        route = find(_segments(http.rel_url.raw_path, http.query))
+        if route is None:
             raise errors.not_found()
-        resource, names = found
-        method = "GET" if request.method == "HEAD" else request.method
+        resource, names = route
+        method = "GET" if http.method == "HEAD" else http.method
         if method not in resource.allowed:
             return web.Response(status=405, headers={"Allow": ", ".join(resource.allowed)})
         if method == "OPTIONS":
             return web.Response(headers={"Allow": ", ".join(resource.allowed)})
-        if method != "GET" and is_from_other_site(request):
+        if method != "GET" and is_from_other_site(http):
             raise errors.not_allowed("a page of another site may not change anything here")
-        login = parse_login(request.headers.get("Authorization", ""))
+        login = parse_login(http.headers.get("Authorization", ""))
         if login is None:
             return web.Response(status=401, headers=REALM)
-        # Somebody may have changed on another node what this request is about, and be here a moment later.
+        # Read-your-writes: the caller may just have made a change through another node.
         await self._node.changes.await_metadata()
-        address = address_of(request)
+        address = address_of(http)
         identity = await self._node.status.identify(*login, address)
         if isinstance(identity, str):
-            self._refused_logins.note(login[0], f"{address} (HTTP)", identity)
+            self._failed_logins.note(login[0], f"{address} (HTTP)", identity)
             if identity == NOT_LOOPBACK:
                 raise errors.not_allowed("User can only log in via localhost")
             raise errors.ApiError(401, "not_authorized", "Login failed")
         caller = self._node.changes.caller(identity)
-        call = ApiRequest(
-            self._node, method, caller, login[1], address, names, request.query, request.headers
-        )
-        call.require_tag(Tag.MANAGEMENT)
-        call.require_tag(resource.sees if method == "GET" else resource.changes)
-        # Nobody else's body is read.
+        request = ApiRequest(self._node, method, caller, login[1], address, names, http.query, http.headers)
+        request.require_tag(Tag.MANAGEMENT)
+        request.require_tag(resource.read_tag if method == "GET" else resource.write_tag)
+        # The body is read only after authorization.
         if resource.is_bulk:
-            request.app.get(UNTIMED, lambda _request: None)(request)
-        return await self._in_turn(request, resource, call)
+            http.app.get(UNTIMED, lambda _request: None)(http)
+        return await self._dispatch(http, resource, request)
 
-    async def _in_turn(
-        self, request: web.Request, resource: Resource, call: ApiRequest
+    async def _dispatch(
+        self, http: web.Request, resource: Resource, request: ApiRequest
     ) -> web.StreamResponse:
-        """Carry out a request. What takes much memory goes one after the other for each user."""
-        takes_much = resource.is_long or _has_long_body(request)
-        turn = self._turns.setdefault(call.caller.name, asyncio.Lock()) if takes_much else nullcontext()
-        async with turn:
-            call = replace(call, content=await read_content(request, resource, call))
-            answer = await _carry_out(resource, call.method, call)
-            if isinstance(answer, EventStream):
-                return await stream_events(request, partial(self._answers, request, call, answer.questions))
-            response = await _shape(answer, request.query)
+        """Run the handler. Each user's large requests and responses are serialized, to bound their memory."""
+        is_large = resource.is_long or _has_long_body(http)
+        lock = self._locks.setdefault(request.caller.name, asyncio.Lock()) if is_large else nullcontext()
+        async with lock:
+            request = replace(request, content=await read_content(http, resource, request))
+            result = await _call_handler(resource, request.method, request)
+            if isinstance(result, EventStream):
+                return await stream_events(http, partial(self._poll, http, request, result.paths))
+            response = await _to_response(result, http.query)
             if resource.is_long:
-                # A slow reader keeps one such answer in memory, and not one for each of his requests.
+                # Write under the lock, so that a slow reader pins one such response, not one per request.
                 with suppress(ConnectionError):
-                    await _ready(response).prepare(request)
+                    await _finalize(response).prepare(http)
                     await response.write_eof()
         return response
 
-    async def _answers(
-        self, request: web.Request, call: ApiRequest, questions: Sequence[str]
+    async def _poll(
+        self, http: web.Request, request: ApiRequest, paths: Sequence[str]
     ) -> list[web.Response] | None:
-        """Answer the questions of a stream. The caller may have lost his login or his rights since it began."""
-        login = parse_login(request.headers.get("Authorization", ""))
+        """One round of `/api/watch`. Authenticates again: the user may have lost access since the stream began."""
+        login = parse_login(http.headers.get("Authorization", ""))
         assert login is not None, "the stream began with it"
-        identity = await self._node.status.identify(*login, address_of(request))
+        identity = await self._node.status.identify(*login, address_of(http))
         if isinstance(identity, str):
             return None
-        call = replace(call, caller=self._node.changes.caller(identity))
-        return [await _ask(call, question) for question in questions]
+        request = replace(request, caller=self._node.changes.caller(identity))
+        return [await _get_watched(request, target) for target in paths]
 
 
-async def _ask(call: ApiRequest, question: str) -> web.Response:
-    """Answer a question of `/api/news`, as if the caller had asked it alone."""
-    path, _, words = question.partition("?")
-    query = dict(parse_qsl(words, keep_blank_values=True))
-    found = find(_parts(f"/api/{path}", query))
+async def _get_watched(request: ApiRequest, target: str) -> web.Response:
+    """The response for one watched path, as if the caller had requested it directly."""
+    path, _, query_string = target.partition("?")
+    query = dict(parse_qsl(query_string, keep_blank_values=True))
+    route = find(_segments(f"/api/{path}", query))
     try:
-        if found is None:
+        if route is None:
             raise errors.not_found()
-        resource, names = found
+        resource, names = route
         if "GET" not in resource.allowed or resource.is_long or query.get("format") == "csv":
-            raise errors.bad_request("this cannot be asked again and again")
-        call = replace(call, path=names, query=query)
-        call.require_tag(resource.sees)
-        answer = await _carry_out(resource, "GET", call)
-        if isinstance(answer, EventStream):
+            raise errors.bad_request("this resource cannot be watched")
+        request = replace(request, path=names, query=query)
+        request.require_tag(resource.read_tag)
+        result = await _call_handler(resource, "GET", request)
+        if isinstance(result, EventStream):
             raise errors.bad_request("this is a stream itself")
-        return await _shape(answer, query)
-    except errors.ApiError as refusal:
-        return _refused(refusal)
+        return await _to_response(result, query)
+    except errors.ApiError as error:
+        return _error_response(error)
 
 
-def _has_long_body(request: web.Request) -> bool:
-    size_bytes = request.content_length
-    return request.can_read_body and (size_bytes is None or size_bytes > SHORT_BYTES)
+def _has_long_body(http: web.Request) -> bool:
+    size_bytes = http.content_length
+    return http.can_read_body and (size_bytes is None or size_bytes > SHORT_BYTES)
 
 
-def _ready(response: web.StreamResponse) -> web.StreamResponse:
-    """Add what all answers have. The connection ends with each (see node/management/http/server.py)."""
+def _finalize(response: web.StreamResponse) -> web.StreamResponse:
+    """Add the common headers. Every response closes its connection (see node/management/http/server.py)."""
     if not response.prepared:
         response.force_close()
         response.headers["Cache-Control"] = "no-cache"
@@ -160,11 +157,11 @@ def _ready(response: web.StreamResponse) -> web.StreamResponse:
     return response
 
 
-def _parts(raw_path: str, query: Mapping[str, str]) -> list[str]:
-    """The parts of a path below `/api`: each is decoded, and may hold a slash. A slash at the end is ignored.
+def _segments(raw_path: str, query: Mapping[str, str]) -> list[str]:
+    """The decoded path segments below `/api`; one may contain a slash. A trailing slash is ignored.
 
-    Browsers and some libraries leave out the parts `.` and `..`, also if they are encoded. Whoever encodes all parts
-    twice, and says so, can name such things.
+    Browsers and some libraries drop the segments `.` and `..`, even encoded. `encoded=twice` lets them send such
+    names.
     """
     parts = raw_path.split("/")[2:]
     for _ in range(2 if query.get("encoded") == "twice" else 1):
@@ -172,9 +169,9 @@ def _parts(raw_path: str, query: Mapping[str, str]) -> list[str]:
     return parts[:-1] if len(parts) > 1 and not parts[-1] else parts
 
 
-async def _carry_out(resource: Resource, method: str, call: ApiRequest) -> Answer:
+async def _call_handler(resource: Resource, method: str, request: ApiRequest) -> Result:
     try:
-        answer: Answer = await getattr(resource, method.lower())(call)
+        result: Result = await getattr(resource, method.lower())(request)
     except (AccessRefused, NotAllowed):
         raise errors.not_allowed("Access refused.") from None
     except NotFound as error:
@@ -185,36 +182,36 @@ async def _carry_out(resource: Resource, method: str, call: ApiRequest) -> Answe
         raise errors.bad_request(error.text) from None
     except UnansweredError as error:
         raise errors.ApiError(503, "unanswered", str(error)) from None
-    return answer
+    return result
 
 
-async def _shape(answer: Answer, query: Mapping[str, str]) -> web.Response:
-    if answer is None:
+async def _to_response(result: Result, query: Mapping[str, str]) -> web.Response:
+    if result is None:
         return web.Response(status=204)
-    if isinstance(answer, Created):
-        headers = {"Location": answer.location} if answer.location is not None else {}
+    if isinstance(result, Created):
+        headers = {"Location": result.location} if result.location is not None else {}
         return web.Response(status=201, headers=headers)
-    if isinstance(answer, Payload):
-        return web.Response(body=answer.body, headers={"Content-Disposition": "attachment"})
-    if isinstance(answer, LargeRows):
-        return web.Response(body=stream_json(answer.rows), content_type="application/json")
-    if isinstance(answer, Failed):
-        return web.json_response(answer.body, status=503)
-    value: object = answer
-    if isinstance(answer, Listing):
-        value = await answer.answer(query)
+    if isinstance(result, Payload):
+        return web.Response(body=result.body, headers={"Content-Disposition": "attachment"})
+    if isinstance(result, LargeRows):
+        return web.Response(body=stream_json(result.rows), content_type="application/json")
+    if isinstance(result, Failed):
+        return web.json_response(result.body, status=503)
+    value: object = result
+    if isinstance(result, Listing):
+        value = await result.answer(query)
         if query.get("format") == "csv" and isinstance(value, Iterator):
             body = await make_csv(value, query.get("columns", ""))
             return web.Response(body=body, content_type="text/csv", charset="utf-8")
-    elif isinstance(answer, dict):
-        value = columns_of(answer, query.get("columns", ""))
+    elif isinstance(result, dict):
+        value = columns_of(result, query.get("columns", ""))
     return web.Response(body=await encode_json(value), content_type="application/json")
 
 
-def _refused(refusal: errors.ApiError) -> web.Response:
-    # Who gave a wrong password may try another one; who may not do a thing would only be asked again.
-    headers = REALM if refusal.error == "not_authorized" else {}
-    body: dict[str, Any] = {"error": refusal.error, "reason": refusal.reason}
-    if refusal.fields:
-        body["fields"] = refusal.fields
-    return web.json_response(body, status=refusal.status, headers=headers)
+def _error_response(error: errors.ApiError) -> web.Response:
+    # Challenge only a failed login: a browser would prompt an unauthorized user in vain.
+    headers = REALM if error.error == "not_authorized" else {}
+    body: dict[str, Any] = {"error": error.error, "reason": error.reason}
+    if error.fields:
+        body["fields"] = error.fields
+    return web.json_response(body, status=error.status, headers=headers)

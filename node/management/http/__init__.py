@@ -1,1 +1,1 @@
-"""HTTP for operators: status, health and metrics of one node."""
+"""A node's HTTP server: connection limits, access control, probes and the management page."""

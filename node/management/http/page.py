@@ -1,6 +1,6 @@
-"""The management page: files that a build has made of the folder `page/`, served to everybody.
+"""Serves the management page, built from `page/`, without authentication.
 
-They hold nothing but the program of the page. It asks `/api` for all that it shows, with the login of its reader.
+The files hold only code; the page fetches its data from `/api` with the user's credentials.
 """
 
 import gzip
@@ -12,15 +12,15 @@ from typing import Final, NamedTuple
 from aiohttp import web
 
 FOLDER: Final = Path(__file__).parent / "page_files"
-FIRST: Final = "index.html"
+INDEX: Final = "index.html"
 TYPES: Final = {
     ".html": "text/html; charset=utf-8",
     ".js": "text/javascript; charset=utf-8",
     ".css": "text/css; charset=utf-8",
     ".svg": "image/svg+xml",
 }
-PROTECTION: Final = {
-    # Only what this node serves is run, shown or asked, and no other site can show the page within its own.
+SECURITY_HEADERS: Final = {
+    # Same-origin resources only, and no framing.
     "Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; "
     "connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
     "Cross-Origin-Opener-Policy": "same-origin",
@@ -28,7 +28,7 @@ PROTECTION: Final = {
     "Referrer-Policy": "no-referrer",
     "X-Content-Type-Options": "nosniff",
     "X-Frame-Options": "DENY",
-    # The browser asks each time whether the file is still the same: after an upgrade, the parts fit together.
+    # Always revalidate, so that the files are of one version after an upgrade.
     "Cache-Control": "no-cache",
 }
 NOT_BUILT: Final = """Warren runs, but its management page was not built.
@@ -39,16 +39,14 @@ Without the page, `warren status` and `warren top` show the cluster, and /api/op
 
 
 class File(NamedTuple):
-    """A file of the page. `packed`: its content, compressed by gzip."""
-
     content: bytes
-    packed: bytes
+    gzipped: bytes
     kind: str
     etag: str
 
 
 class Page:
-    """Serves the files of a folder. Args: folder: what the build has made; it may be absent."""
+    """The static files in `folder`, which is absent if the page was not built."""
 
     def __init__(self, folder: Path = FOLDER) -> None:
         self._files = _read(folder)
@@ -61,18 +59,18 @@ class Page:
     def add_to(self, app: web.Application) -> None:
         """Serve the page under `/`."""
         for path in sorted(self.paths):
-            app.router.add_get(path, self._answer)
+            app.router.add_get(path, self._serve)
 
-    async def _answer(self, request: web.Request) -> web.Response:
-        file = self._files.get(request.path.removeprefix("/") or FIRST)
+    async def _serve(self, request: web.Request) -> web.Response:
+        file = self._files.get(request.path.removeprefix("/") or INDEX)
         if file is None:
-            return web.Response(status=404, text=NOT_BUILT, headers=PROTECTION)
-        headers = {**PROTECTION, "ETag": file.etag, "Vary": "Accept-Encoding"}
+            return web.Response(status=404, text=NOT_BUILT, headers=SECURITY_HEADERS)
+        headers = {**SECURITY_HEADERS, "ETag": file.etag, "Vary": "Accept-Encoding"}
         if request.headers.get("If-None-Match") == file.etag:
             return web.Response(status=304, headers=headers)
         headers["Content-Type"] = file.kind
         if "gzip" in request.headers.get("Accept-Encoding", ""):
-            return web.Response(body=file.packed, headers={**headers, "Content-Encoding": "gzip"})
+            return web.Response(body=file.gzipped, headers={**headers, "Content-Encoding": "gzip"})
         return web.Response(body=file.content, headers=headers)
 
 

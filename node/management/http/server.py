@@ -1,7 +1,6 @@
 """The HTTP server of a node: the management page, `/status`, the probes under `/health`, `/metrics` and `/api`.
 
-The page has no data of its own (page.py). access.py says who needs a login for the rest. A shell: it asks a
-`StatusSource` and formats.
+access.py decides which requests need a login.
 """
 
 import asyncio
@@ -31,25 +30,24 @@ from node.system.cooperative import filter_cooperatively, map_cooperatively, yie
 from node.system.file_descriptors import Budget, budget
 
 PROBED: Final = frozenset({"/health/live", "/health/ready", "/health/stoppable"})
-QUEUES_USUAL: Final = 1000
+QUEUES_DEFAULT: Final = 1000
 QUEUES_MAX: Final = 10_000
 SHUTDOWN_S: Final = 1.0
 CONNECTION_S_MAX: Final = 30.0
-"""A connection has so long for its one request and the answer, and is cut then."""
+"""A connection serves one request, and is aborted after this time."""
 SWEEP_S: Final = 1.0
 SHARE: Final = web.AppKey[Callable[[Budget], int]]("share")
-"""Says how many connections the server of an application may have."""
+"""Selects an application's connection limit from the file descriptor budget."""
 BODY_BYTES_MAX: Final = 32 << 20
-"""A message may be published over HTTP, and takes a third more there."""
+"""Allows for a message published over HTTP, which base64 enlarges by a third."""
 
 
 class AdminServer:
-    """Serves one node's HTTP on a socket that listens already."""
+    """Serves an application from `build` or `build_metrics` on sockets that are already listening."""
 
     def __init__(self, app: web.Application) -> None:
-        """Args: app: see `build` and `build_metrics`."""
         app[UNTIMED] = self._lift_time_limit
-        # A body is never unpacked, not even to throw it away: a megabyte can become a gigabyte, and clients would wait.
+        # Never decompress a body, not even to discard it: a megabyte can inflate to a gigabyte, and stall clients.
         self._runner = web.AppRunner(
             app,
             access_log=None,
@@ -60,7 +58,7 @@ class AdminServer:
         self._servers: list[asyncio.Server] = []
         self._share = app[SHARE]
         self._connections: dict[_Socket, float] = {}  # since when each is open
-        self._refusals = RejectionLog("HTTP connections")
+        self._rejections = RejectionLog("HTTP connections")
         self._sweeping: asyncio.TimerHandle | None = None
 
     async def start(
@@ -76,7 +74,7 @@ class AdminServer:
             protect: puts TLS before each connection.
         """
         await self._runner.setup()
-        # Not by a site of aiohttp: that would wait for the rest of a request for ever.
+        # Not an aiohttp site, which would wait forever for the rest of a request.
         loop = asyncio.get_running_loop()
         accept = partial(self._accept, self._serve)
         self._servers = [await loop.create_server(accept, sock=each) for each in listening]
@@ -86,7 +84,6 @@ class AdminServer:
         self._sweep()
 
     async def close(self) -> None:
-        """Stop serving."""
         for server in self._servers:
             server.close()
         if self._sweeping is not None:
@@ -94,13 +91,13 @@ class AdminServer:
         await self._runner.cleanup()
 
     def _accept(self, make: Make) -> asyncio.Protocol:
-        """Above the bound the oldest is cut: half requests must not keep out a probe, or the node is killed."""
-        most = self._share(budget())
-        while len(self._connections) >= most:
+        """At the limit, abort the oldest connection: stalled requests must not lock out a liveness probe."""
+        limit = self._share(budget())
+        while len(self._connections) >= limit:
             oldest = next(iter(self._connections))
-            reason = f"it is the oldest of {most}, and a new one needs its file descriptor"
-            self._refusals.log(f"the HTTP connection of {oldest.peer}", reason)
-            oldest.cut()
+            reason = f"it is the oldest of {limit}, and a new one needs its file descriptor"
+            self._rejections.log(f"the HTTP connection of {oldest.peer}", reason)
+            oldest.abort()
         return _Socket(make(), self._connections)
 
     def _serve(self) -> asyncio.Protocol:
@@ -118,7 +115,7 @@ class AdminServer:
         loop = asyncio.get_running_loop()
         for connection, since_s in list(self._connections.items()):
             if loop.time() - since_s >= CONNECTION_S_MAX:
-                connection.cut()
+                connection.abort()
         self._sweeping = loop.call_later(SWEEP_S, self._sweep)
 
 
@@ -146,8 +143,7 @@ class _Socket(asyncio.Protocol):
         self._transport = None
         self._inner.connection_lost(exc)
 
-    def cut(self) -> None:
-        """Close at once."""
+    def abort(self) -> None:
         self._opened.pop(self, None)
         if self._transport is not None:
             self._transport.abort()
@@ -190,11 +186,11 @@ def build_metrics(source: StatusSource, managed: ManagedNode | None = None) -> w
 
 
 def build(source: StatusSource, managed: ManagedNode | None = None) -> web.Application:
-    """Make the application of the port for HTTP. Args: managed: None while the node has no groups yet."""
-    refused_logins = FailedLoginLog()
+    """Make the application of the port for HTTP. Args: managed: None during bootstrap."""
+    failed_logins = FailedLoginLog()
     page = Page()
     resources = _Resources(source)
-    guard = AccessGuard(source, refused_logins, PROBED | page.paths, managed)
+    guard = AccessGuard(source, failed_logins, PROBED | page.paths, managed)
     app = web.Application(middlewares=[resources.one_request, guard.check], client_max_size=BODY_BYTES_MAX)
     app[SHARE] = lambda shares: shares.http
     app.router.add_get("/status", resources.status)
@@ -206,7 +202,7 @@ def build(source: StatusSource, managed: ManagedNode | None = None) -> web.Appli
     if managed is not None:
         # The startup probe of RabbitMQ's operator, without a login. A node that has groups knows all members.
         app.router.add_get("/api/health/checks/reached-target-cluster-size", _is_formed)
-    api = resources.too_early if managed is None else Api(managed, refused_logins).answer
+    api = resources.too_early if managed is None else Api(managed, failed_logins).answer
     # A name in the path may contain a line break. The dot of a pattern does not match line breaks.
     app.router.add_route("*", r"/api/{path:[\s\S]+}", api)
     return app
@@ -222,13 +218,13 @@ class _Resources:
 
     @property
     def one_request(self) -> Middleware:
-        """The connection ends with the answer: none is cut between two requests, which its client might not notice."""
+        """Close after each response, so that the timeout never hits a kept-alive connection between requests."""
 
         @web.middleware
         async def end(request: web.Request, handler: Handler) -> web.StreamResponse:
             response = await handler(request)
             response.force_close()
-            # A browser must not take a name or a message for a page.
+            # A browser must not sniff a name or a message as HTML.
             response.headers["X-Content-Type-Options"] = "nosniff"
             return response
 
@@ -237,7 +233,7 @@ class _Resources:
     async def status(self, request: web.Request) -> web.Response:
         try:
             start = int(request.query.get("start", "0"))
-            count = int(request.query.get("queues", str(QUEUES_USUAL)))
+            count = int(request.query.get("queues", str(QUEUES_DEFAULT)))
         except ValueError:
             return web.Response(status=400, text="start and queues are numbers\n")
         if start < 0 or not 0 <= count <= QUEUES_MAX:
@@ -246,31 +242,30 @@ class _Resources:
         if vhosts is None:
             queues = await self._source.queues(start, count)
         else:
-            everybodys = await self._source.queues(0, status.queue_count)
-            visible = await filter_cooperatively(lambda queue: queue.vhost in vhosts, everybodys)
+            all_queues = await self._source.queues(0, status.queue_count)
+            visible = await filter_cooperatively(lambda queue: queue.vhost in vhosts, all_queues)
             status, queues = replace(status, queue_count=len(visible)), visible[start : start + count]
         rows = await map_cooperatively(asdict, queues)
         await yield_to_loop()  # the status of all shards is a piece of work by itself
-        told = {**asdict(status), "queues": rows}
-        return web.Response(body=await encode_json(told), content_type="application/json", charset="utf-8")
+        body = {**asdict(status), "queues": rows}
+        return web.Response(body=await encode_json(body), content_type="application/json", charset="utf-8")
 
     async def live(self, _request: web.Request) -> web.Response:
         return web.Response(text="live\n")
 
     async def ready(self, _request: web.Request) -> web.Response:
-        return _verdict("ready", self._source.unready_reason())
+        return _probe_response("ready", self._source.unready_reason())
 
     async def stoppable(self, _request: web.Request) -> web.Response:
-        return _verdict("stoppable", self._source.unstoppable_reason())
+        return _probe_response("stoppable", self._source.unstoppable_reason())
 
     async def too_early(self, _request: web.Request) -> web.Response:
-        """No 404: whoever changes a queue would believe that there is none."""
+        """503 during bootstrap: a 404 would claim that the queue does not exist."""
         reason = f"this node {self._source.unready_reason()}"
         return web.json_response({"error": "unanswered", "reason": reason}, status=503)
 
 
-def _verdict(word: str, objection: str | None) -> web.Response:
-    """The answer to a probe: 200 with the word, or 503 with the objection."""
-    if objection is None:
+def _probe_response(word: str, reason: str | None) -> web.Response:
+    if reason is None:
         return web.Response(text=f"{word}\n")
-    return web.Response(status=503, text=f"{objection}\n")
+    return web.Response(status=503, text=f"{reason}\n")

@@ -19,53 +19,53 @@ def core_metrics(core: NodeCore, flushes_ms: Histogram) -> list[Metric]:
         Metric("entries_applied", "Log entries applied, by group.", "counter", applied),
         Metric(
             "memory_blocks",
-            "Pieces of memory that the node's objects take; what rises for hours is a leak.",
+            "Blocks allocated by Python; growth over hours indicates a leak.",
             "gauge",
             [({}, float(sys.getallocatedblocks()))],
         ),
         Metric(
             "unfinished_message_bytes",
-            "Length of the messages that clients have begun to send and not finished.",
+            "Size of the messages that are partially received from clients.",
             "gauge",
             [({}, float(core.frontend.partial_bytes))],
         ),
         Metric(
             "unread_bytes",
-            "What clients were sent and have not read, but for those with 64 KiB or less.",
+            "Output buffered for clients, not counting connections with 64 KiB or less.",
             "gauge",
             [({}, float(core.frontend.unread_bytes))],
         ),
         Metric(
             "connections_waiting",
-            "Connections that are not read until others have finished their messages.",
+            "Connections paused because partially received messages fill the input budget.",
             "gauge",
             [({}, float(core.frontend.waiting_count))],
         ),
         Metric("shards_led", "Shards that this node leads.", "gauge", [({}, float(led))]),
-        Metric("snapshots_installed", "States taken over from other members.", "counter", [({}, installs)]),
+        Metric("snapshots_installed", "Snapshots installed from other nodes.", "counter", [({}, installs)]),
         *_latencies(core, flushes_ms),
     ]
 
 
 def _latencies(core: NodeCore, flushes_ms: Histogram) -> list[Metric]:
     groups = [group for gid, group in core.host.groups.items() if gid != METADATA_GROUP]
-    answers, commits = Histogram(LATENCIES_MS), Histogram(LATENCIES_MS)
+    confirms, commits = Histogram(LATENCIES_MS), Histogram(LATENCIES_MS)
     for group in groups:
-        answers.join(group.latencies.answers.spread)
+        confirms.join(group.latencies.answers.spread)
         commits.join(group.latencies.commits.spread)
     return [
         Metric(
             "confirm_seconds",
-            "From a message that a client of this node publishes until its queues have it and it is confirmed.",
-            "histogram", [], answers,
+            "Latency from a publish on this node to its confirm.",
+            "histogram", [], confirms,
         ),
         Metric(
             "commit_seconds",
-            "From an entry in the log of a shard that this node leads until a majority has it on disk.",
+            "Latency from append to commit, in the shards that this node leads.",
             "histogram", [], commits,
         ),
         Metric(
-            "flush_seconds", "How long the disk takes to make a record durable.",
+            "flush_seconds", "Latency of writing and syncing a WAL record.",
             "histogram", [], flushes_ms,
         ),
     ]  # fmt: skip

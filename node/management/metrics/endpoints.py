@@ -1,6 +1,6 @@
-"""What Prometheus reads: `/metrics`, `/metrics/per-object`, `/metrics/detailed` and `/metrics/queues`.
+"""The Prometheus endpoints: `/metrics`, `/metrics/per-object`, `/metrics/detailed` and `/metrics/queues`.
 
-The first three are RabbitMQ's. They are open on the port for HTTP, and on a port of their own (the setting `metrics`).
+The first three are RabbitMQ's. All are served on the HTTP port and on the metrics port (the setting `metrics`).
 """
 
 from collections.abc import AsyncIterator, Collection, Iterable
@@ -26,11 +26,11 @@ VISIBLE_VHOSTS: Final = ContextVar[frozenset[str] | None]("visible_vhosts", defa
 
 Parts = AsyncIterator[bytes]
 Vhosts = frozenset[str] | None
-"""Whose queues are told. None: those of all vhosts."""
+"""The vhosts whose queues are exported; None: all."""
 
 
 class Scrapes:
-    """Answers with metrics. Args: managed: None while the node has no groups yet; then it tells little."""
+    """Serves scrapes. `managed` is None during bootstrap, when only the status metrics exist."""
 
     def __init__(self, source: StatusSource, managed: ManagedNode | None) -> None:
         self._source = source
@@ -44,11 +44,11 @@ class Scrapes:
         app.router.add_get("/metrics/queues", self._queues)
 
     async def _node(self, request: web.Request) -> web.StreamResponse:
-        """Everything, and of the queues their sums."""
+        """All metrics, with queues aggregated."""
         return await _stream(request, self._of_node(None, is_aggregated=True))
 
     async def _per_object(self, request: web.Request) -> web.StreamResponse:
-        """Everything, with a line for each queue."""
+        """All metrics, with one series per queue."""
         return await _stream(request, self._of_node(_vhosts(), is_aggregated=False))
 
     async def _detailed(self, request: web.Request) -> web.StreamResponse:
@@ -68,7 +68,7 @@ class Scrapes:
             return
         yield await render(identity(managed, "aggregated" if is_aggregated else "per-object"))
         totals = await queues.totals(managed.core)
-        await yield_if_due()  # the next step begins with a look at the process, which takes a while
+        await yield_if_due()  # the next step reads /proc, which takes a while
         yield await render(rabbitmq_families(managed, totals, is_aggregated=is_aggregated))
         if not is_aggregated:
             async for part in self._lines(PREFIX, queues.RABBITMQ, vhosts):
@@ -78,7 +78,7 @@ class Scrapes:
         if self._managed is None:
             return
         yield await render(identity(self._managed, "detailed"))
-        # A family may be asked for twice, and a metric may be told only once.
+        # Families may overlap, and a metric must appear only once.
         unique = list({column.name: column for column in columns}.values())
         async for part in self._lines(f"{PREFIX}detailed_", unique, vhosts):
             yield part
@@ -89,11 +89,11 @@ class Scrapes:
                 yield part
 
 
-def _vhosts(asked: Collection[str] = ()) -> Vhosts:
+def _vhosts(requested: Collection[str] = ()) -> Vhosts:
     visible = VISIBLE_VHOSTS.get()
-    if not asked:
+    if not requested:
         return visible
-    return frozenset(asked) if visible is None else visible.intersection(asked)
+    return frozenset(requested) if visible is None else visible.intersection(requested)
 
 
 async def _stream(request: web.Request, parts: Parts) -> web.StreamResponse:

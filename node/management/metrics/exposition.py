@@ -1,8 +1,4 @@
-"""Metrics in Prometheus' text format, made from the status when they are asked for.
-
-Nothing is counted here and nothing is kept between two calls: the parts of the node count, this module names and
-formats. These are Warren's own metrics of the node; `rabbitmq.py` and `queues.py` have the others.
-"""
+"""Prometheus text exposition, and the metrics derived from the status. Stateless: the node's parts do the counting."""
 
 import math
 from collections.abc import Iterable, Iterator
@@ -19,23 +15,22 @@ from node.system.cooperative import map_cooperatively
 
 
 def node_families(source: StatusSource) -> Iterator[Family]:
-    """What a node tells about itself."""
+    """Warren's own node-level metrics."""
     yield from _families(source.status())
     yield from map(_family, source.metrics())
 
 
 async def render(families: Iterable[Family]) -> bytes:
-    """Format metrics as Prometheus reads them."""
     return b"".join(await map_cooperatively(_render, families, at_once=1))
 
 
-def histogram(name: str, text: str, spread: Histogram, *, scale: float = 1.0) -> Family:
-    """A histogram. Args: scale: by what its bounds and its sum are multiplied, such as 0.001 for seconds."""
+def histogram(name: str, text: str, observed: Histogram, *, scale: float = 1.0) -> Family:
+    """`scale` multiplies the bounds and the sum, such as 0.001 for milliseconds to seconds."""
     count, buckets = 0, []
-    for bound, more in zip((*spread.bounds, math.inf), spread.counts, strict=True):
+    for bound, more in zip((*observed.bounds, math.inf), observed.counts, strict=True):
         count += more
         buckets.append((_bound(bound * scale), count))
-    return HistogramMetricFamily(name, text, buckets=buckets, sum_value=spread.total * scale)
+    return HistogramMetricFamily(name, text, buckets=buckets, sum_value=observed.total * scale)
 
 
 def _render(family: Family) -> bytes:
@@ -71,7 +66,7 @@ def _families(status: NodeStatus) -> list[Family]:
     here = status.node
     return [
         _gauge("ready", "1 if the node serves clients.", [], [([], float(status.is_ready))]),
-        _gauge("failures_tolerated", "How many more nodes may fail now while all queues go on.", [],
+        _gauge("failures_tolerated", "Further node failures that all queues would survive.", [],
                [([], status.failures_tolerated)]),
         _gauge("uptime_seconds", "Seconds since the node started.", [], [([], status.uptime_s)]),
         _gauge("connections", "Open client connections.", [], [([], status.connections)]),
@@ -79,7 +74,7 @@ def _families(status: NodeStatus) -> list[Family]:
         _gauge("queues", "Queues of the cluster.", [], [([], status.queue_count)]),
         _gauge("member_up", "1 if the member is reachable from here.", ["member"],
                [([member.name], float(member.is_up)) for member in status.members]),
-        _gauge("alarm", "1 for each alarm that is on.", ["alarm"],
+        _gauge("alarm", "1 for each active alarm.", ["alarm"],
                [([alarm.name], 1.0) for alarm in status.alarms]),
         _gauge("shard_leader", "1 if this node leads the shard.", ["shard"],
                [([group], float(shard.leader == here)) for group, shard in shards]),
@@ -90,9 +85,9 @@ def _families(status: NodeStatus) -> list[Family]:
                [([group], shard.commit) for group, shard in shards]),
         _gauge("shard_applied_index", "Index of the last applied entry.", ["shard"],
                [([group], shard.applied) for group, shard in shards]),
-        _gauge("raft_log_bytes", "Bytes that the log of a shard holds here.", ["shard"],
+        _gauge("raft_log_bytes", "Size of the shard's Raft log on this node.", ["shard"],
                [([group], shard.log_bytes) for group, shard in shards]),
-        _gauge("replica_lag_entries", "Entries that a replica is behind (those of 100 ms are usual), by its leader.",
+        _gauge("replica_lag_entries", "Replication lag in entries; 100 ms worth of entries is normal.",
                ["shard", "member"],
                [([group, replica.node], replica.lag)
                 for group, shard in shards for replica in shard.replicas if replica.lag is not None]),
@@ -100,8 +95,8 @@ def _families(status: NodeStatus) -> list[Family]:
 
 
 def _family(metric: Metric) -> Family:
-    if metric.spread_ms is not None:
-        return histogram(f"warren_{metric.name}", metric.help, metric.spread_ms, scale=0.001)
+    if metric.histogram_ms is not None:
+        return histogram(f"warren_{metric.name}", metric.help, metric.histogram_ms, scale=0.001)
     labels = list(metric.samples[0][0]) if metric.samples else []
     make = CounterMetricFamily if metric.kind == "counter" else GaugeMetricFamily
     family = make(f"warren_{metric.name}", metric.help, labels=labels)

@@ -1,6 +1,6 @@
 """Metrics of this node by the names of RabbitMQ's, so that dashboards and alert rules made for RabbitMQ work.
 
-They join everything with rabbitmq_identity_info, which says whose metrics these are.
+Those join every series with rabbitmq_identity_info, which identifies the node.
 """
 
 from collections.abc import Iterator
@@ -25,17 +25,17 @@ _QUEUES: Final = {**_PROTOCOL, "queue_type": "rabbit_quorum_queue"}
 
 _GLOBAL: Final = (
     ("received", "Messages received from publishers.", _PROTOCOL, ("publish",)),
-    ("received_confirm", "Messages received from publishers that want confirms.", _PROTOCOL, ("publish_confirm",)),
+    ("received_confirm", "Messages received from publishers in confirm mode.", _PROTOCOL, ("publish_confirm",)),
     ("confirmed", "Messages confirmed to publishers.", _PROTOCOL, ("confirm",)),
     ("routed", "Messages routed to queues, once for each queue.", _PROTOCOL, ("publish_out",)),
-    ("unroutable_returned", "Messages without a queue, returned.", _PROTOCOL, ("return_unroutable",)),
-    ("unroutable_dropped", "Messages without a queue, dropped.", _PROTOCOL, ("drop_unroutable",)),
+    ("unroutable_returned", "Unroutable messages returned to publishers.", _PROTOCOL, ("return_unroutable",)),
+    ("unroutable_dropped", "Unroutable messages dropped.", _PROTOCOL, ("drop_unroutable",)),
     ("delivered", "Messages delivered.", _QUEUES, ("deliver", "deliver_no_ack", "get", "get_no_ack")),
-    ("redelivered", "Messages delivered again.", _QUEUES, ("redeliver",)),
-    ("delivered_consume_auto_ack", "Messages delivered to consumers without acks.", _QUEUES, ("deliver_no_ack",)),
-    ("delivered_consume_manual_ack", "Messages delivered to consumers that ack.", _QUEUES, ("deliver",)),
-    ("delivered_get_auto_ack", "Messages got without acks.", _QUEUES, ("get_no_ack",)),
-    ("delivered_get_manual_ack", "Messages got, to be acked.", _QUEUES, ("get",)),
+    ("redelivered", "Messages redelivered.", _QUEUES, ("redeliver",)),
+    ("delivered_consume_auto_ack", "Messages delivered to auto-ack consumers.", _QUEUES, ("deliver_no_ack",)),
+    ("delivered_consume_manual_ack", "Messages delivered to manual-ack consumers.", _QUEUES, ("deliver",)),
+    ("delivered_get_auto_ack", "Messages fetched by basic.get with auto-ack.", _QUEUES, ("get_no_ack",)),
+    ("delivered_get_manual_ack", "Messages fetched by basic.get with manual ack.", _QUEUES, ("get",)),
     ("get_empty", "Times that basic.get found no message.", _QUEUES, ("get_empty",)),
     ("acknowledged", "Messages acked by consumers.", _QUEUES, ("ack",)),
 )  # fmt: skip
@@ -57,7 +57,7 @@ _CHURN: Final = (
 
 
 def identity(managed: ManagedNode, endpoint: str) -> Iterator[Family]:
-    """Whose metrics these are. Args: endpoint: by which of them dashboards choose."""
+    """The identity and build metrics. Dashboards select by the label `endpoint`."""
     status, version = managed.status.status(), AmqpOptions().version
     yield _gauge(
         "identity_info",
@@ -72,7 +72,7 @@ def identity(managed: ManagedNode, endpoint: str) -> Iterator[Family]:
     )
     yield _gauge(
         "build_info",
-        "The version of RabbitMQ whose behaviour is here, and that of Warren.",
+        "Warren's version, and the RabbitMQ version that it emulates.",
         1,
         {
             "rabbitmq_version": version,
@@ -84,12 +84,7 @@ def identity(managed: ManagedNode, endpoint: str) -> Iterator[Family]:
 
 
 def node_families(managed: ManagedNode, queues: dict[str, int], *, is_aggregated: bool) -> Iterator[Family]:
-    """Everything that is not about a single queue.
-
-    Args:
-        queues: see `queue_metrics.totals`.
-        is_aggregated: False: the numbers of queues follow with a line for each queue.
-    """
+    """All but the per-queue series. `queues` is `queues.totals`, exported only if `is_aggregated`."""
     core, row = managed.core, managed.stats.local.describe()
     yield from _process(row)
     yield from _messages(core)
@@ -98,9 +93,9 @@ def node_families(managed: ManagedNode, queues: dict[str, int], *, is_aggregated
     frontend = core.frontend
     yield _gauge("connections", "Open connections.", frontend.connection_count)
     yield _gauge("channels", "Open channels.", frontend.channel_count)
-    yield _gauge("consumers", "Consumers of clients of this node.", frontend.consumer_count)
-    yield _gauge("channel_consumers", "Consumers of clients of this node.", frontend.consumer_count)
-    yield _gauge("global_consumers", "Consumers of clients of this node.", frontend.consumer_count, _PROTOCOL)
+    yield _gauge("consumers", "Consumers connected to this node.", frontend.consumer_count)
+    yield _gauge("channel_consumers", "Consumers connected to this node.", frontend.consumer_count)
+    yield _gauge("global_consumers", "Consumers connected to this node.", frontend.consumer_count, _PROTOCOL)
     yield _gauge(
         "global_publishers", "Open channels that have published.", frontend.counters.publishers, _PROTOCOL
     )
@@ -108,31 +103,29 @@ def node_families(managed: ManagedNode, queues: dict[str, int], *, is_aggregated
     if is_aggregated:
         for name, count in queues.items():
             if name != "queues":
-                yield _gauge(name, "Of all queues that this node leads.", count)
+                yield _gauge(name, "Sum over the queues that this node leads.", count)
 
 
 def _process(row: Row) -> Iterator[Family]:
     yield _gauge("erlang_uptime_seconds", "Seconds since the node started.", row["uptime"] / 1000)
-    yield _gauge("process_resident_memory_bytes", "Memory of the process.", row["mem_used"])
-    yield _gauge("resident_memory_limit_bytes", "Memory that the process may take.", row["mem_limit"])
-    yield _gauge("disk_space_available_bytes", "Free space of the disk with the data.", row["disk_free"])
+    yield _gauge("process_resident_memory_bytes", "Resident memory of the process.", row["mem_used"])
+    yield _gauge("resident_memory_limit_bytes", "Memory limit of the process.", row["mem_limit"])
+    yield _gauge("disk_space_available_bytes", "Free space on the data disk.", row["disk_free"])
     yield _gauge(
         "disk_space_available_limit_bytes",
-        "With less free space, publishers have to wait.",
+        "Free space below which publishers are blocked.",
         row["disk_free_limit"],
     )
     yield _gauge("process_open_fds", "Open file descriptors.", row["fd_used"])
-    yield _gauge("process_max_fds", "Most file descriptors that may be open.", row["fd_total"])
-    yield _gauge(
-        "alarms_memory_used_watermark", "1: publishers wait, because memory is short.", row["mem_alarm"]
-    )
+    yield _gauge("process_max_fds", "File descriptor limit.", row["fd_total"])
+    yield _gauge("alarms_memory_used_watermark", "1 if the memory alarm blocks publishers.", row["mem_alarm"])
     yield _gauge(
         "alarms_free_disk_space_watermark",
-        "1: publishers wait, because the disk is nearly full.",
+        "1 if the disk alarm blocks publishers.",
         row["disk_free_alarm"],
     )
     is_full = row["fd_used"] >= row["fd_total"] or row["sockets_used"] >= row["sockets_total"]
-    yield _gauge("alarms_file_descriptor_limit", "1: no more clients can connect.", is_full)
+    yield _gauge("alarms_file_descriptor_limit", "1 if no more clients can connect.", is_full)
 
 
 def _peers(managed: ManagedNode) -> Iterator[Family]:
@@ -140,7 +133,7 @@ def _peers(managed: ManagedNode) -> Iterator[Family]:
     status = managed.status.status()
     peers = [member for member in status.members if member.name != status.node]
     lost = sum([not peer.is_up for peer in peers])
-    yield _gauge("unreachable_cluster_peers_count", "Other nodes that this one does not reach.", lost)
+    yield _gauge("unreachable_cluster_peers_count", "Peers that this node cannot reach.", lost)
     links = GaugeMetricFamily(
         "erlang_vm_dist_node_state", "The link to another node. 3: up; 1: being dialled.", labels=["peer"]
     )
@@ -156,26 +149,28 @@ def _messages(core: NodeCore) -> Iterator[Family]:
         total = sum([_count(counted, kind) for kind in kinds])
         yield _counter(f"global_messages_{name}", text, total, labels)
     for name, kind in _OF_CHANNELS:
-        yield _counter(f"channel_{name}", "Of all channels since the start.", _count(counted, kind))
+        yield _counter(
+            f"channel_{name}", "Total over all channels since the node started.", _count(counted, kind)
+        )
     yield _counter("queue_messages_published", "Messages routed to queues.", _count(counted, "publish_out"))
     churn = counters.churn.counted(now_ms)
     for name, kind in _CHURN:
-        yield _counter(name, "Since the start of the node.", _count(churn, kind))
-    yield histogram(f"{PREFIX}message_size_bytes", "Length of published messages.", counters.sizes)
+        yield _counter(name, "Total since the node started.", _count(churn, kind))
+    yield histogram(f"{PREFIX}message_size_bytes", "Size of published messages.", counters.sizes)
 
 
 def _raft(core: NodeCore) -> Iterator[Family]:
     rafts = [(f"shard {gid}", core.host.groups[gid]) for gid in core.shards]
     for name, text, values in (
-        ("raft_log_commit_index", "Last entry that a majority has.", [each.raft.commit for _, each in rafts]),
-        ("raft_log_last_written_index", "Last entry on the disk.", [each.raft.log.persisted for _, each in rafts]),
-        ("raft_log_snapshot_index", "Last entry before the log begins.",
+        ("raft_log_commit_index", "Commit index.", [each.raft.commit for _, each in rafts]),
+        ("raft_log_last_written_index", "Last persisted index.", [each.raft.log.persisted for _, each in rafts]),
+        ("raft_log_snapshot_index", "Last compacted index.",
          [each.raft.log.first_index - 1 for _, each in rafts]),
-        ("raft_entry_commit_latency_seconds", "How long the last entry took to be committed.",
+        ("raft_entry_commit_latency_seconds", "Commit latency of the last entry.",
          [each.latencies.commits.last_ms / 1000 for _, each in rafts]),
-        ("raft_commit_latency_seconds", "How long the last entry took to be committed.",
+        ("raft_commit_latency_seconds", "Commit latency of the last entry.",
          [each.latencies.commits.last_ms / 1000 for _, each in rafts]),
-        ("raft_term", "Term of the group.", [each.raft.term for _, each in rafts]),
+        ("raft_term", "Raft term.", [each.raft.term for _, each in rafts]),
     ):  # fmt: skip
         family = GaugeMetricFamily(PREFIX + name, text, labels=["queue"])
         for (queue, _), value in zip(rafts, values, strict=True):

@@ -1,1 +1,3 @@
-"""What goes on in the cluster, asked on any node: connections, channels, consumers, nodes, and how many messages."""
+"""Cluster-wide statistics, available on any node: connections, channels, consumers, nodes, counters and their
+history.
+"""

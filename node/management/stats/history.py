@@ -1,4 +1,4 @@
-"""What went on in the cluster in the last days, in a few numbers. It is in memory: a node without peers loses it."""
+"""A week of cluster-wide totals, downsampled with age. In memory only: a node without peers loses it on restart."""
 
 from collections import deque
 from collections.abc import Iterable, Sequence
@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 STEP_S: Final = 10
 """From one row to the next."""
 TIERS: Final = ((1, 360), (6, 360), (60, 1008))
-"""Older rows are means of so many steps. So many of them are kept: for an hour, for six, and for a week."""
+"""Per tier: the steps averaged into one row, and the rows kept (an hour, six hours, a week)."""
 
 
 class Row(NamedTuple):
@@ -18,7 +18,7 @@ class Row(NamedTuple):
 
 
 class History:
-    """Rows from the oldest to the newest. None is as old as the last one that was added."""
+    """Rows from the oldest to the newest."""
 
     def __init__(self) -> None:
         self._tiers = [deque[Row](maxlen=kept) for _, kept in TIERS]
@@ -26,7 +26,6 @@ class History:
         self._before: Sequence[Row] = ()
 
     def add(self, row: Row) -> None:
-        """Note what goes on now."""
         for (steps, _), tier, waiting in zip(TIERS, self._tiers, self._waiting, strict=True):
             waiting.append(row)
             if len(waiting) == steps:
@@ -34,17 +33,17 @@ class History:
                 waiting.clear()
 
     def take_over(self, rows: Iterable[Row]) -> None:
-        """Add the rows of another node that are older than the first row here."""
+        """Adopt a peer's rows for the time before the first local row."""
         self._before = sorted(rows)
 
     def rows(self) -> list[Row]:
-        """All rows. The distance between them is smaller towards the end."""
-        found: list[Row] = []
+        """All rows; the resolution is finest at the end."""
+        merged: list[Row] = []
         for tier in (*self._tiers, self._before):
-            first_s = found[0].at_s if found else float("inf")
-            found = [row for row in tier if row.at_s < first_s] + found
+            first_s = merged[0].at_s if merged else float("inf")
+            merged = [row for row in tier if row.at_s < first_s] + merged
         kept_s = TIERS[-1][0] * TIERS[-1][1] * STEP_S
-        return [row for row in found if row.at_s > found[-1].at_s - kept_s]
+        return [row for row in merged if row.at_s > merged[-1].at_s - kept_s]
 
 
 def _mean(rows: Sequence[Row]) -> Row:

@@ -1,4 +1,4 @@
-"""What this node knows of its own clients, and what it has counted: as rows, some at a time."""
+"""Serves statistics queries about this node's clients, counters and log, as batches of rows."""
 
 from collections.abc import AsyncIterator, Callable, Iterator
 from typing import Any, Final
@@ -14,25 +14,25 @@ from node.system.cooperative import yield_if_due
 from node.system.log_buffer import LogBuffer, LogQuery
 
 ROWS_MAX: Final = 100
-"""Rows of one part. It becomes JSON for another node in one go, which takes less than a millisecond."""
+"""Rows per batch. Encoding one as JSON takes less than a millisecond."""
 CLOSED: Final = "Closed via management plugin"
-"""What RabbitMQ tells a client whose connection somebody closes without a reason."""
+"""RabbitMQ's text for a connection closed without a reason."""
 
 
 class LocalStats:
-    """Answers questions about this node.
+    """This node's side of `ClusterStats`.
 
     Args:
         name: of the node.
         core: of the node.
-        socket_of: what people are shown of the socket of a connection; None: it is gone.
+        socket_of: the socket statistics of a connection; None if it is closed.
         name_of: only its name, which takes much less time.
-        wake: lets the driver carry out what was asked.
-        describe: tells about the process and its machine. Also an attribute.
+        wake: makes the driver process what was submitted.
+        describe: the statistics of the process and its machine. Also an attribute.
         lines: of the log.
 
     Attributes:
-        history: what this node remembers of the cluster.
+        history: of the cluster's totals.
         samples: the time series of what it counts itself.
     """
 
@@ -57,13 +57,13 @@ class LocalStats:
         self.history = History()
         self.samples = Samples()
 
-    async def answer(self, question: dict[str, Any]) -> AsyncIterator[list[Any]]:
-        """The rows that answer a question, in parts. A question that this release does not know has none."""
-        if question == {"about": "totals"}:
+    async def answer(self, query: dict[str, Any]) -> AsyncIterator[list[Any]]:
+        """The rows for a query, in batches. A query that this release does not know yields none."""
+        if query == {"about": "totals"}:
             yield [await own_totals(self._core)]
             return
         part: list[Any] = []
-        for row in self._rows(question):
+        for row in self._rows(query):
             if row is not None:
                 part.append(row)
             if len(part) == ROWS_MAX:
@@ -72,24 +72,24 @@ class LocalStats:
             await yield_if_due()
         yield part
 
-    def _rows(self, question: dict[str, Any]) -> Iterator[Any]:
-        """The rows of an answer. None stands for something that was looked at, and is not asked for."""
-        match question:
+    def _rows(self, query: dict[str, Any]) -> Iterator[Any]:
+        """None stands for a skipped item, so that the caller can yield."""
+        match query:
             case {"about": "consumers", "queue": [str(vhost), str(name)]}:
                 return self._of_clients("consumers", queue={"vhost": vhost, "name": name})
             case {"about": "connections" | "channels" | "consumers" as kind}:
-                return self._of_clients(kind, question.get("connection"))
+                return self._of_clients(kind, query.get("connection"))
             case {"about": "traffic"}:
-                return self._traffic(question.get("queues"))
+                return self._traffic(query.get("queues"))
             case {"about": "node"}:
                 return iter([self._node()])
             case {"about": "samples", "keys": list(keys), "times": list(times_s)}:
                 return self._changes(keys, times_s)
             case {"about": "history"}:
                 return iter([(self._name, *row) for row in self.history.rows()])
-            case {"about": "log", "node": node, "wanted": wanted}:
-                found = self._lines.find(LogQuery(*wanted)) if node in ("", self._name) else []
-                return iter([{"node": self._name, **line} for line in found])
+            case {"about": "log", "node": node, "wanted": criteria}:
+                lines = self._lines.find(LogQuery(*criteria)) if node in ("", self._name) else []
+                return iter([{"node": self._name, **line} for line in lines])
             case {"close": str(name), "reason": str(reason)}:
                 return self._close(name, reason)
         return iter(())
@@ -110,12 +110,12 @@ class LocalStats:
     def _of_clients(
         self, kind: Kind, connection: str | None = None, queue: dict[str, str] | None = None
     ) -> Iterator[Row | None]:
-        """Args: connection: only what belongs to it; queue: only its consumers."""
+        """Optionally only the rows of one `connection`, or the consumers of one `queue`."""
         for session in self._core.frontend.sessions():
             yield None  # thousands of sessions may have no row
             if connection is not None and self._name_of(session.conn) != connection:
                 continue
-            # A client that has not come to a vhost is no connection yet, as in RabbitMQ.
+            # As in RabbitMQ, a connection is listed only once it has opened a vhost.
             socket = self._socket_of(session.conn)
             if session.ended or not session.vhost or socket is None:
                 continue
@@ -150,8 +150,8 @@ class LocalStats:
         queues = counters.queues
         if uids is not None:
             queues = {uid: queues[uid] for uid in uids if uid in queues}
-        for kind, known in (("vhost", counters.vhosts), ("exchange", counters.exchanges), ("queue", queues)):
-            for key, traffic in list(known.items()):
+        for kind, by_key in (("vhost", counters.vhosts), ("exchange", counters.exchanges), ("queue", queues)):
+            for key, traffic in list(by_key.items()):
                 counted = traffic.counted(now_ms)
                 yield [kind, key, counted] if counted else None
         # The other nodes know of the exclusive queues of this one, but not what is in them.
@@ -163,12 +163,12 @@ class LocalStats:
             yield from self._growth(("exclusive vhost", vhost))
 
     def _growth(self, key: Key) -> Iterator[Any]:
-        """How fast numbers of messages change, in the shape of counters: older nodes take it, and never read it."""
+        """Queue depth rates, shaped like counters so that older nodes accept and ignore them."""
         rates = self.samples.rates(key)
         yield [*key, {name: (0, rate) for name, rate in rates.items()}] if rates else None
 
     def _close(self, name: str, reason: str) -> Iterator[bool | None]:
-        """Close a connection by its name; a row says that it was here."""
+        """Close a connection by name. Yields True if it was on this node."""
         for session in self._core.frontend.sessions():
             if self._name_of(session.conn) == name:
                 self._core.frontend.close(session.conn, reason or CLOSED)

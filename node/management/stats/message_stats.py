@@ -6,7 +6,7 @@ from typing import Any, Final
 from node.session.counters import Churn, Counted, Traffic
 
 EXCHANGE_NAMES: Final = {"publish": "publish_in", "publish_out": "publish_out"}
-"""What people are told of an exchange, and how they call it."""
+"""The counters of an exchange, and their names in JSON."""
 DELIVERIES: Final = ("deliver", "deliver_no_ack", "get", "get_no_ack")
 NONE: Final = (0, 0.0)
 _KINDS: Final = {kind: kind for kind in Traffic.kinds if kind not in ("publish_out", "publish_confirm")}
@@ -15,7 +15,7 @@ _CHURN: Final = {kind: kind for kind in Churn.kinds}
 
 
 def add(counted: list[Counted]) -> Counted:
-    """What several nodes have counted, together."""
+    """The sum of several nodes' counters."""
     if len(counted) < 2:  # most queues are used on one node
         return counted[0] if counted else {}
     kinds = dict.fromkeys([kind for each in counted for kind in each])
@@ -25,11 +25,11 @@ def add(counted: list[Counted]) -> Counted:
 def message_stats(counted: Counted) -> dict[str, Any]:
     """The `message_stats` of a queue, a channel, a vhost or the whole."""
     delivered = {"deliver_get": _sum([counted.get(kind, NONE) for kind in DELIVERIES])}
-    return _told(counted, _KINDS) | _told(delivered, {"deliver_get": "deliver_get"})
+    return _with_details(counted, _KINDS) | _with_details(delivered, {"deliver_get": "deliver_get"})
 
 
 def counter(name: str) -> Callable[[Counted], float] | None:
-    """What reads one value of `message_stats` without making all of it, such as `publish` or `publish_details.rate`."""
+    """A getter for one value, such as `publish` or `publish_details.rate`, that avoids building all of them."""
     kind = name.removesuffix(_RATE)
     at = 0 if kind == name else 1
     if kind == "deliver_get":
@@ -39,20 +39,20 @@ def counter(name: str) -> Callable[[Counted], float] | None:
 
 def exchange_stats(counted: Counted) -> dict[str, Any]:
     """The `message_stats` of an exchange."""
-    return _told(counted, EXCHANGE_NAMES)
+    return _with_details(counted, EXCHANGE_NAMES)
 
 
 def churn_rates(counted: Counted) -> dict[str, Any]:
-    """How often things came and went."""
-    return _told(counted, _CHURN)
+    """Creations and deletions of connections, channels and queues."""
+    return _with_details(counted, _CHURN)
 
 
-def _sum(found: Iterable[tuple[int, float]]) -> tuple[int, float]:
-    counts, rates = zip(*found, strict=True)
+def _sum(pairs: Iterable[tuple[int, float]]) -> tuple[int, float]:
+    counts, rates = zip(*pairs, strict=True)
     return sum(counts), sum(rates)
 
 
-def _told(counted: Counted, names: dict[str, str]) -> dict[str, Any]:
+def _with_details(counted: Counted, names: dict[str, str]) -> dict[str, Any]:
     stats: dict[str, Any] = {}
     for kind, name in names.items():
         count, rate = counted.get(kind, NONE)

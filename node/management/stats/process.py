@@ -1,4 +1,4 @@
-"""This node's process and its machine, as RabbitMQ's management API tells of a node."""
+"""Process and machine statistics, in the shape of RabbitMQ's `/api/nodes`."""
 
 import gc
 import os
@@ -25,20 +25,11 @@ PLUGINS: Final = (
     "rabbitmq_management",
     "rabbitmq_prometheus",
 )
-"""Plugins of RabbitMQ whose features are built in here. Tools look here for what they need."""
+"""RabbitMQ plugins whose features are built in. Tools check this list for what they need."""
 
 
 class ProcessStats:
-    """See the module.
-
-    Args:
-        name: of the node.
-        core: of the node.
-        sockets_max: clients that it serves at the same time.
-        memory_bytes_max: what the process may take.
-        disk_bytes_min: what must be free on the disk.
-        disk_free_bytes: what is.
-    """
+    """This node's row in `/api/nodes`: resource usage, and the configured limits that it is given."""
 
     def __init__(
         self,
@@ -59,7 +50,6 @@ class ProcessStats:
         self._started_s = time.monotonic()
 
     def row(self) -> Row:
-        """What is to be told now."""
         frontend, disk_free_bytes = self._core.frontend, self._disk_free_bytes()
         shortage = self._core.host.shortage
         return {
@@ -87,7 +77,7 @@ class ProcessStats:
             "rates_mode": "basic",
             "applications": [
                 {"name": "warren", "description": "Warren", "version": __version__},
-                # Tools look here for the version of RabbitMQ that they have to do with.
+                # Tools read the RabbitMQ version here.
                 {"name": "rabbit", "description": "RabbitMQ", "version": AmqpOptions().version},
             ],
             "auth_mechanisms": [],
@@ -100,15 +90,14 @@ class ProcessStats:
 
 
 def threads_max(limit: int) -> int:
-    """How many threads there may be. Args: limit: of the user; if there is none, the kernel has one all the same."""
+    """The user's thread limit, or the kernel's if that is unlimited."""
     return limit if limit != resource.RLIM_INFINITY else int(_THREADS_MAX.read_text())
 
 
 def resident_bytes() -> int:
-    """The memory that this process takes."""
     return int((_PROC / "statm").read_text().split()[1]) * _PAGE_BYTES
 
 
 def absent(name: str) -> Row:
-    """A node that does not answer."""
+    """The row of an unreachable node."""
     return {"name": name, "type": "disc", "running": False, "partitions": [], "being_drained": False}

@@ -1,4 +1,4 @@
-"""Writes the history of the cluster. Each node does, so it outlives any of them."""
+"""Records the cluster's history. Every node does, so it survives the loss of any one."""
 
 import asyncio
 import time
@@ -12,38 +12,38 @@ from node.management.stats.history import STEP_S, History, Row
 from node.management.stats.sampler import sample_forever
 from node.management.stats.totals import count, queues_in
 
-ASKED_MAX: Final = 30
-"""A new process asks the other nodes for their history at most so many times. It stops when all have answered."""
+FETCH_ATTEMPTS_MAX: Final = 30
+"""Attempts of a new process to fetch its peers' history. It stops once all have responded."""
 
 
-async def record(core: NodeCore, facts: ClusterStats) -> None:
-    """Note again and again how much goes on in the cluster, and in each queue, exchange and vhost."""
+async def record(core: NodeCore, stats: ClusterStats) -> None:
+    """Sample the cluster's totals, and each queue, exchange and vhost, until cancelled."""
     async with asyncio.TaskGroup() as tasks:
-        tasks.create_task(sample_forever(core, facts.local))
-        await _record_totals(core, facts)
+        tasks.create_task(sample_forever(core, stats.local))
+        await _record_totals(core, stats)
 
 
-async def _record_totals(core: NodeCore, facts: ClusterStats) -> None:
-    history = facts.local.history
-    left = ASKED_MAX
+async def _record_totals(core: NodeCore, stats: ClusterStats) -> None:
+    history = stats.local.history
+    left = FETCH_ATTEMPTS_MAX
     while True:
         if left:
-            left = left - 1 if await _learn(facts, history) else 0
-        told = (await facts.query({"about": "totals"})).rows
-        # Every node has a copy of all shards. To ask their leaders would leave a gap when one of them dies.
+            left = left - 1 if await _fetch_history(stats, history) else 0
+        totals = (await stats.query({"about": "totals"})).rows
+        # Every node has a copy of all shards. Querying their leaders would leave a gap when one of them dies.
         shards = await count(queues_in(core, core.shards))
-        told.append([0, 0, 0, shards.ready, shards.unacked])
+        totals.append([0, 0, 0, shards.ready, shards.unacked])
         history.add(
-            Row(round(time.time(), 1), tuple([round(sum(column), 2) for column in zip(*told, strict=True)]))
+            Row(round(time.time(), 1), tuple([round(sum(column), 2) for column in zip(*totals, strict=True)]))
         )
         await asyncio.sleep(STEP_S)
 
 
-async def _learn(facts: ClusterStats, history: History) -> bool:
-    """Take over what the node with the longest memory knows. Returns whether some node has not answered."""
-    answer = await facts.query({"about": "history"})
-    by_node = groupby(answer.rows, itemgetter(0))
-    memories = [[Row(at_s, tuple(values)) for _, at_s, values in rows] for _, rows in by_node]
-    if memories:
-        history.take_over(min(memories))
-    return bool(answer.silent)
+async def _fetch_history(stats: ClusterStats, history: History) -> bool:
+    """Adopt the longest history of any node. Returns whether some node was unreachable."""
+    reported = await stats.query({"about": "history"})
+    by_node = groupby(reported.rows, itemgetter(0))
+    histories = [[Row(at_s, tuple(values)) for _, at_s, values in rows] for _, rows in by_node]
+    if histories:
+        history.take_over(min(histories))
+    return bool(reported.unreachable)

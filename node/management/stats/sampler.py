@@ -13,28 +13,28 @@ from node.session.counters import Traffic
 from node.system.cooperative import map_cooperatively
 
 
-async def sample_forever(core: NodeCore, here: LocalStats) -> None:
+async def sample_forever(core: NodeCore, local: LocalStats) -> None:
     """Sample at each multiple of `SAMPLE_S`, so that the samples of all nodes can be added."""
     last_s = 0
     while True:
         await asyncio.sleep(SAMPLE_S - time.time() % SAMPLE_S)
         now_s = round(time.time() / SAMPLE_S) * SAMPLE_S
         if now_s != last_s:  # a sleep can end a moment early by the wall clock
-            await sample(core, here, now_s)
+            await sample(core, local, now_s)
         last_s = now_s
 
 
-async def sample(core: NodeCore, here: LocalStats, now_s: int) -> None:
-    """One round, in pieces."""
-    samples, counters = here.samples, core.frontend.counters
+async def sample(core: NodeCore, local: LocalStats, now_s: int) -> None:
+    """One sampling round; cooperative."""
+    samples, counters = local.samples, core.frontend.counters
     samples.begin(now_s)
-    with suppress(OSError):  # no descriptor is left to read /proc with; the series of the node begins anew
-        process, churn = here.describe(), counters.churn.read(counters.churn)
-        samples.note(("node", process["name"]), (*[process[name] for name in PROCESS], *churn))
+    with suppress(OSError):  # no descriptor is left to read /proc with; the node's series restarts
+        process, churn = local.describe(), counters.churn.read(counters.churn)
+        samples.record(("node", process["name"]), (*[process[name] for name in PROCESS], *churn))
     counters.collect()
 
     def note(counters: tuple[Key, Traffic]) -> None:
-        samples.note(counters[0], Traffic.read(counters[1]))
+        samples.record(counters[0], Traffic.read(counters[1]))
 
     for kind, counted in (
         ("vhost", counters.vhosts),
@@ -52,7 +52,7 @@ async def _sample_lengths(core: NodeCore, samples: Samples, place: str, queues: 
     kind = f"{place} queue"
 
     def note(uid: int, ready: int, unacked: int, _consumers: int) -> None:
-        samples.note((kind, uid), (ready, unacked))
+        samples.record((kind, uid), (ready, unacked))
         record = core.metadata.topology.queue_by_uid(uid) if ready or unacked else None
         if record is not None:
             before = totals.get(record.vhost, (0, 0))
@@ -60,5 +60,5 @@ async def _sample_lengths(core: NodeCore, samples: Samples, place: str, queues: 
 
     await map_cooperatively(lambda queue: note(queue[1], *queue[0].counts(queue[1])), queues)
     await map_cooperatively(
-        lambda total: samples.note((f"{place} vhost", total[0]), total[1]), totals.items()
+        lambda total: samples.record((f"{place} vhost", total[0]), total[1]), totals.items()
     )

@@ -52,7 +52,7 @@ class TimeSeries:
         """Of its points."""
         return (len(self._times_s) + len(self._values)) * self._values.itemsize
 
-    def note(self, at_s: int, values: Values, size_bytes_max: int) -> None:
+    def record(self, at_s: int, values: Values, size_bytes_max: int) -> None:
         """Add a point, unless nothing has changed."""
         self.seen_s = at_s
         if values != self.newest:
@@ -87,7 +87,7 @@ class TimeSeries:
 class Samples:
     """All series of a node. What has never been anything but zero has none.
 
-    A round of sampling is `begin`, `note` for all that exists, and `end`.
+    A round of sampling is `begin`, `record` for all that exists, and `end`.
     """
 
     def __init__(self, budget_bytes: int = BUDGET_BYTES) -> None:
@@ -102,12 +102,12 @@ class Samples:
         return sum([series.size_bytes for series in self._series.values()])
 
     def begin(self, now_s: int) -> None:
-        """Begin a round. After the clock was set back, all begins anew."""
+        """Begin a round. If the clock was set back, all series are dropped."""
         if now_s < self._now_s:
             self._series, self._complete_s = {}, (0, 0)
         self._now_s = now_s
 
-    def note(self, key: Key, values: Values) -> None:
+    def record(self, key: Key, values: Values) -> None:
         """The values of this round."""
         series = self._series.get(key)
         if series is None:
@@ -117,7 +117,7 @@ class Samples:
             last_s = self._complete_s[1]
             series = TimeSeries(last_s, (0,) * len(values)) if last_s else TimeSeries(self._now_s, values)
             self._series[key] = series
-        series.note(self._now_s, values, self._budget_bytes // len(self._series))
+        series.record(self._now_s, values, self._budget_bytes // len(self._series))
 
     def end(self) -> None:
         """Evict the series of all that is gone."""

@@ -1,4 +1,4 @@
-"""How many messages go through the cluster and how many are in it, in a few numbers."""
+"""Aggregate message rates and queue depths."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from operator import itemgetter
@@ -18,7 +18,7 @@ Queues = Iterator[tuple[QueueMachine, int]]
 
 
 class Totals(NamedTuple):
-    """Messages that are ready, those that are unacked, and the consumers of so many queues."""
+    """Ready messages, unacked messages and consumers, summed over `queues` queues."""
 
     ready: int
     unacked: int
@@ -27,7 +27,7 @@ class Totals(NamedTuple):
 
 
 def led_queues(core: NodeCore) -> Queues:
-    """The queues of all groups that this node leads. Each queue of the cluster is told by one node."""
+    """The queues of the groups that this node leads. Each queue of the cluster is reported by one node."""
     return queues_in(core, [group for group in core.queues if core.host.all[group].leads])
 
 
@@ -53,7 +53,7 @@ def total(counted: Sequence[tuple[int, int, int]]) -> Totals:
 
 
 async def own_totals(core: NodeCore) -> list[float]:
-    """`COLUMNS` of what only this node knows: of its clients, and of the queues in its memory."""
+    """`COLUMNS` for what only this node knows: its clients' traffic and its transient queues."""
     now_ms = core.now_ms()
     stats = message_stats(
         add([traffic.counted(now_ms) for traffic in core.frontend.counters.vhosts.values()])

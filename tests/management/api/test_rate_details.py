@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from node.management.api import rate_details
-from node.management.api.responses.pagination import pick
+from node.management.api.responses.pagination import column_value
 from node.management.stats.cluster import ClusterStats, answer_peer
 from node.management.stats.sampler import sample
 from node.protocols.amqp091.wire import methods as m
@@ -40,7 +40,7 @@ def ask() -> Iterator[Asking]:
 
 def values(shown: Any, column: str) -> list[int]:
     item = shown[0] if isinstance(shown, list) else shown
-    return [each["sample"] for each in pick(item, f"{column}_details.samples")]
+    return [each["sample"] for each in column_value(item, f"{column}_details.samples")]
 
 
 @pytest.mark.parametrize(
@@ -55,7 +55,7 @@ def values(shown: Any, column: str) -> list[int]:
     ],
 )
 def test_number_of_messages_has_a_rate(ask: Asking, path: str, column: str, rate: float) -> None:
-    assert pick(ask("GET", path).json, f"{column}_details") == {"rate": rate}
+    assert column_value(ask("GET", path).json, f"{column}_details") == {"rate": rate}
 
 
 def test_newest_length_of_a_queue_is_that_of_now(ask: Asking) -> None:

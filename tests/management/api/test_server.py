@@ -64,7 +64,7 @@ def test_caller_is_told_when_no_majority_answers_a_login(monkeypatch: pytest.Mon
     answer = asking("PUT", "queues/%2F/q", {})
     assert (answer.status, answer.json["reason"]) == (
         503,
-        "no majority of the nodes answers; the change may still happen",
+        "no quorum responded; the change may still be applied",
     )
 
 

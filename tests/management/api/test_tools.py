@@ -7,7 +7,7 @@ from urllib.parse import quote
 
 import pytest
 
-from node.management.api.responses.pagination import pick
+from node.management.api.responses.pagination import column_value
 from node.management.stats.process import threads_max
 from node.protocols.amqp091.wire import methods as m
 from tests.management.api.client import Asking
@@ -28,7 +28,7 @@ def ask() -> Asking:
 
 def kinds(item: Any, columns: tuple[str, ...]) -> dict[str, type]:
     """Of which type each value is. Tools in Go take 5 for a count, and neither 5.0 nor "5"."""
-    return {column: type(pick(item, column)) for column in columns}
+    return {column: type(column_value(item, column)) for column in columns}
 
 
 def test_flower_shows_the_queues_of_its_workers(ask: Asking) -> None:

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from node.management.metrics.queues import CONSUMERS, READY, TOGETHER, lines
+from node.management.metrics.queues import BATCH_LINES, CONSUMERS, READY, lines
 from node.protocols.amqp091.wire import methods as m
 from tests.management.api.client import Asking
 
@@ -146,7 +146,7 @@ def test_latencies_are_histograms_in_seconds(asking: Asking) -> None:
 def test_event_loop_goes_on_between_a_few_queues() -> None:
     asking = Asking()
     client = asking.connect()
-    for number in range(2 * TOGETHER):
+    for number in range(2 * BATCH_LINES):
         client.send(1, m.QueueDeclare(queue=f"q{number}", durable=True))
     turns = 0
 

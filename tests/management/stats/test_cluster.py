@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 import pytest
 
-from node.management.stats import cluster as everywhere
+from node.management.stats import cluster as cluster_stats
 from node.management.stats.cluster import ClusterStats
 from tests.management.api.client import Asking
 
@@ -34,18 +34,18 @@ def _with_peer(use: Callable[[ClusterStats, Peer], object]) -> None:
 
 def test_frozen_node_is_waited_for_once(monkeypatch: pytest.MonkeyPatch) -> None:
     """The first question waits for it, the next ones hardly do, and once it answers it counts again."""
-    monkeypatch.setattr(everywhere, "TIMEOUT_S", 0.05)
-    monkeypatch.setattr(everywhere, "SILENT_S_MAX", 0)
+    monkeypatch.setattr(cluster_stats, "TIMEOUT_S", 0.05)
+    monkeypatch.setattr(cluster_stats, "RETRY_TIMEOUT_S", 0)
 
     async def use(cluster: ClusterStats, peer: Peer) -> None:
-        assert (await cluster.nodes()).silent == ["n2"]
-        monkeypatch.setattr(everywhere, "TIMEOUT_S", 60)
-        assert (await cluster.nodes()).silent == ["n2"]
+        assert (await cluster.nodes()).unreachable == ["n2"]
+        monkeypatch.setattr(cluster_stats, "TIMEOUT_S", 60)
+        assert (await cluster.nodes()).unreachable == ["n2"]
         peer.thaw.set()
         await asyncio.sleep(0)
         await asyncio.sleep(0)
         reported = await cluster.nodes()
-        assert (reported.silent, [row["name"] for row in reported.rows]) == ([], ["n1", "n2"])
+        assert (reported.unreachable, [row["name"] for row in reported.rows]) == ([], ["n1", "n2"])
 
     _with_peer(use)
 

@@ -11,7 +11,7 @@ KEY: Key = ("replicated queue", 1)
 def run(samples: Samples, at_s: int, ready: dict[Key, int]) -> None:
     samples.begin(at_s)
     for key, count in ready.items():
-        samples.note(key, (count, 0))
+        samples.record(key, (count, 0))
     samples.end()
 
 

@@ -1,7 +1,7 @@
-"""Reads the JSON of a request. Clients of the node need not wait for it, however long it is, and it has a bound.
+"""Parses a JSON body cooperatively, within limits on depth and on the number of values.
 
-Python's parser holds up the event loop until it is done, which takes seconds for 32 MiB of small values. So a long text
-is read in steps: Python's parser reads each text and each number, and lists and objects are put together here.
+`json.loads` would block the event loop for seconds on 32 MiB of small values. So a long body is parsed in steps:
+Python's scanner reads the scalars, and lists and objects are assembled here.
 """
 
 import json
@@ -21,7 +21,7 @@ VALUES_MAX: Final = 20_000
 VALUES_OF_ADMINISTRATOR_MAX: Final = 1_000_000
 """Definitions with 80,000 queues have fewer."""
 STEP: Final = 100
-"""So many values are read before somebody looks at the clock."""
+"""Values parsed between two checks of the time slice."""
 
 OnRepeated = Callable[[str], None] | None
 
@@ -30,7 +30,7 @@ _value = json.JSONDecoder().scan_once  # type: ignore[attr-defined]  # typeshed 
 
 
 class TooManyValues(Exception):
-    """The text may be right, but it is too much."""
+    """The JSON may be valid, but exceeds the limit on values."""
 
 
 class TooDeep(ValueError):
@@ -43,15 +43,14 @@ class TooDeep(ValueError):
 async def read_json(
     raw: bytes | bytearray, values_max: int = VALUES_MAX, on_repeated: OnRepeated = None
 ) -> Any:
-    """Read a text in JSON.
+    """Parse JSON.
 
     Args:
-        values_max: a short text may have more.
-        on_repeated: gets each key that its object has already. Then the first value counts, as in RabbitMQ.
-            None: the last one counts.
+        values_max: not enforced up to `SHORT_BYTES`.
+        on_repeated: called for each duplicate key; the first value then wins, as in RabbitMQ. None: the last wins.
 
     Raises:
-        ValueError: it is none.
+        ValueError: invalid JSON.
         TooDeep, TooManyValues
     """
     if len(raw) <= SHORT_BYTES:
@@ -72,17 +71,17 @@ async def read_json(
 
 
 def _make_object(on_repeated: OnRepeated, pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    made: dict[str, Any] = {}
+    result: dict[str, Any] = {}
     for key, value in pairs:
-        if on_repeated is not None and key in made:
+        if on_repeated is not None and key in result:
             on_repeated(key)
         else:
-            made[key] = value
-    return made
+            result[key] = value
+    return result
 
 
-class _Open:
-    """A list or an object that has not ended."""
+class _Container:
+    """A list or object whose closing bracket has not been reached."""
 
     __slots__ = ("_key", "_on_repeated", "_value", "end")
 
@@ -93,7 +92,7 @@ class _Open:
         self.end = end
 
     def begin(self, text: str, at: int) -> int:
-        """Go to where the next value begins; in an object, its key comes first."""
+        """Advance to the next value, reading its key first in an object."""
         if self.end == "}":
             if text[at : at + 1] != '"':
                 raise ValueError(f"there is no key at {at}")
@@ -113,9 +112,9 @@ class _Open:
 
 
 def _read(text: str, values_max: int, on_repeated: OnRepeated) -> Generator[None, None, Any]:
-    """Read the text in steps of a few values, and return what it says."""
-    whole: list[Any] = []
-    opened = [_Open(whole, "", on_repeated)]
+    """Parse the text, yielding every `STEP` values."""
+    root: list[Any] = []
+    stack = [_Container(root, "", on_repeated)]
     at = _skip(text, 0)
     for count in range(values_max):
         if count % STEP == 0:
@@ -124,32 +123,32 @@ def _read(text: str, values_max: int, on_repeated: OnRepeated) -> Generator[None
         if sign in ("[", "{"):
             value: Any
             value, end = ([], "]") if sign == "[" else ({}, "}")
-            opened[-1].put(value)
-            opened.append(_Open(value, end, on_repeated))
+            stack[-1].put(value)
+            stack.append(_Container(value, end, on_repeated))
             at = _skip(text, at + 1)
-            if len(opened) - 1 > JSON_DEPTH_MAX:
+            if len(stack) - 1 > JSON_DEPTH_MAX:
                 raise TooDeep
             if text[at : at + 1] != end:
-                at = opened[-1].begin(text, at)
+                at = stack[-1].begin(text, at)
                 continue
         else:
             value, at = _read_value(text, at)
-            opened[-1].put(value)
-        while len(opened) > 1 and text[at : at + 1] == opened[-1].end:
-            opened.pop()
+            stack[-1].put(value)
+        while len(stack) > 1 and text[at : at + 1] == stack[-1].end:
+            stack.pop()
             at = _skip(text, at + 1)
-        if len(opened) == 1:
+        if len(stack) == 1:
             if at != len(text):
                 raise ValueError(f"the value ends at {at}, and the text does not")
-            return whole[0]
+            return root[0]
         if text[at : at + 1] != ",":
             raise ValueError(f"there is no comma at {at}")
-        at = opened[-1].begin(text, _skip(text, at + 1))
+        at = stack[-1].begin(text, _skip(text, at + 1))
     raise TooManyValues(f"the body has more than {values_max} values")
 
 
 def _read_value(text: str, at: int) -> tuple[Any, int]:
-    """Read a text, a number or a word, and the blanks behind it."""
+    """Read a scalar and the whitespace after it."""
     try:
         value, at = _value(text, at)
     except StopIteration:
@@ -158,6 +157,6 @@ def _read_value(text: str, at: int) -> tuple[Any, int]:
 
 
 def _skip(text: str, at: int) -> int:
-    found = _blank.match(text, at)
-    assert found is not None, "it matches nothing, too"
-    return found.end()
+    match = _blank.match(text, at)
+    assert match is not None, "it also matches the empty string"
+    return match.end()

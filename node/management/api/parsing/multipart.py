@@ -1,7 +1,7 @@
-"""Finds the file in an upload of a form (RFC 7578), as `curl -F file=@definitions.json` sends it.
+"""Extracts the file from a multipart form (RFC 7578), as `curl -F file=@definitions.json` sends it.
 
-The body was read within its limit before. aiohttp's reader takes it from the socket, with no limit on what stands
-before and between the parts, and the parser of `email` would hold up the event loop for each line of a large file.
+The body has already been read within its limit. aiohttp's reader does not limit the preamble or the data between
+parts, and the `email` parser would block the event loop on a large file.
 """
 
 from collections.abc import Iterator
@@ -18,10 +18,10 @@ HEADERS_BYTES_MAX: Final = 8 << 10
 
 
 def uploaded_file(content_type: str, body: bytearray) -> bytearray:
-    """The field `file` of a form, or the whole body if it is no form. Other fields are ignored.
+    """The form field `file`, or the whole body if it is not a form.
 
     Raises:
-        RequestRefused: 400, the form is damaged, or has not exactly one such field.
+        ApiError: 400, the form is malformed or does not have exactly one such field.
     """
     header = Message()
     header["Content-Type"] = content_type
@@ -29,14 +29,14 @@ def uploaded_file(content_type: str, body: bytearray) -> bytearray:
     delimiter = f"--{boundary}".encode(errors="replace")
     if not boundary or delimiter not in body:
         return body
-    files = [place for name, place in _parts(body, delimiter) if name == FIELD]
+    files = [span for name, span in _parts(body, delimiter) if name == FIELD]
     if len(files) != 1:
         raise errors.bad_request(f"the form must have one field {FIELD!r}, and has {len(files)}")
     return body[files[0]]
 
 
 def _parts(body: bytearray, delimiter: bytes) -> Iterator[tuple[object, slice]]:
-    """The name of each field, and where its content stands."""
+    """The name of each field, and the slice of its content."""
     at = body.find(delimiter) + len(delimiter)
     for _ in range(PARTS_MAX + 1):
         if body.startswith(b"--", at):

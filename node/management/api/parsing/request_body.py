@@ -23,32 +23,32 @@ BULK_BYTES_PER_VALUE: Final = 100
 """An import takes some 400 bytes of memory for each value. Its body may have a tenth of the node's memory, so with one
 value for each 100 bytes of that it stays below half."""
 NOT_JSON: Final = "failed_to_parse_json"
-"""RabbitMQ's reason for definitions that it cannot read. The cause stands in the field `file` beside it."""
+"""RabbitMQ's reason for unparsable definitions. The cause goes into the field `file`."""
 IN_PARTS: Final = "; `warren definitions import` sends definitions of any size, in parts"
 
 
-async def read_content(request: web.Request, resource: Resource, call: ApiRequest) -> Any:
-    """See `ApiRequest.content`. A compressed body is refused: a small one can have the node unpack gigabytes.
+async def read_content(http: web.Request, resource: Resource, request: ApiRequest) -> Any:
+    """See `ApiRequest.content`. A compressed body is rejected: a small one can inflate to gigabytes.
 
     Raises:
-        RequestRefused: 413, the body is too large; 415, it is compressed; 400, it nests too deep or is cut short.
+        ApiError: 413, too large; 415, compressed; 400, nested too deep or truncated.
     """
-    if request.headers.get("Content-Encoding", "identity").lower() != "identity":
+    if http.headers.get("Content-Encoding", "identity").lower() != "identity":
         raise errors.ApiError(415, "bad_request", "the body must not be compressed")
-    bytes_max = request.client_max_size
-    values_max = VALUES_OF_ADMINISTRATOR_MAX if call.has_tag(Tag.ADMINISTRATOR) else VALUES_MAX
+    bytes_max = http.client_max_size
+    values_max = VALUES_OF_ADMINISTRATOR_MAX if request.has_tag(Tag.ADMINISTRATOR) else VALUES_MAX
     advice = ""
     if resource.is_bulk:
         # An export grows with what the cluster holds, and that grows with the memory of its nodes.
-        share_bytes = call.node.core.frontend.budget_bytes_max
+        share_bytes = request.node.core.frontend.budget_bytes_max
         bytes_max = max(bytes_max, share_bytes)
         values_max = max(values_max, share_bytes // BULK_BYTES_PER_VALUE)
         advice = IN_PARTS
-    raw = await _read(request, bytes_max)
+    raw = await _read(http, bytes_max)
     if raw is None:
         raise errors.ApiError(413, "bad_request", f"the body has more than {bytes_max} bytes{advice}")
     if resource.is_bulk:
-        raw = uploaded_file(request.headers.get("Content-Type", ""), raw)
+        raw = uploaded_file(http.headers.get("Content-Type", ""), raw)
     repeated: list[str] = []
     try:
         content = (
@@ -69,7 +69,7 @@ async def read_content(request: web.Request, resource: Resource, call: ApiReques
 
 
 def _cause(raw: bytearray, error: ValueError) -> str:
-    """Why a file is no JSON. The parser itself knows byte order marks, UTF-16 and UTF-32."""
+    """Why a file is not JSON. The parser itself handles byte order marks, UTF-16 and UTF-32."""
     if isinstance(error, UnicodeDecodeError):
         try:
             decode(raw, "the file")
@@ -78,13 +78,13 @@ def _cause(raw: bytearray, error: ValueError) -> str:
     return f"the file is not JSON: {error}"
 
 
-async def _read(request: web.Request, bytes_max: int) -> bytearray | None:
+async def _read(http: web.Request, bytes_max: int) -> bytearray | None:
     """The body. None: it is too large."""
-    if (request.content_length or 0) > bytes_max:
+    if (http.content_length or 0) > bytes_max:
         return None
     raw = bytearray()
     try:
-        async for chunk in request.content.iter_any():
+        async for chunk in http.content.iter_any():
             raw += chunk
             if len(raw) > bytes_max:
                 return None

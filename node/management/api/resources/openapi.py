@@ -1,8 +1,4 @@
-"""`/api/openapi.json`: a description of all resources for programs, in the words of OpenAPI.
-
-It is made of the resources themselves: of their paths, the types of their methods, their docstrings and what they say
-that they take. So a new resource is in it as soon as it is there.
-"""
+"""`/api/openapi.json`, generated from the resources: their paths, docstrings, return types and request models."""
 
 from collections.abc import Iterator, Mapping
 from functools import cache
@@ -20,72 +16,70 @@ from node.system.cooperative import map_cooperatively
 Operation = dict[str, Any]
 Schema = dict[str, Any]
 
-TEXT: Final[Schema] = {"type": "string"}
-WHOLE: Final[Schema] = {"type": "integer"}
+STRING: Final[Schema] = {"type": "string"}
+INTEGER: Final[Schema] = {"type": "integer"}
 OBJECT: Final[Schema] = {"type": "object"}
 OBJECTS: Final[Schema] = {"type": "array", "items": OBJECT}
 
-COLUMNS: Final = {"columns": TEXT}
-OF_LISTS: Final = COLUMNS | {
-    "page": WHOLE | {"minimum": 1, "maximum": 999_999_999},
-    "page_size": WHOLE | {"minimum": 1, "maximum": PAGE_SIZE_MAX},
-    "name": TEXT,
-    "use_regex": TEXT | {"description": "`true`: the name is a regular expression."},
-    "sort": TEXT,
-    "sort_reverse": TEXT | {"description": "`true`: the last one comes first."},
+COLUMNS: Final = {"columns": STRING}
+LIST_PARAMETERS: Final = COLUMNS | {
+    "page": INTEGER | {"minimum": 1, "maximum": 999_999_999},
+    "page_size": INTEGER | {"minimum": 1, "maximum": PAGE_SIZE_MAX},
+    "name": STRING,
+    "use_regex": STRING | {"description": "`true`: the name is a regular expression."},
+    "sort": STRING,
+    "sort_reverse": STRING | {"description": "`true`: descending order."},
     "format": {
         "enum": list(FORMATS),
-        "description": "For a file: all rows whose name matches, without pages.",
+        "description": "Export all rows that match `name`, unpaginated.",
     },
 }
-"""What every list takes."""
 COUNTS: Final = ("page", "page_count", "page_size", "item_count", "filtered_count", "total_count")
 PAGE: Final = OBJECT | {
-    "properties": {"items": OBJECTS} | dict.fromkeys(COUNTS, WHOLE),
+    "properties": {"items": OBJECTS} | dict.fromkeys(COUNTS, INTEGER),
     "required": ["items", *COUNTS],
 }
 LIST: Final = {"oneOf": [OBJECTS, {"$ref": "#/components/schemas/Page"}]}
 FIELDS: Final = OBJECT | {
-    "additionalProperties": TEXT,
-    "description": "What is wrong with single parts of the body.",
+    "additionalProperties": STRING,
+    "description": "Validation errors, by field of the body.",
 }
-REFUSAL: Final = OBJECT | {
-    "properties": {"error": TEXT, "reason": TEXT, "fields": FIELDS},
+ERROR: Final = OBJECT | {
+    "properties": {"error": STRING, "reason": STRING, "fields": FIELDS},
     "required": ["error", "reason"],
 }
-PARTS: Final[Mapping[str, Schema]] = {
+PATH_PARAMETERS: Final[Mapping[str, Schema]] = {
     "kind": {"enum": ["e", "q"]},
-    "port": WHOLE | {"minimum": 0, "maximum": 99_999},
-    "within": WHOLE | {"minimum": 0, "maximum": 9999},
+    "port": INTEGER | {"minimum": 0, "maximum": 99_999},
+    "within": INTEGER | {"minimum": 0, "maximum": 9999},
     "unit": {"enum": list(UNIT_DAYS)},
 }
-"""Parts of a path that are not just any name."""
+"""Those that are not free-form names."""
 ABOUT: Final = (
-    "Each part of a path is encoded, so `/` is `%2F`. Browsers and some libraries cannot send the parts `.` and `..`. "
-    "For things with such names, encode each part twice, and add `encoded=twice` to the query: "
+    "Segments are URL-encoded, so `/` is `%2F`. Browsers and some libraries cannot send the segments `.` and `..`. "
+    "For such names, encode each segment twice, and add `encoded=twice` to the query: "
     "`/api/queues/%252F/%252E%252E?encoded=twice`."
 )
-NOT_ALLOWED: Final = "The login is wrong, or this user may not do that."
-REFUSALS: Final = {
-    "400": "The request makes no sense.",
-    "404": "There is no such thing.",
+NOT_ALLOWED: Final = "Authentication failed, or the user is not authorized."
+ERRORS: Final = {
+    "400": "The request is invalid.",
+    "404": "Not found.",
     "412": "The virtual host is protected from deletion.",
-    "503": "No majority of the nodes answers.",
+    "503": "No quorum is reachable.",
 }
 
 
 class OpenApi(Resource, path="openapi.json"):
-    """This description."""
+    """The description of this API."""
 
-    async def get(self, call: ApiRequest) -> dict[str, Any]:  # noqa: ARG002  # the same for everybody
-        """A document of OpenAPI 3.1."""
+    async def get(self, request: ApiRequest) -> dict[str, Any]:  # noqa: ARG002  # the same for every caller
+        """Get it as an OpenAPI 3.1 document."""
         await map_cooperatively(_path, Resource.registered, at_once=1)
         return describe()
 
 
 @cache
 def describe() -> dict[str, Any]:
-    """All resources."""
     return {
         "openapi": "3.1.0",
         "info": {"title": "Warren", "version": node.__version__, "description": ABOUT},
@@ -96,12 +90,12 @@ def describe() -> dict[str, Any]:
                 "login": {"type": "http", "scheme": "basic"},
                 "token": {"type": "http", "scheme": "bearer"},
             },
-            "schemas": {"Page": PAGE, "Refusal": REFUSAL},
+            "schemas": {"Page": PAGE, "Refusal": ERROR},
             "responses": {
-                "401": {"description": f"{NOT_ALLOWED} Without a login, there is no body."},
+                "401": {"description": f"{NOT_ALLOWED} Without credentials there is no body."},
                 **{
                     status: _json(text, {"$ref": "#/components/schemas/Refusal"})
-                    for status, text in REFUSALS.items()
+                    for status, text in ERRORS.items()
                 },
             },
         },
@@ -112,47 +106,55 @@ def describe() -> dict[str, Any]:
 @cache
 def _path(resource: Resource) -> dict[str, Any]:
     names = [part[1:-1] for part in resource.parts if part.startswith("{")]
-    told: dict[str, Any] = {
-        "summary": _text(resource),
+    item: dict[str, Any] = {
+        "summary": _docstring(resource),
         "parameters": [
-            {"name": name, "in": "path", "required": True, "schema": PARTS.get(name, TEXT | {"minLength": 1})}
+            {
+                "name": name,
+                "in": "path",
+                "required": True,
+                "schema": PATH_PARAMETERS.get(name, STRING | {"minLength": 1}),
+            }
             for name in names
         ],
     }
     for method in METHODS:
         if hasattr(resource, method.lower()):
-            told[method.lower()] = _operation(resource, method)
-    return told
+            item[method.lower()] = _operation(resource, method)
+    return item
 
 
 def _operation(resource: Resource, method: str) -> Operation:
     function = getattr(type(resource), method.lower())
-    tag = resource.sees if method == "GET" else resource.changes
+    tag = resource.read_tag if method == "GET" else resource.write_tag
     inputs = INPUTS.get(function, Inputs())
-    kinds = _kinds(function)
+    kinds = _return_types(function)
     query = _schema(inputs.query)["properties"] if inputs.query is not None else {}
     query |= {
-        f"{prefix}_{end}": WHOLE | {"minimum": 1} for prefix in inputs.ranges for end in ("age", "incr")
+        f"{prefix}_{end}": INTEGER | {"minimum": 1} for prefix in inputs.ranges for end in ("age", "incr")
     }
     if Listing in kinds:
-        query |= OF_LISTS
+        query |= LIST_PARAMETERS
     elif dict in kinds and method == "GET":
         query |= COLUMNS
-    told: Operation = {
+    operation: Operation = {
         "operationId": f"{method.lower()}{resource.operation}",
         "tags": [resource.parts[0]],
-        "description": f"{_text(function)}\n\n{_who(tag)}",
+        "description": f"{_docstring(function)}\n\n{_required_tags(tag)}",
         "parameters": [{"name": name, "in": "query", "schema": schema} for name, schema in query.items()],
-        "responses": dict(_answers(kinds)) | _refused(kinds),
+        "responses": dict(_responses(kinds)) | _error_responses(kinds),
     }
     if resource.is_deprecated:
-        told["deprecated"] = True
+        operation["deprecated"] = True
     if inputs.body is not None:
         schema = _schema(inputs.body)
         is_required = bool(schema["required"]) or not inputs.body.may_be_empty
         schema["type"] = "object" if is_required else ["object", "null"]
-        told["requestBody"] = {"required": is_required, "content": {"application/json": {"schema": schema}}}
-    return told
+        operation["requestBody"] = {
+            "required": is_required,
+            "content": {"application/json": {"schema": schema}},
+        }
+    return operation
 
 
 def _schema(model: type[Model]) -> Schema:
@@ -166,27 +168,26 @@ def _schema(model: type[Model]) -> Schema:
     return {"properties": properties, "required": schema.get("required", [])}
 
 
-def _text(described: object) -> str:
-    """A docstring in one line."""
+def _docstring(described: object) -> str:
+    """On one line."""
     return " ".join((described.__doc__ or "").split())
 
 
-def _who(tag: Tag) -> str:
+def _required_tags(tag: Tag) -> str:
     return f"For users with one of these tags: {', '.join(sorted(tag.holders))}."
 
 
-def _kinds(function: Any) -> list[Any]:
-    """The types of what a method returns."""
+def _return_types(function: Any) -> list[Any]:
     returned = get_type_hints(function)["return"]
     members = get_args(returned) if get_origin(returned) in (Union, UnionType) else (returned,)
     return [get_origin(member) or member for member in members]
 
 
-def _answers(kinds: list[Any]) -> Iterator[tuple[str, Any]]:
+def _responses(kinds: list[Any]) -> Iterator[tuple[str, Any]]:
     for kind in kinds:
         if kind is Listing:
-            answer = _json("A list, or a page of it.", LIST)
-            yield "200", answer | {"content": answer["content"] | {"text/csv": {"schema": TEXT}}}
+            response = _json("A list, or a page of it.", LIST)
+            yield "200", response | {"content": response["content"] | {"text/csv": {"schema": STRING}}}
         elif kind is dict:
             yield "200", _json("An object.", OBJECT)
         elif kind in (list, LargeRows):
@@ -197,23 +198,23 @@ def _answers(kinds: list[Any]) -> Iterator[tuple[str, Any]]:
             yield (
                 "200",
                 {
-                    "description": "Events for as long as a connection lasts.",
+                    "description": "Server-sent events.",
                     "content": {"text/event-stream": {}},
                 },
             )
         elif kind is Created:
-            yield "201", {"description": "It is new."}
+            yield "201", {"description": "Created."}
         elif kind is NoneType:
-            yield "204", {"description": "It is done."}
+            yield "204", {"description": "No content."}
 
 
-def _refused(kinds: list[Any]) -> dict[str, Any]:
-    refusals: dict[str, Any] = {
-        status: {"$ref": f"#/components/responses/{status}"} for status in ("401", *REFUSALS)
+def _error_responses(kinds: list[Any]) -> dict[str, Any]:
+    responses: dict[str, Any] = {
+        status: {"$ref": f"#/components/responses/{status}"} for status in ("401", *ERRORS)
     }
     if Failed in kinds:
-        refusals["503"] = _json("It is not well.", OBJECT)
-    return refusals
+        responses["503"] = _json("The check failed.", OBJECT)
+    return responses
 
 
 def _json(text: str, schema: Schema) -> dict[str, Any]:

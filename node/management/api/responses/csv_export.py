@@ -1,7 +1,7 @@
-"""Lists as CSV, for spreadsheets.
+"""Lists as CSV, escaped against formula injection.
 
-Names come from strangers. A spreadsheet takes a text such as `=HYPERLINK(...)` for a formula, and works it out. So each
-such text gets a `'` before it, also after a letter that some spreadsheets take for the border between two cells.
+Names are untrusted, and a spreadsheet evaluates a cell such as `=HYPERLINK(...)`. So a `'` is inserted before a
+formula sign at the start of a value, and after any character that some spreadsheets treat as a separator.
 """
 
 import csv
@@ -10,28 +10,25 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
-from node.management.api.responses.json_writer import dump, join, taken
-from node.management.api.responses.pagination import pick
+from node.management.api.responses.json_writer import drain, dump, join
+from node.management.api.responses.pagination import column_value
 from node.system.cooperative import map_cooperatively
 
 _FORMULA: Final = re.compile('(^|[,;|\t\r\n])([ "]*)(?=[=+@\uff1d\uff0b\uff20\uff0d-])')
-"""The beginning of a formula. Some languages write the signs with other letters."""
+"""The start of a formula, including the full-width signs."""
 
 
-async def make_csv(made: Iterable[Mapping[str, Any]], columns: str) -> bytes:
-    """A line with the names of the columns, and one for each row.
-
-    Args:
-        made: the rows. Each is read once.
-        columns: their names, with commas between; empty: all that a row has.
-    """
+async def make_csv(items: Iterable[Mapping[str, Any]], columns: str) -> bytes:
+    """A header line and one line per row. `columns` is comma-separated; empty: all keys of all rows."""
     names = columns.split(",")
     if not columns:
-        rows = await map_cooperatively(lambda row: row, made)
-        known: dict[str, None] = {}
-        await map_cooperatively(lambda row: known.update(dict.fromkeys(row)), rows)
-        names, made = list(known), taken(rows)
-    lines = await map_cooperatively(lambda row: _line([pick(row, name) for name in names]), made, at_once=1)
+        rows = await map_cooperatively(lambda row: row, items)
+        keys: dict[str, None] = {}
+        await map_cooperatively(lambda row: keys.update(dict.fromkeys(row)), rows)
+        names, items = list(keys), drain(rows)
+    lines = await map_cooperatively(
+        lambda row: _line([column_value(row, name) for name in names]), items, at_once=1
+    )
     return await join([_line(names), *lines])
 
 

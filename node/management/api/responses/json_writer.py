@@ -1,7 +1,7 @@
-"""Makes JSON of answers while the clients of the node go on.
+"""Encodes JSON responses cooperatively.
 
-An answer may have 100,000 rows. So it has an iterator in place of a long list. Each row is made when its turn comes,
-and is gone when it has become text. Python would otherwise look for garbage among all of them, which takes long.
+A response may have 100,000 rows, so it holds an iterator instead of a list. Each row is built when it is encoded and
+freed right after; keeping all of them alive would cause long GC pauses.
 """
 
 import asyncio
@@ -14,27 +14,27 @@ from typing import Any, Final, TypeVar
 from node.message.field_types import shown_bytes
 from node.system.cooperative import yield_if_due
 
-TOGETHER: Final = 10
-"""So many rows become text together, before somebody looks at the clock."""
+BATCH_ROWS: Final = 10
+"""Rows encoded between two checks of the time slice."""
 LONG_BYTES: Final = 1 << 20
-"""It takes long to join so many bytes. So Python does it in another thread, and clients need not wait."""
+"""From this size on, parts are joined in a thread."""
 Row = TypeVar("Row")
 
 
-def taken(rows: list[Row]) -> Iterator[Row]:
-    """Each row of a list that nobody else needs. The list forgets it, so its memory is free as soon as it is used."""
+def drain(rows: list[Row]) -> Iterator[Row]:
+    """Consume a list, so that each row is freed as soon as it has been used."""
     rows.reverse()
     while rows:
         yield rows.pop()
 
 
 async def encode_json(value: Any) -> bytes:
-    """Make JSON. An iterator becomes a list; None in it stands for something that does not belong to the answer."""
+    """An iterator is encoded as a list; None in it stands for a filtered-out row."""
     return await join(await _parts(value))
 
 
 async def stream_json(rows: Iterator[Any]) -> AsyncIterator[bytes]:
-    """Make a list in JSON, row by row. A row is made only when the one before it has gone to the reader."""
+    """A JSON list, row by row. A row is built only after the previous one has been sent."""
     yield b"["
     for number, row in enumerate(map(dump, rows)):
         yield b"," + row if number else row
@@ -43,14 +43,13 @@ async def stream_json(rows: Iterator[Any]) -> AsyncIterator[bytes]:
 
 
 async def join(parts: Sequence[bytes | memoryview]) -> bytes:
-    """Put the parts of an answer together."""
     if sum(map(len, parts)) < LONG_BYTES:
         return b"".join(parts)
     return await asyncio.to_thread(b"".join, parts)
 
 
 async def _parts(value: Any) -> list[bytes | memoryview]:
-    """JSON in parts. What is long is read piece by piece, also in an object."""
+    """JSON in parts. Long lists and objects are encoded incrementally, also inside an object."""
     if isinstance(value, Iterator):
         return await _list(value, has_gaps=True)
     if isinstance(value, list) and _is_long(value):
@@ -65,20 +64,20 @@ async def _parts(value: Any) -> list[bytes | memoryview]:
 
 
 def _is_long(value: Any) -> bool:
-    return isinstance(value, Iterator) or (isinstance(value, list | dict) and len(value) > TOGETHER)
+    return isinstance(value, Iterator) or (isinstance(value, list | dict) and len(value) > BATCH_ROWS)
 
 
 async def _list(rows: Iterator[Any], *, has_gaps: bool) -> list[bytes | memoryview]:
     parts: list[bytes | memoryview] = [b"["]
-    while some := list(islice(rows, TOGETHER)):
-        if there := [row for row in some if row is not None] if has_gaps else some:
-            parts += [b"," if len(parts) > 1 else b"", memoryview(dump(there))[1:-1]]
+    while batch := list(islice(rows, BATCH_ROWS)):
+        if present := [row for row in batch if row is not None] if has_gaps else batch:
+            parts += [b"," if len(parts) > 1 else b"", memoryview(dump(present))[1:-1]]
         await yield_if_due()
     return [*parts, b"]"]
 
 
 def dump(value: Any) -> bytes:
-    """JSON in one go. What JSON lacks becomes text: bytes, and numbers that are not finite."""
+    """Encode in one step. Bytes and non-finite numbers, which JSON lacks, become strings."""
     try:
         return json.dumps(value, separators=(",", ":"), default=_plain, allow_nan=False).encode()
     except ValueError:
@@ -86,7 +85,7 @@ def dump(value: Any) -> bytes:
 
 
 def _finite(value: Any) -> Any:
-    """The same with texts for infinite numbers and for NaN, which tables of AMQP may hold and JSON may not."""
+    """Replace infinities and NaN, which AMQP tables allow and JSON does not, with strings."""
     if isinstance(value, dict):
         return {name: _finite(each) for name, each in value.items()}
     if isinstance(value, list | tuple):

@@ -1,4 +1,4 @@
-"""Sends the answers to some questions again and again, as server-sent events, whenever they have changed."""
+"""Polls a set of responses, and sends each as a server-sent event whenever it has changed."""
 
 import asyncio
 import json
@@ -9,57 +9,53 @@ from typing import Final
 from aiohttp import web
 
 EVERY_S: Final = 3.0
-"""From one round of questions to the next, at least."""
+"""The minimum interval between polls."""
 SHARE_MAX: Final = 0.007
-"""What one stream may take of a processor. With 10,000 queues, a round costs more, and the next one comes later."""
+"""The CPU share of one stream. With 10,000 queues a poll costs more, so the next one comes later."""
 STREAM_S: Final = 25.0
-"""Then the stream ends, and its reader asks for a new one with a login. A connection is cut soon after that."""
+"""The client then reconnects and authenticates again. Shorter than the HTTP connection timeout."""
 HEADERS: Final = {
     "Content-Type": "text/event-stream",
     "Cache-Control": "no-store",
     "X-Accel-Buffering": "no",  # a proxy must not wait for the end
 }
-Answers = Callable[[], Awaitable[Sequence[web.Response] | None]]
+Poll = Callable[[], Awaitable[Sequence[web.Response] | None]]
 
 
-async def stream_events(request: web.Request, answers: Answers) -> web.StreamResponse:
-    """Answer a request with a stream.
-
-    Args:
-        answers: gives those of one round. None: the login is no longer valid, and the stream ends.
-    """
+async def stream_events(request: web.Request, poll: Poll) -> web.StreamResponse:
+    """Stream the results of `poll`, until it returns None because the credentials are no longer valid."""
     response = web.StreamResponse(headers=HEADERS)
     response.force_close()
     await response.prepare(request)
     now_s = asyncio.get_running_loop().time
     end_s, next_s = now_s() + STREAM_S, now_s() + EVERY_S
-    told: dict[int, bytes] = {}
+    sent: dict[int, bytes] = {}
     try:
         while now_s() < end_s:
-            # A reader who hears nothing at all knows that something is wrong, and a reader who is gone is noticed.
+            # A keep-alive comment, so that each side notices when the other is gone.
             await response.write(b":\n\n")
             await asyncio.sleep(min(EVERY_S, max(next_s - now_s(), 0)))
             if now_s() < next_s:
                 continue
             began_s = time.thread_time()
-            found = await answers()
-            if found is None:
+            responses = await poll()
+            if responses is None:
                 break
-            for number, answer in enumerate(found):
-                event = _event(number, answer)
-                if told.get(number) != event:
-                    told[number] = event
+            for number, polled in enumerate(responses):
+                event = _event(number, polled)
+                if sent.get(number) != event:
+                    sent[number] = event
                     await response.write(event)
             await response.write(b"event: round\ndata:\n\n")
-            # Others were served meanwhile, too. So the rounds become rare while the node has much to do.
+            # This includes other work on the loop, so polls back off while the node is busy.
             next_s = now_s() + max(EVERY_S, (time.thread_time() - began_s) / SHARE_MAX)
         await response.write_eof()
     except ConnectionError:
-        pass  # the reader has gone
+        pass  # the client disconnected
     return response
 
 
-def _event(number: int, answer: web.Response) -> bytes:
-    body = answer.body if isinstance(answer.body, bytes) else b""
-    head = json.dumps([number, answer.status])[:-1].encode()
+def _event(number: int, polled: web.Response) -> bytes:
+    body = polled.body if isinstance(polled.body, bytes) else b""
+    head = json.dumps([number, polled.status])[:-1].encode()
     return b"event: answer\ndata: " + head + b"," + (body or b"null") + b"]\n\n"

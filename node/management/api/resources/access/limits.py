@@ -1,4 +1,4 @@
-"""`/api/user-limits` and `/api/vhost-limits`: how many connections, channels and queues there may be, and more."""
+"""`/api/user-limits` and `/api/vhost-limits`: limits on connections, channels, queues, publish rate and storage."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -12,84 +12,84 @@ from node.management.api.resource import Resource
 from node.management.api.resources.access.users import find_user
 from node.management.api.responses.pagination import Listing
 
-ONLY = Tag.ADMINISTRATOR
+ADMIN = Tag.ADMINISTRATOR
 
 
 class LimitBody(Model):
     value: int
 
 
-class UserLimits(Resource, path="user-limits", sees=ONLY):
-    """The limits of all users that have some."""
+class UserLimits(Resource, path="user-limits", read_tag=ADMIN):
+    """User limits."""
 
-    async def get(self, call: ApiRequest) -> Listing[Any]:
-        """A list."""
-        return _list(Scope.USER, call.node.core.metadata.limits.all(Scope.USER))
+    async def get(self, request: ApiRequest) -> Listing[Any]:
+        """List the limits of all users that have any."""
+        return _list(Scope.USER, request.node.core.metadata.limits.all(Scope.USER))
 
 
 class LimitsOfUser(Resource, path="user-limits/{user}"):
-    """The limits of a user, whom they concern."""
+    """The limits of one user."""
 
-    async def get(self, call: ApiRequest) -> Listing[Any]:
-        """A list of one item, or of none."""
-        if call["user"] != call.caller.name:
-            call.require_tag(ONLY)
-        return _one(call, Scope.USER, find_user(call).name)
+    async def get(self, request: ApiRequest) -> Listing[Any]:
+        """Get them as a list of zero or one item. Only administrators may read another user's."""
+        if request["user"] != request.caller.name:
+            request.require_tag(ADMIN)
+        return _list_one(request, Scope.USER, find_user(request).name)
 
 
-class OneUserLimit(Resource, path="user-limits/{user}/{limit}", changes=ONLY):
+class OneUserLimit(Resource, path="user-limits/{user}/{limit}", write_tag=ADMIN):
     """`max-connections`, `max-channels` or `max-publish-rate` of a user."""
 
     @takes(LimitBody)
-    async def put(self, call: ApiRequest) -> None:
-        """Set it to the `value` of the body; a negative value is no limit."""
-        await _set(call, Scope.USER, find_user(call).name, call.body(LimitBody).value)
+    async def put(self, request: ApiRequest) -> None:
+        """Set the limit to `value`; a negative value means unlimited."""
+        await _set(request, Scope.USER, find_user(request).name, request.body(LimitBody).value)
 
-    async def delete(self, call: ApiRequest) -> None:
-        """Lift it."""
-        await _set(call, Scope.USER, find_user(call).name, None)
+    async def delete(self, request: ApiRequest) -> None:
+        """Clear the limit."""
+        await _set(request, Scope.USER, find_user(request).name, None)
 
 
-class VhostLimits(Resource, path="vhost-limits", sees=ONLY):
-    """The limits of all virtual hosts that have some."""
+class VhostLimits(Resource, path="vhost-limits", read_tag=ADMIN):
+    """Virtual host limits."""
 
-    async def get(self, call: ApiRequest) -> Listing[Any]:
-        """A list."""
-        return _list(Scope.VHOST, call.node.core.metadata.limits.all(Scope.VHOST))
+    async def get(self, request: ApiRequest) -> Listing[Any]:
+        """List the limits of all virtual hosts that have any."""
+        return _list(Scope.VHOST, request.node.core.metadata.limits.all(Scope.VHOST))
 
 
 class LimitsOfVhost(Resource, path="vhost-limits/{vhost}"):
-    """The limits of a virtual host, for all who may enter it."""
+    """The limits of one virtual host."""
 
-    async def get(self, call: ApiRequest) -> Listing[Any]:
-        """A list of one item, or of none."""
-        return _one(call, Scope.VHOST, call.vhost)
+    async def get(self, request: ApiRequest) -> Listing[Any]:
+        """Get them as a list of zero or one item."""
+        return _list_one(request, Scope.VHOST, request.vhost)
 
 
-class OneVhostLimit(Resource, path="vhost-limits/{vhost}/{limit}", changes=ONLY):
+class OneVhostLimit(Resource, path="vhost-limits/{vhost}/{limit}", write_tag=ADMIN):
     """`max-connections`, `max-queues`, `max-publish-rate` or `max-stored-bytes` of a virtual host."""
 
     @takes(LimitBody)
-    async def put(self, call: ApiRequest) -> None:
-        """Set it to the `value` of the body; a negative value is no limit."""
-        await _set(call, Scope.VHOST, call.vhost, call.body(LimitBody).value)
+    async def put(self, request: ApiRequest) -> None:
+        """Set the limit to `value`; a negative value means unlimited."""
+        await _set(request, Scope.VHOST, request.vhost, request.body(LimitBody).value)
 
-    async def delete(self, call: ApiRequest) -> None:
-        """Lift it."""
-        await _set(call, Scope.VHOST, call.vhost, None)
+    async def delete(self, request: ApiRequest) -> None:
+        """Clear the limit."""
+        await _set(request, Scope.VHOST, request.vhost, None)
 
 
-async def _set(call: ApiRequest, scope: Scope, name: str, value: int | None) -> None:
-    await call.require(Behaviour.RELEASE_0_3)
-    limits = {call["limit"]: value}
-    await call.change(
+async def _set(request: ApiRequest, scope: Scope, name: str, value: int | None) -> None:
+    await request.require(Behaviour.RELEASE_0_3)
+    limits = {request["limit"]: value}
+    await request.change(
         f"{scope.value} {name!r}: limits {limits}",
         lambda request_id: changes.set_limits(request_id, scope, name, limits),
     )
 
 
-def _one(call: ApiRequest, scope: Scope, name: str) -> Listing[Any]:
-    limits = call.node.core.metadata.limits.of(scope, name)
+def _list_one(request: ApiRequest, scope: Scope, name: str) -> Listing[Any]:
+    limits = request.node.core.metadata.limits.of(scope, name)
     return _list(scope, {name: limits} if limits else {})
 
 

@@ -22,9 +22,9 @@ class NamesBody(Model):
 class OwnPermissions(Resource, path="whoami/permissions"):
     """The caller's permissions."""
 
-    async def get(self, call: ApiRequest) -> Listing[Any]:
+    async def get(self, request: ApiRequest) -> Listing[Any]:
         """The patterns for each vhost in which the caller has permissions. A token's scopes are shown as patterns."""
-        rows = await map_cooperatively(lambda vhost: _patterns(call, vhost), call.open_vhosts())
+        rows = await map_cooperatively(lambda vhost: _patterns(request, vhost), request.open_vhosts())
         return Listing([row for row in rows if row is not None])
 
 
@@ -32,29 +32,29 @@ class OwnPermissionsCheck(Resource, path="whoami/permissions/{vhost}"):
     """The caller's permissions, applied to names of queues and exchanges."""
 
     @takes(NamesBody)
-    async def post(self, call: ApiRequest) -> dict[str, list[str]]:
+    async def post(self, request: ApiRequest) -> dict[str, list[str]]:
         """Which of the `names` the caller may configure, write and read. They need not exist; nothing changes."""
-        vhost, names = call.vhost, call.body(NamesBody).names
+        vhost, names = request.vhost, request.body(NamesBody).names
         if len(names) > NAMES_MAX or any(len(name) > NAME_CHARS_MAX for name in names):
             raise errors.bad_request(f"names must be a list of at most {NAMES_MAX} queue or exchange names")
-        identity = Identity(call.caller.name, call.caller.grant)
+        identity = Identity(request.caller.name, request.caller.grant)
         allowed: dict[str, list[str]] = {action: [] for action in ACTIONS}
 
         def check(name: str) -> None:
             for action in ACTIONS:
-                if access_error(call.node.core, identity, vhost, action, kind="queue", name=name) is None:
+                if access_error(request.node.core, identity, vhost, action, kind="queue", name=name) is None:
                     allowed[action].append(name)
 
         await map_cooperatively(check, names)
         return allowed
 
 
-def _patterns(call: ApiRequest, vhost: str) -> dict[str, str] | None:
-    grant = call.caller.grant
+def _patterns(request: ApiRequest, vhost: str) -> dict[str, str] | None:
+    grant = request.caller.grant
     if grant is not None:
         patterns = {action: grant.pattern(action, vhost) for action in ACTIONS}
         return {"vhost": vhost, **patterns} if grant.may_enter(vhost) else None
-    permission = call.node.core.metadata.accounts.permission(call.caller.name, vhost)
+    permission = request.node.core.metadata.accounts.permission(request.caller.name, vhost)
     if permission is None:
         return None
     return {"vhost": vhost, **{action: getattr(permission, action) for action in ACTIONS}}

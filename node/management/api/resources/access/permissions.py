@@ -15,7 +15,7 @@ from node.management.api.resource import Created, Resource
 from node.management.api.resources.access.users import find_user
 from node.management.api.responses.pagination import Listing
 
-ONLY = Tag.ADMINISTRATOR
+ADMIN = Tag.ADMINISTRATOR
 Row = tuple[str, str, Permission]
 
 
@@ -25,85 +25,85 @@ class PermissionBody(Model):
     read: str
 
 
-class Permissions(Resource, path="permissions", sees=ONLY):
-    """All permissions."""
+class Permissions(Resource, path="permissions", read_tag=ADMIN):
+    """Permissions."""
 
-    async def get(self, call: ApiRequest) -> Listing[Any]:
-        """A list."""
-        return _list(call.node.core.metadata.accounts.permissions())
+    async def get(self, request: ApiRequest) -> Listing[Any]:
+        """List those of all users in all virtual hosts."""
+        return _list(request.node.core.metadata.accounts.permissions())
 
 
-class PermissionsOfUser(Resource, path="users/{user}/permissions", sees=ONLY):
+class PermissionsOfUser(Resource, path="users/{user}/permissions", read_tag=ADMIN):
     """The permissions of a user."""
 
-    async def get(self, call: ApiRequest) -> Listing[Any]:
-        """A list."""
-        name = find_user(call).name
-        return _list(row for row in call.node.core.metadata.accounts.permissions() if row[0] == name)
+    async def get(self, request: ApiRequest) -> Listing[Any]:
+        """List them for all virtual hosts."""
+        name = find_user(request).name
+        return _list(row for row in request.node.core.metadata.accounts.permissions() if row[0] == name)
 
 
-class PermissionsOfVhost(Resource, path="vhosts/{vhost}/permissions", sees=ONLY):
+class PermissionsOfVhost(Resource, path="vhosts/{vhost}/permissions", read_tag=ADMIN):
     """The permissions in a virtual host."""
 
-    async def get(self, call: ApiRequest) -> Listing[Any]:
-        """A list."""
-        vhost = call.vhost
-        return _list(row for row in call.node.core.metadata.accounts.permissions() if row[1] == vhost)
+    async def get(self, request: ApiRequest) -> Listing[Any]:
+        """List them for all users."""
+        vhost = request.vhost
+        return _list(row for row in request.node.core.metadata.accounts.permissions() if row[1] == vhost)
 
 
-class OnePermission(Resource, path="permissions/{vhost}/{user}", sees=ONLY, changes=ONLY):
-    """What one user may do in one virtual host."""
+class OnePermission(Resource, path="permissions/{vhost}/{user}", read_tag=ADMIN, write_tag=ADMIN):
+    """The permissions of one user in one virtual host."""
 
-    async def get(self, call: ApiRequest) -> dict[str, Any]:
-        """The same as in the lists."""
-        return _show((call["user"], call["vhost"], _find(call)))
+    async def get(self, request: ApiRequest) -> dict[str, Any]:
+        """Get the configure, write and read patterns."""
+        return _show((request["user"], request["vhost"], _find(request)))
 
     @takes(PermissionBody)
-    async def put(self, call: ApiRequest) -> Created | None:
+    async def put(self, request: ApiRequest) -> Created | None:
         """Set all three patterns."""
-        body = call.body(PermissionBody)
+        body = request.body(PermissionBody)
         patterns = body.configure, body.write, body.read
-        user, vhost = user_and_vhost(call)
-        await check_patterns(call, patterns)
-        is_new = call.node.core.metadata.accounts.permission(user, vhost) is None
-        await call.change(
+        user, vhost = user_and_vhost(request)
+        await check_patterns(request, patterns)
+        is_new = request.node.core.metadata.accounts.permission(user, vhost) is None
+        await request.change(
             f"user {user!r} in vhost {vhost!r}: {Permission(*patterns)}",
             lambda request_id: changes.set_permissions(request_id, user, vhost, *patterns),
         )
         return Created() if is_new else None
 
-    async def delete(self, call: ApiRequest) -> None:
-        """Close the virtual host to the user."""
-        _find(call)
-        user, vhost = call["user"], call["vhost"]
-        await call.change(
+    async def delete(self, request: ApiRequest) -> None:
+        """Revoke the user's access to the virtual host."""
+        _find(request)
+        user, vhost = request["user"], request["vhost"]
+        await request.change(
             f"user {user!r} in vhost {vhost!r}: no permissions",
             lambda request_id: changes.clear_permissions(request_id, user, vhost),
         )
 
 
-async def check_patterns(call: ApiRequest, patterns: Sequence[str]) -> None:
-    """Raise 406 unless all nodes can read these patterns of a permission."""
+async def check_patterns(request: ApiRequest, patterns: Sequence[str]) -> None:
+    """Raise 406 unless every node can compile these permission patterns."""
     for pattern in patterns:
-        await asyncio.to_thread(check_pattern, pattern)  # the table is kept for the command
+        await asyncio.to_thread(check_pattern, pattern)  # caches the automaton for the command
     if needs_new_syntax(*patterns):
-        await call.require(Behaviour.RABBITMQ_4)
+        await request.require(Behaviour.RABBITMQ_4)
 
 
-def user_and_vhost(call: ApiRequest) -> tuple[str, str]:
-    """Those of the path. Raises 400 if one of them is absent, as RabbitMQ does here."""
-    metadata = call.node.core.metadata
-    user, vhost = call["user"], call["vhost"]
+def user_and_vhost(request: ApiRequest) -> tuple[str, str]:
+    """From the path. Raises 400, not 404, if either does not exist, as RabbitMQ does."""
+    metadata = request.node.core.metadata
+    user, vhost = request["user"], request["vhost"]
     if metadata.accounts.user(user) is None or metadata.topology.exchange(vhost, "") is None:
         raise errors.bad_request("vhost_or_user_not_found")
     return user, vhost
 
 
-def _find(call: ApiRequest) -> Permission:
-    found = call.node.core.metadata.accounts.permission(call["user"], call["vhost"])
-    if found is None:
+def _find(request: ApiRequest) -> Permission:
+    permission = request.node.core.metadata.accounts.permission(request["user"], request["vhost"])
+    if permission is None:
         raise errors.not_found()
-    return found
+    return permission
 
 
 def _list(rows: Iterable[Row]) -> Listing[Row]:

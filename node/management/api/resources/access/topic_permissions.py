@@ -16,7 +16,7 @@ from node.management.api.resources.access.permissions import check_patterns, use
 from node.management.api.resources.access.users import find_user
 from node.management.api.responses.pagination import Listing
 
-ONLY = Tag.ADMINISTRATOR
+ADMIN = Tag.ADMINISTRATOR
 Row = tuple[str, str, str, TopicPermission]
 
 
@@ -26,95 +26,101 @@ class TopicPermissionBody(Model):
     read: str
 
 
-class TopicPermissions(Resource, path="topic-permissions", sees=ONLY):
-    """All topic permissions."""
+class TopicPermissions(Resource, path="topic-permissions", read_tag=ADMIN):
+    """Topic permissions."""
 
-    async def get(self, call: ApiRequest) -> Listing[Any]:
-        """A list."""
-        return _list(_rows(call, lambda _: True))
+    async def get(self, request: ApiRequest) -> Listing[Any]:
+        """List those of all users in all virtual hosts."""
+        return _list(_rows(request, lambda _: True))
 
 
-class TopicPermissionsOfUser(Resource, path="users/{user}/topic-permissions", sees=ONLY):
+class TopicPermissionsOfUser(Resource, path="users/{user}/topic-permissions", read_tag=ADMIN):
     """The topic permissions of a user."""
 
-    async def get(self, call: ApiRequest) -> Listing[Any]:
-        """A list."""
-        name = find_user(call).name
-        return _list(_rows(call, lambda row: row[0] == name))
+    async def get(self, request: ApiRequest) -> Listing[Any]:
+        """List them for all virtual hosts."""
+        name = find_user(request).name
+        return _list(_rows(request, lambda row: row[0] == name))
 
 
-class TopicPermissionsOfVhost(Resource, path="vhosts/{vhost}/topic-permissions", sees=ONLY):
+class TopicPermissionsOfVhost(Resource, path="vhosts/{vhost}/topic-permissions", read_tag=ADMIN):
     """The topic permissions in a virtual host."""
 
-    async def get(self, call: ApiRequest) -> Listing[Any]:
-        """A list."""
-        vhost = call.vhost
-        return _list(_rows(call, lambda row: row[1] == vhost))
+    async def get(self, request: ApiRequest) -> Listing[Any]:
+        """List them for all users."""
+        vhost = request.vhost
+        return _list(_rows(request, lambda row: row[1] == vhost))
 
 
-class TopicPermissionsThere(Resource, path="topic-permissions/{vhost}/{user}", sees=ONLY, changes=ONLY):
+class TopicPermissionsOfUserInVhost(
+    Resource,
+    operation="TopicPermissionsThere",
+    path="topic-permissions/{vhost}/{user}",
+    read_tag=ADMIN,
+    write_tag=ADMIN,
+):
     """The topic permissions of one user in one virtual host."""
 
-    async def get(self, call: ApiRequest) -> Listing[Any]:
-        """A list: one for each exchange."""
-        return _list(_found(call))
+    async def get(self, request: ApiRequest) -> Listing[Any]:
+        """List them, one per exchange."""
+        return _list(_find(request))
 
     @takes(TopicPermissionBody)
-    async def put(self, call: ApiRequest) -> Created | None:
-        """Set both patterns for the exchange that the body names."""
-        body = call.body(TopicPermissionBody)
+    async def put(self, request: ApiRequest) -> Created | None:
+        """Set the write and read patterns for `exchange`."""
+        body = request.body(TopicPermissionBody)
         exchange, write, read = body.exchange, body.write, body.read
         if len(check_unicode("exchange", exchange)) > NAME_BYTES_MAX:
             raise errors.bad_request(f"exchange has more than {NAME_BYTES_MAX} bytes")
-        user, vhost = user_and_vhost(call)
-        await call.require(Behaviour.RELEASE_0_3)
-        await check_patterns(call, [expand_variables(pattern, user, vhost) for pattern in (write, read)])
-        is_new = all(row[2] != exchange for row in _there(call))
-        await call.change(
+        user, vhost = user_and_vhost(request)
+        await request.require(Behaviour.RELEASE_0_3)
+        await check_patterns(request, [expand_variables(pattern, user, vhost) for pattern in (write, read)])
+        is_new = all(row[2] != exchange for row in _of_user_in_vhost(request))
+        await request.change(
             f"user {user!r} at exchange {exchange!r} in vhost {vhost!r}: {TopicPermission(write, read)}",
             lambda request_id: changes.set_topic_permission(request_id, user, vhost, exchange, write, read),
         )
         return Created() if is_new else None
 
-    async def delete(self, call: ApiRequest) -> None:
-        """Lift the bounds at all exchanges."""
-        _found(call)
-        await _clear(call, "")
+    async def delete(self, request: ApiRequest) -> None:
+        """Clear them for all exchanges."""
+        _find(request)
+        await _clear(request, "")
 
 
 class OneTopicPermission(
-    Resource, path="topic-permissions/{vhost}/{user}/{exchange}", sees=ONLY, changes=ONLY
+    Resource, path="topic-permissions/{vhost}/{user}/{exchange}", read_tag=ADMIN, write_tag=ADMIN
 ):
     """The topic permission of one user at one exchange."""
 
-    async def get(self, call: ApiRequest) -> dict[str, Any]:
-        """The same as in the lists."""
-        return _show(_found(call, call["exchange"])[0])
+    async def get(self, request: ApiRequest) -> dict[str, Any]:
+        """Get the write and read patterns."""
+        return _show(_find(request, request["exchange"])[0])
 
-    async def delete(self, call: ApiRequest) -> None:
-        """Lift the bounds at this exchange."""
-        _found(call, call["exchange"])
-        await _clear(call, call["exchange"])
-
-
-def _rows(call: ApiRequest, is_wanted: Callable[[Row], bool]) -> list[Row]:
-    return [row for row in call.node.core.metadata.accounts.topic_permissions() if is_wanted(row)]
+    async def delete(self, request: ApiRequest) -> None:
+        """Clear them."""
+        _find(request, request["exchange"])
+        await _clear(request, request["exchange"])
 
 
-def _there(call: ApiRequest) -> list[Row]:
-    return _rows(call, lambda row: row[:2] == (call["user"], call["vhost"]))
+def _rows(request: ApiRequest, matches: Callable[[Row], bool]) -> list[Row]:
+    return [row for row in request.node.core.metadata.accounts.topic_permissions() if matches(row)]
 
 
-def _found(call: ApiRequest, exchange: str = "") -> list[Row]:
-    rows = [row for row in _there(call) if exchange in {"", row[2]}]
+def _of_user_in_vhost(request: ApiRequest) -> list[Row]:
+    return _rows(request, lambda row: row[:2] == (request["user"], request["vhost"]))
+
+
+def _find(request: ApiRequest, exchange: str = "") -> list[Row]:
+    rows = [row for row in _of_user_in_vhost(request) if exchange in {"", row[2]}]
     if not rows:
         raise errors.not_found()
     return rows
 
 
-async def _clear(call: ApiRequest, exchange: str) -> None:
-    user, vhost = call["user"], call["vhost"]
-    await call.change(
+async def _clear(request: ApiRequest, exchange: str) -> None:
+    user, vhost = request["user"], request["vhost"]
+    await request.change(
         f"user {user!r} at exchange {exchange or 'any'!r} in vhost {vhost!r}: no topic permission",
         lambda request_id: changes.clear_topic_permissions(request_id, user, vhost, exchange),
     )

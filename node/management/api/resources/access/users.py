@@ -23,7 +23,7 @@ from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Created, Resource
 from node.management.api.responses.pagination import Listing
 
-ONLY = Tag.ADMINISTRATOR
+ADMIN = Tag.ADMINISTRATOR
 
 
 class UserBody(Model):
@@ -47,67 +47,72 @@ class BulkDeleteBody(Model):
     users: Strings
 
 
-class Users(Resource, path="users", sees=ONLY):
-    """All users."""
+class Users(Resource, path="users", read_tag=ADMIN):
+    """Users."""
 
-    async def get(self, call: ApiRequest) -> Listing[Any]:
-        """A list."""
-        return _list(call, list(call.node.core.metadata.accounts.users()))
+    async def get(self, request: ApiRequest) -> Listing[Any]:
+        """List them with their tags, limits and password hashes."""
+        return _list(request, list(request.node.core.metadata.accounts.users()))
 
 
-class UsersWithoutPermissions(Resource, path="users/without-permissions", sees=ONLY):
-    """The users that may enter no virtual host."""
+class UsersWithoutPermissions(Resource, path="users/without-permissions", read_tag=ADMIN):
+    """Users without access to any virtual host."""
 
-    async def get(self, call: ApiRequest) -> Listing[Any]:
-        """A list."""
-        metadata = call.node.core.metadata
+    async def get(self, request: ApiRequest) -> Listing[Any]:
+        """List them."""
+        metadata = request.node.core.metadata
         return _list(
-            call, [user for user in metadata.accounts.users() if not metadata.accounts.vhosts_of(user.name)]
+            request,
+            [user for user in metadata.accounts.users() if not metadata.accounts.vhosts_of(user.name)],
         )
 
 
-class BulkDelete(Resource, path="users/bulk-delete", changes=ONLY):
-    """Many users at once."""
+class BulkDelete(Resource, path="users/bulk-delete", write_tag=ADMIN):
+    """Several users."""
 
     @takes(BulkDeleteBody)
-    async def post(self, call: ApiRequest) -> None:
-        """Delete the users in `{"users": [...]}`; one that is absent is deleted already."""
-        names = call.body(BulkDeleteBody).users
-        known = [
-            name for name in dict.fromkeys(names) if call.node.core.metadata.accounts.user(name) is not None
+    async def post(self, request: ApiRequest) -> None:
+        """Delete the users named in `users`. Unknown names are ignored."""
+        names = request.body(BulkDeleteBody).users
+        existing = [
+            name
+            for name in dict.fromkeys(names)
+            if request.node.core.metadata.accounts.user(name) is not None
         ]
-        for name in known:
-            await _delete(call, name)
+        for name in existing:
+            await _delete(request, name)
 
 
-class OneUser(Resource, path="users/{user}", sees=ONLY, changes=ONLY):
+class OneUser(Resource, path="users/{user}", read_tag=ADMIN, write_tag=ADMIN):
     """One user."""
 
-    async def get(self, call: ApiRequest) -> dict[str, Any]:
-        """The same as in the list."""
-        return show_user(call, find_user(call))
+    async def get(self, request: ApiRequest) -> dict[str, Any]:
+        """Get the user's tags, limits and password hash."""
+        return show_user(request, find_user(request))
 
     @takes(UserBody)
-    async def put(self, call: ApiRequest) -> Created | None:
-        """Add a user, or change the password and the tags of one. Without a password, none is right."""
-        name, body = call["user"], call.body(UserBody)
-        await call.require(Behaviour.RELEASE_0_3)  # older nodes cannot check a password that was hashed here
+    async def put(self, request: ApiRequest) -> Created | None:
+        """Create the user, or replace the password and tags. Without a password the user cannot log in with one."""
+        name, body = request["user"], request.body(UserBody)
+        await request.require(
+            Behaviour.RELEASE_0_3
+        )  # older nodes cannot check a password that was hashed here
         salt, password_hash = await read_password(body)
-        is_new = call.node.core.metadata.accounts.user(name) is None
-        await call.change(
+        is_new = request.node.core.metadata.accounts.user(name) is None
+        await request.change(
             f"user {name!r}: {'added' if is_new else 'changed'}, with the tags {list(body.tags)}",
             lambda request_id: changes.add_user(request_id, name, salt, password_hash, body.tags),
         )
         return Created() if is_new else None
 
-    async def delete(self, call: ApiRequest) -> None:
+    async def delete(self, request: ApiRequest) -> None:
         """Delete a user, and close the user's connections."""
-        await _delete(call, find_user(call).name)
+        await _delete(request, find_user(request).name)
 
 
-def find_user(call: ApiRequest) -> UserRecord:
+def find_user(request: ApiRequest) -> UserRecord:
     """The user of the path. Raises 404."""
-    user = call.node.core.metadata.accounts.user(call["user"])
+    user = request.node.core.metadata.accounts.user(request["user"])
     if user is None:
         raise errors.not_found()
     return user
@@ -124,9 +129,8 @@ async def read_password(body: UserBody) -> tuple[bytes, bytes]:
     return salt, await asyncio.to_thread(hash_password, password, salt)
 
 
-def show_user(call: ApiRequest, user: UserRecord) -> dict[str, Any]:
-    """A user."""
-    metadata = call.node.core.metadata
+def show_user(request: ApiRequest, user: UserRecord) -> dict[str, Any]:
+    metadata = request.node.core.metadata
     password_hash, algorithm = export_hash(user)
     return {
         "name": user.name,
@@ -138,9 +142,9 @@ def show_user(call: ApiRequest, user: UserRecord) -> dict[str, Any]:
     }
 
 
-def _list(call: ApiRequest, users: list[UserRecord]) -> Listing[UserRecord]:
-    return Listing(users, lambda user: show_user(call, user), lambda user: ("", user.name))
+def _list(request: ApiRequest, users: list[UserRecord]) -> Listing[UserRecord]:
+    return Listing(users, lambda user: show_user(request, user), lambda user: ("", user.name))
 
 
-async def _delete(call: ApiRequest, name: str) -> None:
-    await call.change(f"user {name!r}: deleted", lambda request_id: changes.delete_user(request_id, name))
+async def _delete(request: ApiRequest, name: str) -> None:
+    await request.change(f"user {name!r}: deleted", lambda request_id: changes.delete_user(request_id, name))

@@ -21,7 +21,7 @@ from node.management.stats.message_stats import message_stats
 from node.system.cooperative import yield_if_due
 
 PROTECTION = "protected_from_deletion"
-"""The global parameter `protected_from_deletion:NAME` protects a virtual host. So it moves with the definitions."""
+"""The global parameter `protected_from_deletion:NAME` protects a vhost, so definitions include it."""
 
 
 _NULL_AS_EMPTY = BeforeValidator(lambda value: "" if value is None else value)
@@ -36,32 +36,34 @@ class VhostBody(Model):
 
 
 class Vhosts(Resource, path="vhosts"):
-    """The virtual hosts that the caller may enter; all of them for monitoring."""
+    """Virtual hosts."""
 
     @takes(ranges=RANGES)
-    async def get(self, call: ApiRequest) -> Listing[Any]:
-        """A list."""
-        sees_all = call.has_tag(Tag.MONITORING)
-        names = [name for name in call.node.core.metadata.vhosts.names() if sees_all or call.may_enter(name)]
-        return Listing(await _with_samples(call, names))
+    async def get(self, request: ApiRequest) -> Listing[Any]:
+        """List those that the caller can access; with the `monitoring` tag, all of them."""
+        sees_all = request.has_tag(Tag.MONITORING)
+        names = [
+            name for name in request.node.core.metadata.vhosts.names() if sees_all or request.may_enter(name)
+        ]
+        return Listing(await _with_samples(request, names))
 
 
-class OneVhost(Resource, path="vhosts/{vhost}", sees=Tag.ADMINISTRATOR, changes=Tag.ADMINISTRATOR):
+class OneVhost(Resource, path="vhosts/{vhost}", read_tag=Tag.ADMINISTRATOR, write_tag=Tag.ADMINISTRATOR):
     """One virtual host."""
 
     @takes(ranges=RANGES)
-    async def get(self, call: ApiRequest) -> dict[str, Any]:
-        """The same as in the list."""
-        return (await _with_samples(call, [call.vhost]))[0]
+    async def get(self, request: ApiRequest) -> dict[str, Any]:
+        """Get its metadata, message counts and rates."""
+        return (await _with_samples(request, [request.vhost]))[0]
 
     @takes(VhostBody)
-    async def put(self, call: ApiRequest) -> Created | None:
-        """Make it, or change its description and tags. Who makes it gets all permissions there."""
-        name, user = call["vhost"], call.caller.name
-        body = call.body(VhostBody)
+    async def put(self, request: ApiRequest) -> Created | None:
+        """Create it, or update its description and tags. Its creator gets full permissions in it."""
+        name, user = request["vhost"], request.caller.name
+        body = request.body(VhostBody)
         if body.tracing:
             raise errors.bad_request("tracing must be false: Warren cannot trace messages")
-        metadata = call.node.core.metadata
+        metadata = request.node.core.metadata
         is_new = name not in metadata.vhosts.names()
         before = metadata.vhosts.metadata(name)
         description = before.description if body.description is None else body.description
@@ -69,65 +71,65 @@ class OneVhost(Resource, path="vhosts/{vhost}", sees=Tag.ADMINISTRATOR, changes=
         if description != before.description and len(description) > DESCRIPTION_SIZE_MAX:
             raise errors.bad_request(f"description has more than {DESCRIPTION_SIZE_MAX} characters")
         check_unicode("description", description)
-        notes = VhostMetadata(description, tags)
-        if notes != before:
-            await call.require(Behaviour.RELEASE_0_3)
+        vhost_metadata = VhostMetadata(description, tags)
+        if vhost_metadata != before:
+            await request.require(Behaviour.RELEASE_0_3)
         if is_new:
-            await call.change(
+            await request.change(
                 f"vhost {name!r}: added", lambda request_id: changes.add_vhost(request_id, name)
             )
-            if call.caller.grant is None:  # else only the token says what the caller may do
-                await call.change(
+            if request.caller.grant is None:  # else only the token says what the caller may do
+                await request.change(
                     f"vhost {name!r}: all permissions for user {user!r}",
                     lambda request_id: changes.set_permissions(request_id, user, name, ".*", ".*", ".*"),
                 )
-        if notes != before:
-            await call.change(
-                f"vhost {name!r}: {notes}",
-                lambda request_id: changes.set_vhost_metadata(request_id, name, notes),
+        if vhost_metadata != before:
+            await request.change(
+                f"vhost {name!r}: {vhost_metadata}",
+                lambda request_id: changes.set_vhost_metadata(request_id, name, vhost_metadata),
             )
         return Created() if is_new else None
 
-    async def delete(self, call: ApiRequest) -> None:
-        """Delete it with all that is in it, and close its connections."""
-        name = call.vhost
-        if _is_protected(call.node, name):
+    async def delete(self, request: ApiRequest) -> None:
+        """Delete it with everything in it, and close its connections."""
+        name = request.vhost
+        if _is_protected(request.node, name):
             raise errors.ApiError(412, "precondition_failed", f"vhost {name!r} is protected from deletion")
-        await call.change(
+        await request.change(
             f"vhost {name!r}: deleted", lambda request_id: changes.delete_vhost(request_id, name)
         )
 
 
-class VhostProtection(Resource, path="vhosts/{vhost}/deletion/protection", changes=Tag.ADMINISTRATOR):
-    """Whether a virtual host can be deleted."""
+class VhostProtection(Resource, path="vhosts/{vhost}/deletion/protection", write_tag=Tag.ADMINISTRATOR):
+    """Deletion protection of a virtual host."""
 
-    async def post(self, call: ApiRequest) -> None:
-        """Protect it: nobody can delete it until the protection is lifted."""
-        await call.require(Behaviour.RELEASE_0_3)
-        vhost = call.vhost
-        await call.change(
+    async def post(self, request: ApiRequest) -> None:
+        """Enable it."""
+        await request.require(Behaviour.RELEASE_0_3)
+        vhost = request.vhost
+        await request.change(
             f"vhost {vhost!r}: protected from deletion",
             lambda request_id: changes.set_parameter(request_id, "", "", _protection_of(vhost), value=True),
         )
 
-    async def delete(self, call: ApiRequest) -> None:
-        """Lift the protection. If there is none, nothing changes."""
-        vhost = call.vhost
-        if _is_protected(call.node, vhost):
-            await call.change(
+    async def delete(self, request: ApiRequest) -> None:
+        """Disable it. Succeeds if it is not enabled."""
+        vhost = request.vhost
+        if _is_protected(request.node, vhost):
+            await request.change(
                 f"vhost {vhost!r}: no longer protected from deletion",
                 lambda request_id: changes.clear_parameter(request_id, "", "", _protection_of(vhost)),
             )
 
 
-async def _with_samples(call: ApiRequest, names: Sequence[str]) -> list[dict[str, Any]]:
-    lengths, counters = SampleRange(call, "lengths"), SampleRange(call, "msg_rates")
+async def _with_samples(request: ApiRequest, names: Sequence[str]) -> list[dict[str, Any]]:
+    lengths, counters = SampleRange(request, "lengths"), SampleRange(request, "msg_rates")
     await lengths.load(lengths_keys(names), rows=len(names))
     await counters.load([("vhost", name) for name in names], rows=len(names))
-    traffic = await call.node.stats.traffic([])
+    traffic = await request.node.stats.traffic([])
     rows = []
     for name in names:
-        shown = await show_vhost(call.node, name, traffic)
+        shown = await show_vhost(request.node, name, traffic)
         counters.add_to(shown["message_stats"], [("vhost", name)])
         rows.append(lengths.add_to(shown, lengths_keys([name])))
         await yield_if_due()
@@ -135,13 +137,12 @@ async def _with_samples(call: ApiRequest, names: Sequence[str]) -> list[dict[str
 
 
 async def show_vhost(node: ManagedNode, name: str, traffic: ClusterTraffic) -> dict[str, Any]:
-    """A virtual host in JSON."""
     totals = await count_vhost(node, name, traffic)
-    notes = node.core.metadata.vhosts.metadata(name)
+    vhost_metadata = node.core.metadata.vhosts.metadata(name)
     described = {
-        "description": notes.description,
-        "tags": list(notes.tags),
-        "default_queue_type": "classic",  # what a queue is called that is declared without a type
+        "description": vhost_metadata.description,
+        "tags": list(vhost_metadata.tags),
+        "default_queue_type": "classic",  # of a queue declared without a type
         PROTECTION: _is_protected(node, name),
     }
     return {

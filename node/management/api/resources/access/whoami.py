@@ -7,8 +7,8 @@ from node.management.api.resource import Resource
 
 
 class Whoami(Resource, path="whoami"):
-    """Who asks."""
+    """The authenticated user."""
 
-    async def get(self, call: ApiRequest) -> dict[str, Any]:
-        """Name and tags."""
-        return {"name": call.caller.name, "tags": list(call.caller.tags)}
+    async def get(self, request: ApiRequest) -> dict[str, Any]:
+        """Get the name and tags."""
+        return {"name": request.caller.name, "tags": list(request.caller.tags)}

@@ -1,4 +1,4 @@
-"""Small resources about the whole cluster, most of them for tools that want an answer."""
+"""The cluster name, feature flags, and stubs for RabbitMQ features that tools poll."""
 
 from typing import Any
 
@@ -20,53 +20,53 @@ FEATURES = {
     "virtual_host_metadata": "Virtual hosts have a description and tags",
     "user_limits": "Configure connection and channel limits for a user",
 }
-"""What clients find here of that which RabbitMQ calls a feature flag."""
+"""The RabbitMQ feature flags that Warren reports as enabled."""
 NAME = "cluster_name"
-"""The global parameter that has the name, as in RabbitMQ. So it moves with the definitions."""
+"""The global parameter that holds the name, as in RabbitMQ, so definitions include it."""
 
 
 class ClusterNameBody(Model):
     name: str
 
 
-class ClusterName(Resource, path="cluster-name", changes=Tag.ADMINISTRATOR):
-    """The name of the cluster."""
+class ClusterName(Resource, path="cluster-name", write_tag=Tag.ADMINISTRATOR):
+    """The cluster's display name."""
 
-    async def get(self, call: ApiRequest) -> dict[str, Any]:
-        """The name."""
-        return {"name": shown_name(call.node)}
+    async def get(self, request: ApiRequest) -> dict[str, Any]:
+        """Get it."""
+        return {"name": display_name(request.node)}
 
     @takes(ClusterNameBody)
-    async def put(self, call: ApiRequest) -> None:
-        """Change what people are shown. The nodes know their cluster by the setting `cluster_name`, which stays."""
-        await call.require(Behaviour.RELEASE_0_3)
-        name = call.body(ClusterNameBody).name
-        await call.change(
+    async def put(self, request: ApiRequest) -> None:
+        """Set it. The setting `cluster_name`, by which nodes identify their cluster, does not change."""
+        await request.require(Behaviour.RELEASE_0_3)
+        name = request.body(ClusterNameBody).name
+        await request.change(
             f"cluster name: {name!r}",
             lambda request_id: changes.set_parameter(request_id, "", "", NAME, name),
         )
 
 
-def shown_name(node: ManagedNode) -> str:
-    """The name that people have given to the cluster, or else its setting."""
+def display_name(node: ManagedNode) -> str:
+    """The name set through the API, or else the setting."""
     parameter = node.core.metadata.parameters.get("", "", NAME)
     given = parameter.value if parameter is not None else None
     return given if isinstance(given, str) else node.status.status().cluster
 
 
 class Extensions(Resource, path="extensions"):
-    """Plugins of RabbitMQ's management page."""
+    """Extensions of RabbitMQ's management UI."""
 
-    async def get(self, call: ApiRequest) -> list[Any]:  # noqa: ARG002  # the same for everybody
-        """None."""
+    async def get(self, request: ApiRequest) -> list[Any]:  # noqa: ARG002  # the same for every caller
+        """Always an empty list."""
         return []
 
 
-class FeatureFlags(Resource, path="feature-flags", sees=Tag.ADMINISTRATOR):
-    """Features that RabbitMQ can turn on."""
+class FeatureFlags(Resource, path="feature-flags", read_tag=Tag.ADMINISTRATOR):
+    """RabbitMQ feature flags."""
 
-    async def get(self, call: ApiRequest) -> Listing[Any]:  # noqa: ARG002  # the same for everybody
-        """A list; all are on."""
+    async def get(self, request: ApiRequest) -> Listing[Any]:  # noqa: ARG002  # the same for every caller
+        """List them; all are enabled."""
         return Listing(
             [
                 {
@@ -82,69 +82,69 @@ class FeatureFlags(Resource, path="feature-flags", sees=Tag.ADMINISTRATOR):
         )
 
 
-class EnableFeature(Resource, path="feature-flags/{name}/enable", changes=Tag.ADMINISTRATOR):
-    """One feature."""
+class EnableFeature(Resource, path="feature-flags/{name}/enable", write_tag=Tag.ADMINISTRATOR):
+    """One feature flag."""
 
-    async def put(self, call: ApiRequest) -> None:
-        """It is on already."""
-        if call["name"] not in FEATURES:
+    async def put(self, request: ApiRequest) -> None:
+        """Does nothing for a listed flag, which is always enabled; 400 for any other."""
+        if request["name"] not in FEATURES:
             raise errors.bad_request("unsupported")
 
 
-class Rebalance(Resource, path="rebalance/queues", changes=Tag.ADMINISTRATOR):
-    """Which node leads which queue."""
+class Rebalance(Resource, path="rebalance/queues", write_tag=Tag.ADMINISTRATOR):
+    """Queue leader placement."""
 
-    async def post(self, call: ApiRequest) -> None:
-        """Nothing to do: the nodes share the leadership by themselves."""
+    async def post(self, request: ApiRequest) -> None:
+        """Does nothing: leadership is balanced automatically."""
 
 
-class Shovels(Resource, path="shovels", sees=Tag.MONITORING):
-    """Ways of messages between clusters."""
+class Shovels(Resource, path="shovels", read_tag=Tag.MONITORING):
+    """Shovels (not supported)."""
 
-    async def get(self, call: ApiRequest) -> list[Any]:  # noqa: ARG002  # the same for everybody
-        """None. Tools ask all the time, and would log a 404."""
+    async def get(self, request: ApiRequest) -> list[Any]:  # noqa: ARG002  # the same for every caller
+        """Always an empty list, so that polling tools do not log a 404."""
         return []
 
 
-class ShovelsOfVhost(Shovels, path="shovels/{vhost}", sees=Tag.MONITORING):
-    """Those of a virtual host."""
+class ShovelsOfVhost(Shovels, path="shovels/{vhost}", read_tag=Tag.MONITORING):
+    """Shovels of a virtual host (not supported)."""
 
 
-class FederationLinks(Shovels, path="federation-links", sees=Tag.MONITORING):
-    """Links between clusters."""
+class FederationLinks(Shovels, path="federation-links", read_tag=Tag.MONITORING):
+    """Federation links (not supported)."""
 
 
-class FederationLinksOfVhost(Shovels, path="federation-links/{vhost}", sees=Tag.MONITORING):
-    """Those of a virtual host."""
+class FederationLinksOfVhost(Shovels, path="federation-links/{vhost}", read_tag=Tag.MONITORING):
+    """Federation links of a virtual host (not supported)."""
 
 
 class StreamConnections(Shovels, path="stream/connections"):
-    """Connections with the protocol of streams."""
+    """Stream protocol connections (not supported)."""
 
 
 class StreamConnectionsOfVhost(Shovels, path="stream/connections/{vhost}"):
-    """Those to a virtual host."""
+    """Stream protocol connections of a virtual host (not supported)."""
 
 
 class StreamPublishers(Shovels, path="stream/publishers"):
-    """Who publishes to streams."""
+    """Stream publishers (not supported)."""
 
 
 class StreamPublishersOfVhost(Shovels, path="stream/publishers/{vhost}"):
-    """Those in a virtual host."""
+    """Stream publishers of a virtual host (not supported)."""
 
 
 class StreamConsumers(Shovels, path="stream/consumers"):
-    """Who reads streams."""
+    """Stream consumers (not supported)."""
 
 
 class StreamConsumersOfVhost(Shovels, path="stream/consumers/{vhost}"):
-    """Those in a virtual host."""
+    """Stream consumers of a virtual host (not supported)."""
 
 
-class DeprecatedFeatures(Shovels, path="deprecated-features", sees=Tag.ADMINISTRATOR):
-    """Features that will go."""
+class DeprecatedFeatures(Shovels, path="deprecated-features", read_tag=Tag.ADMINISTRATOR):
+    """RabbitMQ's deprecated features."""
 
 
-class DeprecatedFeaturesInUse(Shovels, path="deprecated-features/used", sees=Tag.ADMINISTRATOR):
-    """Those of them that somebody uses."""
+class DeprecatedFeaturesInUse(Shovels, path="deprecated-features/used", read_tag=Tag.ADMINISTRATOR):
+    """RabbitMQ's deprecated features in use."""

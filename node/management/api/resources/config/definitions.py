@@ -1,4 +1,4 @@
-"""`/api/definitions`: all that was declared and set up, as one JSON object that RabbitMQ reads and writes, too."""
+"""`/api/definitions`: export and import of the metadata, in RabbitMQ's JSON format."""
 
 from typing import Annotated, Any
 
@@ -17,11 +17,11 @@ from node.management.definitions.plan import ImportPlan, Remark
 from node.management.definitions.section import InvalidDefinitions
 from node.system.cooperative import clear_cooperatively
 
-ONLY = Tag.ADMINISTRATOR
+ADMIN = Tag.ADMINISTRATOR
 GROWING = ("queues", "exchanges", "bindings")
-"""Every node keeps all of these in memory. An import never changes one, so each of their steps adds one."""
+"""Every node keeps these in memory. An import never modifies one, so each of their steps adds one."""
 LOGGED_MAX = 100
-"""Remarks of each kind that the log names. The answer has all of them."""
+"""Remarks of each kind that are logged. The response has all of them."""
 Section = Annotated[Any, WithJsonSchema({"type": "array", "items": {"type": "object"}})]
 
 
@@ -45,67 +45,71 @@ class ImportParams(Model):
     dry_run: Flag = False
 
 
-class AllDefinitions(Resource, path="definitions", sees=ONLY, changes=ONLY, is_bulk=True):
+class AllDefinitions(Resource, path="definitions", read_tag=ADMIN, write_tag=ADMIN, is_bulk=True):
     """The definitions of the cluster."""
 
-    async def get(self, call: ApiRequest) -> dict[str, Any]:
-        """Export."""
-        return await Definitions(call.node.core).export()
+    async def get(self, request: ApiRequest) -> dict[str, Any]:
+        """Export them."""
+        return await Definitions(request.node.core).export()
 
     @takes(DefinitionsBody, query=ImportParams)
-    async def post(self, call: ApiRequest) -> dict[str, Any] | None:
-        """Import. The answer is 204, or 200 with what is `left_out` or has `no_effect`.
+    async def post(self, request: ApiRequest) -> dict[str, Any] | None:
+        """Import them. Returns 204, or 200 with the entities that were skipped (`left_out`) or have `no_effect`.
 
-        With `dry_run=true` nothing changes, and the answer also says what would.
+        With `dry_run=true` nothing changes, and the response also lists what would.
         """
-        return await _import(call, None)
+        return await _import(request, None)
 
 
-class DefinitionsOfVhost(Resource, path="definitions/{vhost}", sees=ONLY, changes=ONLY, is_bulk=True):
+class DefinitionsOfVhost(Resource, path="definitions/{vhost}", read_tag=ADMIN, write_tag=ADMIN, is_bulk=True):
     """The definitions of a virtual host."""
 
-    async def get(self, call: ApiRequest) -> dict[str, Any]:
-        """Export."""
-        return await Definitions(call.node.core).export(call.vhost)
+    async def get(self, request: ApiRequest) -> dict[str, Any]:
+        """Export them."""
+        return await Definitions(request.node.core).export(request.vhost)
 
     @takes(DefinitionsBody, query=ImportParams)
-    async def post(self, call: ApiRequest) -> dict[str, Any] | None:
-        """Import into this virtual host, as above."""
-        return await _import(call, call.vhost)
+    async def post(self, request: ApiRequest) -> dict[str, Any] | None:
+        """Import them into this virtual host. The response is that of `POST /api/definitions`."""
+        return await _import(request, request.vhost)
 
 
-async def _import(call: ApiRequest, vhost: str | None) -> dict[str, Any] | None:
-    await call.require(Behaviour.RELEASE_0_3)
-    await call.node.changes.catch_up()
-    if not isinstance(call.content, dict):
-        cause = "the file is empty" if call.content is None else "the file is not a JSON object"
+async def _import(request: ApiRequest, vhost: str | None) -> dict[str, Any] | None:
+    await request.require(Behaviour.RELEASE_0_3)
+    await request.node.changes.catch_up()
+    if not isinstance(request.content, dict):
+        cause = "the file is empty" if request.content is None else "the file is not a JSON object"
         raise errors.bad_request(NOT_JSON, {"file": cause})
-    owner = call.caller.name if call.caller.grant is None else None  # else only the token gives permissions
+    owner = (
+        request.caller.name if request.caller.grant is None else None
+    )  # else only the token gives permissions
     try:
-        plan = await Definitions(call.node.core).plan(call.content, vhost, owner)
+        plan = await Definitions(request.node.core).plan(request.content, vhost, owner)
     except InvalidDefinitions as error:
         raise errors.bad_request(str(error)) from None
-    if call.params(ImportParams).dry_run:
+    if request.params(ImportParams).dry_run:
         return plan.show()
-    if call.node.core.frontend.is_low_on_memory and any(step.section.name in GROWING for step in plan.steps):
+    if request.node.core.frontend.is_low_on_memory and any(
+        step.section.name in GROWING for step in plan.steps
+    ):
         raise ResourceError("low on memory: no new queues, exchanges or bindings until the memory alarm ends")
-    await call.require(await plan.version())
-    text = f"definitions: {len(plan.steps)} things"
+    await request.require(await plan.version())
+    text = f"definitions: {len(plan.steps)} entities"
     refused = await run_import(
-        plan, lambda wanted: call.node.changes.change_all(call.caller, text, wanted), LOGGED_MAX
+        plan, lambda commands: request.node.changes.change_all(request.caller, text, commands), LOGGED_MAX
     )
-    for things in (plan.steps, *call.content.values()):
-        if isinstance(things, list):
-            await clear_cooperatively(things)
+    for entities in (plan.steps, *request.content.values()):
+        if isinstance(entities, list):
+            await clear_cooperatively(entities)
     if refused:
-        raise _refusal(refused, plan)
+        raise _import_error(refused, plan)
     return plan.show_remarks() if plan.left_out or plan.no_effect else None
 
 
-def _refusal(refused: list[Remark], plan: ImportPlan) -> errors.ApiError:
-    """For what only the cluster can judge, such as the limit of queues. The fields have all remarks."""
+def _import_error(refused: list[Remark], plan: ImportPlan) -> errors.ApiError:
+    """For failures that only the cluster can detect, such as the queue limit. `fields` has all remarks."""
     fields: dict[str, str] = {}
     for each in (*refused, *plan.left_out, *plan.no_effect):
         fields[each.subject] = "; ".join(filter(None, (fields.get(each.subject), each.reason)))
     lines = [f"{each.subject}: {each.reason}" for each in refused]
-    return errors.bad_request("\n".join([f"{len(refused)} things are not imported:", *lines]), fields)
+    return errors.bad_request("\n".join([f"{len(refused)} entities were not imported:", *lines]), fields)

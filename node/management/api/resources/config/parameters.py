@@ -1,6 +1,6 @@
-"""`/api/parameters` and `/api/global-parameters`: values that the cluster keeps for tools.
+"""`/api/parameters` and `/api/global-parameters`: runtime parameters, stored for tools.
 
-It reads only two of them itself: `log_levels` (node/system/logs.py) and `cluster_name` (cluster.py).
+Warren itself reads only two: `log_levels` (node/system/logs.py) and `cluster_name` (cluster.py).
 """
 
 from collections.abc import Iterable
@@ -17,13 +17,13 @@ from node.management.api.resource import Created, Resource
 from node.management.api.responses.pagination import Listing
 from node.system import logs
 
-ONLY = Tag.POLICYMAKER
+POLICYMAKER = Tag.POLICYMAKER
 ELSEWHERE = {
     "vhost-limits": "/api/vhost-limits",
     "policy": "/api/policies",
     "operator_policy": "/api/operator-policies",
 }
-"""Components whose values are no parameters here."""
+"""Components that are parameters in RabbitMQ and have their own resource here."""
 UPSTREAM = "federation-upstream"
 
 
@@ -31,86 +31,92 @@ class ParameterBody(Model):
     value: Any
 
 
-class Parameters(Resource, path="parameters", sees=ONLY):
-    """The parameters of all virtual hosts that the caller may enter."""
+class Parameters(Resource, path="parameters", read_tag=POLICYMAKER):
+    """Runtime parameters."""
 
-    async def get(self, call: ApiRequest) -> Listing[Any]:
-        """A list."""
+    async def get(self, request: ApiRequest) -> Listing[Any]:
+        """List those of all virtual hosts that the caller can access."""
         return _list(
             [
                 one
-                for vhost in call.open_vhosts()
-                for one in call.node.core.metadata.parameters.in_vhost(vhost)
+                for vhost in request.open_vhosts()
+                for one in request.node.core.metadata.parameters.in_vhost(vhost)
             ]
         )
 
 
-class ParametersOfComponent(Resource, path="parameters/{component}", sees=ONLY):
+class ParametersOfComponent(Resource, path="parameters/{component}", read_tag=POLICYMAKER):
     """The parameters of a component."""
 
-    async def get(self, call: ApiRequest) -> Listing[Any]:
-        """A list."""
-        return _list([one for vhost in call.open_vhosts() for one in _of_component(call, vhost)])
+    async def get(self, request: ApiRequest) -> Listing[Any]:
+        """List those of all virtual hosts that the caller can access."""
+        return _list([one for vhost in request.open_vhosts() for one in _of_component(request, vhost)])
 
 
-class ParametersThere(Resource, path="parameters/{component}/{vhost}", sees=ONLY):
+class ParametersOfComponentInVhost(
+    Resource, operation="ParametersThere", path="parameters/{component}/{vhost}", read_tag=POLICYMAKER
+):
     """The parameters of a component in a virtual host."""
 
-    async def get(self, call: ApiRequest) -> Listing[Any]:
-        """A list."""
-        return _list(_of_component(call, call.vhost))
+    async def get(self, request: ApiRequest) -> Listing[Any]:
+        """List them."""
+        return _list(_of_component(request, request.vhost))
 
 
-class OneParameter(Resource, path="parameters/{component}/{vhost}/{name}", sees=ONLY, changes=ONLY):
+class OneParameter(
+    Resource, path="parameters/{component}/{vhost}/{name}", read_tag=POLICYMAKER, write_tag=POLICYMAKER
+):
     """One parameter."""
 
-    async def get(self, call: ApiRequest) -> dict[str, Any]:
-        """The same as in the lists."""
-        return show_parameter(_find(call, call.vhost, call["component"]))
+    async def get(self, request: ApiRequest) -> dict[str, Any]:
+        """Get its value."""
+        return show_parameter(_find(request, request.vhost, request["component"]))
 
     @takes(ParameterBody)
-    async def put(self, call: ApiRequest) -> Created | None:
-        """Set it to the `value` of the body."""
-        return await _set(call, call.vhost, call["component"])
+    async def put(self, request: ApiRequest) -> Created | None:
+        """Set it to `value`."""
+        return await _set(request, request.vhost, request["component"])
 
-    async def delete(self, call: ApiRequest) -> None:
+    async def delete(self, request: ApiRequest) -> None:
         """Delete it."""
-        await _clear(call, _find(call, call.vhost, call["component"]))
+        await _clear(request, _find(request, request.vhost, request["component"]))
 
 
-class GlobalParameters(Resource, path="global-parameters", sees=ONLY):
-    """The parameters that belong to no virtual host."""
+class GlobalParameters(Resource, path="global-parameters", read_tag=POLICYMAKER):
+    """Global parameters, which belong to no virtual host."""
 
-    async def get(self, call: ApiRequest) -> Listing[Any]:
-        """A list."""
-        return _list(call.node.core.metadata.parameters.in_vhost(""))
+    async def get(self, request: ApiRequest) -> Listing[Any]:
+        """List them."""
+        return _list(request.node.core.metadata.parameters.in_vhost(""))
 
 
-class OneGlobalParameter(Resource, path="global-parameters/{name}", sees=ONLY, changes=ONLY):
+class OneGlobalParameter(
+    Resource, path="global-parameters/{name}", read_tag=POLICYMAKER, write_tag=POLICYMAKER
+):
     """One global parameter."""
 
-    async def get(self, call: ApiRequest) -> dict[str, Any]:
-        """The same as in the list."""
-        return show_parameter(_find(call, "", ""))
+    async def get(self, request: ApiRequest) -> dict[str, Any]:
+        """Get its value."""
+        return show_parameter(_find(request, "", ""))
 
     @takes(ParameterBody)
-    async def put(self, call: ApiRequest) -> Created | None:
-        """Set it to the `value` of the body."""
-        if call["name"] == logs.PARAMETER:
-            call.require_tag(Tag.ADMINISTRATOR)
-            logs.check_levels(call.body(ParameterBody).value)
-        return await _set(call, "", "")
+    async def put(self, request: ApiRequest) -> Created | None:
+        """Set it to `value`."""
+        if request["name"] == logs.PARAMETER:
+            request.require_tag(Tag.ADMINISTRATOR)
+            logs.check_levels(request.body(ParameterBody).value)
+        return await _set(request, "", "")
 
-    async def delete(self, call: ApiRequest) -> None:
+    async def delete(self, request: ApiRequest) -> None:
         """Delete it."""
-        await _clear(call, _find(call, "", ""))
+        await _clear(request, _find(request, "", ""))
 
 
-def _of_component(call: ApiRequest, vhost: str) -> list[Parameter]:
+def _of_component(request: ApiRequest, vhost: str) -> list[Parameter]:
     return [
         one
-        for one in call.node.core.metadata.parameters.in_vhost(vhost)
-        if one.component == call["component"]
+        for one in request.node.core.metadata.parameters.in_vhost(vhost)
+        if one.component == request["component"]
     ]
 
 
@@ -118,25 +124,25 @@ def _list(parameters: Iterable[Parameter]) -> Listing[Parameter]:
     return Listing(parameters, show_parameter, lambda one: (one.vhost, one.name))
 
 
-def _find(call: ApiRequest, vhost: str, component: str) -> Parameter:
-    parameter = call.node.core.metadata.parameters.get(vhost, component, call["name"])
+def _find(request: ApiRequest, vhost: str, component: str) -> Parameter:
+    parameter = request.node.core.metadata.parameters.get(vhost, component, request["name"])
     if parameter is None:
         raise errors.not_found()
     return parameter
 
 
-async def _set(call: ApiRequest, vhost: str, component: str) -> Created | None:
-    await call.require(Behaviour.RELEASE_0_3)
+async def _set(request: ApiRequest, vhost: str, component: str) -> Created | None:
+    await request.require(Behaviour.RELEASE_0_3)
     if component in ELSEWHERE:
-        raise errors.bad_request(f"{component} is no parameter: use {ELSEWHERE[component]}")
+        raise errors.bad_request(f"{component} is not a parameter: use {ELSEWHERE[component]}")
     if len(component) > NAME_SIZE_MAX:
         raise errors.bad_request(f"component has more than {NAME_SIZE_MAX} characters")
-    value = call.body(ParameterBody).value
+    value = request.body(ParameterBody).value
     if component == UPSTREAM and not (isinstance(value, dict) and value.get("uri")):
         # There is no federation here. But RabbitMQ, which may import this, would refuse all of the definitions.
         raise errors.bad_request(f"Validation failed: the value of {UPSTREAM} needs a uri")
-    name = call["name"]
-    is_new = await call.change(
+    name = request["name"]
+    is_new = await request.change(
         # A value may hold the password of another broker, so the log does not show it.
         f"{_name_of(vhost, component, name)}: set",
         lambda request_id: changes.set_parameter(request_id, vhost, component, name, value),
@@ -144,10 +150,10 @@ async def _set(call: ApiRequest, vhost: str, component: str) -> Created | None:
     return Created() if is_new else None
 
 
-async def _clear(call: ApiRequest, parameter: Parameter) -> None:
-    await call.require(Behaviour.RELEASE_0_3)
+async def _clear(request: ApiRequest, parameter: Parameter) -> None:
+    await request.require(Behaviour.RELEASE_0_3)
     _, vhost, component, name, _ = parameter
-    await call.change(
+    await request.change(
         f"{_name_of(vhost, component, name)}: deleted",
         lambda request_id: changes.clear_parameter(request_id, vhost, component, name),
     )
@@ -161,7 +167,6 @@ def _name_of(vhost: str, component: str, name: str) -> str:
 
 
 def show_parameter(parameter: Parameter) -> dict[str, Any]:
-    """A parameter in JSON."""
     shown = {"name": parameter.name, "value": parameter.value}
     if parameter.vhost:
         shown |= {"vhost": parameter.vhost, "component": parameter.component}

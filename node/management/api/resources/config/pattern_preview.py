@@ -1,4 +1,4 @@
-"""`/api/matches`: which queues and exchanges a pattern finds, for whoever writes a policy or a permission."""
+"""`/api/matches`: a preview of what a policy or permission pattern matches."""
 
 import asyncio
 from collections.abc import Callable, Iterable
@@ -16,10 +16,10 @@ from node.management.api.responses.sorting import sorted_cooperatively
 from node.system.cooperative import filter_cooperatively, map_cooperatively
 
 NAMED_MAX = 10
-"""So many names are shown of each kind."""
+"""Names returned per kind."""
 
 Named = tuple[str, str]
-"""What a name belongs to, such as a kind in `APPLY_TO`, and the name."""
+"""A kind (such as one of `APPLY_TO`) or a source exchange, and a name."""
 
 
 class PatternParams(Model):
@@ -33,53 +33,56 @@ class TopicPatternParams(Model):
 
 
 class Matches(Resource, path="matches/{vhost}"):
-    """What a pattern finds in a virtual host."""
+    """The queues and exchanges that a pattern matches."""
 
     @takes(query=PatternParams)
-    async def get(self, call: ApiRequest) -> dict[str, Any]:
-        """How many queues and exchanges, and the first names. Without `apply-to`, the pattern is a permission's."""
-        vhost, params = call.vhost, call.params(PatternParams)
+    async def get(self, request: ApiRequest) -> dict[str, Any]:
+        """Get the counts and the first names. With `apply-to` the pattern is a policy's, otherwise a permission's."""
+        vhost, params = request.vhost, request.params(PatternParams)
         pattern, apply_to = params.pattern, params.apply_to
-        table = await _read(pattern)
-        metadata = call.node.core.metadata
+        automaton = await _compile(pattern)
+        metadata = request.node.core.metadata
         queues = ((record.type, record.name) for record in metadata.topology.queues(vhost))
         records = (
             each for each in metadata.topology.exchanges(vhost) if apply_to is None or each.policy_lookup
         )
         exchanges = (("exchange", record.name) for record in records)
         if apply_to is None:
-            # Permissions know the default exchange by a name, and policies do not know it.
+            # Permissions call the default exchange amq.default; policies never apply to it.
             exchanges = ((kind, name or "amq.default") for kind, name in exchanges)
-            finds: Callable[[Named], bool] = lambda each: allows(pattern, each[1])  # noqa: E731
+            matches: Callable[[Named], bool] = lambda each: allows(pattern, each[1])  # noqa: E731
         else:
             kinds = APPLY_TO[apply_to]
-            finds = lambda each: each[0] in kinds and table.matches(each[1])  # noqa: E731
-        return {"queues": await _found(queues, finds), "exchanges": await _found(exchanges, finds)}
+            matches = lambda each: each[0] in kinds and automaton.matches(each[1])  # noqa: E731
+        return {
+            "queues": await _summarize(queues, matches),
+            "exchanges": await _summarize(exchanges, matches),
+        }
 
 
 class MatchingKeys(Resource, path="matches/{vhost}/{exchange}"):
-    """What a topic permission finds at an exchange."""
+    """The binding keys of an exchange that a topic permission pattern matches."""
 
     @takes(query=TopicPatternParams)
-    async def get(self, call: ApiRequest) -> dict[str, Any]:
-        """How many routing keys of the bindings, and the first ones. `user` stands for `{username}`."""
-        vhost, exchange, params = call.vhost, call["exchange"], call.params(TopicPatternParams)
+    async def get(self, request: ApiRequest) -> dict[str, Any]:
+        """Get the count and the first keys. `user` is substituted for `{username}`."""
+        vhost, exchange, params = request.vhost, request["exchange"], request.params(TopicPatternParams)
         pattern = expand_variables(params.pattern, params.user, vhost)
-        await _read(pattern)
-        bindings = call.node.core.metadata.topology.bindings_at(vhost, exchange, is_exchange=True)
+        await _compile(pattern)
+        bindings = request.node.core.metadata.topology.bindings_at(vhost, exchange, is_exchange=True)
         keys = ((each.source, each.routing_key) for each in bindings)
-        found = await _found(keys, lambda each: each[0] == exchange and allows(pattern, each[1]))
-        return {"routing_keys": found}
+        matched = await _summarize(keys, lambda each: each[0] == exchange and allows(pattern, each[1]))
+        return {"routing_keys": matched}
 
 
-async def _read(pattern: str) -> Automaton:
-    """Raises 406 for what is no pattern. In a thread: to read a complex one takes up to 0.1 s."""
+async def _compile(pattern: str) -> Automaton:
+    """Raises 406 for an invalid pattern. Runs in a thread: compiling a complex one takes up to 0.1 s."""
     return await asyncio.to_thread(read_pattern, pattern)
 
 
-async def _found(things: Iterable[Named], finds: Callable[[Named], bool]) -> dict[str, Any]:
+async def _summarize(candidates: Iterable[Named], matches: Callable[[Named], bool]) -> dict[str, Any]:
     names: dict[str, None] = {}
     await map_cooperatively(
-        lambda found: names.setdefault(found[1]), await filter_cooperatively(finds, things)
+        lambda matched: names.setdefault(matched[1]), await filter_cooperatively(matches, candidates)
     )
     return {"count": len(names), "names": await sorted_cooperatively(list(names), str, slice(NAMED_MAX))}

@@ -1,7 +1,7 @@
-"""`/api/policies` and `/api/operator-policies`: settings for all queues and exchanges whose names match a pattern.
+"""`/api/policies` and `/api/operator-policies`: settings for the queues and exchanges whose names match a pattern.
 
-Both kinds are alike here. A policy sets what a queue or an exchange does not say itself; an operator policy bounds
-queues, whatever their owners say. A change is in force for all queues when it is answered.
+A policy supplies what a queue or exchange does not declare itself; an operator policy caps queues whatever they
+declare. A change has taken effect on all queues by the time of the response.
 """
 
 import asyncio
@@ -34,19 +34,19 @@ class PolicyBody(Model):
 
 
 class Policies(Resource, path="policies"):
-    """The policies of all virtual hosts that the caller may enter."""
+    """Policies."""
 
     is_operator = False
 
-    async def get(self, call: ApiRequest) -> Listing[Any]:
-        """A list."""
-        return self._list(call, call.open_vhosts())
+    async def get(self, request: ApiRequest) -> Listing[Any]:
+        """List those of all virtual hosts that the caller can access."""
+        return self._list(request, request.open_vhosts())
 
-    def _list(self, call: ApiRequest, vhosts: list[str]) -> Listing[Any]:
-        metadata = call.node.core.metadata
-        found = [metadata.policies.in_vhost(vhost, is_operator=self.is_operator) for vhost in vhosts]
+    def _list(self, request: ApiRequest, vhosts: list[str]) -> Listing[Any]:
+        metadata = request.node.core.metadata
+        by_vhost = [metadata.policies.in_vhost(vhost, is_operator=self.is_operator) for vhost in vhosts]
         return Listing(
-            [policy for some in found for policy in some],
+            [policy for policies in by_vhost for policy in policies],
             show_policy,
             lambda policy: (policy.vhost, policy.name),
         )
@@ -55,76 +55,80 @@ class Policies(Resource, path="policies"):
 class PoliciesOfVhost(Policies, path="policies/{vhost}"):
     """The policies of a virtual host."""
 
-    async def get(self, call: ApiRequest) -> Listing[Any]:
-        """A list."""
-        return self._list(call, [call.vhost])
+    async def get(self, request: ApiRequest) -> Listing[Any]:
+        """List them."""
+        return self._list(request, [request.vhost])
 
 
-class OnePolicy(Resource, path="policies/{vhost}/{policy}", sees=Tag.POLICYMAKER, changes=Tag.POLICYMAKER):
+class OnePolicy(
+    Resource, path="policies/{vhost}/{policy}", read_tag=Tag.POLICYMAKER, write_tag=Tag.POLICYMAKER
+):
     """One policy."""
 
     is_operator = False
 
-    async def get(self, call: ApiRequest) -> dict[str, Any]:
-        """The same as in the lists."""
-        return show_policy(self._find(call))
+    async def get(self, request: ApiRequest) -> dict[str, Any]:
+        """Get its pattern, definition and priority."""
+        return show_policy(self._find(request))
 
     @takes(PolicyBody)
-    async def put(self, call: ApiRequest) -> Created | None:
-        """Set the policy; what the body leaves out is as usual, not as before."""
-        await call.require(Behaviour.RELEASE_0_3)
-        vhost, name = call.vhost, call["policy"]
-        body = call.body(PolicyBody)
+    async def put(self, request: ApiRequest) -> Created | None:
+        """Create or replace it. Omitted fields get their defaults."""
+        await request.require(Behaviour.RELEASE_0_3)
+        vhost, name = request.vhost, request["policy"]
+        body = request.body(PolicyBody)
         check_unframed(body.definition)
         with suppress(PreconditionFailed):  # the command raises it again
-            await asyncio.to_thread(check_pattern, body.pattern)  # the table is kept for the command
+            await asyncio.to_thread(check_pattern, body.pattern)  # caches the automaton for the command
         try:
-            reply = await call.change(
+            reply = await request.change(
                 f"{self._title} {name!r} in vhost {vhost!r}: {dict(body)}",
                 lambda request_id: changes.set_policy(
                     request_id, vhost, name, **dict(body), is_operator=self.is_operator
                 ),
             )
         except PreconditionFailed as error:
-            raise errors.bad_request(error.text, self._wrong(body.pattern, body.definition)) from None
+            raise errors.bad_request(error.text, self._field_errors(body.pattern, body.definition)) from None
         return Created() if reply.created else None
 
-    async def delete(self, call: ApiRequest) -> None:
+    async def delete(self, request: ApiRequest) -> None:
         """Delete the policy."""
-        await call.require(Behaviour.RELEASE_0_3)
-        vhost, name = call.vhost, self._find(call).name
-        await call.change(
+        await request.require(Behaviour.RELEASE_0_3)
+        vhost, name = request.vhost, self._find(request).name
+        await request.change(
             f"{self._title} {name!r} in vhost {vhost!r}: deleted",
             lambda request_id: changes.clear_policy(request_id, vhost, name, is_operator=self.is_operator),
         )
 
-    def _wrong(self, pattern: str, definition: dict[str, Any]) -> dict[str, str]:
-        """What is wrong with the pattern and with each setting."""
-        flaws = {
+    def _field_errors(self, pattern: str, definition: dict[str, Any]) -> dict[str, str]:
+        """Validation errors by field: the pattern, and each key of the definition."""
+        problems = {
             key: validation_error(key, value, is_operator=self.is_operator)
             for key, value in definition.items()
         }
-        wrong = {key: f"{json.dumps(definition[key])} {flaw}" for key, flaw in flaws.items() if flaw}
+        invalid = {
+            key: f"{json.dumps(definition[key])} {problem}" for key, problem in problems.items() if problem
+        }
         try:
             check_pattern(pattern)
         except PreconditionFailed as error:
-            wrong["pattern"] = error.text
-        return wrong
+            invalid["pattern"] = error.text
+        return invalid
 
     @property
     def _title(self) -> str:
         return "operator policy" if self.is_operator else "policy"
 
-    def _find(self, call: ApiRequest) -> Policy:
-        metadata = call.node.core.metadata
-        policy = metadata.policies.get(call.vhost, call["policy"], is_operator=self.is_operator)
+    def _find(self, request: ApiRequest) -> Policy:
+        metadata = request.node.core.metadata
+        policy = metadata.policies.get(request.vhost, request["policy"], is_operator=self.is_operator)
         if policy is None:
             raise errors.not_found()
         return policy
 
 
 class OperatorPolicies(Policies, path="operator-policies"):
-    """The operator policies of all virtual hosts that the caller may enter."""
+    """Operator policies."""
 
     is_operator = True
 
@@ -136,7 +140,10 @@ class OperatorPoliciesOfVhost(PoliciesOfVhost, path="operator-policies/{vhost}")
 
 
 class OneOperatorPolicy(
-    OnePolicy, path="operator-policies/{vhost}/{policy}", sees=Tag.POLICYMAKER, changes=Tag.ADMINISTRATOR
+    OnePolicy,
+    path="operator-policies/{vhost}/{policy}",
+    read_tag=Tag.POLICYMAKER,
+    write_tag=Tag.ADMINISTRATOR,
 ):
     """One operator policy."""
 
@@ -144,7 +151,6 @@ class OneOperatorPolicy(
 
 
 def show_policy(policy: Policy) -> dict[str, Any]:
-    """A policy, or an operator policy, in JSON."""
     return {
         "vhost": policy.vhost,
         "name": policy.name,
@@ -155,8 +161,8 @@ def show_policy(policy: Policy) -> dict[str, Any]:
     }
 
 
-def governing(record: QueueRecord) -> dict[str, Any]:
-    """The part of a queue's JSON that says which policies count for it, and what they set together."""
+def queue_policy_fields(record: QueueRecord) -> dict[str, Any]:
+    """The fields of a queue's JSON that name its policies and their combined definition."""
     policy, operator = record.policy, record.operator_policy
     tables = [each.table if each is not None else EMPTY for each in (policy, operator)]
     return {
@@ -166,8 +172,8 @@ def governing(record: QueueRecord) -> dict[str, Any]:
     }
 
 
-def explained(record: QueueRecord) -> dict[str, Any]:
-    """Each setting that counts for a queue, and where it comes from."""
+def effective_settings(record: QueueRecord) -> dict[str, Any]:
+    """Each effective setting of a queue, with its source."""
     policies = {"operator_policy": record.operator_policy, "policy": record.policy}
     tables = [each.table if each is not None else EMPTY for each in policies.values()]
     names = {source: each.name for source, each in policies.items() if each is not None}
@@ -177,6 +183,6 @@ def explained(record: QueueRecord) -> dict[str, Any]:
     }
 
 
-def governing_exchange(record: ExchangeRecord) -> dict[str, Any]:
-    """The same of an exchange. It has no such part if no policy is for it."""
+def exchange_policy_fields(record: ExchangeRecord) -> dict[str, Any]:
+    """The `policy` field of an exchange's JSON; absent if no policy applies."""
     return {"policy": record.policy.name} if record.policy is not None else {}

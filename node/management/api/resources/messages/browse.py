@@ -1,4 +1,4 @@
-"""`.../messages`: what is in a queue, for people who look for a message. Nothing is taken, and nothing is marked."""
+"""`.../messages`: browse a queue without consuming messages or marking them redelivered."""
 
 from base64 import b64encode
 from contextlib import aclosing
@@ -15,130 +15,130 @@ from node.management.api.parsing.models import Count, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Payload, Resource
 from node.management.api.resources.messages.search import Cursor, Filters, FoundMessage, Search, SearchParams
-from node.management.api.resources.monitoring.connections import consumers_seen
+from node.management.api.resources.monitoring.connections import visible_consumers
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.session.stats import shown
 from node.session.access_control import access_error
 from node.session.token_scopes import Identity
 
-COUNT_USUAL = 50
+COUNT_DEFAULT = 50
 COUNT_MAX = 500
 PAGE_BYTES_MAX = 1 << 20
-"""Bytes of all messages that one answer shows. A longer payload is cut."""
+"""Message bytes in one response. A longer payload is truncated."""
 
 
 class BrowseParams(SearchParams):
-    count: Count = COUNT_USUAL
+    count: Count = COUNT_DEFAULT
     truncate: Count = Field(PAGE_BYTES_MAX, description="Bytes of each payload to return.")
 
 
 class QueueMessages(Resource, path="queues/{vhost}/{queue}/messages"):
-    """The messages of a queue, wherever they are: ready, delayed, or with a consumer."""
+    """The ready, delayed and unacked messages of a queue."""
 
     @takes(query=BrowseParams)
-    async def get(self, call: ApiRequest) -> dict[str, Any]:
-        """A page of messages, and where the next one begins."""
-        record = await open_queue(call)
-        params = call.params(BrowseParams)
-        search = search_in(call, record, params)
+    async def get(self, request: ApiRequest) -> dict[str, Any]:
+        """Browse or search them without consuming. Returns one page, and the cursor `next`."""
+        record = await open_queue(request)
+        params = request.params(BrowseParams)
+        search = search_in(request, record, params)
         count, truncate = min(params.count, COUNT_MAX), params.truncate
-        now_ms = call.node.core.host.log_time(record.group)
+        now_ms = request.node.core.host.log_time(record.group)
         messages: list[dict[str, Any]] = []
         left_bytes = PAGE_BYTES_MAX
-        async with aclosing(search.found()) as found:
-            async for each in found:
+        async with aclosing(search.results()) as matches:
+            async for each in matches:
                 size_bytes = len(each.record.header) + min(len(each.record.body), truncate)
                 if len(messages) == count or (messages and size_bytes > left_bytes):
-                    search.place = each.place
+                    search.cursor = each.cursor
                     break
                 messages.append(_show(each, now_ms, min(truncate, left_bytes)))
                 left_bytes -= size_bytes
-        await _name_holders(call, messages)
-        return {"messages": messages, **end_of(search)}
+        await _name_holders(request, messages)
+        return {"messages": messages, **continuation(search)}
 
 
 class MessagePayload(Resource, path="queues/{vhost}/{queue}/messages/{id}/payload", is_long=True):
-    """The bytes of one message, however many they are."""
+    """The payload of one message."""
 
-    async def get(self, call: ApiRequest) -> Payload:
-        """All of them. The id is that of the lists."""
-        record = await open_queue(call)
+    async def get(self, request: ApiRequest) -> Payload:
+        """Download it in full, as raw bytes. `id` comes from `.../messages`."""
+        record = await open_queue(request)
         async with aclosing(
-            search_in(call, record, SearchParams.parse({"ids": call["id"]})).found()
-        ) as found:
-            async for each in found:
+            search_in(request, record, SearchParams.parse({"ids": request["id"]})).results()
+        ) as matches:
+            async for each in matches:
                 return Payload(each.record.body)
         raise errors.not_found()
 
 
-async def open_queue(call: ApiRequest, *, action: str = "read", name: str | None = None) -> QueueRecord:
-    """The queue of the path, or another one of its virtual host, if the caller may do that with it.
+async def open_queue(request: ApiRequest, *, action: str = "read", name: str | None = None) -> QueueRecord:
+    """The queue of the path, or `name` in its vhost, after checking the caller's permission for `action`.
 
-    This node then knows what was done with the queue so far.
+    On return, this node's replica has applied all earlier operations on the queue.
 
     Raises:
         AccessRefused: the caller has no such permission.
         ResourceLocked: the queue is exclusive. Only the node of its client has its messages.
     """
-    vhost, metadata = call.vhost, call.node.core.metadata
-    name = call["queue"] if name is None else name
-    who = Identity(call.caller.name, call.caller.grant)
-    error = access_error(call.node.core, who, vhost, action, kind="queue", name=name)
+    vhost, metadata = request.vhost, request.node.core.metadata
+    name = request["queue"] if name is None else name
+    identity = Identity(request.caller.name, request.caller.grant)
+    error = access_error(request.node.core, identity, vhost, action, kind="queue", name=name)
     if error is not None:
         raise error
     record = metadata.topology.queue(vhost, name)
     if record is None:
-        await call.node.changes.catch_up()
+        await request.node.changes.catch_up()
         record = metadata.topology.queue(vhost, name)
     if record is None:
         raise errors.not_found()
     if record.exclusive:
         raise ResourceLocked(f"queue '{name}' is exclusive: only its own connection can use its messages")
-    await call.node.changes.query_queue(record)
+    await request.node.changes.query_queue(record)
     return record
 
 
 def search_in(
-    call: ApiRequest,
+    request: ApiRequest,
     record: QueueRecord,
     params: SearchParams,
     states: tuple[MessageState, ...] = tuple(MessageState),
 ) -> Search:
-    """The search that somebody asks for, among messages in some states. Raises 400."""
+    """The requested search, restricted to `states`. Raises 400."""
     filters = Filters.of(params)
     filters = replace(filters, states=tuple([state for state in filters.states if state in states]))
     if not filters.states:
-        raise errors.bad_request("this cannot be done with messages in this state")
-    return Search(call.node.core, record, filters, Cursor.parse(params.cursor) if params.cursor else None)
+        raise errors.bad_request("the operation does not apply to messages in this state")
+    return Search(request.node.core, record, filters, Cursor.parse(params.cursor) if params.cursor else None)
 
 
-def end_of(search: Search) -> dict[str, Any]:
-    """What an answer says of the end of a search."""
-    return {"next": search.place and str(search.place), "unreadable": search.unreadable}
+def continuation(search: Search) -> dict[str, Any]:
+    """The response fields that let the caller resume a search."""
+    return {"next": search.cursor and str(search.cursor), "unreadable": search.unreadable}
 
 
-def _show(found: FoundMessage, now_ms: int, size_max: int) -> dict[str, Any]:
-    seen, message = found.seen, found.record
+def _show(matches: FoundMessage, now_ms: int, size_max: int) -> dict[str, Any]:
+    run, message = matches.run, matches.record
     shown_message: dict[str, Any] = {
-        "id": found.id,
-        "state": seen.state.name.lower(),
-        "age_ms": max(now_ms - found.ts, 0),
-        "redelivered": seen.returns > 0,
+        "id": matches.id,
+        "state": run.state.name.lower(),
+        "age_ms": max(now_ms - matches.ts, 0),
+        "redelivered": run.returns > 0,
         "exchange": message.exchange,
         "routing_key": message.routing_key,
         "properties": shown(shown_properties(message.properties)),
         "payload_bytes": len(message.body),
         **_payload(message.body, size_max),
     }
-    if seen.state == MessageState.READY:
-        shown_message["position"] = found.place.number
-    if seen.state == MessageState.DELAYED:
-        shown_message["deliver_at_ms"] = found.place.spot[0]
-    if seen.expires_ms:
-        shown_message["expires_at_ms"] = seen.expires_ms
-    if seen.state <= MessageState.AHEAD:
-        shown_message["holder"] = found.place.spot[:2]
-        shown_message["held_since_ms"] = seen.since_ms or None
+    if run.state == MessageState.READY:
+        shown_message["position"] = matches.cursor.number
+    if run.state == MessageState.DELAYED:
+        shown_message["deliver_at_ms"] = matches.cursor.position[0]
+    if run.expires_ms:
+        shown_message["expires_at_ms"] = run.expires_ms
+    if run.state <= MessageState.AHEAD:
+        shown_message["holder"] = matches.cursor.position[:2]
+        shown_message["held_since_ms"] = run.since_ms or None
     return shown_message
 
 
@@ -160,11 +160,11 @@ def _payload(body: bytes, size_max: int) -> dict[str, str]:
     return {"payload": text, "payload_encoding": "string"}
 
 
-async def _name_holders(call: ApiRequest, messages: list[dict[str, Any]]) -> None:
-    """Say which consumer has a message, as far as the caller may know."""
+async def _name_holders(request: ApiRequest, messages: list[dict[str, Any]]) -> None:
+    """Add the consumer of each unacked message, where the caller may see it."""
     held = [message for message in messages if "holder" in message]
-    consumers = await consumers_seen(call) if held else {}
+    consumers = await visible_consumers(request) if held else {}
     for message in held:
         origin, number = message["holder"]
-        node = call.node.names.get(origin, "")
+        node = request.node.names.get(origin, "")
         message["holder"] = {"node": node, **consumers.get((node, number), {})}

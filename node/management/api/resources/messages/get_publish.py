@@ -1,4 +1,4 @@
-"""`.../get` and `.../publish`: single messages over HTTP, for people who want to look or to try something out."""
+"""`.../get` and `.../publish`: RabbitMQ's endpoints for getting and publishing messages by hand."""
 
 from base64 import b64decode, b64encode
 from typing import Any, Literal
@@ -13,7 +13,7 @@ from node.management.api.resources.messages.browse import shown_properties
 from node.management.api.resources.topology.exchanges import exchange_name
 from node.management.api.resources.topology.queues import find_queue
 from node.management.api.resources.topology.route_trace import BINDINGS_MAX, trace_route
-from node.management.api.responses.json_writer import taken
+from node.management.api.responses.json_writer import drain
 from node.message.properties import decode_header
 from node.protocols.amqp091.wire.methods import (
     BasicAck,
@@ -25,7 +25,7 @@ from node.protocols.amqp091.wire.methods import (
 )
 
 GET_BYTES_MAX = 16 << 20
-"""After so many bytes no further message is taken: they all wait in memory until the answer has gone."""
+"""No further message is fetched beyond this: all of them stay in memory until the response is sent."""
 
 
 class GetBody(Model):
@@ -46,70 +46,70 @@ class QueueGet(Resource, path="queues/{vhost}/{queue}/get", is_long=True):
     """Messages from the head of a queue."""
 
     @takes(GetBody)
-    async def post(self, call: ApiRequest) -> LargeRows:
-        """Take messages, and give them back to the queue unless `ackmode` says otherwise."""
-        body = call.body(GetBody)
-        find_queue(call)
-        got: list[Received] = []
+    async def post(self, request: ApiRequest) -> LargeRows:
+        """Fetch up to `count` with basic.get, then ack, reject or requeue them according to `ackmode`."""
+        body = request.body(GetBody)
+        find_queue(request)
+        deliveries: list[Received] = []
         size_bytes = 0
-        async with call.amqp(call.vhost) as client:
-            while len(got) < body.count and size_bytes < GET_BYTES_MAX:
-                told = await client.request(BasicGet(queue=call["queue"]))
-                if not told.header:
+        async with request.amqp(request.vhost) as client:
+            while len(deliveries) < body.count and size_bytes < GET_BYTES_MAX:
+                delivery = await client.request(BasicGet(queue=request["queue"]))
+                if not delivery.header:
                     break
-                got.append(told)
-                size_bytes += len(told.header) + len(told.body)
-            if got:
-                last = got[-1].method.delivery_tag
-                is_kept = body.ackmode.endswith("true")
+                deliveries.append(delivery)
+                size_bytes += len(delivery.header) + len(delivery.body)
+            if deliveries:
+                last = deliveries[-1].method.delivery_tag
+                requeue = body.ackmode.endswith("true")
                 is_acked = body.ackmode == "ack_requeue_false"
-                client.send(BasicAck(last, True) if is_acked else BasicNack(last, True, is_kept))
-        return LargeRows(_show(told, body.encoding, body.truncate) for told in taken(got))
+                client.send(BasicAck(last, True) if is_acked else BasicNack(last, True, requeue))
+        return LargeRows(_show(delivery, body.encoding, body.truncate) for delivery in drain(deliveries))
 
 
 class ExchangePublish(Resource, path="exchanges/{vhost}/{exchange}/publish"):
-    """An exchange as a way to queues."""
+    """Publishing to an exchange."""
 
     @takes(PublishBody)
-    async def post(self, call: ApiRequest) -> dict[str, Any]:
-        """Publish a message, and say which queues it has reached. Those that were chosen by chance are not named."""
-        body = call.body(PublishBody)
+    async def post(self, request: ApiRequest) -> dict[str, Any]:
+        """Publish one message. The response names the queues that it reached, unless routing was random."""
+        body = request.body(PublishBody)
         routing_key, properties = body.routing_key, body.properties
         payload = _read_payload(body.payload, body.payload_encoding)
-        publish = BasicPublish(exchange=exchange_name(call), routing_key=routing_key, mandatory=True)
+        publish = BasicPublish(exchange=exchange_name(request), routing_key=routing_key, mandatory=True)
         try:
-            async with call.amqp(call.vhost) as client:
+            async with request.amqp(request.vhost) as client:
                 await client.request(ConfirmSelect())
                 # Nothing can change between these two lines.
-                way, is_by_chance = trace_route(call, routing_key, properties)
+                trace, is_random = trace_route(request, routing_key, properties)
                 client.publish(publish, properties, payload)
-                told = await client.receive()
-                is_routed = not isinstance(told.method, BasicReturn)
+                reply = await client.receive()
+                is_routed = not isinstance(reply.method, BasicReturn)
                 if not is_routed:
-                    told = await client.receive()
-                if isinstance(told.method, BasicNack):
-                    raise errors.bad_request("a queue is full and refuses the message")
+                    reply = await client.receive()
+                if isinstance(reply.method, BasicNack):
+                    raise errors.bad_request("a queue is full and rejected the message")
         except AccessRefused:
             raise
         except SoftError as error:
             raise errors.bad_request(f"{error.reply_code} {error.reply_text}") from None
         except ValueError as error:
             raise errors.bad_request(str(error)) from None
-        if way is None or is_by_chance:
+        if trace is None or is_random:
             return {"routed": is_routed}
-        return {"routed": is_routed, "queues": [queue.name for queue in way.queues[:BINDINGS_MAX]]}
+        return {"routed": is_routed, "queues": [queue.name for queue in trace.queues[:BINDINGS_MAX]]}
 
 
-def _show(told: Received, encoding: str, truncate: int | None) -> dict[str, Any]:
-    payload = told.body[:truncate]
+def _show(delivery: Received, encoding: str, truncate: int | None) -> dict[str, Any]:
+    payload = delivery.body[:truncate]
     text = _as_text(payload) if encoding == "auto" else None
     return {
-        "payload_bytes": len(told.body),
-        "redelivered": told.method.redelivered,
-        "exchange": told.method.exchange,
-        "routing_key": told.method.routing_key,
-        "message_count": told.method.message_count,
-        "properties": shown_properties(decode_header(told.header)[1]),
+        "payload_bytes": len(delivery.body),
+        "redelivered": delivery.method.redelivered,
+        "exchange": delivery.method.exchange,
+        "routing_key": delivery.method.routing_key,
+        "message_count": delivery.method.message_count,
+        "properties": shown_properties(decode_header(delivery.header)[1]),
         "payload": b64encode(payload).decode() if text is None else text,
         "payload_encoding": "base64" if text is None else "string",
     }
@@ -127,5 +127,5 @@ def _read_payload(payload: str, encoding: str) -> bytes:
         return payload.encode(errors="surrogatepass")
     try:
         return b64decode(payload, validate=True)
-    except ValueError:  # also letters that are not in ASCII
+    except ValueError:  # also for non-ASCII characters
         raise errors.bad_request("payload is not in base64") from None

@@ -1,7 +1,7 @@
-"""`.../messages/delete`, `move`, `redrive` and `reschedule`: put right what went wrong with single messages.
+"""`.../messages/delete`, `move`, `redrive` and `reschedule`: operations on individual messages.
 
-The body names messages by their `ids`, or says which are meant, in the words of a search. Each request is one command
-for the queue, or one for each queue that messages go to. So it is done as a whole or not at all, also if a node dies.
+The body selects messages by `ids` or by search criteria. A request is one queue command, or one per target queue, so
+it is atomic even if a node dies.
 """
 
 from contextlib import aclosing
@@ -19,11 +19,11 @@ from node.management.api import errors
 from node.management.api.parsing.models import Count, Flag, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Resource
-from node.management.api.resources.messages.browse import end_of, open_queue, search_in
+from node.management.api.resources.messages.browse import continuation, open_queue, search_in
 from node.management.api.resources.messages.search import FoundMessage, Search, SearchParams
 from node.session.publishing.directives import DELIVER_AT_MS_MAX
 
-PICKED_MAX = 10_000
+SELECTED_MAX = 10_000
 """Messages that one request changes."""
 
 
@@ -32,7 +32,7 @@ class Selection(SearchParams):
 
     may_be_empty = False
     all: Annotated[Flag, BeforeValidator(lambda value: value in (True, "true"))] = False
-    limit: Count = PICKED_MAX
+    limit: Count = SELECTED_MAX
 
 
 class MoveBody(Selection):
@@ -45,77 +45,80 @@ class RescheduleBody(Selection):
 
 
 class DeleteMessages(Resource, path="queues/{vhost}/{queue}/messages/delete"):
-    """Messages that nobody needs, or that must not be delivered any more."""
+    """Ready and delayed messages, selected by `ids`, by search criteria or by `all`."""
 
     @takes(Selection)
-    async def post(self, call: ApiRequest) -> dict[str, Any]:
+    async def post(self, request: ApiRequest) -> dict[str, Any]:
         """Delete them."""
-        record = await open_queue(call)
-        search, found = await _select(
-            call, call.body(Selection), record, MessageState.READY, MessageState.DELAYED
+        record = await open_queue(request)
+        search, matches = await _select(
+            request, request.body(Selection), record, MessageState.READY, MessageState.DELAYED
         )
-        return {"deleted": await _carry_out(call, record, MessageAction.DELETE, 0, found), **end_of(search)}
+        return {
+            "deleted": await _submit(request, record, MessageAction.DELETE, 0, matches),
+            **continuation(search),
+        }
 
 
 class MoveMessages(Resource, path="queues/{vhost}/{queue}/messages/move"):
-    """Messages that belong into another queue."""
+    """Ready messages, selected by `ids`, by search criteria or by `all`."""
 
     @takes(MoveBody)
-    async def post(self, call: ApiRequest) -> dict[str, Any]:
+    async def post(self, request: ApiRequest) -> dict[str, Any]:
         """Move them `to` a queue of the same virtual host."""
-        body = call.body(MoveBody)
-        record = await open_queue(call)
-        target = await open_queue(call, action="write", name=body.to)
+        body = request.body(MoveBody)
+        record = await open_queue(request)
+        target = await open_queue(request, action="write", name=body.to)
         if target.uid == record.uid:
             raise errors.bad_request("the messages are in this queue")
-        search, found = await _select(call, body, record, MessageState.READY)
-        moved = await _carry_out(
-            call, record, MessageAction.MOVE, target.uid, found, to=f" to queue {body.to!r}"
+        search, matches = await _select(request, body, record, MessageState.READY)
+        moved = await _submit(
+            request, record, MessageAction.MOVE, target.uid, matches, to=f" to queue {body.to!r}"
         )
-        return {"moved": moved, **end_of(search)}
+        return {"moved": moved, **continuation(search)}
 
 
 class RedriveMessages(Resource, path="queues/{vhost}/{queue}/messages/redrive"):
-    """Dead letters whose consumers can handle them now."""
+    """Dead letters, selected by `ids`, by search criteria or by `all`."""
 
     @takes(Selection)
-    async def post(self, call: ApiRequest) -> dict[str, Any]:
-        """Send each back to the queue from which it came. `left` is the number of those that cannot go back."""
-        record = await open_queue(call)
-        search, found = await _select(call, call.body(Selection), record, MessageState.READY)
+    async def post(self, request: ApiRequest) -> dict[str, Any]:
+        """Send each back to the queue that dead-lettered it. `left` counts those that cannot be sent back."""
+        record = await open_queue(request)
+        search, matches = await _select(request, request.body(Selection), record, MessageState.READY)
         by_origin: dict[str, list[FoundMessage]] = {}
-        for each in found:
+        for each in matches:
             origin = origin_of(each.record.properties, record.name) if each.is_dead_letter else None
             by_origin.setdefault(origin[0] if origin is not None else "", []).append(each)
-        metadata = call.node.core.metadata
-        ways: list[tuple[QueueRecord, list[FoundMessage]]] = []
-        for name, letters in by_origin.items():
+        metadata = request.node.core.metadata
+        targets: list[tuple[QueueRecord, list[FoundMessage]]] = []
+        for name, dead_letters in by_origin.items():
             target = metadata.topology.queue(record.vhost, name)
             if target is not None and not target.exclusive:
                 # All permissions are checked before anything is sent.
-                ways.append((await open_queue(call, action="write", name=name), letters))
+                targets.append((await open_queue(request, action="write", name=name), dead_letters))
         redriven = 0
-        for target, letters in ways:
+        for target, dead_letters in targets:
             to = f" back to queue {target.name!r}"
-            redriven += await _carry_out(call, record, MessageAction.REDRIVE, target.uid, letters, to=to)
-        left = len(found) - sum([len(letters) for _, letters in ways])
-        return {"redriven": redriven, "left": left, **end_of(search)}
+            redriven += await _submit(request, record, MessageAction.REDRIVE, target.uid, dead_letters, to=to)
+        left = len(matches) - sum([len(dead_letters) for _, dead_letters in targets])
+        return {"redriven": redriven, "left": left, **continuation(search)}
 
 
 class RescheduleMessages(Resource, path="queues/{vhost}/{queue}/messages/reschedule"):
-    """Delayed messages that should come at another time. Ready messages can be delayed, too."""
+    """Delayed messages, or ready ones if `ids` or `state` selects them."""
 
     @takes(RescheduleBody)
-    async def post(self, call: ApiRequest) -> dict[str, Any]:
-        """Let them be ready after `delay_ms`, or at the time `deliver_at_ms`."""
+    async def post(self, request: ApiRequest) -> dict[str, Any]:
+        """Make them ready after `delay_ms`, or at `deliver_at_ms`."""
         # It is a move within one queue: messages are taken out, and put back with another time.
-        await open_queue(call)
-        record = await open_queue(call, action="write")
-        body = call.body(RescheduleBody)
+        await open_queue(request)
+        record = await open_queue(request, action="write")
+        body = request.body(RescheduleBody)
         given = body.model_fields_set
         if ("delay_ms" in given) == ("deliver_at_ms" in given):
             raise errors.bad_request("give either delay_ms, or deliver_at_ms in milliseconds since the epoch")
-        now_ms = call.node.core.host.log_time(record.group)
+        now_ms = request.node.core.host.log_time(record.group)
         due = now_ms + body.delay_ms if "delay_ms" in given else body.deliver_at_ms
         if due > DELIVER_AT_MS_MAX:
             raise errors.bad_request("that is after the year 9999")
@@ -124,66 +127,64 @@ class RescheduleMessages(Resource, path="queues/{vhost}/{queue}/messages/resched
             if given & {"ids", "state"}
             else (MessageState.DELAYED,)
         )
-        search, found = await _select(call, body, record, *states)
-        changed = await _carry_out(call, record, MessageAction.DELAY, due, found)
-        return {"rescheduled": changed, **end_of(search)}
+        search, matches = await _select(request, body, record, *states)
+        changed = await _submit(request, record, MessageAction.DELAY, due, matches)
+        return {"rescheduled": changed, **continuation(search)}
 
 
 async def _select(
-    call: ApiRequest, body: Selection, record: QueueRecord, *states: MessageState
+    request: ApiRequest, body: Selection, record: QueueRecord, *states: MessageState
 ) -> tuple[Search, list[FoundMessage]]:
-    """Find the messages that the body names, as far as they are in one of these states.
-
-    Raises:
-        RequestRefused: 400, the body does not say which messages, or means those of consumers.
-    """
-    await call.require(Behaviour.RELEASE_0_3)
-    search = search_in(call, record, body, states)
+    """The selected messages that are in one of `states`. Raises 400 if there is no criterion or another state."""
+    await request.require(Behaviour.RELEASE_0_3)
+    search = search_in(request, record, body, states)
     if not (search.filters.is_bounded or body.all):
-        raise errors.bad_request("say which messages: with ids, with words of a search, or with all")
-    limit = min(body.limit, PICKED_MAX)
-    found: list[FoundMessage] = []
-    async with aclosing(search.found()) as messages:
+        raise errors.bad_request("select the messages with ids, search criteria or all")
+    limit = min(body.limit, SELECTED_MAX)
+    matches: list[FoundMessage] = []
+    async with aclosing(search.results()) as messages:
         async for each in messages:
-            if len(found) == limit:
-                search.place = each.place
+            if len(matches) == limit:
+                search.cursor = each.cursor
                 break
-            found.append(each)
-    return search, found
+            matches.append(each)
+    return search, matches
 
 
-async def _carry_out(
-    call: ApiRequest,
+async def _submit(
+    request: ApiRequest,
     record: QueueRecord,
-    deed: MessageAction,
+    action: MessageAction,
     value: int,
-    found: list[FoundMessage],
+    matches: list[FoundMessage],
     *,
     to: str = "",
 ) -> int:
-    """Have the queue do something with messages. Returns how many of them it still had."""
-    if not found:
+    """Submit the operation. Returns how many of the messages were still in the queue."""
+    if not matches:
         return 0
-    picks = _picks(found)
-    text = f"queue {record.name!r} in vhost {record.vhost!r}: {deed.name.lower()} {len(found)} messages{to}"
-    reply: Any = await call.node.changes.submit(
-        call.caller,
+    ranges = _ranges(matches)
+    text = (
+        f"queue {record.name!r} in vhost {record.vhost!r}: {action.name.lower()} {len(matches)} messages{to}"
+    )
+    reply: Any = await request.node.changes.submit(
+        request.caller,
         text,
         record.group,
-        lambda request_id: message_op(request_id, record.uid, deed, value, picks),
+        lambda request_id: message_op(request_id, record.uid, action, value, ranges),
     )
     return 0 if isinstance(reply, Rejection) else reply  # refused: the queue has just been deleted
 
 
-def _picks(found: list[FoundMessage]) -> list[MessageRange]:
-    """Name messages in the words of the command. Neighbours are one pick."""
-    picks: list[MessageRange] = []
-    for each in found:
-        due = each.place.spot[0] if each.seen.state == MessageState.DELAYED else 0
-        index, command_offset, record = each.place.spot[3:]
-        last = picks[-1] if picks else None
+def _ranges(matches: list[FoundMessage]) -> list[MessageRange]:
+    """Merge adjacent messages into the ranges that the command takes."""
+    ranges: list[MessageRange] = []
+    for each in matches:
+        due = each.cursor.position[0] if each.run.state == MessageState.DELAYED else 0
+        index, command_offset, record = each.cursor.position[3:]
+        last = ranges[-1] if ranges else None
         if last is not None and last == (index, command_offset, record - last.messages, last.messages, due):
-            picks[-1] = last._replace(messages=last.messages + 1)
+            ranges[-1] = last._replace(messages=last.messages + 1)
         else:
-            picks.append(MessageRange(index, command_offset, record, 1, due))
-    return picks
+            ranges.append(MessageRange(index, command_offset, record, 1, due))
+    return ranges

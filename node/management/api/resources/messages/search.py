@@ -1,7 +1,7 @@
-"""Finds messages in a queue for people who look for some: by age, key, exchange, header or text.
+"""Searches a queue by age, routing key, exchange, header or payload, without affecting its consumers.
 
-Nothing in the queue changes, and no consumer notices. To look at a message, its entry in the log is read. So a search
-is bounded, and tells where it stopped: the next one can go on there. Clients of the node have their turn in between.
+Inspecting a message reads its log entry, so a search is bounded and returns a cursor from which the next one
+resumes. It yields to the event loop as it goes.
 """
 
 import json
@@ -27,7 +27,7 @@ from node.system.cooperative import yield_if_due
 SEARCHED_MAX = 10_000
 """Messages that one search reads."""
 SEARCHED_BYTES_MAX = 64 << 20
-"""When so many bytes of entries are read, a search ends."""
+"""Bytes of log entries that one search reads."""
 STATES = {
     "unacked": (MessageState.HELD,),
     "held": (MessageState.HELD,),
@@ -35,7 +35,7 @@ STATES = {
     "delayed": (MessageState.DELAYED,),
     "": (MessageState.HELD, MessageState.READY, MessageState.DELAYED),
 }
-"""What a caller may ask for. Messages that lie ahead of consumers are found among the held ones."""
+"""By the `state` parameter. Messages in a consumer's read-ahead buffer count as unacked."""
 NUMBER_END = 1 << 64
 MessageName = tuple[int, int, int]
 """Log index, command offset and record of a message."""
@@ -60,21 +60,21 @@ class SearchParams(Model):
 
 
 class Cursor(NamedTuple):
-    """Where a search goes on.
+    """Where a search resumes.
 
     Args:
         state: HELD, READY or DELAYED.
-        number: the next ready message is the so manieth of all, from 1.
-        spot: see `browse`.
+        number: the 1-based rank of the next ready message.
+        position: see `browse`.
     """
 
     state: MessageState
     number: int = 1
-    spot: Position = START
+    position: Position = START
 
     def __str__(self) -> str:
-        """As a caller gets it, and gives it back."""
-        return ".".join(map(str, (int(self.state), self.number, *self.spot)))
+        """The opaque `next` and `from` of the API."""
+        return ".".join(map(str, (int(self.state), self.number, *self.position)))
 
     @classmethod
     def parse(cls, text: str) -> "Cursor":
@@ -82,22 +82,26 @@ class Cursor(NamedTuple):
         parts = text.split(".")
         numbers = [int(part) for part in parts if part.isascii() and part.isdigit() and len(part) <= 20]
         if len(numbers) != len(parts) or len(parts) != 8 or max(numbers) >= NUMBER_END or numbers[0] > 3:
-            raise errors.bad_request("from must be what an earlier answer called next")
-        state, number, *spot = numbers
-        return cls(MessageState(state), number, (spot[0], spot[1], spot[2], spot[3], spot[4], spot[5]))
+            raise errors.bad_request("from must be the next of an earlier response")
+        state, number, *position = numbers
+        return cls(
+            MessageState(state),
+            number,
+            (position[0], position[1], position[2], position[3], position[4], position[5]),
+        )
 
 
 @dataclass(slots=True, frozen=True)
 class Filters:
-    """Which messages somebody looks for. What is None does not matter.
+    """Search criteria; None matches everything.
 
     Args:
         states: in the order in which they are searched.
         header: its name, and its value if that matters.
         text: in the body.
         age_ms_min, age_ms_max: how long the message has been in the queue.
-        position: of the first ready message that is wanted; 1 is the next one that a consumer gets.
-        names: of the messages, by their commands.
+        position: of the first ready message to include; 1 is the next one that a consumer gets.
+        names: record numbers by (log index, command offset).
     """
 
     states: tuple[MessageState, ...]
@@ -128,22 +132,21 @@ class Filters:
 
     @property
     def is_bounded(self) -> bool:
-        """Whether somebody has said more than where the messages are."""
+        """Whether there is any criterion besides the state."""
         return self != Filters(self.states)
 
-    def may_have(self, seen: BrowsedRun) -> bool:
-        """Whether a run may contain a message whose id is wanted."""
+    def may_have(self, run: BrowsedRun) -> bool:
+        """Whether a run may contain one of the requested ids."""
         if self.names is None:
             return True
-        first = seen.position[5]
-        return any(first <= at < first + seen.messages for at in self.names.get(seen.position[3:5], ()))
+        first = run.position[5]
+        return any(first <= at < first + run.messages for at in self.names.get(run.position[3:5], ()))
 
-    def is_of_age(self, age_ms: int) -> bool:
-        """Whether messages of this age are wanted."""
+    def matches_age(self, age_ms: int) -> bool:
         return self.age_ms_min <= age_ms and (self.age_ms_max is None or age_ms <= self.age_ms_max)
 
-    def takes(self, name: MessageName, record: Record) -> bool:
-        """Whether a message is wanted, whatever its age is."""
+    def matches(self, name: MessageName, record: Record) -> bool:
+        """Whether a message meets all criteria except its age."""
         return (
             (self.names is None or name[2] in self.names.get(name[:2], ()))
             and self.routing_key in (None, record.routing_key)
@@ -161,7 +164,7 @@ def _read_ids(ids: list[str]) -> dict[tuple[int, int], frozenset[int]]:
         if len(parts) != 3 or not all(
             part.isascii() and part.isdigit() and len(part) <= 20 for part in parts
         ):
-            raise errors.bad_request("ids must be those that messages have in an answer")
+            raise errors.bad_request("ids must be message ids from an earlier response")
         index, command_offset, record = map(int, parts)
         names.setdefault((index, command_offset), []).append(record)
     return {command: frozenset(records) for command, records in names.items()}
@@ -171,49 +174,42 @@ def _has_header(properties: BasicProperties, name: str, value: str | None) -> bo
     headers = properties.headers or {}
     if name not in headers or value is None:
         return name in headers
-    found = headers[name]
-    return value == found if isinstance(found, str) else value == json.dumps(found, default=str)
+    actual = headers[name]
+    return value == actual if isinstance(actual, str) else value == json.dumps(actual, default=str)
 
 
 class FoundMessage(NamedTuple):
-    """A message that was found.
+    """A search result.
 
     Args:
-        place: of this message.
-        seen: the run that it belongs to.
-        ts: when it came into the queue, in ms since 1970.
-        is_dead_letter: it came as a dead letter, so a broker wrote its x-death.
+        cursor: points at this message.
+        run: the run that contains it.
+        ts: enqueue time, in ms since the epoch.
+        is_dead_letter: it was dead-lettered into this queue, so its x-death was written by a broker.
     """
 
-    place: Cursor
-    seen: BrowsedRun
+    cursor: Cursor
+    run: BrowsedRun
     ts: int
     is_dead_letter: bool
     record: Record
 
     @property
     def id(self) -> str:
-        """The name of the message. It stays the same while the message is in the queue."""
-        return "-".join(map(str, self.place.spot[3:]))
+        """Stable for as long as the message is in the queue."""
+        return "-".join(map(str, self.cursor.position[3:]))
 
 
 class Search:
-    """One search.
-
-    Args:
-        core: of this node, which has a replica of the queue.
-        queue: where to search.
-        filters: what to search for.
-        place: where to begin; None: at the first message.
+    """One search of this node's replica of a queue, from `cursor` or else from the first message.
 
     Attributes:
-        filters: as given.
-        place: of the next message that nobody has looked at. None: there is none.
-        unreadable: messages that cannot be read now: another node is asked for their entry, or it is lost.
+        cursor: points at the next message to inspect; None: the end was reached.
+        unreadable: messages whose log entry is under repair or lost.
     """
 
-    def __init__(self, core: NodeCore, queue: QueueRecord, filters: Filters, place: Cursor | None) -> None:
-        self.place: Cursor | None = place or Cursor(filters.states[0])
+    def __init__(self, core: NodeCore, queue: QueueRecord, filters: Filters, cursor: Cursor | None) -> None:
+        self.cursor: Cursor | None = cursor or Cursor(filters.states[0])
         self.unreadable = 0
         self._core = core
         self._queue = queue
@@ -221,86 +217,86 @@ class Search:
         self._left = SEARCHED_MAX
         self._left_bytes = SEARCHED_BYTES_MAX
 
-    async def found(self) -> AsyncGenerator[FoundMessage]:
-        """The messages, until nothing is left or a bound is reached."""
+    async def results(self) -> AsyncGenerator[FoundMessage]:
+        """The matches, until the queue ends or a limit is reached."""
         machine = self._core.queues[self._queue.group]
-        assert self.place is not None, "a search is used once"
-        first = self.place
+        assert self.cursor is not None, "a search is used once"
+        first = self.cursor
         for state in self.filters.states:
             if state < first.state:
                 continue
-            self.place = first if state == first.state else Cursor(state)
-            for step in machine.browse(self._queue.uid, state, self.place.spot):
+            self.cursor = first if state == first.state else Cursor(state)
+            for step in machine.browse(self._queue.uid, state, self.cursor.position):
                 await yield_if_due()
                 if self._skip(step):
                     continue
-                for seen in step:
-                    for message in self._read(seen):
+                for run in step:
+                    for message in self._read(run):
                         if message is not None:
                             yield message
                         await yield_if_due()
                     if self._left <= 0 or self._left_bytes <= 0:
                         return
-        self.place = None
+        self.cursor = None
 
     def _skip(self, step: Sequence[BrowsedRun]) -> bool:
-        """Pass by ready messages that all stand before the wanted position. Returns whether it has done so."""
-        assert self.place is not None, "the search is not over"
+        """Skip a step of ready messages that all precede the requested position. Returns whether it did."""
+        assert self.cursor is not None, "the search is not over"
         if not step or step[0].state != MessageState.READY:
             return False
-        end = self.place.number + sum([seen.messages for seen in step])
+        end = self.cursor.number + sum([run.messages for run in step])
         if end > self.filters.position:
             return False
-        self._go_on(step[-1], end - step[-1].messages, step[-1].messages)
+        self._advance(step[-1], end - step[-1].messages, step[-1].messages)
         return True
 
-    def _read(self, seen: BrowsedRun) -> Iterator[FoundMessage | None]:
-        """Read the messages of a run that are wanted. None stands for another one, or for all of them."""
-        assert self.place is not None, "the search is not over"
-        number = self.place.number
+    def _read(self, run: BrowsedRun) -> Iterator[FoundMessage | None]:
+        """The matches in a run. None stands for skipped messages, so that the caller can yield."""
+        assert self.cursor is not None, "the search is not over"
+        number = self.cursor.number
         skipped = (
-            min(max(self.filters.position - number, 0), seen.messages)
-            if seen.state == MessageState.READY
+            min(max(self.filters.position - number, 0), run.messages)
+            if run.state == MessageState.READY
             else 0
         )
-        entry = self._entry(seen, skipped) if self.filters.may_have(seen) else None
-        if entry is None or not self.filters.is_of_age(
+        entry = self._entry(run, skipped) if self.filters.may_have(run) else None
+        if entry is None or not self.filters.matches_age(
             self._core.host.log_time(self._queue.group) - entry.ts
         ):
-            self._go_on(seen, number, seen.messages)
+            self._advance(run, number, run.messages)
             yield None
             return
-        command_offset, record = seen.position[4:]
+        command_offset, record = run.position[4:]
         start, _ = commands.enqueue_layout(entry.data, command_offset)
         offset = codec.skip(entry.data, start, record + skipped)
         is_dead_letter = commands.is_dead_letter(entry.data, command_offset)
-        for at in range(skipped, seen.messages):
+        for at in range(skipped, run.messages):
             if self._left <= 0:
                 return
             self._left -= 1
             message, offset = read_record(entry.data, offset)
-            place = self._go_on(seen, number, at)
-            self._go_on(seen, number, at + 1)
+            cursor = self._advance(run, number, at)
+            self._advance(run, number, at + 1)
             yield (
-                FoundMessage(place, seen, entry.ts, is_dead_letter, message)
-                if self.filters.takes(place.spot[3:], message)
+                FoundMessage(cursor, run, entry.ts, is_dead_letter, message)
+                if self.filters.matches(cursor.position[3:], message)
                 else None
             )
 
-    def _go_on(self, seen: BrowsedRun, number: int, passed: int) -> Cursor:
-        """Note that so many messages of a run are looked at."""
-        state = MessageState.HELD if seen.state == MessageState.AHEAD else seen.state
-        self.place = Cursor(state, number + passed, cursor_after(seen, passed))
-        return self.place
+    def _advance(self, run: BrowsedRun, number: int, passed: int) -> Cursor:
+        """Move the cursor past the first `passed` messages of a run."""
+        state = MessageState.HELD if run.state == MessageState.AHEAD else run.state
+        self.cursor = Cursor(state, number + passed, cursor_after(run, passed))
+        return self.cursor
 
-    def _entry(self, seen: BrowsedRun, skipped: int) -> Entry | None:
-        """The entry of a run. None: all of the run is skipped, or nobody can read it now."""
-        if skipped == seen.messages:
+    def _entry(self, run: BrowsedRun, skipped: int) -> Entry | None:
+        """The log entry of a run; None if the whole run is skipped or the entry is unreadable."""
+        if skipped == run.messages:
             return None
         try:
-            entry = self._core.host.repair.entry(self._queue.group, seen.position[3])
+            entry = self._core.host.repair.entry(self._queue.group, run.position[3])
         except (RepairPending, LostEntry):
-            self.unreadable += seen.messages
+            self.unreadable += run.messages
             return None
         except KeyError:
             return None  # its last message has just left the queue

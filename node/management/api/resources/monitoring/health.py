@@ -1,4 +1,4 @@
-"""`/api/health/checks` and `/api/aliveness-test`: whether all is well, as 200 or 503, for monitoring."""
+"""`/api/health/checks` and `/api/aliveness-test`: RabbitMQ's health checks, which return 200 or 503."""
 
 import asyncio
 import datetime as dt
@@ -15,12 +15,12 @@ from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire.methods import BasicGet, BasicPublish, ConfirmSelect, QueueDeclare
 from node.system.cooperative import filter_cooperatively
 
-WELL = {"status": "ok"}
+PASSED = {"status": "ok"}
 ALIVENESS_QUEUE = "aliveness-test"
 NAMED_MAX = 1000
 """Queues that a failed check names."""
-SHORTAGES = {"disk": Health.LOW_ON_DISK, "memory": Health.LOW_ON_MEMORY}
-"""Alarms for which publishers wait."""
+RESOURCE_ALARMS = {"disk": Health.LOW_ON_DISK, "memory": Health.LOW_ON_MEMORY}
+"""The resource alarms, which block publishers."""
 UNIT_DAYS = {"days": 1.0, "weeks": 7.0, "months": 365 / 12, "years": 365.0}
 
 
@@ -29,90 +29,92 @@ def _failed(reason: str, **details: Any) -> Failed:
 
 
 class ClusterAlarms(Resource, path="health/checks/alarms"):
-    """Whether publishers have to wait."""
+    """Cluster-wide resource alarms."""
 
-    async def get(self, call: ApiRequest) -> dict[str, Any] | Failed:
-        """Well if no node has an alarm that stops publishers."""
-        core = call.node.core
-        alarms = _own_alarms(call) + [
+    async def get(self, request: ApiRequest) -> dict[str, Any] | Failed:
+        """Passes if no node has an alarm that blocks publishers."""
+        core = request.node.core
+        alarms = _own_alarms(request) + [
             {"node": core.names[node], "resource": name}
             for node, shortage in core.host.failure_detector.shortages().items()
-            for name, resource in SHORTAGES.items()
+            for name, resource in RESOURCE_ALARMS.items()
             if resource in shortage
         ]
-        return _failed("There are alarms in effect in the cluster", alarms=alarms) if alarms else WELL
+        return _failed("There are alarms in effect in the cluster", alarms=alarms) if alarms else PASSED
 
 
 class LocalAlarms(Resource, path="health/checks/local-alarms"):
-    """Whether publishers have to wait for this node."""
+    """This node's resource alarms."""
 
-    async def get(self, call: ApiRequest) -> dict[str, Any] | Failed:
-        """Well if this node has no alarm that stops publishers."""
-        alarms = _own_alarms(call)
-        return _failed("There are alarms in effect on the node", alarms=alarms) if alarms else WELL
+    async def get(self, request: ApiRequest) -> dict[str, Any] | Failed:
+        """Passes if it has no alarm that blocks publishers."""
+        alarms = _own_alarms(request)
+        return _failed("There are alarms in effect on the node", alarms=alarms) if alarms else PASSED
 
 
-def _own_alarms(call: ApiRequest) -> list[dict[str, str]]:
-    status = call.node.status.status()
-    return [{"node": status.node, "resource": each.name} for each in status.alarms if each.name in SHORTAGES]
+def _own_alarms(request: ApiRequest) -> list[dict[str, str]]:
+    status = request.node.status.status()
+    return [
+        {"node": status.node, "resource": each.name} for each in status.alarms if each.name in RESOURCE_ALARMS
+    ]
 
 
 class InService(Resource, path="health/checks/is-in-service"):
-    """Whether this node serves clients."""
+    """Readiness of this node."""
 
-    async def get(self, call: ApiRequest) -> dict[str, Any] | Failed:
-        """As `/health/ready`."""
-        reason = call.node.status.unready_reason()
-        return _failed(f"this node {reason}") if reason is not None else WELL
+    async def get(self, request: ApiRequest) -> dict[str, Any] | Failed:
+        """Passes if `/health/ready` does."""
+        reason = request.node.status.unready_reason()
+        return _failed(f"this node {reason}") if reason is not None else PASSED
 
 
 class ReadyToServe(InService, path="health/checks/ready-to-serve-clients"):
-    """The same by the name of newer tools."""
+    """Readiness of this node, under the name that newer tools use."""
 
 
 class VirtualHosts(Resource, path="health/checks/virtual-hosts"):
-    """Whether all virtual hosts run."""
+    """Availability of the virtual hosts."""
 
-    async def get(self, call: ApiRequest) -> dict[str, Any] | Failed:
-        """They have no life of their own: they run if the metadata can change."""
-        raft = call.node.core.host.groups[METADATA_GROUP].raft
-        return WELL if raft.leader else _failed("No majority of the nodes answers")
+    async def get(self, request: ApiRequest) -> dict[str, Any] | Failed:
+        """Passes if the metadata group has a leader."""
+        raft = request.node.core.host.groups[METADATA_GROUP].raft
+        return PASSED if raft.leader else _failed("No majority of the nodes answers")
 
 
 class MetadataStore(Resource, path="health/checks/metadata-store/initialized"):
-    """Whether this node has the metadata."""
+    """Initialization of the metadata store."""
 
-    async def get(self, call: ApiRequest) -> dict[str, Any]:  # noqa: ARG002  # the same for everybody
-        """Always well: until it has them, all of the API answers 503."""
-        return WELL
+    async def get(self, request: ApiRequest) -> dict[str, Any]:  # noqa: ARG002  # the same for every caller
+        """Always passes: until the node has the metadata, the whole API returns 503."""
+        return PASSED
 
 
 class MetadataStoreWithData(MetadataStore, path="health/checks/metadata-store/initialized/with-data"):
-    """The same: the login has found its user there."""
+    """Initialization of the metadata store, with data."""
 
 
 class ConnectionLimit(Resource, path="health/checks/below-node-connection-limit"):
-    """Whether this node takes more clients."""
+    """This node's connection limit."""
 
-    async def get(self, call: ApiRequest) -> dict[str, Any] | Failed:
-        """Well if it has fewer than it may."""
-        row = call.node.stats.local.describe()
+    async def get(self, request: ApiRequest) -> dict[str, Any] | Failed:
+        """Passes if the node is below it."""
+        row = request.node.stats.local.describe()
         count, limit = row["sockets_used"], row["sockets_total"]
         return (
-            WELL
+            PASSED
             if count < limit
             else _failed("node connection limit is reached", connections=count, limit=limit)
         )
 
 
 class Leaderless(Resource, path="health/checks/quorum-queues-without-elected-leaders/all-vhosts"):
-    """Whether all replicated queues that the caller may see have a leader."""
+    """Leaders of all replicated queues that the caller may see."""
 
-    async def get(self, call: ApiRequest) -> dict[str, Any] | Failed:
-        """Well if this node knows a leader of each."""
-        core = call.node.core
-        vhosts = [call.vhost] if "vhost" in call.path else call.open_vhosts()
-        pattern = await asyncio.to_thread(read_pattern, call.path.get("pattern", ""))
+    async def get(self, request: ApiRequest) -> dict[str, Any] | Failed:
+        """Passes if this node knows a leader for each."""
+        core = request.node.core
+        vhosts = [request.vhost] if "vhost" in request.path else request.open_vhosts()
+        pattern = await asyncio.to_thread(read_pattern, request.path.get("pattern", ""))
         groups = {gid for gid in core.shards if not core.host.groups[gid].raft.leader}
         records = (
             chain.from_iterable([core.metadata.topology.queues(vhost) for vhost in vhosts]) if groups else ()
@@ -121,7 +123,7 @@ class Leaderless(Resource, path="health/checks/quorum-queues-without-elected-lea
             lambda record: record.group in groups and pattern.matches(record.name), records
         )
         if not queues:
-            return WELL
+            return PASSED
         named = [{"name": record.name, "virtual_host": record.vhost} for record in queues[:NAMED_MAX]]
         return _failed("Detected quorum queues without an elected leader", queues=named, count=len(queues))
 
@@ -129,27 +131,27 @@ class Leaderless(Resource, path="health/checks/quorum-queues-without-elected-lea
 class LeaderlessByPattern(
     Leaderless, path="health/checks/quorum-queues-without-elected-leaders/all-vhosts/pattern/{pattern}"
 ):
-    """Those whose names match."""
+    """Leaders of the replicated queues whose names match."""
 
 
 class LeaderlessInVhost(Leaderless, path="health/checks/quorum-queues-without-elected-leaders/vhost/{vhost}"):
-    """Those of a virtual host."""
+    """Leaders of the replicated queues of a virtual host."""
 
 
 class LeaderlessInVhostByPattern(
     Leaderless, path="health/checks/quorum-queues-without-elected-leaders/vhost/{vhost}/pattern/{pattern}"
 ):
-    """Those of a virtual host whose names match."""
+    """Leaders of the replicated queues of a virtual host whose names match."""
 
 
 class QuorumCritical(Resource, path="health/checks/node-is-quorum-critical"):
-    """Whether this node may be stopped."""
+    """Whether this node can be stopped."""
 
-    async def get(self, call: ApiRequest) -> dict[str, Any] | Failed:
-        """Well if each group has a majority without this node. A node that is alone never has one."""
-        core = call.node.core
+    async def get(self, request: ApiRequest) -> dict[str, Any] | Failed:
+        """Passes if every group keeps its quorum without this node, and on a single-node cluster."""
+        core = request.node.core
         if not core.host.peers:
-            return WELL
+            return PASSED
         groups = [
             int(gid)
             for gid, group in core.host.groups.items()
@@ -157,77 +159,77 @@ class QuorumCritical(Resource, path="health/checks/node-is-quorum-critical"):
             and not core.host.failure_detector.has_quorum(voters, without=(core.node_id,))
         ]
         if not groups:
-            return WELL
+            return PASSED
         return _failed("There are groups that would lose their majority without this node", groups=groups)
 
 
 class MirrorSyncCritical(Resource, path="health/checks/node-is-mirror-sync-critical"):
-    """Whether mirrors would be lost with this node."""
+    """Classic queue mirrors."""
 
-    async def get(self, call: ApiRequest) -> dict[str, Any]:  # noqa: ARG002  # there are no such mirrors
-        """Always well: only quorums count."""
-        return WELL
+    async def get(self, request: ApiRequest) -> dict[str, Any]:  # noqa: ARG002  # there are no such mirrors
+        """Always passes: Warren has none."""
+        return PASSED
 
 
 class PortListener(Resource, path="health/checks/port-listener/{port}"):
-    """Whether this node listens on a port."""
+    """A listener, by port."""
 
-    async def get(self, call: ApiRequest) -> dict[str, Any] | Failed:
-        """Well if it does."""
-        port = call["port"]
+    async def get(self, request: ApiRequest) -> dict[str, Any] | Failed:
+        """Passes if this node listens on the port."""
+        port = request["port"]
         if not (port.isascii() and port.isdigit() and len(port) < 6):
             raise errors.bad_request("Invalid port")
-        ports = [each.port for each in call.node.ports]
+        ports = [each.port for each in request.node.ports]
         if int(port) in ports:
-            return WELL | {"port": int(port)}
+            return PASSED | {"port": int(port)}
         return _failed("No active listener", missing=int(port), ports=ports)
 
 
 class ProtocolListener(Resource, path="health/checks/protocol-listener/{protocol}"):
-    """Whether this node speaks a protocol with clients."""
+    """Listeners, by protocol."""
 
-    async def get(self, call: ApiRequest) -> dict[str, Any] | Failed:
-        """Well if it does. Several protocols are separated by commas."""
-        wanted = {"amqp091": "amqp", "amqp0.9.1": "amqp", "amqps": "amqp/ssl"}
-        asked = [wanted.get(name, name) for name in call["protocol"].lower().split(",")]
-        protocols = sorted({each.protocol for each in call.node.ports})
-        missing = [name for name in asked if name not in protocols]
+    async def get(self, request: ApiRequest) -> dict[str, Any] | Failed:
+        """Passes if this node listens for each of the comma-separated protocols."""
+        aliases = {"amqp091": "amqp", "amqp0.9.1": "amqp", "amqps": "amqp/ssl"}
+        requested = [aliases.get(name, name) for name in request["protocol"].lower().split(",")]
+        protocols = sorted({each.protocol for each in request.node.ports})
+        missing = [name for name in requested if name not in protocols]
         if not missing:
-            return WELL | {"protocol": ",".join(asked), "protocols": protocols}
+            return PASSED | {"protocol": ",".join(requested), "protocols": protocols}
         # For one protocol it is a text, as in RabbitMQ 3.
-        shown = call["protocol"] if len(asked) == 1 else missing
+        shown = request["protocol"] if len(requested) == 1 else missing
         return _failed("No active listener", missing=shown, protocols=protocols)
 
 
 class CertificateExpiration(Resource, path="health/checks/certificate-expiration/{within}/{unit}"):
-    """Whether a certificate of this node expires soon."""
+    """Expiry of this node's certificates."""
 
-    async def get(self, call: ApiRequest) -> dict[str, Any] | Failed:
-        """Well if all are valid for so many days, weeks, months or years."""
-        within, days = call["within"], UNIT_DAYS.get(call["unit"])
+    async def get(self, request: ApiRequest) -> dict[str, Any] | Failed:
+        """Passes if none expires within the given number of days, weeks, months or years."""
+        within, days = request["within"], UNIT_DAYS.get(request["unit"])
         if days is None or not (within.isascii() and within.isdigit() and len(within) < 5):
             raise errors.bad_request("Invalid expiration: write it as in certificate-expiration/1/months")
         limit = dt.datetime.now(dt.UTC) + int(within) * dt.timedelta(days=days)
-        node = call.node.status.status().node
+        node = request.node.status.status().node
         expired = [
             {"node": node, "certfile": str(file), "certfile_expires_on": f"{end:%Y-%m-%d %H:%M:%S}"}
-            for file, end in call.node.expiries()
+            for file, end in request.node.expiries()
             if end <= limit
         ]
-        return _failed("Certificates expiring", expired=expired) if expired else WELL
+        return _failed("Certificates expiring", expired=expired) if expired else PASSED
 
 
 class AlivenessTest(Resource, path="aliveness-test/{vhost}"):
-    """Whether messages go in and out."""
+    """A round trip through a virtual host."""
 
-    async def get(self, call: ApiRequest) -> dict[str, Any] | Failed:
-        """Publish a message to a queue of its own and take it out again."""
-        async with call.amqp(call.vhost) as client:
+    async def get(self, request: ApiRequest) -> dict[str, Any] | Failed:
+        """Publish a message to the queue `aliveness-test`, and get it back."""
+        async with request.amqp(request.vhost) as client:
             await client.request(QueueDeclare(queue=ALIVENESS_QUEUE))
             await client.request(ConfirmSelect())
             publish = BasicPublish(routing_key=ALIVENESS_QUEUE)
             client.publish(publish, BasicProperties(), b"test_message")
             await client.receive()
-            told = await client.request(BasicGet(queue=ALIVENESS_QUEUE, no_ack=True))
+            reply = await client.request(BasicGet(queue=ALIVENESS_QUEUE, no_ack=True))
         # Another test of the same moment may have taken the message, and left its own to us.
-        return WELL if told.header else _failed("the message did not come back")
+        return PASSED if reply.header else _failed("the message did not come back")

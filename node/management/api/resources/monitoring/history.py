@@ -1,4 +1,4 @@
-"""`/api/history`: what went on in the last days. The management page begins its charts with it."""
+"""`/api/history`: cluster-wide rates and queue depths of the last week, which seed the management page's charts."""
 
 from typing import Any
 
@@ -7,10 +7,10 @@ from node.management.api.resource import Resource
 from node.management.stats.totals import COLUMNS
 
 
-class ClusterHistory(Resource, path="history", sees=Tag.MONITORING):
-    """What went on in the whole cluster, as far as its nodes remember."""
+class ClusterHistory(Resource, path="history", read_tag=Tag.MONITORING):
+    """Cluster-wide rates and queue depths, for up to a week."""
 
-    async def get(self, call: ApiRequest) -> dict[str, Any]:
-        """Rows with a time in seconds since 1970 and the values of the columns. Older rows are means."""
-        rows = call.node.stats.local.history.rows()
+    async def get(self, request: ApiRequest) -> dict[str, Any]:
+        """Get rows of a Unix time in seconds and one value per column. Older rows are averages."""
+        rows = request.node.stats.local.history.rows()
         return {"columns": list(COLUMNS), "rows": [[at_s, *values] for at_s, values in rows]}

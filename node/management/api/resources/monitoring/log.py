@@ -11,11 +11,11 @@ from node.system.log_buffer import LogQuery
 from node.system.logs import AREAS, LEVELS
 
 LINES_MAX: Final = 1000
-LINES_USUAL: Final = 200
+LINES_DEFAULT: Final = 200
 
 
 class LogParams(Model):
-    count: Count = LINES_USUAL
+    count: Count = LINES_DEFAULT
     level: Annotated[str, one_of(LEVELS), falsy_as(LEVELS[0])] = Field(
         LEVELS[0], description="The lowest level."
     )
@@ -24,19 +24,19 @@ class LogParams(Model):
     node: str = ""
 
 
-class Log(Resource, path="log", sees=Tag.MONITORING):
-    """What the nodes have written to their logs."""
+class Log(Resource, path="log", read_tag=Tag.MONITORING):
+    """The recent log of the cluster."""
 
     @takes(query=LogParams)
-    async def get(self, call: ApiRequest) -> dict[str, Any]:
+    async def get(self, request: ApiRequest) -> dict[str, Any]:
         """The latest lines from each node's log buffer, newest first.
 
-        `unreachable` (deprecated alias: `silent`) lists the nodes that did not respond.
+        `unreachable` (deprecated alias: `unreachable`) lists the nodes that did not respond.
         """
-        params = call.params(LogParams)
+        params = request.params(LogParams)
         node, count = params.node, min(params.count, LINES_MAX)
-        wanted = LogQuery(count, params.level, params.area, params.text)
-        answer = await call.node.stats.query({"about": "log", "node": node, "wanted": [*wanted]})
-        newest = sorted(answer.rows, key=lambda line: line["at_ms"], reverse=True)
-        unreachable = [name for name in answer.silent if node in ("", name)]
+        query = LogQuery(count, params.level, params.area, params.text)
+        reported = await request.node.stats.query({"about": "log", "node": node, "wanted": [*query]})
+        newest = sorted(reported.rows, key=lambda line: line["at_ms"], reverse=True)
+        unreachable = [name for name in reported.unreachable if node in ("", name)]
         return {"lines": newest[:count], "unreachable": unreachable, "silent": unreachable}

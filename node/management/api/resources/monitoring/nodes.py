@@ -18,54 +18,54 @@ MEMORY_PARTS = (
     "quorum_queue_dlx_procs", "quorum_queue_procs", "reserved_unallocated", "stream_queue_coordinator_procs",
     "stream_queue_procs", "stream_queue_replica_reader_procs",
 )  # fmt: skip
-"""What RabbitMQ tells apart. Warren's memory has no such parts, and tools want them all."""
+"""RabbitMQ's memory breakdown. Warren has no such categories, but tools require every key."""
 RABBIT = "rabbit@"
-"""Tools such as the checks for Nagios put it before the name of a node, because RabbitMQ's nodes have such names."""
+"""Tools such as the Nagios checks prefix node names with this."""
 ALARMS = {"memory": "mem_alarm", "disk": "disk_free_alarm"}
 
 
-class AllNodes(Resource, path="nodes", sees=Tag.MONITORING):
-    """All nodes, also those that are down."""
+class AllNodes(Resource, path="nodes", read_tag=Tag.MONITORING):
+    """Nodes."""
 
     @takes(ranges=("node_stats",))
-    async def get(self, call: ApiRequest) -> Listing[Any]:
-        """A list."""
-        return Listing(await _nodes(call))
+    async def get(self, request: ApiRequest) -> Listing[Any]:
+        """List them, including those that are down."""
+        return Listing(await _nodes(request))
 
 
-class OneNode(Resource, path="nodes/{node}", sees=Tag.MONITORING):
+class OneNode(Resource, path="nodes/{node}", read_tag=Tag.MONITORING):
     """One node."""
 
     @takes(ranges=("node_stats",))
-    async def get(self, call: ApiRequest) -> dict[str, Any]:
-        """The same as in the list."""
-        return await _one(call, call["node"])
+    async def get(self, request: ApiRequest) -> dict[str, Any]:
+        """Get its resource usage, limits and alarms."""
+        return await _find(request, request["node"])
 
 
-class NodeMemory(Resource, path="nodes/{node}/memory", sees=Tag.MONITORING):
+class NodeMemory(Resource, path="nodes/{node}/memory", read_tag=Tag.MONITORING):
     """The memory of one node."""
 
-    async def get(self, call: ApiRequest) -> dict[str, Any]:
-        """What the process takes; its parts are not known."""
-        used = (await _one(call, call["node"])).get("mem_used", 0)
+    async def get(self, request: ApiRequest) -> dict[str, Any]:
+        """Get the resident size. RabbitMQ's categories are all 0."""
+        used = (await _find(request, request["node"])).get("mem_used", 0)
         total = {"rss": used, "allocated": used, "erlang": 0}
         return {"memory": {**dict.fromkeys(MEMORY_PARTS, 0), "strategy": "rss", "total": total}}
 
 
-class NodeCheck(Resource, path="healthchecks/node/{node}", sees=Tag.MONITORING):
-    """The only check that old releases of RabbitMQ had. `/api/health/checks` has newer ones."""
+class NodeCheck(Resource, path="healthchecks/node/{node}", read_tag=Tag.MONITORING):
+    """RabbitMQ's legacy health check of a node; prefer `/api/health/checks`."""
 
-    async def get(self, call: ApiRequest) -> dict[str, Any]:
-        """Whether the node runs and lets publishers publish. The status is 200 even if it does not."""
-        return _check(await _one(call, call["node"]))
+    async def get(self, request: ApiRequest) -> dict[str, Any]:
+        """Report whether the node is running and has no resource alarm. The status is 200 either way."""
+        return _check(await _find(request, request["node"]))
 
 
-class OwnCheck(Resource, path="healthchecks/node", sees=Tag.MONITORING):
-    """The same of the node that is asked."""
+class OwnCheck(Resource, path="healthchecks/node", read_tag=Tag.MONITORING):
+    """RabbitMQ's legacy health check of this node; prefer `/api/health/checks`."""
 
-    async def get(self, call: ApiRequest) -> dict[str, Any]:
-        """As above."""
-        return _check(await _one(call, call.node.status.status().node))
+    async def get(self, request: ApiRequest) -> dict[str, Any]:
+        """Report whether it has no resource alarm. The status is 200 either way."""
+        return _check(await _find(request, request.node.status.status().node))
 
 
 def _check(row: Row) -> dict[str, Any]:
@@ -77,16 +77,16 @@ def _check(row: Row) -> dict[str, Any]:
     return {"status": "ok"}
 
 
-async def _nodes(call: ApiRequest) -> list[Row]:
-    answer = await call.node.stats.nodes()
-    samples = SampleRange(call, "node_stats")
-    await samples.load([("node", row["name"]) for row in answer.rows], rows=len(answer.rows))
-    rows = [samples.add_to(row, [("node", row["name"])]) for row in answer.rows]
-    return [*rows, *map(absent, answer.silent)]
+async def _nodes(request: ApiRequest) -> list[Row]:
+    reported = await request.node.stats.nodes()
+    samples = SampleRange(request, "node_stats")
+    await samples.load([("node", row["name"]) for row in reported.rows], rows=len(reported.rows))
+    rows = [samples.add_to(row, [("node", row["name"])]) for row in reported.rows]
+    return [*rows, *map(absent, reported.unreachable)]
 
 
-async def _one(call: ApiRequest, name: str) -> Row:
-    for row in await _nodes(call):
+async def _find(request: ApiRequest, name: str) -> Row:
+    for row in await _nodes(request):
         if row["name"] in (name, name.removeprefix(RABBIT)):
             return row
     raise errors.not_found()

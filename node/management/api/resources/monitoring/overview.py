@@ -8,7 +8,7 @@ from node.management.api.parsing.models import takes
 from node.management.api.rate_details import SampleRange, show_lengths
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
-from node.management.api.resources.config.cluster import shown_name
+from node.management.api.resources.config.cluster import display_name
 from node.management.api.resources.topology.queues import count_vhost, lengths_keys
 from node.management.stats.cluster import ClusterTraffic
 from node.management.stats.message_stats import churn_rates, message_stats
@@ -20,25 +20,25 @@ AGES_S = [age_s for age_s, _ in RETENTION]
 
 
 class Overview(Resource, path="overview"):
-    """The cluster at a glance."""
+    """Cluster overview."""
 
     @takes(ranges=("lengths", "msg_rates"))
-    async def get(self, call: ApiRequest) -> dict[str, Any]:
-        """What the caller may know."""
-        status = call.node.status.status()
+    async def get(self, request: ApiRequest) -> dict[str, Any]:
+        """Get versions, object totals and message rates, for the virtual hosts that the caller can access."""
+        status = request.node.status.status()
         version = AmqpOptions().version
-        traffic = await call.node.stats.traffic([])
-        vhosts, counters = call.open_vhosts(), SampleRange(call, "msg_rates")
+        traffic = await request.node.stats.traffic([])
+        vhosts, counters = request.open_vhosts(), SampleRange(request, "msg_rates")
         stats = await counters.fill(
             message_stats(traffic.vhosts(vhosts)), [("vhost", name) for name in vhosts]
         )
-        known: dict[str, Any] = {
-            # Tools choose by this what they expect. So it is the version of RabbitMQ whose behaviour is here.
+        overview: dict[str, Any] = {
+            # Tools select features by this, so it is the RabbitMQ version that Warren emulates.
             "rabbitmq_version": version,
             "management_version": version,
             "product_name": "Warren",
             "product_version": node.__version__,
-            "cluster_name": shown_name(call.node),
+            "cluster_name": display_name(request.node),
             "erlang_version": "",
             "erlang_full_version": "",
             "default_queue_type": "classic",
@@ -55,10 +55,10 @@ class Overview(Resource, path="overview"):
             ],
             "message_stats": stats,
             "churn_rates": churn_rates(traffic.churn),
-            **await _totals(call, traffic),
+            **await _totals(request, traffic),
         }
-        if call.has_tag(Tag.MONITORING):
-            known |= {
+        if request.has_tag(Tag.MONITORING):
+            overview |= {
                 "node": status.node,
                 "statistics_db_node": status.node,
                 "listeners": [
@@ -69,29 +69,29 @@ class Overview(Resource, path="overview"):
                         "port": each.port,
                         "tls": each.protocol in ("amqp/ssl", "https"),
                     }
-                    for each in call.node.ports
+                    for each in request.node.ports
                 ],
                 "contexts": [
                     {"node": status.node, "description": "HTTP API", "path": "/", "port": str(each.port)}
-                    for each in call.node.ports
+                    for each in request.node.ports
                     if each.protocol == "http"
                 ],
             }
-        return known
+        return overview
 
 
-async def _totals(call: ApiRequest, traffic: ClusterTraffic) -> dict[str, Any]:
+async def _totals(request: ApiRequest, traffic: ClusterTraffic) -> dict[str, Any]:
     """Count what the caller may see."""
-    metadata = call.node.core.metadata
-    vhosts = call.open_vhosts()
-    counted = [await count_vhost(call.node, vhost, traffic) for vhost in vhosts]
+    metadata = request.node.core.metadata
+    vhosts = request.open_vhosts()
+    counted = [await count_vhost(request.node, vhost, traffic) for vhost in vhosts]
     ready, unacked, consumers, queues = [
         sum(column) for column in zip(Totals(0, 0, 0, 0), *counted, strict=True)
     ]
     exchanges = sum([sum(1 for _ in metadata.topology.exchanges(vhost)) for vhost in vhosts])
     keys = lengths_keys(vhosts)
-    lengths = show_lengths(ready, unacked, [call.node.stats.growth(key, traffic) for key in keys])
+    lengths = show_lengths(ready, unacked, [request.node.stats.growth(key, traffic) for key in keys])
     return {
         "object_totals": {**traffic.open, "consumers": consumers, "queues": queues, "exchanges": exchanges},
-        "queue_totals": await SampleRange(call, "lengths").fill(lengths, keys),
+        "queue_totals": await SampleRange(request, "lengths").fill(lengths, keys),
     }

@@ -1,4 +1,4 @@
-"""`/api/status`: what `/status` tells, for people and programs that log in."""
+"""`/api/status`: `/status` behind the API's authentication."""
 
 from dataclasses import asdict
 from typing import Any
@@ -7,9 +7,9 @@ from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
 
 
-class ClusterStatus(Resource, path="status", sees=Tag.MONITORING):
-    """The shards with their leaders and copies, and the alarms, as the node that is asked sees them."""
+class ClusterStatus(Resource, path="status", read_tag=Tag.MONITORING):
+    """This node's view of the cluster."""
 
-    async def get(self, call: ApiRequest) -> dict[str, Any]:
-        """Everything but the queues."""
-        return asdict(call.node.status.status())
+    async def get(self, request: ApiRequest) -> dict[str, Any]:
+        """Get members, shards with their leaders and replicas, and alarms: `/status` without the queues."""
+        return asdict(request.node.status.status())

@@ -1,4 +1,4 @@
-"""`/api/watch`: one stream for all that somebody looks at, in place of many requests."""
+"""`/api/watch`: one event stream in place of polling many resources."""
 
 import json
 
@@ -9,7 +9,7 @@ from node.management.api.parsing.models import Model, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import EventStream, Resource
 
-QUESTIONS_MAX = 20
+PATHS_MAX = 20
 
 
 class WatchParams(Model):
@@ -17,23 +17,23 @@ class WatchParams(Model):
 
 
 class Watch(Resource, path="watch"):
-    """The answers to several questions, again and again."""
+    """Changes of several resources, as server-sent events."""
 
     @takes(query=WatchParams)
-    async def get(self, call: ApiRequest) -> EventStream:
-        """Send events: `answer` for each answer that has changed, and `round` when all questions were asked again.
+    async def get(self, request: ApiRequest) -> EventStream:
+        """Poll the paths in `ask`. Sends `answer` for each response that has changed, and `round` after each poll.
 
-        The data of `answer` has the number of the question, the status, and the body. The stream ends after some 25
-        seconds. The time between two rounds is so long that a stream takes less than a hundredth of a processor.
+        The data of `answer` is the index of the path, the status and the body. The stream ends after about 25
+        seconds. Polls are spaced so that a stream uses less than 1 % of a CPU.
         """
         try:
-            questions = json.loads(call.params(WatchParams).ask)
+            paths = json.loads(request.params(WatchParams).ask)
         except (ValueError, RecursionError):
-            questions = None
-        is_list = isinstance(questions, list) and all(isinstance(each, str) for each in questions)
-        if not is_list or len(questions) > QUESTIONS_MAX:
-            raise errors.bad_request(f"ask is a list in JSON of at most {QUESTIONS_MAX} paths")
-        return EventStream(questions)
+            paths = None
+        is_list = isinstance(paths, list) and all(isinstance(each, str) for each in paths)
+        if not is_list or len(paths) > PATHS_MAX:
+            raise errors.bad_request(f"ask must be a JSON list of at most {PATHS_MAX} paths")
+        return EventStream(paths)
 
 
 class DeprecatedWatch(Watch, path="news", operation="LiveNews", is_deprecated=True):

@@ -1,4 +1,4 @@
-"""`/api/bindings`: bindings. Each has a `properties_key`, by which a path names it among those of the same two ends."""
+"""`/api/bindings`. A `properties_key` identifies a binding among those with the same source and destination."""
 
 from base64 import urlsafe_b64encode
 from collections.abc import Iterable
@@ -30,77 +30,77 @@ class BindingBody(Model):
 
 
 class AllBindings(Resource, path="bindings"):
-    """The bindings of all virtual hosts that the caller may enter."""
+    """Bindings."""
 
-    async def get(self, call: ApiRequest) -> Listing[Any]:
-        """A list."""
-        metadata = call.node.core.metadata
-        return list_bindings(chain.from_iterable(map(metadata.topology.bindings, call.open_vhosts())))
+    async def get(self, request: ApiRequest) -> Listing[Any]:
+        """List those of all virtual hosts that the caller can access."""
+        metadata = request.node.core.metadata
+        return list_bindings(chain.from_iterable(map(metadata.topology.bindings, request.open_vhosts())))
 
 
 class BindingsOfVhost(Resource, path="bindings/{vhost}"):
     """The bindings of a virtual host."""
 
-    async def get(self, call: ApiRequest) -> Listing[Any]:
-        """A list."""
-        return list_bindings(call.node.core.metadata.topology.bindings(call.vhost))
+    async def get(self, request: ApiRequest) -> Listing[Any]:
+        """List them."""
+        return list_bindings(request.node.core.metadata.topology.bindings(request.vhost))
 
 
 class BindingsOfQueue(Resource, path="queues/{vhost}/{queue}/bindings"):
-    """The bindings that lead to a queue."""
+    """The bindings of a queue."""
 
-    async def get(self, call: ApiRequest) -> Listing[Any]:
-        """A list."""
-        vhost, name = call.vhost, find_queue(call).name
-        made = call.node.core.metadata.topology.bindings_at(vhost, name, is_exchange=False)
-        return list_bindings(chain([_implied(vhost, name)], made))
+    async def get(self, request: ApiRequest) -> Listing[Any]:
+        """List them, including the implicit one from the default exchange."""
+        vhost, name = request.vhost, find_queue(request).name
+        explicit = request.node.core.metadata.topology.bindings_at(vhost, name, is_exchange=False)
+        return list_bindings(chain([_implicit(vhost, name)], explicit))
 
 
 class BindingsFromExchange(Resource, path="exchanges/{vhost}/{exchange}/bindings/source"):
-    """The bindings that begin at an exchange."""
+    """The bindings whose source is an exchange."""
 
-    async def get(self, call: ApiRequest) -> Listing[Any]:
-        """A list."""
-        vhost, name, metadata = call.vhost, find_exchange(call).name, call.node.core.metadata
+    async def get(self, request: ApiRequest) -> Listing[Any]:
+        """List them."""
+        vhost, name, metadata = request.vhost, find_exchange(request).name, request.node.core.metadata
         if not name:
-            return list_bindings(_implied(vhost, queue.name) for queue in metadata.topology.queues(vhost))
-        found = metadata.topology.bindings_at(vhost, name, is_exchange=True)
-        return list_bindings(await filter_cooperatively(lambda one: one.source == name, found))
+            return list_bindings(_implicit(vhost, queue.name) for queue in metadata.topology.queues(vhost))
+        candidates = metadata.topology.bindings_at(vhost, name, is_exchange=True)
+        return list_bindings(await filter_cooperatively(lambda each: each.source == name, candidates))
 
 
 class BindingsToExchange(Resource, path="exchanges/{vhost}/{exchange}/bindings/destination"):
-    """The bindings that lead to an exchange."""
+    """The bindings whose destination is an exchange."""
 
-    async def get(self, call: ApiRequest) -> Listing[Any]:
-        """A list."""
-        name = find_exchange(call).name
-        found = call.node.core.metadata.topology.bindings_at(call.vhost, name, is_exchange=True)
+    async def get(self, request: ApiRequest) -> Listing[Any]:
+        """List them."""
+        name = find_exchange(request).name
+        candidates = request.node.core.metadata.topology.bindings_at(request.vhost, name, is_exchange=True)
         return list_bindings(
-            await filter_cooperatively(lambda one: one.to_exchange and one.destination == name, found)
+            await filter_cooperatively(lambda each: each.to_exchange and each.destination == name, candidates)
         )
 
 
 class BindingsBetween(Resource, path="bindings/{vhost}/e/{exchange}/{kind}/{destination}"):
     """The bindings from an exchange to a queue (kind `q`) or to an exchange (kind `e`)."""
 
-    async def get(self, call: ApiRequest) -> Listing[Any]:
-        """A list."""
-        return list_bindings(await _between(call))
+    async def get(self, request: ApiRequest) -> Listing[Any]:
+        """List them."""
+        return list_bindings(await _between(request))
 
     @takes(BindingBody)
-    async def post(self, call: ApiRequest) -> Created:
-        """Bind. Who binds the same again is told the same."""
-        to_exchange = _leads_to_exchange(call)
-        body = call.body(BindingBody)
+    async def post(self, request: ApiRequest) -> Created:
+        """Create a binding; idempotent. The header Location has its `properties_key`."""
+        to_exchange = _leads_to_exchange(request)
+        body = request.body(BindingBody)
         routing_key, arguments = body.routing_key, body.arguments
-        source, target = exchange_name(call), call["destination"]
+        source, target = exchange_name(request), request["destination"]
         bind = (
             ExchangeBind(destination=target, source=source, routing_key=routing_key, arguments=arguments)
             if to_exchange
             else QueueBind(queue=target, exchange=source, routing_key=routing_key, arguments=arguments)
         )
         try:
-            async with call.amqp(call.vhost) as client:
+            async with request.amqp(request.vhost) as client:
                 await client.request(bind)
         except AccessRefused as error:
             # The user may have all permissions and still be refused here, so the cause is needed.
@@ -114,58 +114,60 @@ class BindingsBetween(Resource, path="bindings/{vhost}/e/{exchange}/{kind}/{dest
 class OneBinding(Resource, path="bindings/{vhost}/e/{exchange}/{kind}/{destination}/{properties_key}"):
     """One binding."""
 
-    async def get(self, call: ApiRequest) -> dict[str, Any]:
-        """The same as in the lists."""
-        return show_binding(await self._find(call))
+    async def get(self, request: ApiRequest) -> dict[str, Any]:
+        """Get its routing key and arguments."""
+        return show_binding(await self._find(request))
 
-    async def delete(self, call: ApiRequest) -> None:
-        """Unbind."""
-        found = await self._find(call)
-        source, target = found.source, found.destination
-        key, arguments = found.routing_key, dict(found.arguments)
+    async def delete(self, request: ApiRequest) -> None:
+        """Delete it."""
+        binding = await self._find(request)
+        source, target = binding.source, binding.destination
+        key, arguments = binding.routing_key, dict(binding.arguments)
         unbind = (
             ExchangeUnbind(destination=target, source=source, routing_key=key, arguments=arguments)
-            if found.to_exchange
+            if binding.to_exchange
             else QueueUnbind(queue=target, exchange=source, routing_key=key, arguments=arguments)
         )
-        async with call.amqp(call.vhost) as client:
+        async with request.amqp(request.vhost) as client:
             await client.request(unbind)
 
-    async def _find(self, call: ApiRequest) -> BindingRecord:
-        for binding in await _between(call):
-            if properties_key(binding.routing_key, binding.arguments) == call["properties_key"]:
+    async def _find(self, request: ApiRequest) -> BindingRecord:
+        for binding in await _between(request):
+            if properties_key(binding.routing_key, binding.arguments) == request["properties_key"]:
                 return binding
         raise errors.not_found()
 
 
-def _leads_to_exchange(call: ApiRequest) -> bool:
-    if call["kind"] not in ("e", "q"):
+def _leads_to_exchange(request: ApiRequest) -> bool:
+    if request["kind"] not in ("e", "q"):
         raise errors.not_found()
-    return call["kind"] == "e"
+    return request["kind"] == "e"
 
 
-async def _between(call: ApiRequest) -> list[BindingRecord]:
-    vhost, metadata, to_exchange = call.vhost, call.node.core.metadata, _leads_to_exchange(call)
-    source, target = exchange_name(call), call["destination"]
+async def _between(request: ApiRequest) -> list[BindingRecord]:
+    vhost, metadata, to_exchange = request.vhost, request.node.core.metadata, _leads_to_exchange(request)
+    source, target = exchange_name(request), request["destination"]
     if not source:
-        is_there = not to_exchange and metadata.topology.queue(vhost, target) is not None
-        return [_implied(vhost, target)] if is_there else []
-    found = metadata.topology.bindings_at(vhost, target, is_exchange=to_exchange)
-    return await filter_cooperatively(lambda one: (one.source, one.destination) == (source, target), found)
+        exists = not to_exchange and metadata.topology.queue(vhost, target) is not None
+        return [_implicit(vhost, target)] if exists else []
+    candidates = metadata.topology.bindings_at(vhost, target, is_exchange=to_exchange)
+    return await filter_cooperatively(
+        lambda each: (each.source, each.destination) == (source, target), candidates
+    )
 
 
-def _implied(vhost: str, queue: str) -> BindingRecord:
+def _implicit(vhost: str, queue: str) -> BindingRecord:
     """The binding that every queue has to the default exchange."""
     return BindingRecord(vhost, "", queue, False, queue, {})
 
 
 def list_bindings(bindings: Iterable[BindingRecord]) -> Listing[BindingRecord]:
-    """These bindings, by vhost and source."""
-    return Listing(bindings, show_binding, lambda one: (one.vhost, one.source))
+    """Ordered by vhost and source."""
+    return Listing(bindings, show_binding, lambda each: (each.vhost, each.source))
 
 
 def properties_key(routing_key: str, arguments: Any) -> str:
-    """What tells a binding from others with the same two ends: the encoded routing key, and a hash of arguments."""
+    """The URL-encoded routing key, plus a checksum of the arguments if there are any."""
     key = quote_plus(routing_key, errors="surrogateescape").replace("~", "%7E")
     if not arguments:
         return key or "~"
@@ -174,7 +176,6 @@ def properties_key(routing_key: str, arguments: Any) -> str:
 
 
 def show_binding(binding: BindingRecord) -> dict[str, Any]:
-    """A binding in JSON."""
     return {
         "source": binding.source,
         "vhost": binding.vhost,

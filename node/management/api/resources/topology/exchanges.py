@@ -12,7 +12,7 @@ from node.management.api.parsing.models import Arguments, Flag, Model, takes
 from node.management.api.rate_details import SampleRange
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Created, Resource
-from node.management.api.resources.config.policies import governing_exchange
+from node.management.api.resources.config.policies import exchange_policy_fields
 from node.management.api.responses.pagination import Listing
 from node.management.stats.cluster import ClusterTraffic
 from node.management.stats.message_stats import exchange_stats
@@ -33,14 +33,15 @@ class DeleteParams(Model):
 
 
 class AllExchanges(Resource, path="exchanges"):
-    """The exchanges of all virtual hosts that the caller may enter."""
+    """Exchanges."""
 
     @takes(ranges=("msg_rates",))
-    async def get(self, call: ApiRequest) -> Listing[Any]:
-        """A list."""
-        metadata = call.node.core.metadata
+    async def get(self, request: ApiRequest) -> Listing[Any]:
+        """List those of all virtual hosts that the caller can access."""
+        metadata = request.node.core.metadata
         return await _list(
-            call, chain.from_iterable([metadata.topology.exchanges(vhost) for vhost in call.open_vhosts()])
+            request,
+            chain.from_iterable([metadata.topology.exchanges(vhost) for vhost in request.open_vhosts()]),
         )
 
 
@@ -48,57 +49,59 @@ class ExchangesOfVhost(Resource, path="exchanges/{vhost}"):
     """The exchanges of a virtual host."""
 
     @takes(ranges=("msg_rates",))
-    async def get(self, call: ApiRequest) -> Listing[Any]:
-        """A list."""
-        return await _list(call, call.node.core.metadata.topology.exchanges(call.vhost))
+    async def get(self, request: ApiRequest) -> Listing[Any]:
+        """List them."""
+        return await _list(request, request.node.core.metadata.topology.exchanges(request.vhost))
 
 
 class OneExchange(Resource, path="exchanges/{vhost}/{exchange}"):
     """One exchange."""
 
     @takes(ranges=("msg_rates",))
-    async def get(self, call: ApiRequest) -> dict[str, Any]:
-        """The same as in the lists."""
-        record = find_exchange(call)
-        shown = show_exchange(record, await call.node.stats.traffic([]))
-        await SampleRange(call, "msg_rates").fill(shown["message_stats"], [_key(record)])
+    async def get(self, request: ApiRequest) -> dict[str, Any]:
+        """Get its type, arguments and message rates."""
+        record = find_exchange(request)
+        shown = show_exchange(record, await request.node.stats.traffic([]))
+        await SampleRange(request, "msg_rates").fill(shown["message_stats"], [_key(record)])
         return shown
 
     @takes(ExchangeBody)
-    async def put(self, call: ApiRequest) -> Created | None:
-        """Declare the exchange. Without a type it is a direct one."""
-        body = call.body(ExchangeBody)
-        is_new = call.node.core.metadata.topology.exchange(call.vhost, exchange_name(call)) is None
-        declare = ExchangeDeclare(exchange=exchange_name(call), **dict(body))
-        async with call.amqp(call.vhost) as client:
+    async def put(self, request: ApiRequest) -> Created | None:
+        """Declare it. The default type is `direct`."""
+        body = request.body(ExchangeBody)
+        is_new = request.node.core.metadata.topology.exchange(request.vhost, exchange_name(request)) is None
+        declare = ExchangeDeclare(exchange=exchange_name(request), **dict(body))
+        async with request.amqp(request.vhost) as client:
             await client.request(declare)
         return Created() if is_new else None
 
     @takes(query=DeleteParams)
-    async def delete(self, call: ApiRequest) -> None:
-        """Delete the exchange, or only `if-unused`."""
-        find_exchange(call)
-        delete = ExchangeDelete(exchange=exchange_name(call), if_unused=call.params(DeleteParams).if_unused)
-        async with call.amqp(call.vhost) as client:
+    async def delete(self, request: ApiRequest) -> None:
+        """Delete it; with `if-unused=true`, only if it is the source of no binding."""
+        find_exchange(request)
+        delete = ExchangeDelete(
+            exchange=exchange_name(request), if_unused=request.params(DeleteParams).if_unused
+        )
+        async with request.amqp(request.vhost) as client:
             await client.request(delete)
 
 
-def exchange_name(call: ApiRequest) -> str:
+def exchange_name(request: ApiRequest) -> str:
     """The exchange of the path, as AMQP calls it."""
-    return "" if call["exchange"] == "amq.default" else call["exchange"]
+    return "" if request["exchange"] == "amq.default" else request["exchange"]
 
 
-def find_exchange(call: ApiRequest) -> ExchangeRecord:
+def find_exchange(request: ApiRequest) -> ExchangeRecord:
     """The exchange of the path. Raises 404 if there is none."""
-    record = call.node.core.metadata.topology.exchange(call.vhost, exchange_name(call))
+    record = request.node.core.metadata.topology.exchange(request.vhost, exchange_name(request))
     if record is None:
         raise errors.not_found()
     return record
 
 
-async def _list(call: ApiRequest, records: Iterable[ExchangeRecord]) -> Listing[ExchangeRecord]:
-    traffic = await call.node.stats.traffic([])
-    counters = SampleRange(call, "msg_rates")
+async def _list(request: ApiRequest, records: Iterable[ExchangeRecord]) -> Listing[ExchangeRecord]:
+    traffic = await request.node.stats.traffic([])
+    counters = SampleRange(request, "msg_rates")
 
     async def prepare(rows: Sequence[ExchangeRecord]) -> None:
         await counters.load(map(_key, rows), rows=len(rows))
@@ -116,7 +119,6 @@ def _key(record: ExchangeRecord) -> Key:
 
 
 def show_exchange(record: ExchangeRecord, traffic: ClusterTraffic) -> dict[str, Any]:
-    """An exchange in JSON."""
     return {
         "name": record.name,
         "vhost": record.vhost,
@@ -126,5 +128,5 @@ def show_exchange(record: ExchangeRecord, traffic: ClusterTraffic) -> dict[str, 
         "internal": record.internal,
         "arguments": dict(record.arguments),
         "message_stats": exchange_stats(traffic.exchange(record.vhost, record.name)),
-        **governing_exchange(record),
+        **exchange_policy_fields(record),
     }

@@ -1,4 +1,4 @@
-"""`.../pause`: the consumers of a queue get no messages until somebody lets them go on."""
+"""`.../pause`: suspend and resume deliveries from a queue."""
 
 from node.broker.effects import Rejection
 from node.broker.queues.commands import pause_queue
@@ -11,33 +11,33 @@ from node.management.api.resources.topology.queues import find_queue
 from node.session.queue_creation import create_command
 
 
-class QueuePause(Resource, path="queues/{vhost}/{queue}/pause", changes=Tag.ADMINISTRATOR):
-    """A pause for all consumers of a queue. They stay connected, and messages can still be published."""
+class QueuePause(Resource, path="queues/{vhost}/{queue}/pause", write_tag=Tag.ADMINISTRATOR):
+    """Paused deliveries from a queue. Consumers stay connected, and publishing continues."""
 
-    async def put(self, call: ApiRequest) -> None:
-        """Pause them, on all nodes and until a `DELETE`."""
-        await _set(call, is_paused=True)
+    async def put(self, request: ApiRequest) -> None:
+        """Pause deliveries, cluster-wide, until a `DELETE`."""
+        await _set(request, is_paused=True)
 
-    async def delete(self, call: ApiRequest) -> None:
-        """Let them go on."""
-        await _set(call, is_paused=False)
+    async def delete(self, request: ApiRequest) -> None:
+        """Resume deliveries."""
+        await _set(request, is_paused=False)
 
 
-async def _set(call: ApiRequest, *, is_paused: bool) -> None:
-    vhost, core = call.vhost, call.node.core
-    record = find_queue(call)
+async def _set(request: ApiRequest, *, is_paused: bool) -> None:
+    vhost, core = request.vhost, request.node.core
+    record = find_queue(request)
     if record.exclusive:
         raise ResourceLocked(f"queue '{record.name}' is exclusive: only its own connection can use it")
-    await call.require(Behaviour.RELEASE_0_3)
-    # Nobody has used the queue yet if its group does not know it.
+    await request.require(Behaviour.RELEASE_0_3)
+    # A shard learns of a queue on its first use, so the queue may have to be created there first.
     before = () if core.knows_queue(record.group, record.uid) else create_command(core.metadata, record)
-    text = f"queue {record.name!r} in vhost {vhost!r}: its consumers {'pause' if is_paused else 'go on'}"
-    reply = await call.node.changes.submit(
-        call.caller,
+    text = f"queue {record.name!r} in vhost {vhost!r}: deliveries {'paused' if is_paused else 'resumed'}"
+    reply = await request.node.changes.submit(
+        request.caller,
         text,
         record.group,
         lambda request_id: (
-            before + pause_queue(request_id, record.uid, is_paused=is_paused, by=call.caller.name)
+            before + pause_queue(request_id, record.uid, is_paused=is_paused, by=request.caller.name)
         ),
     )
     if isinstance(reply, Rejection):

@@ -16,7 +16,7 @@ from node.management.api.parsing.models import Arguments, Flag, Model, Object, t
 from node.management.api.rate_details import SampleRange, show_lengths
 from node.management.api.request import ApiRequest, ManagedNode, Tag
 from node.management.api.resource import Created, Resource
-from node.management.api.resources.config.policies import explained, governing
+from node.management.api.resources.config.policies import effective_settings, queue_policy_fields
 from node.management.api.resources.monitoring.connections import consumers_of
 from node.management.api.responses.pagination import PAGE_SIZE_MAX, Listing
 from node.management.stats.cluster import ClusterTraffic
@@ -34,11 +34,11 @@ COUNTS: dict[str, Callable[[tuple[int, int, int]], int]] = {
     "messages_unacknowledged": itemgetter(1),
     "consumers": itemgetter(2),
 }
-"""What `counts_of` tells, by the column of the list."""
+"""Reads a column from the result of `counts_of`."""
 RATES = {f"{name}_details.rate": f"{name}_details" for name in COUNTS if name != "consumers"}
 RANGES = ("lengths", "msg_rates")
-PLACES = ("node", "leader")
-"""Columns that `_places` tells."""
+PLACEMENT_COLUMNS = ("node", "leader")
+"""The sortable columns of `_placement`."""
 
 
 class QueueBody(Model):
@@ -57,129 +57,129 @@ class DeleteParams(Model):
 
 
 class AllQueues(Resource, path="queues"):
-    """The queues of all virtual hosts that the caller may enter."""
+    """Queues."""
 
     @takes(ranges=RANGES)
-    async def get(self, call: ApiRequest) -> Listing[Any]:
-        """A list."""
-        metadata = call.node.core.metadata
+    async def get(self, request: ApiRequest) -> Listing[Any]:
+        """List those of all virtual hosts that the caller can access."""
+        metadata = request.node.core.metadata
         return await _list(
-            call, chain.from_iterable([metadata.topology.queues(vhost) for vhost in call.open_vhosts()])
+            request, chain.from_iterable([metadata.topology.queues(vhost) for vhost in request.open_vhosts()])
         )
 
 
 class DetailedQueues(AllQueues, path="queues/detailed"):
-    """The same. RabbitMQ leaves something out of the other list, and tools ask here for all of it."""
+    """Queues, as in `/api/queues`. RabbitMQ omits fields there, so tools use this path."""
 
 
 class QueuesOfVhost(Resource, path="queues/{vhost}"):
     """The queues of a virtual host."""
 
     @takes(ranges=RANGES)
-    async def get(self, call: ApiRequest) -> Listing[Any]:
-        """A list."""
-        return await _list(call, call.node.core.metadata.topology.queues(call.vhost))
+    async def get(self, request: ApiRequest) -> Listing[Any]:
+        """List them."""
+        return await _list(request, request.node.core.metadata.topology.queues(request.vhost))
 
 
 class OneQueue(Resource, path="queues/{vhost}/{queue}"):
     """One queue."""
 
     @takes(ranges=RANGES)
-    async def get(self, call: ApiRequest) -> dict[str, Any]:
-        """The same as in the lists, with its consumers, and in `settings` where each setting comes from."""
-        record = find_queue(call)
-        shown = show_queue(call.node, record, await call.node.stats.traffic([record.uid]))
-        await SampleRange(call, "lengths", ends_ahead=True).fill(shown, [_lengths_key(record)])
-        await SampleRange(call, "msg_rates").fill(shown["message_stats"], [("queue", record.uid)])
-        consumers = await (await consumers_of(call, record)).answer({})
-        return {**shown, "consumer_details": consumers, "settings": explained(record)}
+    async def get(self, request: ApiRequest) -> dict[str, Any]:
+        """Get its counts, rates and consumers. `settings` gives the source of each effective setting."""
+        record = find_queue(request)
+        shown = show_queue(request.node, record, await request.node.stats.traffic([record.uid]))
+        await SampleRange(request, "lengths", ends_ahead=True).fill(shown, [_lengths_key(record)])
+        await SampleRange(request, "msg_rates").fill(shown["message_stats"], [("queue", record.uid)])
+        consumers = await (await consumers_of(request, record)).answer({})
+        return {**shown, "consumer_details": consumers, "settings": effective_settings(record)}
 
     @takes(QueueBody)
-    async def put(self, call: ApiRequest) -> Created | None:
-        """Declare the queue. Without a body it is not durable."""
-        is_new = call.node.core.metadata.topology.queue(call.vhost, call["queue"]) is None
-        declare = QueueDeclare(queue=call["queue"], **dict(call.body(QueueBody)))
-        async with call.amqp(call.vhost) as client:
+    async def put(self, request: ApiRequest) -> Created | None:
+        """Declare it."""
+        is_new = request.node.core.metadata.topology.queue(request.vhost, request["queue"]) is None
+        declare = QueueDeclare(queue=request["queue"], **dict(request.body(QueueBody)))
+        async with request.amqp(request.vhost) as client:
             await client.request(declare)
         return Created() if is_new else None
 
     @takes(query=DeleteParams)
-    async def delete(self, call: ApiRequest) -> None:
-        """Delete the queue, or only `if-empty` or `if-unused`."""
-        find_queue(call)
-        delete = QueueDelete(queue=call["queue"], **dict(call.params(DeleteParams)))
-        async with call.amqp(call.vhost) as client:
+    async def delete(self, request: ApiRequest) -> None:
+        """Delete it, optionally only `if-empty` or `if-unused`."""
+        find_queue(request)
+        delete = QueueDelete(queue=request["queue"], **dict(request.params(DeleteParams)))
+        async with request.amqp(request.vhost) as client:
             await client.request(delete)
 
     @takes(QueuePatchBody)
-    async def patch(self, call: ApiRequest) -> None:
-        """Change arguments while the queue runs; what the body does not name stays."""
-        call.require_tag(Tag.ADMINISTRATOR)
-        arguments = call.body(QueuePatchBody).arguments
-        await call.node.changes.change_queue(call.caller, call["vhost"], call["queue"], arguments)
+    async def patch(self, request: ApiRequest) -> None:
+        """Change arguments of the live queue; the others keep their values. Requires the `administrator` tag."""
+        request.require_tag(Tag.ADMINISTRATOR)
+        arguments = request.body(QueuePatchBody).arguments
+        await request.node.changes.change_queue(request.caller, request["vhost"], request["queue"], arguments)
 
 
 class ConsumersOfQueue(Resource, path="queues/{vhost}/{queue}/consumers"):
     """The consumers of one queue."""
 
-    async def get(self, call: ApiRequest) -> Listing[Any]:
-        """A list."""
-        return await consumers_of(call, find_queue(call))
+    async def get(self, request: ApiRequest) -> Listing[Any]:
+        """List those that the caller may see."""
+        return await consumers_of(request, find_queue(request))
 
 
 class QueueContents(Resource, path="queues/{vhost}/{queue}/contents"):
-    """The messages of a queue that wait."""
+    """The contents of a queue."""
 
-    async def delete(self, call: ApiRequest) -> None:
-        """Purge."""
-        async with call.amqp(call.vhost) as client:
-            await client.request(QueuePurge(queue=call["queue"]))
+    async def delete(self, request: ApiRequest) -> None:
+        """Purge it."""
+        async with request.amqp(request.vhost) as client:
+            await client.request(QueuePurge(queue=request["queue"]))
 
 
-def find_queue(call: ApiRequest) -> QueueRecord:
+def find_queue(request: ApiRequest) -> QueueRecord:
     """The queue of the path. Raises 404 if there is none."""
-    record = call.node.core.metadata.topology.queue(call.vhost, call["queue"])
+    record = request.node.core.metadata.topology.queue(request.vhost, request["queue"])
     if record is None:
         raise errors.not_found()
     return record
 
 
-async def _list(call: ApiRequest, records: Iterable[QueueRecord]) -> Listing[QueueRecord]:
-    facts = call.node.stats
-    lengths, counters = SampleRange(call, "lengths", ends_ahead=True), SampleRange(call, "msg_rates")
-    # All queues of a group are in the same places.
-    places = cache(partial(_places, call.node))
-    # The counters of 10,000 queues are much to ask for: they are needed if all are shown, or sorted by them.
-    known = await facts.traffic(None if call.query.get("sort", "").startswith(STATS) else [])
+async def _list(request: ApiRequest, records: Iterable[QueueRecord]) -> Listing[QueueRecord]:
+    stats = request.node.stats
+    lengths, counters = SampleRange(request, "lengths", ends_ahead=True), SampleRange(request, "msg_rates")
+    # All queues of a group share their placement.
+    placement = cache(partial(_placement, request.node))
+    # The counters of 10,000 queues are expensive: fetch all of them only to show all, or to sort by them.
+    traffic = await stats.traffic(None if request.query.get("sort", "").startswith(STATS) else [])
 
     async def prepare(rows: Sequence[QueueRecord]) -> None:
-        nonlocal known
-        known = await facts.traffic([row.uid for row in rows] if len(rows) <= PAGE_SIZE_MAX else None)
+        nonlocal traffic
+        traffic = await stats.traffic([row.uid for row in rows] if len(rows) <= PAGE_SIZE_MAX else None)
         await lengths.load(map(_lengths_key, rows), rows=len(rows))
         await counters.load((("queue", row.uid) for row in rows), rows=len(rows))
 
     def show(record: QueueRecord) -> dict[str, Any]:
-        shown = _show(call.node, record, known, places(record.group))
+        shown = _show(request.node, record, traffic, placement(record.group))
         counters.add_to(shown["message_stats"], [("queue", record.uid)])
         return lengths.add_to(shown, [_lengths_key(record)])
 
-    # Queues without a message come last in any order, because who sorts by its time looks for old or new ones.
-    never_s = -math.inf if call.query.get("sort_reverse") == "true" else math.inf
+    # Sorted by the age of their head message, empty queues come last in both directions.
+    never_s = -math.inf if request.query.get("sort_reverse") == "true" else math.inf
 
     def value_in(column: str) -> Callable[[QueueRecord], Any] | None:
         if column == OLDEST:
-            return lambda record: _oldest_s(call.node, record) or never_s
+            return lambda record: _oldest_s(request.node, record) or never_s
         if column in COUNTS:
             read = COUNTS[column]
-            return lambda record: read(counts_of(call.node, record, known))
+            return lambda record: read(counts_of(request.node, record, traffic))
         if column in RATES:
-            return lambda record: show_lengths(0, 0, [facts.growth(_lengths_key(record), known)])[
+            return lambda record: show_lengths(0, 0, [stats.growth(_lengths_key(record), traffic)])[
                 RATES[column]
             ]["rate"]
-        if column in PLACES:
-            return lambda record: places(record.group)[column]
+        if column in PLACEMENT_COLUMNS:
+            return lambda record: placement(record.group)[column]
         count = counter(column.removeprefix(STATS)) if column.startswith(STATS) else None
-        return count and (lambda record: count(known.queue(record.uid)))
+        return count and (lambda record: count(traffic.queue(record.uid)))
 
     return Listing(
         records,
@@ -191,12 +191,11 @@ async def _list(call: ApiRequest, records: Iterable[QueueRecord]) -> Listing[Que
 
 
 def show_queue(node: ManagedNode, record: QueueRecord, traffic: ClusterTraffic) -> dict[str, Any]:
-    """A queue in JSON."""
-    return _show(node, record, traffic, _places(node, record.group))
+    return _show(node, record, traffic, _placement(node, record.group))
 
 
 def _show(
-    node: ManagedNode, record: QueueRecord, traffic: ClusterTraffic, places: dict[str, Any]
+    node: ManagedNode, record: QueueRecord, traffic: ClusterTraffic, placement: dict[str, Any]
 ) -> dict[str, Any]:
     ready, unacked, consumers = counts_of(node, record, traffic)
     return {
@@ -214,36 +213,32 @@ def _show(
         OLDEST: _oldest_s(node, record),
         "consumers": consumers,
         "message_stats": message_stats(traffic.queue(record.uid)),
-        **governing(record),
-        **places,
+        **queue_policy_fields(record),
+        **placement,
     }
 
 
 def counts_of(node: ManagedNode, record: QueueRecord, traffic: ClusterTraffic) -> tuple[int, int, int]:
-    """Messages that are ready, those that are unacked, and consumers."""
-    machine = node.core.queues.get(record.group)  # None: the queue is in the memory of another node
+    """Ready messages, unacked messages and consumers."""
+    machine = node.core.queues.get(record.group)  # None: a transient queue of another node
     return machine.counts(record.uid) if machine is not None else traffic.held.get(record.uid, (0, 0, 0))
 
 
 def _show_bytes(node: ManagedNode, record: QueueRecord) -> dict[str, int]:
-    """The bytes of the messages, if they are known here: a queue counts them only if there is a limit for them."""
+    """`message_bytes`, if known here: a queue tracks it only under a byte limit."""
     machine = node.core.queues.get(record.group)
     size_bytes = machine.message_bytes(record.uid) if machine is not None else None
     return {} if size_bytes is None else {"message_bytes": size_bytes}
 
 
 def _oldest_s(node: ManagedNode, record: QueueRecord) -> int | None:
-    """When the oldest message that waits came into the queue, in seconds since 1970. None: there is none.
-
-    Of an exclusive queue nobody knows it.
-    """
+    """Enqueue time of the oldest ready message, in Unix seconds. None if there is none, or the queue is exclusive."""
     machine = node.core.queues.get(record.group)
     index = machine.first_waiting(record.uid) if machine is not None else 0
     return (node.core.host.entry_time(record.group, index) // 1000 or None) if index else None
 
 
 def _show_pause(node: ManagedNode, record: QueueRecord) -> dict[str, Any]:
-    """Whether the queue gives messages to consumers. If not: since when, and who wanted it."""
     machine = node.core.queues.get(record.group)
     pause = machine.pause(record.uid) if machine is not None else None
     if pause is None:
@@ -266,8 +261,8 @@ async def count_vhost(node: ManagedNode, vhost: str, traffic: ClusterTraffic) ->
     return total(await map_cooperatively(lambda record: counts_of(node, record, traffic), records))
 
 
-def _places(node: ManagedNode, group: int) -> dict[str, Any]:
-    """Which nodes have the queue."""
+def _placement(node: ManagedNode, group: int) -> dict[str, Any]:
+    """The leader and the replicas of a group."""
     owner = node.names.get(owner_of(group))
     if owner is not None:
         return {"node": owner, "leader": owner, "members": [owner], "online": [owner]}

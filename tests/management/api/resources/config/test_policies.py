@@ -180,7 +180,7 @@ def test_what_is_no_parameter_is_pointed_to_its_place(ask: Asking) -> None:
     answer = ask("PUT", "parameters/vhost-limits/%2F/limits", {"value": {"max-queues": 5}})
     assert (answer.status, answer.json["reason"]) == (
         400,
-        "vhost-limits is no parameter: use /api/vhost-limits",
+        "vhost-limits is not a parameter: use /api/vhost-limits",
     )
 
 

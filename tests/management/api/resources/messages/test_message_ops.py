@@ -73,7 +73,7 @@ def test_messages_are_deleted_by_a_search_up_to_a_limit(
     publish(ask, "a1", "b", "a2", "a3", "c", "a4")
     with caplog.at_level(logging.INFO):
         answer = do(ask, "delete", {"text": "a", "limit": 2})
-    assert "user 'guest' asks for a change: queue 'jobs' in vhost '/': delete 2 messages" in caplog.messages
+    assert "user 'guest' requested a change: queue 'jobs' in vhost '/': delete 2 messages" in caplog.messages
     assert (answer["deleted"], texts(ask)) == (2, ["b", "a3", "c", "a4"])
     assert do(ask, "delete", {"text": "a", "from": answer["next"]})["deleted"] == 2
     assert texts(ask) == ["b", "c"]

@@ -36,7 +36,7 @@ def test_log_tells_who_has_changed_what(ask: Asking) -> None:
     assert (newest["node"], newest["area"], newest["level"]) == ("n1", "changes", "info")
     assert ("'<b>'" in newest["message"], "'shop'" in oldest["message"]) == (True, True)
     assert len(lines(ask, "count=1")) == 1
-    assert ask("GET", "log").json["silent"] == ["n2"]
+    assert ask("GET", "log").json["unreachable"] == ask("GET", "log").json["silent"] == ["n2"]
     assert ask("GET", "log?node=n1").json["silent"] == []
 
 

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from node.broker.metadata import changes
-from node.management.api.resources.topology.route_trace import LOOKED_AT_ONCE
+from node.management.api.resources.topology.route_trace import SCAN_BATCH
 from tests.management.api.client import Asking
 
 
@@ -101,12 +101,12 @@ def test_topology_is_found_by_neighbour_and_by_text(ask: Asking) -> None:
 
 def test_large_topology_is_cut_and_says_so(ask: Asking) -> None:
     """The last binding is found, too."""
-    for number in range(LOOKED_AT_ONCE + 1):
+    for number in range(SCAN_BATCH + 1):
         ask.core.submit(0, changes.bind_queue(0, "/", "jobs", "amq.topic", f"{number}.", {}, 0))
     ask.alone.turn()
     first = ask("GET", "vhosts/%2F/topology?count=2").json
-    assert (keys(first), first["is_cut"]) == (["0.", "1."], True)
-    last = ask("GET", f"vhosts/%2F/topology?text={LOOKED_AT_ONCE}.&count=1").json
-    assert (keys(last), last["is_cut"]) == ([f"{LOOKED_AT_ONCE}."], False)
+    assert (keys(first), first["truncated"]) == (["0.", "1."], True)
+    last = ask("GET", f"vhosts/%2F/topology?text={SCAN_BATCH}.&count=1").json
+    assert (keys(last), last["truncated"]) == ([f"{SCAN_BATCH}."], False)
     everything = ask("GET", "vhosts/%2F/topology/bindings?exchange=amq.topic").json
-    assert keys({"bindings": everything}) == [f"{number}." for number in range(LOOKED_AT_ONCE + 1)]
+    assert keys({"bindings": everything}) == [f"{number}." for number in range(SCAN_BATCH + 1)]
