@@ -25,7 +25,7 @@ from node.broker.metadata.accounts.passwords import uses_scrypt, verify_password
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import UserRecord
 from node.protocols.amqp091.connection.handshake import UNCHECKED, describe_login_failure
-from node.session.ports import WRONG, CheckLogin
+from node.session.ports import BAD_CREDENTIALS, CheckLogin
 from node.session.token_scopes import Identity, is_token
 
 logger = logging.getLogger(__name__)
@@ -64,7 +64,7 @@ class Authenticator:
         """Who it is, or why the login is refused, in the words of the log. Args: as `check` has them."""
         if self._tokens is not None and is_token(password):
             return await self._check_token(self._tokens, user, password, network_of(address))
-        return Identity(user) if await self.check(user, password, address) else WRONG
+        return Identity(user) if await self.check(user, password, address) else BAD_CREDENTIALS
 
     async def check(self, user: str, password: str, address: str) -> bool:
         """Whether the password is right. Args: address: of who sends it; wrong passwords make this take longer."""

@@ -7,7 +7,7 @@ import time
 import node
 from node.config.settings import Config
 from node.management.ports import AlarmStatus, MemberStatus, Metric, NodeStatus, QueueStatus
-from node.session.ports import WRONG
+from node.session.ports import BAD_CREDENTIALS
 
 logger = logging.getLogger(__name__)
 
@@ -66,4 +66,4 @@ class BootstrapStatus:
 
     async def identify(self, _user: str, _password: str, _address: str) -> str:
         """No user is known before the node has the metadata."""
-        return WRONG
+        return BAD_CREDENTIALS

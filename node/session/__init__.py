@@ -1,1 +1,1 @@
-"""The part between clients and groups: requests of clients become commands, and effects become answers."""
+"""Client sessions, for any protocol: requests become commands for groups, and effects become replies."""

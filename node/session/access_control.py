@@ -16,19 +16,19 @@ if TYPE_CHECKING:
 
 def check_access(session: "ClientSession", action: str, kind: str, name: str) -> None:
     """Raise 403 unless the user may `configure`, `write` or `read` that `queue` or `exchange`."""
-    who = Identity(session.user, session.grant)
-    error = access_error(session.node, who, session.vhost, action, kind=kind, name=name)
+    identity = Identity(session.user, session.grant)
+    error = access_error(session.node, identity, session.vhost, action, kind=kind, name=name)
     if error is not None:
         raise error
 
 
 def access_error(
-    node: "NodePort", who: Identity, vhost: str, action: str, *, kind: str, name: str
+    node: "NodePort", identity: Identity, vhost: str, action: str, *, kind: str, name: str
 ) -> "AccessRefused | None":
-    """403 where somebody may not do that. Args: as `check_access` has them."""
-    if who.grant is None:
-        return node.metadata.accounts.check_access(who.user, vhost, action, kind, name)
-    return who.grant.check_access(who.user, vhost, action, kind, name, now_ms=node.now_ms())
+    """The 403 that `check_access` would raise, or None."""
+    if identity.grant is None:
+        return node.metadata.accounts.check_access(identity.user, vhost, action, kind, name)
+    return identity.grant.check_access(identity.user, vhost, action, kind, name, now_ms=node.now_ms())
 
 
 def check_topic(session: "ClientSession", action: str, exchange: str, routing_key: str) -> None:
@@ -62,7 +62,6 @@ def vhost_error(session: "ClientSession", vhost: str) -> "NotAllowed | None":
 
 
 def has_tag(session: "ClientSession", tag: str) -> bool:
-    """Whether the user has a tag."""
     if session.grant is not None:
         return tag in session.grant.tags
     user = session.node.metadata.accounts.user(session.user)

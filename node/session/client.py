@@ -1,6 +1,6 @@
 """One client connection, whatever protocol the client speaks.
 
-The frontend, the bounds and the way of messages know clients only by the classes in this module. `AmqpSession` is the
+The frontend and the publish path know clients only as `ClientSession`. `AmqpSession` is the
 subclass for AMQP 0-9-1. Another protocol needs a protocol core and such a subclass.
 """
 
@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Literal
 
 from node.limits import NEVER_MS
 from node.session.connection import ClientConnection, ProtocolCore
-from node.session.flow_control.output_budget import AHEAD_BYTES_MAX
+from node.session.flow_control.output_budget import UNREAD_BYTES_MAX
 from node.session.ports import NO_SOCKET
 
 if TYPE_CHECKING:
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 Row = dict[str, Any]
-"""What people are shown of a thing: values that JSON can say, by the names of RabbitMQ's management API."""
+"""The stats of one entity as JSON values, under the field names of RabbitMQ's management API."""
 Kind = Literal["connections", "channels", "consumers"]
 
 
@@ -39,7 +39,7 @@ class ClientSession(ClientConnection):
     """
 
     __slots__ = (
-        "_asked_bytes", "connected_ms", "context", "grant", "is_loopback", "local", "may_own", "plans", "requests",
+        "_reply_bytes", "connected_ms", "context", "grant", "is_loopback", "local", "may_own", "plans", "requests",
         "timer_due_ms", "traffic",
     )  # fmt: skip
 
@@ -57,17 +57,17 @@ class ClientSession(ClientConnection):
         self.connected_ms = context.node.now_ms()
         self.timer_due_ms = NEVER_MS
         self.may_own = False
-        self._asked_bytes = 0  # bytes of answers that were sent while the client was not `writable`
+        self._reply_bytes = 0  # bytes of replies that were sent while the client was not `writable`
 
     # What the subclass of a protocol does
 
     @abstractmethod
     def on_timer(self, now_ms: int) -> None:
-        """Look at the clock: a heartbeat may be due, or something may have taken too long."""
+        """Send a heartbeat that is due, and check the timeouts."""
 
     @abstractmethod
     def login_result(self, answer: "Identity | str") -> None:
-        """Go on after the shell has checked the password. Args: answer: see `Frontend.login_result`."""
+        """Continue the login after the shell has checked the password; see `Frontend.login_result`."""
 
     @abstractmethod
     def enter(self, vhost: str) -> None:
@@ -75,11 +75,13 @@ class ClientSession(ClientConnection):
 
     @abstractmethod
     def counted(self, vhost: str, refusal: object) -> None:
-        """The client counts for the limits of the vhost, or it is one too many: `refusal` is an AmqpError then."""
+        """Continue `enter` after the connection limits were checked. `refusal` is None, or the AmqpError for the
+        client.
+        """
 
     @abstractmethod
     def lose(self) -> None:
-        """The client has gone. Do what it asked for before, answer nothing, and free everything."""
+        """The socket is gone. Finish the requests that were received, send no replies, and free everything."""
 
     @abstractmethod
     def is_known_to(self, group: int) -> bool:
@@ -87,55 +89,51 @@ class ClientSession(ClientConnection):
 
     @abstractmethod
     def rows(self, kind: Kind) -> "Iterable[Row]":
-        """What people are shown: one row for the connection, or one for each of its channels or consumers."""
+        """Stats for the API: one row for the connection, or one for each of its channels or consumers."""
 
     def reset_plans(self) -> None:
         """Call this when the vhost, the user or the token has changed."""
         self.plans = self.context.plans_of(self, self.grant)
 
-    # Bounds
+    # Flow control
 
     def charge(self, size_bytes: int) -> None:
-        """Count `size_bytes` that the client has handed in."""
         self.context.pressure.charge(self, size_bytes)
 
     def release(self, size_bytes: int) -> None:
-        """Count `size_bytes` no longer: the groups have applied them, or they were given up."""
         self.context.pressure.release(self, size_bytes)
 
     def charge_transaction(self, size_bytes: int) -> bool:
-        """Count `size_bytes` that a transaction keeps until its commit. False: the transactions keep too much."""
         return self.context.pressure.charge_transaction(self, size_bytes)
 
     def release_transaction(self, size_bytes: int) -> None:
-        """Count `size_bytes` no longer: the transaction has ended."""
         self.context.pressure.release_transaction(self, size_bytes)
 
     def touch(self) -> None:
-        """Note that there may be output for the client."""
+        """Mark the connection dirty: it may have output."""
         self.context.dirty[self.conn] = self
 
     def sent_unread(self, chunks: list[bytes]) -> None:
-        """Note that `chunks` go to a client that has too much to read already.
+        """Charge output that goes to a client which is not `writable`.
 
-        These are answers and returned messages. They count as bytes that the client has handed in. So if a client asks
-        for more and more and reads nothing, its socket is not read.
+        It consists of replies and returned messages, and counts as submitted bytes. So the node stops reading a
+        client that keeps sending requests and reads nothing.
         """
         if not self.ended:
             size_bytes = sum([len(chunk) for chunk in chunks])
-            self._asked_bytes += size_bytes
+            self._reply_bytes += size_bytes
             self.charge(size_bytes)
 
     def set_unread(self, size_bytes: int) -> None:
-        """Note that `size_bytes` of the output are sent and not yet read by the client."""
+        """Record how many bytes of output the client has not read yet."""
         self.context.output_budget.set(self, size_bytes, self.node.now_ms())
-        self.writable = size_bytes <= AHEAD_BYTES_MAX
-        if self.writable and self._asked_bytes:
-            asked_bytes, self._asked_bytes = self._asked_bytes, 0
-            self.release(asked_bytes)
+        self.writable = size_bytes <= UNREAD_BYTES_MAX
+        if self.writable and self._reply_bytes:
+            reply_bytes, self._reply_bytes = self._reply_bytes, 0
+            self.release(reply_bytes)
 
     def end(self) -> None:
-        """End the session: ignore further events, and free its share of all bounds."""
+        """End the session: ignore further events, and free its share of all budgets."""
         if not self.ended and self.vhost:
             self.context.counters.churn.connection_closed += 1
         self.ended = True

@@ -1,6 +1,6 @@
 """A client connection as flow control, deliveries and pending requests see it: who it is, and what it has in flight.
 
-`ClientSession` adds the `SessionContext`, which holds those parts. So they can depend on this class, and not on it.
+Those parts live in the `SessionContext`, on which `ClientSession` depends. They depend only on this base class.
 """
 
 from abc import ABC, abstractmethod
@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING, Protocol
 if TYPE_CHECKING:
     from node.errors import AmqpError
     from node.rate_limit import TokenBucket
-    from node.session.flow_control.streak import Streak
+    from node.session.flow_control.bulk_detector import BulkDetector
     from node.session.ports import NodePort
 
 
 class ProtocolCore(Protocol):
-    """The code that turns the bytes of a connection into events, and answers into bytes. It does no IO.
+    """The code that turns the bytes of a connection into events, and replies into bytes. It does no IO.
 
     Attributes:
         reading_paused: True: the node does not read the socket. So the core must not close a silent connection.
@@ -24,7 +24,7 @@ class ProtocolCore(Protocol):
 
     @property
     def partial_bytes(self) -> int:
-        """Bytes of the message that the client has begun to send: its whole length, until the message is complete."""
+        """The full length of the message that the client has begun to send; 0 between messages."""
 
     @property
     def closing(self) -> bool:
@@ -45,32 +45,31 @@ class Flushable(Protocol):
 
 
 class Throttle:
-    """How fast one client may publish.
+    """The publish rate limit of one client.
 
     Attributes:
-        rates: of its user and its vhost, as far as they have a limit.
-        rest: bytes that came from the client and are not handled yet.
+        buckets: of its user and its vhost, where they have a limit.
+        buffered: bytes that were received and are not handled yet.
         count: messages that it has published since it last waited.
-        waits: True: its socket is not read, because it was too fast.
+        is_waiting: its socket is not read, because it was too fast.
     """
 
-    __slots__ = ("count", "rates", "rest", "waits")
+    __slots__ = ("buckets", "buffered", "count", "is_waiting")
 
     def __init__(self) -> None:
-        self.rates: tuple[TokenBucket, ...] = ()
-        self.rest = b""
+        self.buckets: tuple[TokenBucket, ...] = ()
+        self.buffered = b""
         self.count = 0
-        self.waits = False
+        self.is_waiting = False
 
     def spend(self, count: int, now_ms: int) -> None:
-        """Count messages that the client has published."""
         self.count += count
-        for rate in self.rates:
-            rate.take(count, now_ms)
+        for bucket in self.buckets:
+            bucket.take(count, now_ms)
 
     def is_over(self, now_ms: int) -> bool:
-        """Whether the client has published, and must not go on yet."""
-        return self.count > 0 and not all(rate.has_refilled(0, now_ms) for rate in self.rates)
+        """Whether the client has published, and a bucket is in debt."""
+        return self.count > 0 and not all(bucket.has_refilled(0, now_ms) for bucket in self.buckets)
 
 
 class ClientConnection(ABC):
@@ -94,14 +93,14 @@ class ClientConnection(ABC):
         writable: it reads fast enough to be sent more.
         stalled: its consumers that wait for the socket, by id.
         throttle: its publish rate limit; None: it has none.
-        rests: number of open `BackPressure.pause_for_a_while` calls.
+        pause_count: number of open `BackPressure.pause_for_a_while` calls.
         slowed_until_ms: until when the API shows the state `flow`.
-        streak: its last messages without confirms; None: the client has done something else since.
+        bulk_detector: counts its publishes without confirms; None: the client has done something else since.
     """
 
     __slots__ = (
-        "budget_bytes", "conn", "core", "ended", "id", "node", "partial_bytes", "peer", "pending_bytes", "read_ms",
-        "received_bytes", "rests", "slowed_until_ms", "stalled", "streak", "submitted_bytes", "throttle",
+        "budget_bytes", "bulk_detector", "conn", "core", "ended", "id", "node", "partial_bytes", "pause_count", "peer",
+        "pending_bytes", "read_ms", "received_bytes", "slowed_until_ms", "stalled", "submitted_bytes", "throttle",
         "transaction_bytes", "unread_bytes", "user", "vhost", "writable",
     )  # fmt: skip
 
@@ -120,25 +119,25 @@ class ClientConnection(ABC):
         self.writable = True
         self.stalled: dict[int, Flushable] = {}
         self.throttle: Throttle | None = None
-        self.rests = self.slowed_until_ms = 0
-        self.streak: Streak | None = None
+        self.pause_count = self.slowed_until_ms = 0
+        self.bulk_detector: BulkDetector | None = None
 
     @property
     def is_internal(self) -> bool:
-        """The client is this node itself, on behalf of somebody who uses the HTTP API. No socket has the port 0."""
+        """The client is this node itself, on behalf of a user of the HTTP API. No socket has the port 0."""
         return self.peer.endswith(":0")
 
     @abstractmethod
     def receive(self, data: bytes) -> None:
-        """Handle bytes from the client. With b"", go on with bytes that came while the core waited for an answer."""
+        """Handle bytes from the client. With b"", resume with the bytes that the core has buffered."""
 
     @abstractmethod
     def notify_blocked(self, reason: str | None) -> bool:
-        """Tell the client why its socket is not read, or (None) that this is over. False: the client cannot be told."""
+        """Notify the client why it is blocked, or (None) that it is unblocked. False: it does not support that."""
 
     @abstractmethod
     def fail(self, error: "AmqpError") -> None:
-        """Close the connection with an error, and give up all that is unfinished."""
+        """Close the connection with an error, and abandon all unfinished work."""
 
     @property
     @abstractmethod

@@ -3,7 +3,7 @@
 The metadata group counts them, so that the limit holds for all nodes together. Only connections with a limit cost an
 entry of its log. A connection counts until its session is closed in that group.
 
-What people do over HTTP does not count, because they must be able to put right what has reached a limit.
+The HTTP API's internal clients do not count, so that operators can still work at a limit.
 """
 
 from collections.abc import Iterable
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class PendingAdmission:
-    """Waits until the metadata have counted a connection, or refused it."""
+    """Waits until the metadata has counted a connection, or refused it."""
 
     __slots__ = ("_vhost", "session")
 
@@ -27,7 +27,6 @@ class PendingAdmission:
         self._vhost = vhost
 
     def answered(self, value: object) -> None:
-        """None, or the error for the client."""
         self.session.counted(self._vhost, value)
 
     def expired(self) -> None:
@@ -35,11 +34,11 @@ class PendingAdmission:
         raise AssertionError
 
     def abandoned(self) -> None:
-        """No answer will come: the connection is closed for it."""
+        """Nothing to do: the connection is being closed."""
 
 
 def count(session: "ClientSession", vhost: str) -> None:
-    """Have a connection counted that wants to enter a vhost; `session.counted` hears the answer."""
+    """Have a connection counted that wants to enter a vhost; `session.counted` gets the result."""
     request_id = session.requests.issue(PendingAdmission(session, vhost), METADATA_GROUP, has_deadline=False)
     _submit(session, request_id, vhost, is_open=False)
 
@@ -48,13 +47,13 @@ def count_open(sessions: "Iterable[ClientSession]") -> None:
     """A limit has changed: count also those connections that were open before there was one."""
     for session in sessions:
         metadata, owner = session.node.metadata, Owner(session.node.node_id, session.id)
-        is_settled = session.ended or session.is_internal or metadata.limits.is_connection_counted(owner)
-        if not is_settled and metadata.limits.counts_connections(session.user, session.vhost):
+        is_exempt = session.ended or session.is_internal or metadata.limits.is_connection_counted(owner)
+        if not is_exempt and metadata.limits.counts_connections(session.user, session.vhost):
             _submit(session, 0, session.vhost, is_open=True)
 
 
 def _submit(session: "ClientSession", request_id: int, vhost: str, *, is_open: bool) -> None:
-    session.may_own = True  # its end must be told to the metadata
+    session.may_own = True  # its session must be closed in the metadata group
     session.node.submit(
         METADATA_GROUP, changes.count_connection(request_id, session.id, session.user, vhost, is_open=is_open)
     )

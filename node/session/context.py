@@ -1,4 +1,4 @@
-"""What all sessions of a node share: the way to the groups, open tickets, consumers, bounds and the output."""
+"""What all sessions of a node share: the port to the groups, pending requests, consumers, flow control and output."""
 
 from dataclasses import dataclass
 from functools import partial
@@ -31,10 +31,10 @@ if TYPE_CHECKING:
 
 @dataclass(slots=True, frozen=True)
 class SessionOptions:
-    """Bounds and rules for the sessions of a node.
+    """Limits and options for the sessions of a node.
 
     Args:
-        connection_bytes_max: if a client has handed in more bytes than this and they are not applied yet, its socket is
+        connection_bytes_max: if a client has submitted more bytes than this and they are not applied yet, its socket is
             not read.
         node_bytes_max: the same bound for all connections together.
         budget_bytes_max: most bytes of unfinished messages of all connections together. Also most bytes that were sent
@@ -57,32 +57,12 @@ class SessionOptions:
 
 
 class SessionContext:
-    """See the module. A node has one object of this class."""
+    """One for each node. Args: sessions: a live view of all connected clients, by connection."""
 
     __slots__ = (
-        "_lent",
-        "_plans",
-        "channel_counts",
-        "consumers",
-        "counters",
-        "dirty",
-        "events",
-        "input_budget",
-        "lag_control",
-        "local_transient",
-        "locator",
-        "metadata_sync",
-        "node",
-        "options",
-        "output_budget",
-        "outputs",
-        "pressure",
-        "queue_creator",
-        "repair_waits",
-        "requests",
-        "stalled",
-        "throttles",
-        "timers",
+        "_plans", "_token_plans", "channel_counts", "consumers", "counters", "dirty", "events", "input_budget",
+        "lag_control", "local_transient", "locator", "metadata_sync", "node", "options", "output_budget", "outputs",
+        "pressure", "queue_creator", "repair_waits", "requests", "stalled", "throttles", "timers",
     )  # fmt: skip
 
     def __init__(
@@ -92,9 +72,9 @@ class SessionContext:
         self.node = node
         self.local_transient = (
             transient_group_of(node.node_id),
-        )  # the groups of a plan that stays in this node's memory
+        )  # `RoutePlan.groups` of this node's transient queues
         self.timers = Timers(node)
-        self.counters = NodeCounters(node.now_ms(), self._account)
+        self.counters = NodeCounters(node.now_ms(), self._flush_counts)
         self.outputs: list[Output] = []
         self.requests = PendingRequests(node, options.request_timeout_ms)
         self.pressure = BackPressure(
@@ -116,15 +96,15 @@ class SessionContext:
             node, self.requests, self.queue_creator, self.metadata_sync, self.pressure, self.outputs
         )
         self._plans: dict[tuple[str, str], PlanCache] = {}  # by vhost and user; there are few of both
-        self._lent: dict[int, PlanCache] = {}  # of the connections with a token
+        self._token_plans: dict[int, PlanCache] = {}  # of the connections with a token
 
     def plans_of(self, session: "ClientConnection", grant: "Grant | None") -> PlanCache:
-        """The plans for messages that a client publishes. Clients without a token share those of their user."""
+        """The route cache for a client's publishes. Clients without a token share that of their user."""
         vhost = session.vhost
         account = partial(self.counters.published, vhost)
         if grant is not None:
             self.evict_plans(session)
-            plans = self._lent[session.conn] = ExpiringPlanCache(
+            plans = self._token_plans[session.conn] = ExpiringPlanCache(
                 account, self.node.now_ms, grant.ends_s * 1000
             )
             return plans
@@ -134,13 +114,12 @@ class SessionContext:
         return self._plans[key]
 
     def evict_plans(self, session: "ClientConnection") -> None:
-        """Forget the plans that only this client has."""
-        plans = self._lent.pop(session.conn, None)
+        """Drop the route cache that only this client has."""
+        plans = self._token_plans.pop(session.conn, None)
         if plans is not None:
             plans.account()
 
     def count_channel(self, user: str, change: int) -> None:
-        """A user has one channel more, or one less."""
         count = self.channel_counts.get(user, 0) + change
         if count:
             self.channel_counts[user] = count
@@ -148,11 +127,11 @@ class SessionContext:
             del self.channel_counts[user]
 
     def evict_creations(self) -> None:
-        """Forget which queues were created in their groups. Commands were lost, so the groups must be told again."""
+        """Have all queues created in their groups again before their next use, because commands were lost."""
         self.queue_creator.created.clear()
-        for plans in (*self._plans.values(), *self._lent.values()):
+        for plans in (*self._plans.values(), *self._token_plans.values()):
             plans.clear()
 
-    def _account(self) -> None:
-        for plans in (*self._plans.values(), *self._lent.values()):
+    def _flush_counts(self) -> None:
+        for plans in (*self._plans.values(), *self._token_plans.values()):
             plans.account()

@@ -1,8 +1,8 @@
-"""How many messages went which way through this node: of each channel, queue, exchange and vhost.
+"""Message counters and rates of this node: for each channel, queue, exchange and vhost.
 
-Whoever handles a run of messages adds its length once. So a counter costs the same for one message and for a thousand.
-The counters begin with the node's process and never fall. Rates come from marks, which are set every few seconds. Those
-of a channel are set when somebody looks, because a node may have 100,000 channels that do nothing.
+Whoever handles a run of messages adds its length once. So a counter costs the same for one message and for a
+thousand. Counters start with the process and only rise. Rates come from marks: samples that are taken every few
+seconds. Those of a channel are taken only when it is queried, because a node may have 100,000 idle channels.
 """
 
 from collections.abc import Callable, Hashable, Mapping
@@ -16,16 +16,16 @@ if TYPE_CHECKING:
 
 Counts = tuple[int, ...]
 Counted = Mapping[str, tuple[int, float]]
-"""What has happened: how often since the nodes started, and how often in a second, by its kind."""
+"""(total since the start, rate per second), by counter name."""
 
 MARK_MS: Final = 5_000
 """From one mark of a counter to the next. A rate is the mean of one to two such times."""
 RATE_MS_MIN: Final = 1_000
-"""A new counter counts as this old at least: else one message at its birth would look like thousands a second."""
+"""A new counter counts as this old at least: else one message at its creation would look like thousands a second."""
 MARKED_MIN: Final = 1000
-"""How many are marked in one tick at least."""
-TICKS: Final = 80
-"""In so many ticks all are marked, so that no tick has much to do."""
+"""The least number of counters that one tick marks."""
+MARK_TICKS: Final = 80
+"""Marking is spread over so many ticks, so that no tick takes long."""
 
 SIZES_BYTES: Final = (100, 1000, 10_000, 100_000, 1_000_000, 10_000_000, 50_000_000, 100_000_000)
 
@@ -33,7 +33,7 @@ _Key = TypeVar("_Key", bound=Hashable)
 
 
 class Counters:
-    """Counters that rise, and how fast they do. Args: now_ms: they are 0 at this time."""
+    """Monotonic counters with their rates. Args: now_ms: they are 0 at this time."""
 
     __slots__ = ("_newer", "_older")
 
@@ -47,16 +47,16 @@ class Counters:
         self._older = self._newer = (now_ms, self.read(self))
 
     def mark(self, now_ms: int) -> None:
-        """Remember the counters as they are now."""
+        """Take a sample."""
         self._older, self._newer = self._newer, (now_ms, self.read(self))
 
     def mark_if_due(self, now_ms: int) -> None:
-        """Set a mark if the last one is old: for counters that only those mark who look at them."""
+        """Take a sample if the last one is old: for counters that are sampled only when they are queried."""
         if now_ms - self._newer[0] >= MARK_MS:
             self.mark(now_ms)
 
     def counted(self, now_ms: int) -> Counted:
-        """All that is not 0."""
+        """Total and rate of each counter that is not 0."""
         since_ms, before = self._older
         passed_ms = max(now_ms - since_ms, RATE_MS_MIN)
         return {
@@ -67,7 +67,7 @@ class Counters:
 
 
 class Traffic(Counters):
-    """Messages of one thing. `publish_out` counts each message once for each queue that it went to.
+    """Message counters of one entity. `publish_out` counts a message once for each queue that it went to.
 
     `publish_confirm` counts the published messages whose publisher wants a confirm, of a vhost only.
     """
@@ -99,7 +99,7 @@ class NodeCounters:
 
     Args:
         now_ms: time of the node.
-        collect: has all that was counted elsewhere brought here, by `published`.
+        collect: flushes the counts of the route caches into `published`.
 
     Attributes:
         vhosts: by name. All messages of the node are in one of them.
@@ -111,7 +111,7 @@ class NodeCounters:
     """
 
     __slots__ = (
-        "_at_once", "_next_ms", "_now_ms", "_unmarked", "churn", "collect", "exchanges", "publishers", "queues",
+        "_marks_per_tick", "_next_ms", "_now_ms", "_unmarked", "churn", "collect", "exchanges", "publishers", "queues",
         "sizes", "vhosts",
     )  # fmt: skip
 
@@ -125,18 +125,16 @@ class NodeCounters:
         self.collect = collect
         self._now_ms = self._next_ms = now_ms
         self._unmarked: list[Traffic] = []
-        self._at_once = 0
+        self._marks_per_tick = 0
 
     def vhost(self, name: str) -> Traffic:
-        """The counters of a vhost."""
         return self._of(self.vhosts, name)
 
     def queue(self, uid: int) -> Traffic:
-        """The counters of a queue."""
         return self._of(self.queues, uid)
 
     def published(self, vhost: str, exchange: str, uids: frozenset[int], count: int) -> None:
-        """So many messages were published to an exchange, and went to these queues."""
+        """Count messages that were published to an exchange and routed to these queues."""
         for traffic in (self._of(self.exchanges, (vhost, exchange)), self.vhost(vhost)):
             traffic.publish += count
             traffic.publish_out += count * len(uids)
@@ -144,35 +142,35 @@ class NodeCounters:
             self.queue(uid).publish += count
 
     def tick(self, now_ms: int, metadata: "MetadataMachine") -> None:
-        """Set some marks; from time to time begin anew, and forget queues and exchanges that are gone."""
+        """Mark some counters. Every MARK_MS, start over, and drop those of deleted queues and exchanges."""
         self._now_ms = now_ms
         if now_ms >= self._next_ms:
             self._next_ms = now_ms + MARK_MS
             self.collect()
-            self._forget(metadata)
+            self._drop_deleted(metadata)
             self.churn.mark(now_ms)
             self._unmarked = [*self.vhosts.values(), *self.exchanges.values(), *self.queues.values()]
-            self._at_once = max(MARKED_MIN, -(-len(self._unmarked) // TICKS))
+            self._marks_per_tick = max(MARKED_MIN, -(-len(self._unmarked) // MARK_TICKS))
         if self._unmarked:
-            for traffic in self._unmarked[-self._at_once :]:
+            for traffic in self._unmarked[-self._marks_per_tick :]:
                 traffic.mark(now_ms)
-            del self._unmarked[-self._at_once :]
+            del self._unmarked[-self._marks_per_tick :]
 
-    def _forget(self, metadata: "MetadataMachine") -> None:
+    def _drop_deleted(self, metadata: "MetadataMachine") -> None:
         for uid in [uid for uid in self.queues if metadata.topology.queue_by_uid(uid) is None]:
             del self.queues[uid]
         for key in [key for key in self.exchanges if metadata.topology.exchange(*key) is None]:
             del self.exchanges[key]
 
-    def _of(self, known: "dict[_Key, Traffic]", key: _Key) -> Traffic:
-        traffic = known.get(key)
+    def _of(self, by_key: "dict[_Key, Traffic]", key: _Key) -> Traffic:
+        traffic = by_key.get(key)
         if traffic is None:
-            traffic = known[key] = Traffic(self._now_ms)
+            traffic = by_key[key] = Traffic(self._now_ms)
         return traffic
 
 
 class Churn(Counters):
-    """How often things came and went on this node since its start."""
+    """How many connections, channels and queues were created and closed on this node."""
 
     __slots__ = kinds = (
         "connection_created", "connection_closed", "channel_created", "channel_closed",

@@ -1,11 +1,10 @@
-"""This module sends dead letters from the queue that gave them up to their next queues.
+"""Forwards dead letters from a queue's outbox to their target queues. Moved messages go the same way, but are never
+dropped.
 
-Messages that somebody moves to another queue go the same way. They are never dropped.
-
-The node that leads the group of the old queue does this. It reads the letters from the queue machine, routes them by
-its own topology, and submits them with their numbers to the groups of their new queues. When all of these have the
-letters, it tells the old queue (`dead_letters_done`). After a change of leader, or when a stream begins anew, it
-sends all letters again that the old queue still has. The new queues know the numbers, so each letter counts once.
+The leader of the source queue's group does this. It reads the dead letters from the queue machine, routes them by
+its own metadata, and submits them with their sequence numbers to the groups of the targets. When all of these have
+them, it submits `dead_letters_done` to the source. After a change of leader, or when a stream restarts, it resends
+all that the outbox still has. The targets deduplicate by the numbers, so each dead letter arrives once.
 """
 
 from collections import deque
@@ -32,33 +31,33 @@ if TYPE_CHECKING:
     from node.broker.queues.state.dead_letter_outbox import DeadLetter
     from node.session.context import SessionContext
 
-    Letters = Iterable[tuple[int, DeadLetter]]
-    """The letters of one queue, each with the number of its first message."""
+    Outbox = Iterable[tuple[int, DeadLetter]]
+    """The outbox of one queue: runs, each with the sequence number of its first message."""
 
-OPEN_MAX = 512
-"""Most letters of a queue that are under way at once. Their new queues must remember so many numbers."""
-OPEN_BYTES_MAX = 4 << 20
-"""When so many bytes of letters of a queue are under way, no more letters are sent."""
+IN_FLIGHT_MAX = 512
+"""Most dead letters of a queue in flight. Their targets must remember so many numbers."""
+IN_FLIGHT_BYTES_MAX = 4 << 20
+"""Most bytes of dead letters of a queue in flight."""
 PROPERTIES_WEIGHT = 8
 """A byte of properties counts so many times for that bound, because it is decoded and encoded again."""
 RETRY_MS = 1000
-"""If no queue takes a letter that must not get lost, it is tried again after this time."""
+"""Retry interval for an unroutable or rejected dead letter that must not get lost."""
 
 
-KEPT_MAX = 1024
-"""An outlet remembers what becomes of so many kinds of messages. Most dead letters of a queue are alike."""
-KEPT_BYTES_MAX = 4096
-"""Messages with longer properties are not remembered, because the properties are kept twice."""
+CACHED_MAX = 1024
+"""A forwarder caches so many `Prepared`. Most dead letters of a queue are alike."""
+CACHED_BYTES_MAX = 4096
+"""Messages with longer properties are not cached, because the properties are kept twice."""
 
 
-def _sayable(name: str) -> str:
+def _truncated(name: str) -> str:
     """Cut a name to the length that fits into a message. The arguments of a queue may have longer names."""
     encoded = name.encode("utf-8", "surrogateescape")
     return name if len(encoded) <= NAME_BYTES_MAX else encoded[:NAME_BYTES_MAX].decode("utf-8", "ignore")
 
 
 class Arrival(NamedTuple):
-    """How messages came into the queue that gives them up.
+    """How messages came into the queue that dead-letters them.
 
     Args:
         is_dead_letter: as dead letters of another queue.
@@ -70,16 +69,16 @@ class Arrival(NamedTuple):
 
 
 class Prepared(NamedTuple):
-    """What becomes of dead letters that differ only in their bodies.
+    """The route and the new properties of dead letters that differ only in their bodies.
 
     Args:
         plan: the queues to which they go. There may be none.
-        priority: the priority of the letters.
+        priority: their priority.
         ttl_ms: their own time to live, -1: none. Only messages that are moved can have one.
         bcc: the BCC keys that they keep; see `MessageOptions`.
         head: their new exchange and routing key, as in a packed message.
         properties: their new properties, encoded.
-        is_lasting: False: chance decides the way, so the next letter may go to other queues.
+        is_cacheable: False: the route is random, so the next message may go to other queues.
     """
 
     plan: RoutePlan
@@ -88,127 +87,127 @@ class Prepared(NamedTuple):
     bcc: bytes
     head: bytes
     properties: bytes
-    is_lasting: bool
+    is_cacheable: bool
 
 
 class DeadLetterBatch:
-    """Consecutive letters that go the same way. The parcel waits for the answers of the groups that take them."""
+    """Consecutive dead letters with the same route and options. It is the `Waiter` for the replies of their groups."""
 
     session = None
 
     def __init__(
         self,
-        outlet: "DeadLetterForwarder",
+        forwarder: "DeadLetterForwarder",
         first: int,
         plan: RoutePlan,
-        asks: tuple[int, int, bytes] = (0, -1, b""),
+        options: tuple[int, int, bytes] = (0, -1, b""),
         *,
         is_moved: bool = False,
     ) -> None:
-        """Args: asks: priority, time to live and BCC keys."""
-        self.outlet = outlet
+        """Args: options: priority, time to live and BCC keys."""
+        self.forwarder = forwarder
         self.first = self.last = first
         self.plan = plan
-        self.asks = asks
+        self.options = options
         self.is_moved = is_moved
         self.packed: list[bytes] = []
         self.size_bytes = 0
         self.awaited = 0
         self.is_refused = False
-        self.is_void = False  # True: its letters are sent again, so answers do not matter
+        self.is_abandoned = False  # True: it is resent, so replies do not matter
 
     def add(self, packed: bytes, properties_bytes: int) -> None:
-        """Add a letter."""
         self.last = self.first + len(self.packed)
         self.packed.append(packed)
         self.size_bytes += len(packed) + (PROPERTIES_WEIGHT - 1) * properties_bytes
 
     def answered(self, value: object) -> None:
-        """Count the answer of a group: it has taken the letters, or one of its queues is full."""
+        """Count the reply of a group: it has stored the batch, or one of its queues is full."""
         self.awaited -= 1
         # A queue that has just been deleted takes nothing. What somebody moves there must not get lost.
         self.is_refused = self.is_refused or isinstance(value, Overflowed) or (self.is_moved and bool(value))
-        if not self.awaited and not self.is_void:
-            self.outlet.settle()
+        if not self.awaited and not self.is_abandoned:
+            self.forwarder.settle()
 
     def expired(self) -> None:
-        """Never called, because letters have no deadline."""
+        """Never called, because dead letters have no deadline."""
         raise AssertionError
 
     def abandoned(self) -> None:
-        """Send all letters again, because the stream to a group has begun anew."""
-        if not self.is_void:
-            self.outlet.restart()
+        """Resend everything, because the stream to a group has restarted."""
+        if not self.is_abandoned:
+            self.forwarder.restart()
 
 
 class MetadataWait:
-    """Waits until the topology of this node is as new as some letters. Until then, a queue for them may be unknown."""
+    """Waits for a read barrier before unroutable dead letters are dropped: their binding may not be here yet."""
 
     session = None
 
-    def __init__(self, outlet: "DeadLetterForwarder", last: int) -> None:
-        self._outlet = outlet
+    def __init__(self, forwarder: "DeadLetterForwarder", last: int) -> None:
+        self._forwarder = forwarder
         self._last = last
 
     def answered(self, _value: object) -> None:
-        """The topology is as new as the letters now."""
-        self._outlet.is_current(self._last)
+        self._forwarder.on_barrier(self._last)
 
     def expired(self) -> None:
-        """Never called: there is no deadline, because a slow cluster is no reason to drop a letter."""
+        """Never called: there is no deadline, because a slow cluster is no reason to drop a message."""
         raise AssertionError
 
     def abandoned(self) -> None:
-        """Let the outlet ask again."""
-        self._outlet.is_current(0)
+        """Let the forwarder request another barrier."""
+        self._forwarder.on_barrier(0)
 
 
 class DeadLetterForwarder:
-    """Sends the letters of one queue. This node leads the group of the queue."""
+    """Forwards the dead letters of one queue, whose group this node leads."""
 
     def __init__(self, context: "SessionContext", group: int, uid: int) -> None:
         self._context = context
         self._group = group
         self._uid = uid
-        self._sent = 0  # number of the newest letter that was sent
-        self._open: deque[DeadLetterBatch] = deque()
-        self._open_bytes = 0
-        self._current = 0  # the topology of this node is as new as the letters up to this number
-        self._is_asking = False  # True: a `MetadataWait` waits
+        self._sent = 0  # number of the newest dead letter that was sent
+        self._in_flight: deque[DeadLetterBatch] = deque()
+        self._in_flight_bytes = 0
+        self._current = 0  # the metadata here is as new as the dead letters up to this number
+        self._awaits_barrier = False  # True: a `MetadataWait` waits
         self._retry_ms = 0
         self._plans = PlanCache()
         self._version = -1
-        self._kept: dict[tuple[bytes, bytes, DeathReason, int, Arrival, int], Prepared] = {}
+        self._cache: dict[tuple[bytes, bytes, DeathReason, int, Arrival, int], Prepared] = {}
 
     def restart(self) -> None:
-        """Forget the letters that are under way. They are sent again, and count once."""
-        for parcel in self._open:
-            parcel.is_void = True
-        self._open.clear()
-        self._open_bytes = self._sent = 0
+        """Abandon the batches in flight. They are resent, and the targets deduplicate them."""
+        for batch in self._in_flight:
+            batch.is_abandoned = True
+        self._in_flight.clear()
+        self._in_flight_bytes = self._sent = 0
 
-    def forward(self, letters: "Letters") -> None:
-        """Send the letters that were not sent yet, as far as the bounds allow."""
+    def forward(self, outbox: "Outbox") -> None:
+        """Send the dead letters that were not sent yet, within the in-flight limits."""
         node = self._context.node
         if node.now_ms() < self._retry_ms:
             return
         record = node.metadata.topology.queue_by_uid(self._uid)
         low = 0
-        for first, letter in letters:
+        for first, dead_letter in outbox:
             low = low or first
-            last = first + letter.run[3] - 1
+            last = first + dead_letter.run[3] - 1
             if last <= self._sent:
                 continue
-            if record is None or not (letter.target or record.settings.dead_letters):
-                # Either the queue or its dead letter exchange is gone, and the group will soon drop the letters. Or the
-                # exchange is new, and this node will soon hear of it.
+            if record is None or not (dead_letter.target or record.settings.dead_letters):
+                # Either the queue or its dead letter exchange is gone, and the group will soon drop the messages.
+                # Or the exchange is new, and will soon be in this node's metadata.
                 return
-            if not self._send(record, letter, max(first, self._sent + 1), first, low):
+            if not self._send(record, dead_letter, max(first, self._sent + 1), first, low):
                 return
 
-    def _send(self, record: "QueueRecord", letter: "DeadLetter", number: int, first: int, low: int) -> bool:
-        """Send the messages of a run, from letter `number` on. Returns whether more letters can be sent now."""
-        index, command_offset, first_record, count = letter.run[:4]
+    def _send(
+        self, record: "QueueRecord", dead_letter: "DeadLetter", number: int, first: int, low: int
+    ) -> bool:
+        """Send the messages of a run, from sequence number `number` on. Returns whether more can be sent now."""
+        index, command_offset, first_record, count = dead_letter.run[:4]
         try:
             data = self._context.node.entry_data(self._group, index)
         except RepairPending:
@@ -223,87 +222,87 @@ class DeadLetterForwarder:
             commands.is_dead_letter(data, command_offset), commands.bcc_of(data, command_offset)
         )
         offset = codec.skip(data, start, first_record + number - first)
-        parcel: DeadLetterBatch | None = None
+        batch: DeadLetterBatch | None = None
         more = True
         while more and number < first + count:
-            if number - low >= OPEN_MAX or self._is_full(parcel):
+            if number - low >= IN_FLIGHT_MAX or self._is_full(batch):
                 more = False
                 break
-            prepared, packed, offset = self._prepared(record, letter, data, offset, arrival)
-            plan, asks = prepared.plan, (prepared.priority, prepared.ttl_ms, prepared.bcc)
-            if not plan.groups and not self._may_drop(record, letter, number, first + count - 1):
+            prepared, packed, offset = self._prepared(record, dead_letter, data, offset, arrival)
+            plan, options = prepared.plan, (prepared.priority, prepared.ttl_ms, prepared.bcc)
+            if not plan.groups and not self._may_drop(record, dead_letter, number, first + count - 1):
                 more = False
                 break
-            if letter.target and not plan.groups:
+            if dead_letter.target and not plan.groups:
                 plan = self._plans.to([record])  # its target is gone, so it goes back to its queue
-            if parcel is None or parcel.plan is not plan or parcel.asks != asks:
-                self._submit(parcel, low)
-                parcel = DeadLetterBatch(self, number, plan, asks, is_moved=letter.target > 0)
-            parcel.add(packed, len(prepared.properties) + len(prepared.bcc))
+            if batch is None or batch.plan is not plan or batch.options != options:
+                self._submit(batch, low)
+                batch = DeadLetterBatch(self, number, plan, options, is_moved=dead_letter.target > 0)
+            batch.add(packed, len(prepared.properties) + len(prepared.bcc))
             number += 1
-        self._submit(parcel, low)
+        self._submit(batch, low)
         return more
 
-    def _is_full(self, parcel: DeadLetterBatch | None) -> bool:
-        return self._open_bytes + (parcel.size_bytes if parcel is not None else 0) >= OPEN_BYTES_MAX
+    def _is_full(self, batch: DeadLetterBatch | None) -> bool:
+        return self._in_flight_bytes + (batch.size_bytes if batch is not None else 0) >= IN_FLIGHT_BYTES_MAX
 
-    def _may_drop(self, record: "QueueRecord", letter: "DeadLetter", number: int, last: int) -> bool:
-        """Whether to give up the way of letter `number` now, because no queue takes it. If not, it is tried later."""
+    def _may_drop(self, record: "QueueRecord", dead_letter: "DeadLetter", number: int, last: int) -> bool:
+        """Whether to give up on the unroutable dead letter `number` now. If not, it is retried later."""
         node = self._context.node
-        if record.settings.keeps_dead_letters and not letter.target:
+        if record.settings.keeps_dead_letters and not dead_letter.target:
             self._retry_ms = node.now_ms() + RETRY_MS
             return False
-        if number > self._current and not self._is_asking:
-            # Somebody may have made a binding on another node, and this node has not heard of it yet.
-            self._is_asking = True
+        if number > self._current and not self._awaits_barrier:
+            # A binding that was made on another node may not be in this node's metadata yet.
+            self._awaits_barrier = True
             request_id = self._context.requests.issue(
                 MetadataWait(self, last), METADATA_GROUP, has_deadline=False
             )
             node.barrier(request_id)
         return number <= self._current
 
-    def is_current(self, last: int) -> None:
-        """Note that the topology is as new as the letters up to `last`. 0: nobody knows, so ask again."""
-        self._is_asking = False
+    def on_barrier(self, last: int) -> None:
+        """Record that the metadata is as new as the dead letters up to `last`. 0: the barrier has failed."""
+        self._awaits_barrier = False
         self._current = max(self._current, last)
 
     def _prepared(
-        self, record: "QueueRecord", letter: "DeadLetter", data: bytes, offset: int, arrival: Arrival
+        self, record: "QueueRecord", dead_letter: "DeadLetter", data: bytes, offset: int, arrival: Arrival
     ) -> tuple[Prepared, bytes, int]:
-        """Return what becomes of the message at `offset`, its new packed form, and the offset after the message."""
+        """Return the `Prepared` of the message at `offset`, its new record, and the offset after the message."""
         version = self._context.node.metadata.routes_version
-        if version != self._version or len(self._kept) >= KEPT_MAX:
-            self._kept.clear()
+        if version != self._version or len(self._cache) >= CACHED_MAX:
+            self._cache.clear()
             self._plans.known(version)
             self._version = version
         head, properties, body, end = parts_of(data, offset)
-        key = (head, properties, letter.reason, letter.ts // 1000, arrival, letter.target)
-        prepared = self._kept.get(key)
+        key = (head, properties, dead_letter.reason, dead_letter.ts // 1000, arrival, dead_letter.target)
+        prepared = self._cache.get(key)
         if prepared is None:
             message, _ = read_record(data, offset)
-            prepare = self._prepare_moved if letter.target else self._prepare
-            prepared = prepare(record, letter, message, arrival)
-            if prepared.is_lasting and len(properties) + len(arrival.bcc) <= KEPT_BYTES_MAX:
-                self._kept[key] = prepared
+            prepare = self._prepare_moved if dead_letter.target else self._prepare
+            prepared = prepare(record, dead_letter, message, arrival)
+            if prepared.is_cacheable and len(properties) + len(arrival.bcc) <= CACHED_BYTES_MAX:
+                self._cache[key] = prepared
         return prepared, joined_record(prepared.head, prepared.properties, body), end
 
     def _prepare(
-        self, record: "QueueRecord", letter: "DeadLetter", message: Record, arrival: Arrival
+        self, record: "QueueRecord", dead_letter: "DeadLetter", message: Record, arrival: Arrival
     ) -> Prepared:
-        """Work out the next queues of a dead message, and its new properties."""
+        """Route a dead letter, and add its x-death headers."""
         node = self._context.node
         settings = record.settings
         exchange, own_key = settings.dead_letter_exchange or "", settings.dead_letter_routing_key
         before = message.properties
-        came_by = routing_keys_of(message.routing_key, before)
+        routing_keys = routing_keys_of(message.routing_key, before)
         bcc = arrival.bcc if own_key is None else b""
-        keys = [own_key] if own_key is not None else came_by + commands.unpack_keys(bcc)
+        keys = [own_key] if own_key is not None else routing_keys + commands.unpack_keys(bcc)
         properties = with_death_headers(
             before,
-            letter,
+            dead_letter,
             queue=record.name,
             exchange=message.exchange,
-            routing_keys=came_by,
+            routing_keys=routing_keys,
             is_dead_letter=arrival.is_dead_letter,
             has_key=own_key is not None,
         )
@@ -316,100 +315,110 @@ class DeadLetterForwarder:
             reached = node.metadata.topology.route_all(
                 record.vhost, exchange, list(dict.fromkeys(keys)), view
             )
-        found = [target for target in reached or () if not is_cycle(target.name, properties)]
-        for target in found:
+        targets = [target for target in reached or () if not is_cycle(target.name, properties)]
+        for target in targets:
             self._context.queue_creator.ensure(target)
-        packed = pack_record(_sayable(exchange), _sayable(keys[0]), properties, b"")
+        packed = pack_record(_truncated(exchange), _truncated(keys[0]), properties, b"")
         head, encoded, _, _ = parts_of(packed, 0)
-        plan = self._plans.to(found)
-        return Prepared(plan, properties.priority or 0, -1, bcc, head, encoded, is_lasting=not view.is_drawn)
+        plan = self._plans.to(targets)
+        return Prepared(
+            plan, properties.priority or 0, -1, bcc, head, encoded, is_cacheable=not view.is_drawn
+        )
 
     def _prepare_moved(
-        self, record: "QueueRecord", letter: "DeadLetter", message: Record, arrival: Arrival
+        self, record: "QueueRecord", dead_letter: "DeadLetter", message: Record, arrival: Arrival
     ) -> Prepared:
-        """Work out how a message looks in the queue to which somebody sends it."""
+        """Rewrite a moved message for its target queue."""
         properties, (exchange, key) = moved(
             message.properties,
             queue=record.name,
             is_dead_letter=arrival.is_dead_letter,
             route=(message.exchange, message.routing_key),
-            is_redriven=letter.reason == DeathReason.REDRIVEN,
+            is_redriven=dead_letter.reason == DeathReason.REDRIVEN,
         )
-        target = self._context.node.metadata.topology.queue_by_uid(letter.target)
+        target = self._context.node.metadata.topology.queue_by_uid(dead_letter.target)
         if target is not None:
             self._context.queue_creator.ensure(target)
         head, encoded, _, _ = parts_of(pack_record(exchange, key, properties, b""), 0)
         plan = self._plans.to([target] if target is not None else [])
         ttl_ms = int(properties.expiration) if properties.expiration else -1
         return Prepared(
-            plan, properties.priority or 0, ttl_ms, arrival.bcc, head, encoded, is_lasting=target is not None
+            plan,
+            properties.priority or 0,
+            ttl_ms,
+            arrival.bcc,
+            head,
+            encoded,
+            is_cacheable=target is not None,
         )
 
-    def _submit(self, parcel: DeadLetterBatch | None, low: int) -> None:
-        if parcel is None:
+    def _submit(self, batch: DeadLetterBatch | None, low: int) -> None:
+        if batch is None:
             return
-        self._open.append(parcel)
-        self._open_bytes += parcel.size_bytes
-        self._sent = parcel.last
-        plan = parcel.plan
-        parcel.awaited = len(plan.groups)
-        priority, ttl_ms, bcc = parcel.asks
-        options = MessageOptions(
-            priority, ttl_ms, source_uid=self._uid, source_low=low, source_seq=parcel.first, bcc=bcc
+        self._in_flight.append(batch)
+        self._in_flight_bytes += batch.size_bytes
+        self._sent = batch.last
+        plan = batch.plan
+        batch.awaited = len(plan.groups)
+        priority, ttl_ms, bcc = batch.options
+        message_options = MessageOptions(
+            priority, ttl_ms, source_uid=self._uid, source_low=low, source_seq=batch.first, bcc=bcc
         )
-        options = options_for(self._context.node, plan.groups, options)
-        count = len(parcel.packed)
+        message_options = options_for(self._context.node, plan.groups, message_options)
+        count = len(batch.packed)
         for group, targets in zip(plan.groups, plan.targets, strict=True):
-            request_id = self._context.requests.issue(parcel, group, has_deadline=False)
-            command = commands.enqueue_with(request_id, targets, count, parcel.packed, options)
+            request_id = self._context.requests.issue(batch, group, has_deadline=False)
+            command = commands.enqueue_with(request_id, targets, count, batch.packed, message_options)
             self._context.node.submit(group, command)
-        parcel.packed = []
+        batch.packed = []
         if not plan.groups:
             self.settle()
 
     def settle(self) -> None:
-        """Tell the old queue which letters have arrived, in order."""
+        """Submit to the source queue which dead letters have arrived, in order."""
         last = 0
-        while self._open and not self._open[0].awaited:
-            parcel = self._open[0]
-            if parcel.is_refused and (parcel.is_moved or self._keeps_letters()):
+        while self._in_flight and not self._in_flight[0].awaited:
+            batch = self._in_flight[0]
+            if batch.is_refused and (batch.is_moved or self._is_at_least_once()):
                 self.restart()
                 self._retry_ms = self._context.node.now_ms() + RETRY_MS
                 break
-            last = parcel.last
-            self._open_bytes -= parcel.size_bytes
-            self._open.popleft()
+            last = batch.last
+            self._in_flight_bytes -= batch.size_bytes
+            self._in_flight.popleft()
         if last:
             self._context.node.submit(self._group, commands.dead_letters_done(self._uid, last))
 
-    def _keeps_letters(self) -> bool:
+    def _is_at_least_once(self) -> bool:
         record = self._context.node.metadata.topology.queue_by_uid(self._uid)
         return record is not None and record.settings.keeps_dead_letters
 
 
 class DeadLetterForwarders:
-    """The outlets of this node: one for each queue that has dead letters, if this node leads its group."""
+    """One forwarder for each queue with dead letters, in the groups that this node leads."""
 
     def __init__(self, context: "SessionContext") -> None:
         self._context = context
         self._by_group: dict[int, dict[int, DeadLetterForwarder]] = {}
 
-    def forward(self, group: int, letters: "Mapping[int, Letters]") -> None:
-        """Send the letters of a group. `letters` has them all, by the uid of their queue."""
-        known = self._by_group.get(group, {})
-        kept = {uid: known.get(uid) or DeadLetterForwarder(self._context, group, uid) for uid in letters}
-        self._by_group[group] = kept
+    def forward(self, group: int, outboxes: "Mapping[int, Outbox]") -> None:
+        """Forward the dead letters of a group. `outboxes` has them all, by the uid of their queue."""
+        before = self._by_group.get(group, {})
+        forwarders = {
+            uid: before.get(uid) or DeadLetterForwarder(self._context, group, uid) for uid in outboxes
+        }
+        self._by_group[group] = forwarders
         if not self._context.metadata_sync.need():
             return  # the next tick tries again
-        for uid, outlet in kept.items():
-            outlet.forward(letters[uid])
+        for uid, forwarder in forwarders.items():
+            forwarder.forward(outboxes[uid])
 
     def leave(self, group: int) -> None:
-        """Forget the outlets of a group: another node leads it now, or none of its queues has letters."""
-        for outlet in self._by_group.pop(group, {}).values():
-            outlet.restart()
+        """Drop the forwarders of a group: another node leads it now, or its outboxes are empty."""
+        for forwarder in self._by_group.pop(group, {}).values():
+            forwarder.restart()
 
     @property
     def groups(self) -> list[int]:
-        """The groups that have outlets."""
+        """The groups that have forwarders."""
         return list(self._by_group)

@@ -1,8 +1,8 @@
 """Direct reply-to: a request names `amq.rabbitmq.reply-to`, and the reply finds its way without a declared queue.
 
-A client that consumes from that name gets a queue in the memory of its node. The metadata does not know this queue, and
+A client that consumes from that name gets a transient queue on its node. The metadata does not know this queue, and
 the queue ends with its consumer. The `reply-to` of a request becomes the address of the queue: its node and its number.
-The number is drawn by chance, so only those who were sent a request can reply to it.
+The number is random, so only those who were sent a request can reply to it.
 
 A message that is published to the default exchange with such an address as its routing key goes to that queue, on
 whichever node it is. Once the requester has gone, the message goes nowhere.
@@ -27,7 +27,7 @@ _PADDING: Final = "=="
 
 
 def address(node_id: int, uid: int) -> str:
-    """Return the routing key by which replies reach a queue in the memory of a node."""
+    """Return the routing key by which replies reach a transient queue of a node."""
     data = node_id.to_bytes(_NODE_BYTES, "big") + uid.to_bytes(UID_BYTES, "big")
     return _PREFIX + urlsafe_b64encode(data).decode("ascii").removesuffix(_PADDING)
 
@@ -43,7 +43,7 @@ def target(node: "NodePort", routing_key: str) -> tuple[int, int] | None:
         return None
     group = transient_group_of(int.from_bytes(data[:_NODE_BYTES], "big"))
     uid = int.from_bytes(data[_NODE_BYTES:], "big")
-    # A client may make up an address. It must not lead to any other kind of queue, nor to a node that does not exist.
+    # A client may forge an address. It must not lead to any other kind of queue, nor to a node that does not exist.
     if len(data) != _NODE_BYTES + UID_BYTES or not uid & OUTSIDE_METADATA or not node.has_group(group):
         return None
     return group, uid

@@ -1,7 +1,7 @@
 """Publishes the events of this node to `amq.rabbitmq.event`.
 
-Each event has one node that publishes it: the node of the client, of the alarm, or of the command that has changed the
-topology. What ends with a lost node is published by the leader of the metadata. An event is published at most once,
+Each event has one node that publishes it: the node of the client, of the alarm, or of the command that has changed
+the metadata. What ends with a lost node is published by the leader of the metadata. An event is published at most once,
 and nobody waits for it. If the queues do not keep up, events are dropped, and the log says how many.
 """
 
@@ -28,8 +28,9 @@ if TYPE_CHECKING:
     from node.session.queue_creation import QueueCreator
 
 IN_FLIGHT_BYTES_MAX = 8 << 20
-"""Events that are submitted and not stored yet. Changes of the topology wait at half of this, other events are
-dropped at the whole."""
+"""Events that are submitted and not stored yet. Changes of the metadata wait at half of this; other events
+are dropped at the limit.
+"""
 SHORTAGE_BYTES_MAX = 1 << 20
 """Events that are published during an alarm of disk or memory. After that, only those about alarms are."""
 BACKLOG_ROWS_MAX = 200_000
@@ -41,7 +42,7 @@ REPORT_MS = 10_000
 
 
 class OnBehalf:
-    """A waiter that is no client, with the user for whom it asks. Events name that user as their actor."""
+    """Wraps a waiter that is no client with the user for whom it acts. Events name that user as their actor."""
 
     session = None
 
@@ -50,20 +51,17 @@ class OnBehalf:
         self._waiter = waiter
 
     def answered(self, value: object) -> None:
-        """See `Waiter`."""
         self._waiter.answered(value)
 
     def expired(self) -> None:
-        """See `Waiter`."""
         self._waiter.expired()
 
     def abandoned(self) -> None:
-        """See `Waiter`."""
         self._waiter.abandoned()
 
 
 class _Change(NamedTuple):
-    """One command's changes of the topology, with the events that are not published yet."""
+    """One command's changes of the metadata, with the events that are not published yet."""
 
     events: "Iterator[Event | None]"
     actor: str
@@ -94,7 +92,7 @@ class _InFlight:
 
 
 class EventPublisher:
-    """See the module. A node has one object of this class.
+    """Routes events and submits them to their queues, within the limits above.
 
     Attributes:
         in_flight_bytes: see `IN_FLIGHT_BYTES_MAX`.
@@ -148,7 +146,7 @@ class EventPublisher:
             node.submit(group, commands.enqueue(request_id, targets, 1, (packed,)))
 
     def on_rows_changed(self, changed: "RowsChanged") -> None:
-        """Publish the events of a command, as far as the bounds allow now. Its ticket must still be open."""
+        """Publish the events of a command, as far as the bounds allow now. Its request must still be open."""
         node = self._node
         if changed.is_everywhere and not node.leads(METADATA_GROUP):
             return
@@ -162,7 +160,7 @@ class EventPublisher:
         self._drain()
 
     def set_alarms(self, *, disk: bool, memory: bool) -> None:
-        """Note which alarms this node has now, and publish what has changed."""
+        """Record which alarms this node has now, and publish what has changed."""
         for source, is_set in (("disk", disk), ("memory", memory)):
             if is_set != self._alarms[source]:
                 self._alarms[source] = is_set
@@ -176,7 +174,7 @@ class EventPublisher:
             self._metadata_sync.wait(object(), lambda: self.publish(event, time_ms))
 
     def tick(self) -> None:
-        """Go on with the backlog, and report dropped events."""
+        """Continue with the backlog, and report dropped events."""
         self._steps_left = STEPS_MAX
         self._drain()
         if self._pressure.shortage is None:

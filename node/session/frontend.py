@@ -1,9 +1,9 @@
 """The frontend has all client sessions of one node. It stands between their sockets and the groups.
 
-    receive -> amqp -> session -> channel -> publish / consume / declare / settle -> NodePort.submit
-    on_effects -> tickets (replies, confirms), consumers (deliveries) -> amqp -> take_output -> one Write each
+    receive -> protocol core -> session -> channel -> publish / consume / declare / settle -> NodePort.submit
+    on_effects -> pending requests (replies, confirms), consumers (deliveries) -> protocol core -> take_output
 
-The shell hands in what has happened, and then takes all output of the turn at once. Nothing here waits. The time of a
+The shell passes in its events, and then takes all output of the turn at once. Nothing here waits. The time of a
 turn depends on its runs and effects, and not on the number of connections.
 """
 
@@ -34,27 +34,16 @@ if TYPE_CHECKING:
     from node.session.pending_requests import Waiter
 
 CUT_OFF = "the node is cut off from its cluster; connect to another node"
-LOST_PLACE = "the node lost its place in the cluster; connect again"
+GROUP_RESET = "the node lost its place in the cluster; connect again"
 _ALL_REFUSED = Overflowed(((0, 1 << 32),))
 
 
 class Frontend:
-    """See the module.
-
-    Args:
-        options: bounds and rules of the sessions.
-        node: answers what the sessions ask of the node.
-    """
+    """The entry point of the shell (sockets, time) and of the node core (effects) into the sessions."""
 
     __slots__ = (
-        "_context",
-        "_holdings",
-        "_is_cut_off",
-        "_node",
-        "_sessions",
-        "dead_lettering",
-        "lag_control",
-    )
+        "_context", "_is_cut_off", "_node", "_sessions", "_unlimited_windows", "dead_lettering", "lag_control",
+    )  # fmt: skip
 
     def __init__(self, options: SessionOptions, node: NodePort) -> None:
         self._node = node
@@ -62,14 +51,14 @@ class Frontend:
         self._context = SessionContext(options, node, self._sessions)
         self.lag_control = self._context.lag_control
         self.dead_lettering = DeadLetterForwarders(self._context)
-        self._holdings = UnlimitedWindows(self._context.consumers, self._context.pressure)
+        self._unlimited_windows = UnlimitedWindows(self._context.consumers, self._context.pressure)
         self._is_cut_off = False
 
     # The shell's side: sockets and time
 
     def connect(
         self,
-        speaks: "Callable[..., ClientSession]",
+        new_session: "Callable[..., ClientSession]",
         conn: int,
         peer: str,
         *,
@@ -80,14 +69,14 @@ class Frontend:
         """Begin a session for a new socket.
 
         Args:
-            speaks: makes the session for the protocol of the port.
+            new_session: creates the session for the protocol of the port.
             conn: the shell's number for the socket, never used twice.
             peer: address of the client, for the log.
             loopback: True: the client is on this host.
             certified_user: whom the client's certificate names; "": it has shown none; None: it speaks without TLS.
             local: the node's end of the socket.
         """
-        session = self._sessions[conn] = speaks(
+        session = self._sessions[conn] = new_session(
             self._context, conn, peer=peer, is_loopback=loopback, certified_user=certified_user
         )
         session.local = local
@@ -107,7 +96,7 @@ class Frontend:
             session.lose()
 
     def receive(self, conn: int, data: bytes) -> None:
-        """Handle bytes from a client. With b"", go on with those that had to wait: its socket is read again."""
+        """Handle bytes from a client. With b"", resume with the buffered ones: its socket is read again."""
         session = self._sessions.get(conn)
         if session is None:
             return
@@ -117,10 +106,10 @@ class Frontend:
             session.receive(data)
 
     def failed_at(self, conn: int, cause: Exception) -> None:
-        """End a connection because `receive` has raised `cause`, which is a fault of this node. The client is told.
+        """End a connection because `receive` has raised `cause`, which is a bug. The client gets an internal error.
 
         Raises:
-            Exception: `cause`, if the connection had ended already. Then nobody else would hear of the fault.
+            Exception: `cause`, if the connection had ended already. Then nothing else would report it.
         """
         session = self._sessions.get(conn)
         if session is None or session.ended:
@@ -130,7 +119,7 @@ class Frontend:
         session.fail(error)
 
     def unread(self, conn: int, size_bytes: int) -> None:
-        """Note that `size_bytes` in the buffer of the socket wait until the client reads them."""
+        """Record how many bytes wait in the socket's write buffer."""
         session = self._sessions.get(conn)
         if session is not None:
             session.set_unread(size_bytes)
@@ -139,7 +128,6 @@ class Frontend:
 
     @property
     def metadata_sync(self) -> "MetadataSync":
-        """Where clients wait until the metadata is current; others can do so, too."""
         return self._context.metadata_sync
 
     def submit_request(
@@ -149,45 +137,45 @@ class Frontend:
         command: "Callable[[int], commands.Parts]",
         user: str = INTERNAL_USER,
     ) -> None:
-        """Submit a command that no client has asked for.
+        """Submit a command on behalf of the node or the API.
 
         Args:
-            command: makes it, from the ticket of its reply.
-            user: who wants it. Events name this user.
+            command: builds it from its request id.
+            user: the actor that events name.
         """
         request_id = self._context.requests.issue(OnBehalf(waiter, user), group, has_deadline=True)
         self._node.submit(group, command(request_id))
 
     def query_queue(self, waiter: "Waiter", group: int, uid: int) -> None:
-        """Ask a group for one of its queues; see `NodePort.query_queue`. No client has asked for it."""
+        """`NodePort.query_queue` for a waiter that is no client."""
         self._node.query_queue(group, uid, self._context.requests.issue(waiter, group, has_deadline=True))
 
     def tick(self) -> None:
-        """Do what is due. Call this a few times a second."""
+        """Run timeouts, timers and batched work. Call this a few times a second."""
         self._context.requests.expire()
-        self._holdings.tick()
+        self._unlimited_windows.tick()
         self._context.consumers.tick()
         self._context.locator.tick()
-        getting, self._context.repair_waits = self._context.repair_waits, []
-        for request_id in getting:
+        retries, self._context.repair_waits = self._context.repair_waits, []
+        for request_id in retries:
             self._context.requests.answer(request_id, None)
         self._context.timers.tick()
         self._context.events.tick()
         self._context.counters.tick(self._node.now_ms(), self._node.metadata)
 
     def login_result(self, conn: int, answer: Identity | str) -> None:
-        """Answer a CheckLogin. Args: answer: who the client is, or why it is refused, in the words of the log."""
+        """Answer a CheckLogin. Args: answer: who the client is, or why it is refused, for the log."""
         session = self._sessions.get(conn)
         if session is not None:
             session.login_result(answer)
 
     def set_shortage(self, reason: str | None, *, is_low_on_memory: bool = False) -> None:
-        """Stop reading from publishers, because a node is short of something. None: read from them again."""
+        """Block publishers, because a node has a disk or memory alarm. None: unblock them."""
         self._context.pressure.is_low_on_memory = is_low_on_memory
         self._context.pressure.set_shortage(reason)
 
     def set_alarms(self, *, disk: bool, memory: bool) -> None:
-        """Note which alarms this node itself has. Each change is an event."""
+        """Record this node's own alarms. Each change is published as an event."""
         self._context.events.set_alarms(disk=disk, memory=memory)
 
     def set_cut_off(self, *, is_cut_off: bool) -> None:
@@ -206,15 +194,14 @@ class Frontend:
         revoked = {
             each.conn: each for each in sessions if each is not None and each.consumes and not each.ended
         }
-        self._force(revoked.values(), LOST_PLACE)
+        self._force_close(revoked.values(), GROUP_RESET)
         return [output for output in outputs if not (isinstance(output, Write) and output.conn in revoked)]
 
     def set_full(self, limits: "Mapping[str, int]") -> None:
-        """Stop reading from the publishers of these vhosts. Args: limits: how many bytes each of them may store."""
+        """Block the publishers of vhosts that are at their storage quota. Args: limits: the quotas, in bytes."""
         self._context.pressure.set_full(limits)
 
     def sessions(self) -> "list[ClientSession]":
-        """All connections, for people who look at them."""
         return list(self._sessions.values())
 
     @property
@@ -224,18 +211,18 @@ class Frontend:
         return self._context.counters
 
     def count_deleted_queue(self) -> None:
-        """A queue is gone, however it ended. Only the node that leads its group counts it."""
+        """Count a deleted queue, whatever the cause. Only the leader of its group does."""
         self._context.counters.churn.queue_deleted += 1
 
     def close(self, conn: int, text: str) -> None:
         """Close a connection with 320. Confirms that wait are sent first."""
         self.lag_control.release_all()
-        self._force([self._sessions[conn]] if conn in self._sessions else [], text)
+        self._force_close([self._sessions[conn]] if conn in self._sessions else [], text)
 
     def close_all(self, text: str) -> None:
         """Close every connection with 320, because the node stops or is cut off."""
         self.lag_control.release_all()  # without its confirm, a publisher would send a stored message again
-        self._force(self._sessions.values(), text)
+        self._force_close(self._sessions.values(), text)
 
     @property
     def has_work(self) -> bool:
@@ -249,22 +236,19 @@ class Frontend:
 
     @property
     def connection_count(self) -> int:
-        """Number of open client connections."""
         return len(self._sessions)
 
     @property
     def channel_count(self) -> int:
-        """Number of open channels of all connections."""
         return sum(self._context.channel_counts.values())
 
     @property
     def consumer_count(self) -> int:
-        """Number of consumers of all channels."""
         return len(self._context.consumers.by_id)
 
     @property
     def pending_bytes(self) -> int:
-        """Bytes that publishers have handed in and that no group has applied yet."""
+        """Bytes that publishers have submitted and that no group has applied yet."""
         return self._context.pressure.pending_bytes
 
     @property
@@ -279,7 +263,7 @@ class Frontend:
 
     @property
     def budget_bytes_max(self) -> int:
-        """The share of the node's memory that is for what clients have begun to send."""
+        """The input budget: memory for messages that clients have begun to send."""
         return self._context.options.budget_bytes_max
 
     @property
@@ -294,13 +278,13 @@ class Frontend:
 
     @property
     def open_requests(self) -> int:
-        """Number of questions to groups that are not answered yet."""
+        """Number of requests to groups that have no reply yet."""
         return len(self._context.requests)
 
     # The node's side: what the groups have applied
 
     def on_effects(self, group: int, effects: "Iterable[object]") -> None:
-        """Tell clients the effects of `group`, in order."""
+        """Dispatch the effects of `group` to waiters and consumers, in order."""
         answer = self._context.requests.answer
         consumers = self._context.consumers.by_id
         for effect in effects:
@@ -325,10 +309,10 @@ class Frontend:
                 if consumer is not None and consumer.writer is not None:
                     consumer.writer.cancelled(consumer)
             elif group == METADATA_GROUP:
-                self._on_topology(effect)
+                self._on_metadata_effect(effect)
 
     def on_barrier(self, request_id: int) -> None:
-        """Go on with what waited for `NodePort.barrier`: the metadata is current."""
+        """Resume what waited for `NodePort.barrier`: the metadata is current."""
         if not self._context.metadata_sync.passed(request_id):
             self._context.requests.answer(request_id, None)
 
@@ -337,23 +321,23 @@ class Frontend:
         if group == METADATA_GROUP:
             self._context.metadata_sync.restart()
         self._context.evict_creations()
-        found: dict[int, ClientConnection] = {}
+        affected: dict[int, ClientConnection] = {}
         for waiter in self._context.requests.take_group(group):
             waiter.abandoned()
             if waiter.session is not None:
-                found[waiter.session.id] = waiter.session
+                affected[waiter.session.id] = waiter.session
         for session in self._sessions.values():
             if (group == METADATA_GROUP and session.may_own) or session.is_known_to(group):
-                found[session.id] = session
-        self._force(found.values(), LOST_PLACE)
+                affected[session.id] = session
+        self._force_close(affected.values(), GROUP_RESET)
 
     def on_group_lost(self, group: int) -> None:
-        """Drop all questions to a memory group: its node has ended, and its queues are gone."""
+        """Complete all requests to a transient group: its node has ended, and its queues are gone."""
         for waiter in self._context.requests.take_group(group):
             waiter.answered(0)
 
     def on_group_unreachable(self, group: int) -> None:
-        """Give up all commands for a memory group that may still have its queues: no message counts as stored."""
+        """Fail all requests to a transient group that may still have its queues: no message counts as stored."""
         for waiter in self._context.requests.take_group(group):
             waiter.answered(_ALL_REFUSED)
 
@@ -399,24 +383,24 @@ class Frontend:
             for consumer in list(session.stalled.values()):
                 consumer.flush()
 
-    def _on_topology(self, effect: object) -> None:
+    def _on_metadata_effect(self, effect: object) -> None:
         if isinstance(effect, QueueDeleted):
             self._context.queue_creator.created.pop(effect.record.uid, None)
         elif isinstance(effect, RowsChanged):
             self._context.events.on_rows_changed(effect)
         elif isinstance(effect, VhostDeleted):
             gone = [session for session in self._sessions.values() if session.vhost == effect.name]
-            self._force(gone, f"vhost '{effect.name}' is deleted")
+            self._force_close(gone, f"vhost '{effect.name}' is deleted")
             self._context.throttles.changed(Scope.VHOST, effect.name)
         elif isinstance(effect, UserChanged) and effect.deleted:
             users = [session for session in self._sessions.values() if session.grant is None]
             gone = [session for session in users if session.user == effect.name]
-            self._force(gone, f"user '{effect.name}' is deleted")
+            self._force_close(gone, f"user '{effect.name}' is deleted")
             self._context.throttles.changed(Scope.USER, effect.name)
         elif isinstance(effect, LimitsChanged):
             count_open(session for session in self._sessions.values() if session.vhost)
             self._context.throttles.changed(effect.scope, effect.name)
 
-    def _force(self, sessions: "Iterable[ClientConnection]", text: str) -> None:
+    def _force_close(self, sessions: "Iterable[ClientConnection]", text: str) -> None:
         for session in list(sessions):
             session.fail(ConnectionForced(text))

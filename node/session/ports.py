@@ -1,11 +1,11 @@
-"""What sessions may ask of their node (`NodePort`), and what they ask of its shell (`Write`, `Close` and others).
+"""The sessions' interface to their node (`NodePort`), and their outputs for its shell (`Write`, `Close` and others).
 
 `NodePort` is the only way from `node.session` to the groups. `node.core` implements it. In some tests, a loopback of
-one node does so. No call waits, and no call calls the frontend back. The answers come later, through
+one node does so. No call waits, and no call calls the frontend back. The replies come later, through
 `Frontend.on_effects`, `on_barrier`, `on_group_reset` and `on_group_lost`.
 
 Every node has a replica of the metadata, and sessions read it. A node may have no replica of a group with queues. So
-sessions ask such a group for its queues (`query_queue`), and wait for the data of its entries (`entry_data`).
+sessions query such a group for its queues (`query_queue`), and wait for the data of its entries (`entry_data`).
 """
 
 from typing import TYPE_CHECKING, NamedTuple, Protocol
@@ -30,26 +30,26 @@ class NodePort(Protocol):
 
     @property
     def metadata(self) -> "MetadataMachine":
-        """The local replica of group 0, for reading only. Ask for it each time, because it may be replaced."""
+        """The local replica of group 0, for reading only. Do not keep it: it may be replaced."""
 
     def submit(self, group: int, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:
         """Submit commands to `group`. They are applied exactly once, in the order of the calls.
 
         Args:
-            group: 0, a shard, or the memory group of any node.
+            group: 0, a shard, or the transient group of any node.
             parts: one or several whole commands, in pieces. They become part of one log entry, so either all of them
                 take effect or none. Do not change the pieces afterwards.
             is_deferred: nobody waits for the command. It may leave with a later one, or after the next tick.
         """
 
     def has_group(self, group: int) -> bool:
-        """Whether there is such a group. Ask this if the number comes from a client, who may have made it up."""
+        """Whether there is such a group. Check this if the number comes from a client."""
 
     def leads(self, group: int) -> bool:
         """Whether this node leads the group now."""
 
     def has_version(self, group: int, version: int) -> bool:
-        """Whether a group has come to a version (`node.broker.version`).
+        """Whether a group has reached a version (`node.broker.version`).
 
         Commands that are new in a version may be submitted only then, because older members do not know them. A group
         never goes back to an older version. But a node that has just started may not know yet how far the group has
@@ -59,11 +59,11 @@ class NodePort(Protocol):
     def round_ms(self, group: int) -> int:
         """Return the time of the last measured round: from a command of this node until this node has applied it.
 
-        Returns 0 for a memory group, and before the first measurement.
+        Returns 0 for a transient group, and before the first measurement.
         """
 
     def query_queue(self, group: int, uid: int, request_id: int) -> None:
-        """Ask a group for one of its queues: `Frontend.on_effects` brings the `Reply` with this ticket.
+        """Query a group for one of its queues: `Frontend.on_effects` brings the `Reply` with this request id.
 
         Its value is a `QueueState`, or `Rejection.NO_QUEUE`. The answer takes into account all that was committed in
         the group before this call, and all that this node submitted to the group before. Without a majority, there is
@@ -71,56 +71,56 @@ class NodePort(Protocol):
         """
 
     def knows_queue(self, group: int, uid: int) -> bool:
-        """Whether this node is sure that the group knows the queue. If not, tell the group before you use the queue.
+        """Whether this node is sure that the group knows the queue. If not, create it there before you use it.
 
         Only the number of commands depends on this. A node without a replica of a shard is never sure.
         """
 
     def idle_consumer(self, uid: int) -> tuple[int, int] | None:
-        """The id and the next delivery id of the consumer that would get a plain message at once and for good.
+        """The id and the next delivery id of the consumer that would get a plain message at once, without an ack.
 
         There is such a consumer if all of this holds: the queue is in the memory of this node and has no ready message.
         No rule of the queue concerns new messages. Its only consumer uses no acks. No command waits for its group.
         """
 
     def barrier(self, request_id: int) -> None:
-        """Ask for `Frontend.on_barrier(ticket)` once the metadata is current here.
+        """A read barrier: `Frontend.on_barrier(request_id)` is called once the metadata is current here.
 
         Current means: this node has applied all that was committed in group 0 before this call, and all that it
         submitted to group 0 before. Without a majority, there is no answer.
         """
 
     def subscribe_metadata(self, *, is_needed: bool) -> None:
-        """Say whether this node needs to hear of each change of the metadata at once, because it routes messages.
+        """Set whether this node needs each change of the metadata at once, because it routes messages.
 
-        If not, it hears of changes with the next heartbeat. After a change to True, older changes may still be unknown
-        here: ask for a barrier.
+        If not, it gets changes with the next heartbeat. After a change to True, older changes may still be missing
+        here: request a barrier.
         """
 
     def entry_data(self, group: int, index: int) -> bytes:
         """The data of an entry that has messages for a session of this node.
 
         Raises:
-            Awaited: the data must come from another node. Call again after each tick.
-            LostEntry: no node has the data, or the queue of the messages is gone. Give the messages up.
-            KeyError: the entry is gone although it has live messages. This is a fault of this node.
+            RepairPending: the data must come from another node. Call again after each tick.
+            LostEntry: no node has the data, or the queue of the messages is gone. Drop the messages.
+            KeyError: the entry is gone although it has live messages. This is a bug in this node.
         """
 
     def place(self, vhost: str, name: str) -> int:
         """Choose the shard for a new queue: the least loaded one that this node leads. If it leads none, any other."""
 
     def now_ms(self) -> int:
-        """The time of this turn in ms. It never falls. Use it for timeouts and heartbeats only."""
+        """The time of this turn in ms. It is monotonic. Use it for timeouts and heartbeats only."""
 
     def next_id(self) -> int:
-        """Return the next number for a ticket, a session or a consumer. Numbers are unique while the process runs."""
+        """Return the next id for a request, a session or a consumer. Ids are unique while the process runs."""
 
     def random_bytes(self, size_bytes: int) -> bytes:
-        """Return unpredictable bytes, for names that the server makes."""
+        """Return unpredictable bytes, for server-generated names."""
 
 
 class LocalEnd(NamedTuple):
-    """The node's end of a client's socket: the address that the client has called, and its TLS, if it has any."""
+    """The node's end of a client's socket: the address that the client has connected to, and its TLS, if it has any."""
 
     address: Address = Address("", 0)
     tls_version: str = ""
@@ -138,7 +138,7 @@ class Write(NamedTuple):
 
 
 class Close(NamedTuple):
-    """Close the socket of `conn` when all output is sent. The frontend has forgotten `conn` already.
+    """Close the socket of `conn` when all output is sent. The frontend has removed `conn` already.
 
     Args:
         client_first: the client was sent close-ok. It has a grace period in which to close the socket itself.
@@ -156,7 +156,7 @@ class Abort(NamedTuple):
 
 
 class PauseReading(NamedTuple):
-    """Stop reading from the socket of `conn`, because a bound is reached."""
+    """Stop reading from the socket of `conn`, for flow control."""
 
     conn: int
 
@@ -182,15 +182,15 @@ class CheckLogin(NamedTuple):
 
 
 class Fault(NamedTuple):
-    """A fault of this node has ended the connection `conn`. Write `error` to the log, with its cause and its notes."""
+    """An internal error has ended the connection `conn`. Write `error` to the log, with its cause and its notes."""
 
     conn: int
     error: "InternalError"
 
 
-WRONG = "the user or the password is wrong"
+BAD_CREDENTIALS = "the user or the password is wrong"
 NOT_LOOPBACK = "it may log in from the node's own machine only"
-"""Why a login is refused, in the words of the log."""
+"""Reasons for a failed login, as the log shows them."""
 
 
 class LoginRefused(NamedTuple):

@@ -1,7 +1,7 @@
 """Requests, publishes and acks of a client take effect in the order in which the client sent them.
 
-A request that needs an answer of a group runs as a script. A script is a generator: it submits a question, yields, and
-gets the answer. While a script waits, all later events of the client wait behind it.
+A request that needs a reply from a group runs as a script. A script is a generator: it submits a command, yields, and
+gets the reply. While a script waits, all later events of the client wait behind it.
 """
 
 from abc import ABC, abstractmethod
@@ -16,36 +16,32 @@ if TYPE_CHECKING:
     from node.session.client import ClientSession
 
 Script = Generator[None, Any, None]
-"""A script submits a question, yields, and gets the value of the answer. To refuse the request, it raises AmqpError."""
+"""A script submits a command, yields, and gets the value of the reply. To refuse the request, it raises AmqpError."""
 
-Kept = TypeVar("Kept")
+Event = TypeVar("Event")
 
 
-class Sequencer(ABC, Generic[Kept]):
-    """Carries out events one after the other. It gets the answers for the running script (see `Waiter`).
+class Sequencer(ABC, Generic[Event]):
+    """Executes a client's events one after the other. It is the `Waiter` for the requests of the running script."""
 
-    Args:
-        session: the connection from which the events come.
-    """
-
-    __slots__ = ("_script", "_ticket", "_waiting", "session")
+    __slots__ = ("_request_id", "_script", "_waiting", "session")
 
     def __init__(self, session: "ClientSession") -> None:
         self.session = session
         self._script: Script | None = None
-        self._ticket = 0
-        self._waiting: deque[Kept] = deque()
+        self._request_id = 0
+        self._waiting: deque[Event] = deque()
 
     @abstractmethod
-    def _dispatch(self, event: Kept) -> None:
-        """Carry out an event. All earlier events are done."""
+    def _dispatch(self, event: Event) -> None:
+        """Execute an event. All earlier events are done."""
 
     @abstractmethod
     def fail(self, error: AmqpError) -> None:
         """Handle the error by which a script has refused its request."""
 
-    def handle(self, event: Kept) -> None:
-        """Carry out an event of the client, now or when all earlier events are done."""
+    def handle(self, event: Event) -> None:
+        """Execute an event of the client, now or when all earlier events are done."""
         if self._script is None:
             self._dispatch(event)
             return
@@ -54,25 +50,25 @@ class Sequencer(ABC, Generic[Kept]):
 
     @property
     def is_busy(self) -> bool:
-        """Whether a script waits for an answer."""
+        """Whether a script waits for a reply."""
         return self._script is not None
 
     def run(self, script: Script) -> None:
-        """Start a script. It runs until it needs an answer."""
+        """Start a script. It runs until it needs a reply."""
         self._script = script
         self._step(None)
 
     def request(self, group: int, *, has_deadline: bool = True) -> int:
-        """Make a ticket for a question to `group`. The running script must submit the question next.
+        """Open a request to `group`, and return its id. The running script must submit the command next.
 
-        The group first hears all acks that wait here, because the answer may depend on them.
+        Batched acks for the group are submitted first, because the reply may depend on them.
         """
         self.session.context.consumers.submit_settlements(group)
-        self._ticket = self.session.requests.issue(self, group, has_deadline=has_deadline)
-        return self._ticket
+        self._request_id = self.session.requests.issue(self, group, has_deadline=has_deadline)
+        return self._request_id
 
     def answered(self, value: object) -> None:
-        """Give the running script its answer, and go on with the waiting events."""
+        """Resume the running script, then execute the waiting events."""
         self._step(value)
         while self._waiting and self._script is None:
             self.session.release(EVENT_BYTES)
@@ -80,14 +76,14 @@ class Sequencer(ABC, Generic[Kept]):
 
     @abstractmethod
     def expired(self) -> None:
-        """Handle that the question of the running script got no answer in time."""
+        """The request of the running script has timed out."""
 
     def abandoned(self) -> None:
-        """Do nothing: no answer will come, but the connection is about to end anyway."""
+        """Do nothing: no reply will come, but the connection is about to end anyway."""
 
     def _step(self, value: object) -> None:
         script = self._script
-        assert script is not None, "an answer without a question"
+        assert script is not None, "a reply without a request"
         try:
             script.send(value)
         except StopIteration:
@@ -97,5 +93,5 @@ class Sequencer(ABC, Generic[Kept]):
             self.fail(error)
 
     def _drop_script(self) -> None:
-        self.session.requests.drop(self._ticket)
+        self.session.requests.drop(self._request_id)
         self._script = None

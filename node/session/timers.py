@@ -1,7 +1,7 @@
-"""Timers: an object that has to look at the clock waits in a bucket until its time comes.
+"""A timer wheel for the sessions: a target waits in a bucket until it is due.
 
-A tick opens only the buckets whose time has come. So an idle connection costs nothing until its next heartbeat is due,
-however many connections there are.
+A tick opens only the buckets that are due. So an idle connection costs nothing until its next heartbeat, however
+many connections there are.
 """
 
 from heapq import heappop, heappush
@@ -17,21 +17,19 @@ BUCKET_MS: Final = 50
 
 
 class TimerTarget(Protocol):
-    """An object that looks at the clock from time to time.
+    """An object with one timer.
 
     Attributes:
-        timer_due_ms: when the object looks next. It is `NEVER_MS` at first, and only `Timers` sets it.
+        timer_due_ms: when it fires. It is `NEVER_MS` at first, and only `Timers` sets it.
     """
 
     timer_due_ms: int
 
     def on_timer(self, now_ms: int) -> None:
-        """Do what is due. To be called again, the object must set its timer again."""
+        """The timer has fired. To be called again, the target must set it again."""
 
 
 class Timers:
-    """The timers of one node."""
-
     __slots__ = ("_buckets", "_node", "_times")
 
     def __init__(self, node: "NodePort") -> None:
@@ -39,36 +37,35 @@ class Timers:
         self._buckets: dict[int, dict[TimerTarget, None]] = {}  # by the time of each bucket
         self._times: list[int] = []  # a heap of the same times
 
-    def at(self, due_ms: int, timed: TimerTarget) -> None:
-        """Let `timed` look at the clock at `due_ms`. If it looks earlier anyway, nothing changes."""
+    def at(self, due_ms: int, target: TimerTarget) -> None:
+        """Fire the target's timer at `due_ms`, unless it is set to fire earlier."""
         timer_due_ms = -(-due_ms // BUCKET_MS) * BUCKET_MS
-        if due_ms >= NEVER_MS or timer_due_ms >= timed.timer_due_ms:
+        if due_ms >= NEVER_MS or timer_due_ms >= target.timer_due_ms:
             return
-        self.drop(timed)
-        timed.timer_due_ms = timer_due_ms
+        self.drop(target)
+        target.timer_due_ms = timer_due_ms
         bucket = self._buckets.get(timer_due_ms)
         if bucket is None:
             bucket = self._buckets[timer_due_ms] = {}
             heappush(self._times, timer_due_ms)
-        bucket[timed] = None
+        bucket[target] = None
 
-    def after(self, delay_ms: int, timed: TimerTarget) -> None:
-        """Let `timed` look at the clock after `delay_ms`. If it looks earlier anyway, nothing changes."""
-        self.at(self._node.now_ms() + delay_ms, timed)
+    def after(self, delay_ms: int, target: TimerTarget) -> None:
+        """Fire the target's timer after `delay_ms`, unless it is set to fire earlier."""
+        self.at(self._node.now_ms() + delay_ms, target)
 
-    def drop(self, timed: TimerTarget) -> None:
-        """Remove the timer of `timed`."""
-        if timed.timer_due_ms != NEVER_MS:
-            del self._buckets[timed.timer_due_ms][timed]
-            timed.timer_due_ms = NEVER_MS
+    def drop(self, target: TimerTarget) -> None:
+        if target.timer_due_ms != NEVER_MS:
+            del self._buckets[target.timer_due_ms][target]
+            target.timer_due_ms = NEVER_MS
 
     def tick(self) -> None:
-        """Let all objects look at the clock whose time has come."""
+        """Fire all timers that are due."""
         now_ms, times = self._node.now_ms(), self._times
         due: list[TimerTarget] = []
         while times and times[0] <= now_ms:
             due += self._buckets.pop(heappop(times))
-        for timed in due:
-            timed.timer_due_ms = NEVER_MS
-        for timed in due:
-            timed.on_timer(now_ms)
+        for target in due:
+            target.timer_due_ms = NEVER_MS
+        for target in due:
+            target.on_timer(now_ms)

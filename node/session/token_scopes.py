@@ -31,7 +31,7 @@ Wildcard = tuple[str, ...]
 
 
 def is_token(password: str) -> bool:
-    """Whether a password has the form of a signed token. Its signature is not looked at."""
+    """Whether a password has the form of a signed token. Its signature is not checked."""
     return _TOKEN.fullmatch(password) is not None
 
 
@@ -53,7 +53,7 @@ class Grant:
         tags: what the user may do beside publishing and consuming.
         ends_s: when the token expires, in seconds since the epoch.
         templates: the permissions with `{vhost}`, as scopes without their prefix.
-        subject: the claim `sub`. It tells people apart even where they have the same user name.
+        subject: the claim `sub`. It distinguishes people even where they have the same user name.
     """
 
     allowed: tuple[TokenScope, ...]
@@ -120,7 +120,7 @@ class Grant:
         return (*self.allowed, *[_read_permission(each.replace(_VHOST, text)) for each in self.templates])
 
     def _expiry(self, now_ms: int) -> str:
-        """What an error says of a token that has expired, as in RabbitMQ; "" while it is valid."""
+        """RabbitMQ's suffix for the error text if the token has expired; "" while it is valid."""
         now_s = now_ms // 1000
         if now_s < self.ends_s:
             return ""

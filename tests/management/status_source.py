@@ -11,7 +11,7 @@ from node.management.ports import (
     ReplicaStatus,
     ShardStatus,
 )
-from node.session.ports import WRONG
+from node.session.ports import BAD_CREDENTIALS
 from node.session.token_scopes import Identity
 
 STATUS = NodeStatus(
@@ -64,4 +64,4 @@ class MadeUp:
 
     async def identify(self, user: str, password: str, address: str) -> Identity | str:
         self.asked.append(user)
-        return Identity(user) if password == "right" else WRONG
+        return Identity(user) if password == "right" else BAD_CREDENTIALS

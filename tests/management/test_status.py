@@ -11,7 +11,7 @@ from node.config.settings import load
 from node.management.alarms import CLOCK_MS_MAX, LEADERLESS_MS_MAX, Alarms
 from node.management.status import CoreStatus
 from node.protocols.amqp091.wire.methods import BasicConsume
-from node.session.ports import NOT_LOOPBACK, WRONG
+from node.session.ports import BAD_CREDENTIALS, NOT_LOOPBACK
 from node.session.token_scopes import Identity
 from tests.amqp_client import Received
 from tests.sim.cluster import SimClient, SimCluster
@@ -22,7 +22,7 @@ PEERS = "n1=127.0.0.1:1,n2=127.0.0.1:2,n3=127.0.0.1:3"
 
 async def identify(user: str, password: str, _address: str) -> Identity | str:
     """Everybody's password is the same."""
-    return Identity(user) if password == "right" else WRONG
+    return Identity(user) if password == "right" else BAD_CREDENTIALS
 
 
 def status_of(cluster: SimCluster, node: int, refusals: Mapping[int, str]) -> CoreStatus:
@@ -84,7 +84,7 @@ def test_node_is_not_ready_until_it_has_back_what_its_disk_lost() -> None:
     [
         ("guest", "right", "127.0.0.1", Identity("guest")),
         ("guest", "right", "10.0.0.7", NOT_LOOPBACK),
-        ("guest", "wrong", "10.0.0.7", WRONG),
+        ("guest", "wrong", "10.0.0.7", BAD_CREDENTIALS),
         ("shop", "right", "10.0.0.7", Identity("shop")),
     ],
 )

@@ -14,7 +14,7 @@ from node.core import NodeCore
 from node.protocols.amqp091.connection import AmqpOptions
 from node.protocols.amqp091.session.session import AmqpSession
 from node.session.context import SessionOptions
-from node.session.flow_control.output_budget import AHEAD_BYTES_MAX
+from node.session.flow_control.output_budget import UNREAD_BYTES_MAX
 from node.session.ports import CheckLogin, Close, Fault, PauseReading, ResumeReading, Write
 from node.session.token_scopes import Identity
 from tests.amqp_client import AmqpClient, ClientEvent
@@ -105,7 +105,7 @@ class SimClient:
         sim = self.cluster.world.nodes[self.node]
         if self.is_open and sim.process is not None and sim.boot == self.boot:
             self.cluster.cores[self.node].frontend.unread(
-                self.conn, 0 if is_writable else AHEAD_BYTES_MAX + 1
+                self.conn, 0 if is_writable else UNREAD_BYTES_MAX + 1
             )
             self.cluster.world.wake(sim)
 

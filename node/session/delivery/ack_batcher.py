@@ -1,14 +1,14 @@
-"""Acks wait here until their group is told of many at once.
+"""Batches acks, so that a group gets many in one command.
 
-An ack has no answer, so nobody waits for it. The acks for a group leave together: when a consumer would otherwise run
-out of messages, when a client asks the group something, or with the next tick.
+An ack has no reply, so nobody waits for it. The acks for a group leave together: when a consumer would otherwise run
+out of messages, before a client's request to the group, or with the next tick.
 """
 
 from node.broker.queues import commands
 
 
 class AckBatcher:
-    """See the module. A node has one object of this class."""
+    """The unsubmitted acks of a node, as ranges of delivery ids, by group and holder."""
 
     __slots__ = ("_by_group",)
 
@@ -20,16 +20,16 @@ class AckBatcher:
         holders = self._by_group.get(group)
         if holders is None:
             holders = self._by_group[group] = {}
-        known = holders.get(holder)
-        if known is None:
+        ranges = holders.get(holder)
+        if ranges is None:
             holders[holder] = [(first_id, last_id)]
-        elif known[-1][1] + 1 == first_id:
-            known[-1] = (known[-1][0], last_id)
+        elif ranges[-1][1] + 1 == first_id:
+            ranges[-1] = (ranges[-1][0], last_id)
         else:
-            known.append((first_id, last_id))
+            ranges.append((first_id, last_id))
 
     def take(self, group: int) -> commands.Parts:
-        """Return the commands that tell a group of all its acks. There may be none."""
+        """Remove the acks for a group, and return them as commands. There may be none."""
         holders = self._by_group.pop(group, None)
         if holders is None:
             return ()

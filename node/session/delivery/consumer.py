@@ -1,16 +1,15 @@
-"""A consumer on the node of its client. It sends the messages that its group has assigned, as the client has room.
+"""A consumer on the node of its client. It sends the messages that its group has assigned, as the client has credit.
 
-Messages for which there is no room wait as slices, which are references into the log. So a slow client takes hardly any
-memory.
+The other messages wait as slices, which are references into the log. So a slow client takes hardly any memory.
 
-A group learns of an ack only when it is committed. So it assigns to a fast consumer more than the client may hold
-(`node.broker.queues.read_ahead`). The rest lies ahead of the consumer here, and an ack lets it go out at once. When
-others could have these messages, or when they have waited for too long, they go back to the queue.
+A group learns of an ack only when it is committed. So it assigns to a fast consumer more than its prefetch
+(`node.broker.queues.read_ahead`). The rest waits in the read-ahead buffer here, and an ack lets it go out at once.
+When others could have these messages, or when they have waited for too long, they go back to the queue: a rewind.
 
-If a consumer does not use acks, messages are settled when they are sent. Nobody waits for that, so its group hears of
-many at once.
+If a consumer does not use acks, messages are settled when they are sent. Nobody waits for that, so it is batched.
 
-A consumer knows its client only as a `DeliveryWriter`, so it can outlive its connection. `TRANSITIONS` has its states.
+A consumer knows its client only as a `DeliveryWriter`, so it can outlive its connection. `TRANSITIONS` has its
+states.
 """
 
 from enum import Enum, auto
@@ -29,11 +28,11 @@ if TYPE_CHECKING:
     from node.session.ports import NodePort
 
 UNLIMITED = 1 << 62
-"""The room of a client without any limit."""
-RETURN_STOCK_MAX = 4_000
-"""The largest stock that goes back to the queue when the client returns a message.
+"""The credit of a client without any limit."""
+RETURN_BUFFER_MAX = 4_000
+"""The largest read-ahead that goes back to the queue when the client returns a message.
 
-The group might need several entries to assign a larger stock again. Meanwhile, a limit of length would drop messages.
+The group might need several entries to assign a larger one again. Meanwhile, a length limit would drop messages.
 """
 
 
@@ -89,15 +88,14 @@ class ReadingAhead(Protocol):
 
     def tick(self, now_ms: int) -> None: ...
 
-    def return_read_ahead(self, *, is_asked: bool, is_all: bool) -> None: ...
+    def return_read_ahead(self, *, needs_reply: bool, is_all: bool) -> None: ...
 
 
 class DeliveryWriter(Protocol):
-    """Writes messages to one client, in the words of its protocol."""
+    """Writes messages to one client, in its protocol."""
 
     @property
-    def session(self) -> "ClientConnection":
-        """The connection of the client."""
+    def session(self) -> "ClientConnection": ...
 
     @property
     def limit(self) -> SharedCredit | None:
@@ -115,7 +113,7 @@ class DeliveryWriter(Protocol):
         """Write messages that are in no entry and need no ack."""
 
     def cancelled(self, consumer: "ClientConsumer") -> None:
-        """Tell the client that the queue of a consumer is gone."""
+        """Notify the client that the queue of a consumer is gone."""
 
 
 class Consumers:
@@ -123,10 +121,10 @@ class Consumers:
 
     Attributes:
         by_id: all consumers, by their ids.
-        ack_batcher: acks that the groups were not told yet.
+        stalled: gets the connections whose deliveries continue in the next turn.
         awaiting: consumers whose next message must come from another node.
-        getters: getters with messages ahead, by their ids.
-        waiting: consumers that may have messages ahead.
+        getters: getters that have read ahead, by their ids.
+        waiting: consumers that may have read ahead.
     """
 
     __slots__ = ("ack_batcher", "awaiting", "by_id", "getters", "node", "output_budget", "stalled", "waiting")
@@ -144,7 +142,7 @@ class Consumers:
         self.waiting: dict[ClientConsumer, None] = {}
 
     def tick(self) -> None:
-        """Give back messages ahead of slow clients, tell groups of acks, and try again what could not be read."""
+        """Return the read-ahead of slow clients, submit batched acks, and retry entries that could not be read."""
         now_ms = self.node.now_ms()
         for consumer in list(self.waiting):
             if not consumer.read_ahead.count or consumer.read_ahead.is_stale(now_ms):
@@ -158,22 +156,22 @@ class Consumers:
             consumer.flush()
 
     def submit_settlements(self, group: int, *, is_deferred: bool = True) -> None:
-        """Tell a group which messages clients have settled. Do this before a command whose answer depends on it."""
+        """Submit the batched acks for a group. Do this before a command whose reply depends on it."""
         if settled := self.ack_batcher.take(group):
             self.node.submit(group, settled, is_deferred=is_deferred)
 
     def recall(self, group: int, effect: "Recall") -> None:
-        """Give back messages that a consumer was not sent, because other consumers could have them, or nobody may."""
-        number, is_asked, is_all = effect
-        consumer = self.by_id.get(number) or self.getters.get(number)
+        """Return messages that a consumer was not sent, because other consumers could have them, or nobody may."""
+        consumer_id, needs_reply, is_all = effect
+        consumer = self.by_id.get(consumer_id) or self.getters.get(consumer_id)
         if consumer is not None:
-            consumer.return_read_ahead(is_asked=is_asked, is_all=is_all)
-        elif is_asked:  # the consumer has gone, so there is nothing to give back
-            self.node.submit(group, commands.unsent(number, []))
+            consumer.return_read_ahead(needs_reply=needs_reply, is_all=is_all)
+        elif needs_reply:  # the consumer has gone, so there is nothing to return
+            self.node.submit(group, commands.unsent(consumer_id, []))
 
 
 class ClientConsumer:
-    """See the module.
+    """One consumer: its credit, its read-ahead buffer and its state.
 
     Args:
         consumers: all consumers of the node.
@@ -183,17 +181,17 @@ class ClientConsumer:
         tag: the tag by which the client knows this consumer.
         head: bytes that the writer puts before each delivery.
         no_ack: True: messages are settled when they are written to the client.
-        window: how many messages the client may hold, as the group was told; 0: any number.
+        window: how many messages the client may hold, as last submitted to the group; 0: any number.
         prefetch: how many messages the client may hold; 0: any number.
 
     Attributes:
         unacked: number of messages that were sent to the client and that it has not settled.
-        stock: messages that are assigned to the consumer and not sent yet.
+        read_ahead: messages that are assigned to the consumer and not sent yet.
     """
 
     __slots__ = (
-        "_ahead", "_consumers", "_low", "_owed", "_pace", "_rewinds", "_settled_count", "group", "head",
-        "id", "no_ack", "prefetch", "read_ahead", "state", "tag", "unacked", "window", "writer",
+        "_ack_rate", "_batched_acks", "_consumers", "_depth", "_low_water", "_rewinds", "_settled_count", "group",
+        "head", "id", "no_ack", "prefetch", "read_ahead", "state", "tag", "unacked", "window", "writer",
     )  # fmt: skip
 
     def __init__(  # noqa: PLR0917 - what it is, then how it behaves
@@ -221,43 +219,45 @@ class ClientConsumer:
         self.prefetch = prefetch
         self.unacked = 0
         self.read_ahead = ReadAheadBuffer()
-        self._ahead = 0  # how many messages may lie ahead, as the group was told
-        self._low = 0  # when the stock has fallen to so many messages, the group must fill it
-        self._owed = 0  # number of acks that the group may not have heard of
-        self._rewinds = 0  # number of `commands.rewind` that the group has not carried out yet
+        self._depth = 0  # of the read-ahead, as last submitted to the group
+        self._low_water = 0  # when the buffer has fallen to so many messages, the group must refill it
+        self._batched_acks = 0  # number of acks that may still be batched
+        self._rewinds = 0  # number of `commands.rewind` that the group has not applied yet
         self._settled_count = 0
-        self._pace = AckRate(consumers.node.now_ms())
+        self._ack_rate = AckRate(consumers.node.now_ms())
 
     # From the group to the client
 
     def deliver(self, slices: "list[Slice]", *, is_late: bool) -> None:
-        """Take messages that the group has assigned. Write as many as there is room for, in order. The others wait.
+        """Take messages that the group has assigned. Write as many as the credit allows, in order. The others wait.
 
         Args:
             slices: the messages.
-            is_late: the messages had to wait until the group heard of the client's acks.
+            is_late: the messages had to wait for the client's acks to reach the group.
         """
         if self._rewinds:
             return  # the group is about to take these messages back, too
-        stock = self.read_ahead
-        stock.add(slices)
+        buffer = self.read_ahead
+        buffer.add(slices)
         self.flush()
-        self._low = stock.count // 2
+        self._low_water = buffer.count // 2
         if self.no_ack:
             return
         node = self._consumers.node
-        if is_late and self.window:  # without a prefetch, nothing lies ahead: all is sent at once
-            self._set_ahead(self._pace.ahead(self._settled_count, node.now_ms(), node.round_ms(self.group)))
-        else:  # the client may have been idle, so this time says nothing about its pace
-            self._pace.begin(self._settled_count, node.now_ms())
-        if stock.count:
+        if is_late and self.window:  # without a prefetch, nothing is read ahead: all is sent at once
+            self._set_depth(
+                self._ack_rate.target_depth(self._settled_count, node.now_ms(), node.round_ms(self.group))
+            )
+        else:  # the client may have been idle, so this time says nothing about its rate
+            self._ack_rate.begin(self._settled_count, node.now_ms())
+        if buffer.count:
             self._consumers.waiting[self] = None
 
     def flush(self, count_max: int = UNLIMITED) -> bool:
-        """Write waiting messages, as long as the socket and the client have room. Returns whether any was written.
+        """Write waiting messages, as far as the socket and the credit allow. Returns whether any was written.
 
         Args:
-            count_max: this consumer's share of the room under a shared limit.
+            count_max: this consumer's share of the credit under a shared prefetch.
         """
         writer = self.writer
         if writer is None:
@@ -266,33 +266,33 @@ class ClientConsumer:
         if not self._consumers.output_budget.may_send(session):
             session.stalled[self.id] = self
             return False
-        stock, limit = self.read_ahead, writer.limit
-        room = self.prefetch - self.unacked if self.prefetch and not self.no_ack else UNLIMITED
+        buffer, limit = self.read_ahead, writer.limit
+        credit = self.prefetch - self.unacked if self.prefetch and not self.no_ack else UNLIMITED
         # Without acks, messages do not count for the shared limit. But as in RabbitMQ, they wait if it is reached.
         if limit is not None and not (self.no_ack and limit.credit > 0):
-            room = min(room, limit.credit, count_max)
+            credit = min(credit, limit.credit, count_max)
         has_sent = False
-        while room > 0 and stock.count and session.budget_bytes > 0 and session.writable:
-            piece = stock.take(room)
+        while credit > 0 and buffer.count and session.budget_bytes > 0 and session.writable:
+            piece = buffer.take(credit)
             try:
                 writer.write(self, piece)
             except LostEntry:  # settle these messages, so that those behind them go on
                 self._consumers.node.submit(self.group, commands.settle(self.id, [piece.ids]))
                 continue
             except RepairPending:
-                stock.put_back(piece)
+                buffer.put_back(piece)
                 self._consumers.awaiting[self.id] = self
-                room = 0
+                credit = 0
                 break
             count = piece.count
-            room -= count
+            credit -= count
             self.unacked += count
             has_sent = True
             if self.no_ack:
                 self.ack(*piece.ids)
             elif limit is not None:
                 limit.sent(self.id, count)
-        if room > 0 and stock.count:
+        if credit > 0 and buffer.count:
             session.stalled[self.id] = self
             if session.writable:
                 self._consumers.stalled[session.conn] = session
@@ -301,7 +301,7 @@ class ClientConsumer:
         return has_sent
 
     def deliver_directly(self, next_id: int, count: int, packed: bytes) -> bool:
-        """Write messages that pass their queue by. False: they must wait in the queue.
+        """Write messages that bypass their queue. False: they must wait in the queue.
 
         Args:
             next_id: the next delivery id, as the group knows it. All earlier deliveries must be written first.
@@ -324,108 +324,108 @@ class ClientConsumer:
     # From the client to the group
 
     def ack(self, first_id: int, last_id: int) -> None:
-        """Settle deliveries. The group hears of it at once only if the client would otherwise run out of messages.
+        """Settle deliveries. The acks are submitted at once only if the client would otherwise run dry.
 
-        There is time as long as half of the stock is still here. There is also time as long as the group could assign
-        as many messages again without these acks.
+        There is time as long as half of the read-ahead is still here. There is also time as long as the group could
+        assign as many messages again without these acks.
         """
         count = last_id - first_id + 1
         self._consumers.ack_batcher.add(self.group, self.id, first_id, last_id)
         self.unacked -= count
         self._settled_count += count
-        self._owed += count
+        self._batched_acks += count
         left = self.read_ahead.count - count
-        if left > self._low or not self.window:
+        if left > self._low_water or not self.window:
             return
-        held = self.read_ahead.count + self.unacked + self._owed  # as the group counts them
-        # A client that has run dry has a right to what lies ahead of others, so its window alone counts.
-        if held * 2 >= self.window + (self._ahead if left >= 0 else 0) or self.state in _PARKED_STATES:
-            self._owed, self._low = 0, max(left, 0) // 2
+        held = self.read_ahead.count + self.unacked + self._batched_acks  # as the group counts them
+        # A client that has run dry has a right to the read-ahead of others, so its window alone counts.
+        if held * 2 >= self.window + (self._depth if left >= 0 else 0) or self.state in _PARKED_STATES:
+            self._batched_acks, self._low_water = 0, max(left, 0) // 2
             self._consumers.submit_settlements(self.group, is_deferred=False)
 
     def settled(self, count: int, *, is_returned: bool) -> None:
-        """Note that the client no longer holds `count` messages, and that the group was told so.
+        """Record that the client no longer holds `count` messages. The caller has submitted that to the group.
 
         Args:
             is_returned: the messages must be delivered again.
         """
         self.unacked -= count
         self._settled_count += count
-        if is_returned and (self._ahead or not self.unacked) and self.read_ahead.count <= RETURN_STOCK_MAX:
-            # The next message must be the returned one, and not one that lies ahead.
+        if is_returned and (self._depth or not self.unacked) and self.read_ahead.count <= RETURN_BUFFER_MAX:
+            # The next message must be the returned one, and not one that was read ahead.
             self._submit(self._rewind(0))
 
     def rewound(self) -> None:
-        """Count a rewind that the group has carried out. After the last one, assigned messages count again."""
+        """Count a rewind that the group has applied. After the last one, assigned messages count again."""
         self._rewinds -= 1
 
-    def return_read_ahead(self, *, is_asked: bool = False, is_all: bool = False) -> None:
-        """Give back the messages ahead. Others could have them, or the client needs long for the messages that it has.
+    def return_read_ahead(self, *, needs_reply: bool = False, is_all: bool = False) -> None:
+        """Return the read-ahead to the queue: others could have these messages, or the client is slow.
 
         Args:
-            is_asked: the group waits for an answer, so tell it also if there is no message to give back.
-            is_all: give back all messages that were not sent, also those that the client has room for.
+            needs_reply: the group waits for the rewind, so submit it even if there is nothing to return.
+            is_all: return all unsent messages, also those for which the client has credit.
         """
         self._consumers.waiting.pop(self, None)
         kept = (
             0 if is_all or self.state in _PARKED_STATES else max((self.window or UNLIMITED) - self.unacked, 0)
         )
-        if self.read_ahead.count > kept or is_asked:
+        if self.read_ahead.count > kept or needs_reply:
             self._submit(self._rewind(kept))
 
     def _rewind(self, kept: int) -> commands.Parts:
-        """Make the command that gives back all but `kept` unsent messages, and all that are on their way here."""
-        self._ahead = self._low = 0
+        """Make the command that returns all but `kept` unsent messages, and all that are in flight to this node."""
+        self._depth = self._low_water = 0
         self._rewinds += 1
         return commands.rewind(self.id, self.read_ahead.keep(kept))
 
     def _with_rewind(self, change: commands.Parts, kept: int) -> commands.Parts:
-        """Make the commands that change the window and give back all but `kept` unsent messages."""
-        # When the window changes, the group forgets that messages lie ahead. So give these messages back first.
-        # Otherwise the group would tell a waiting basic.get that the queue is empty.
-        before = self._rewind(kept) if self._ahead else ()
+        """Make the commands that change the window and return all but `kept` unsent messages."""
+        # When the window changes, the group resets the read-ahead. So return these messages first.
+        # Otherwise the group would answer a waiting basic.get with get-empty.
+        before = self._rewind(kept) if self._depth else ()
         return before + change + self._rewind(kept)
 
     def _submit(self, command: commands.Parts) -> None:
-        """Submit a command. The group hears all acks first, so that it knows how much room the client has."""
+        """Submit a command behind all batched acks, so that the group knows the client's credit."""
         self._consumers.submit_settlements(self.group)
         self._consumers.node.submit(self.group, command)
 
     # The window
 
     def resize(self, window: int) -> None:
-        """Tell the group a new window. Unsent messages beyond this window go back."""
+        """Submit a new window. Unsent messages beyond this window go back."""
         if self.state in _PARKED_STATES or (window != self.window and self.state is not ENDED):
             self._transition("resize")
             self.window = window
-            self._tell_window(window or commands.UNLIMITED_WINDOW)
+            self._submit_window(window or commands.UNLIMITED_WINDOW)
 
     def park(self) -> None:
-        """Give back all messages that were not sent, and get no new ones until `resize`."""
+        """Return all unsent messages, and get no new ones until `resize`."""
         self._transition("park")
-        self._tell_window(self.unacked)
+        self._submit_window(self.unacked)
 
-    def _tell_window(self, size: int) -> None:
+    def _submit_window(self, size: int) -> None:
         kept = max(size - self.unacked, 0)
         resize = commands.resize(self.id, size)
         self._submit(
-            self._with_rewind(resize, kept) if self.read_ahead.count > kept or self._ahead else resize
+            self._with_rewind(resize, kept) if self.read_ahead.count > kept or self._depth else resize
         )
 
-    def _set_ahead(self, count: int) -> None:
+    def _set_depth(self, count: int) -> None:
         node = self._consumers.node
         if (
-            count == self._ahead
+            count == self._depth
             or self.state in _PARKED_STATES
             or not node.has_version(self.group, Behaviour.RELEASE_0_3)
         ):
             return
         if count:
-            # A client without a stock needs one soon: its next ack should find a message here.
-            node.submit(self.group, commands.set_read_ahead(self.id, count), is_deferred=self._ahead > 0)
-            self._ahead = count
+            # A client without read-ahead needs it soon: its next ack should find a message here.
+            node.submit(self.group, commands.set_read_ahead(self.id, count), is_deferred=self._depth > 0)
+            self._depth = count
         else:
-            self.return_read_ahead(is_asked=True)
+            self.return_read_ahead(needs_reply=True)
 
     # The end
 
@@ -456,14 +456,14 @@ class ClientConsumer:
     def closing(self) -> commands.Parts:
         """Make the command that closes the window before the consumer ends.
 
-        With an open window, the group assigns messages that the node must give back. These messages may expire
-        meanwhile. But the window stays open if the consumer has asked for messages ahead: when a window changes, the
-        group forgets which messages lie ahead.
+        With an open window, the group assigns messages that the node must return. These messages may expire
+        meanwhile. But the window stays open if the consumer reads ahead: when a window changes, the group loses
+        track of which messages were read ahead.
         """
-        return () if self._ahead else commands.resize(self.id, 0)
+        return () if self._depth else commands.resize(self.id, 0)
 
     def detaching(self, request_id: int) -> commands.Parts:
-        """Make the commands that end the consumer and give back its unsent messages, also those on their way here.
+        """Make the commands that end the consumer and return its unsent messages, also those in flight.
 
         The commands must be in one entry. Otherwise a new message could come while no consumer is active.
         """

@@ -21,11 +21,11 @@ if TYPE_CHECKING:
 _NO_ENTRY = (0, 0, b"")
 
 RUNS_MAX = 1024
-"""The locator remembers the places of so many runs. It forgets the oldest first."""
+"""The locator caches the positions in so many runs. It evicts the oldest first."""
 
 
 class Locator:
-    """See the module. All consumers of a node share one locator.
+    """All consumers of a node share one locator.
 
     Attributes:
         fenced: groups in which the node has no lease now (cluster/membership/leases.py). Their messages wait.
@@ -41,7 +41,7 @@ class Locator:
         self._entry = _NO_ENTRY  # group, index and data of the entry that was read last
 
     def tick(self) -> None:
-        """Let go of the entry that was read last, which may be large."""
+        """Release the entry that was read last, which may be large."""
         self._entry = _NO_ENTRY
 
     def locate(self, group: int, piece: "Slice") -> tuple[bytes, int]:
@@ -59,8 +59,8 @@ class Locator:
             data = self._node.entry_data(group, index)
             self._entry = (group, index, data)
         key = (group, index, command_offset)
-        place = self._runs.get(key)
-        if place is None:
+        position = self._runs.get(key)
+        if position is None:
             start, total = commands.enqueue_layout(data, command_offset)
             if count == total and not attempts:
                 return data, start
@@ -68,7 +68,7 @@ class Locator:
             if len(self._runs) >= RUNS_MAX:
                 del self._runs[next(iter(self._runs))]
         else:
-            start, at, offset = place
+            start, at, offset = position
             if record < at:
                 at, offset = 0, start
         if record > at:

@@ -1,9 +1,9 @@
-"""The stock of a consumer: the messages that lie ahead of it. There are about as many as its client settles in 100 ms.
+"""The read-ahead buffer of a consumer: assigned, unsent messages, about as many as its client settles in 100 ms.
 
-A round between the nodes usually takes much less time. So the next message is always here, and the group hears of many
-acks at once. If a slow network or a slow disk makes the rounds long, the stock is larger.
+A round between the nodes usually takes much less time. So the next message is always here, and acks can be batched.
+If a slow network or a slow disk makes the rounds long, the buffer is deeper.
 
-A client that usually works long on a message has no stock: a round hardly delays it.
+A client that usually works long on a message gets no read-ahead: a round hardly delays it.
 """
 
 from collections import deque
@@ -14,19 +14,19 @@ from node.broker.queues.read_ahead import READ_AHEAD_MAX
 
 READ_AHEAD_MS_MIN: Final = 100
 READ_AHEAD_MS_MAX: Final = 500
-"""A stock holds work for AHEAD_MS_MIN to AHEAD_MS_MAX. So the client uses it up before AGE_MS_MAX."""
+"""The buffer holds work for a time between these two. So the client uses it up before AGE_MS_MAX."""
 ROUNDS: Final = 4
-"""A stock holds work for so many rounds. The node asks for more when half is left, and that can take two rounds."""
-SPARE: Final = 2
-"""So many more messages lie ahead, because some jobs end sooner than a round does."""
+"""The buffer holds work for so many rounds. It is refilled when half is left, and that can take two rounds."""
+EXTRA_COUNT: Final = 2
+"""So many more messages are read ahead, because some jobs end sooner than a round does."""
 SLOW_MS = 200
-"""Nothing lies ahead of a client that needs longer than this for a usual message."""
-TRUST: Final = 8
-"""At most so many messages lie ahead for each one that the client has settled lately. One short job proves little."""
-MEMORY: Final = 8
-"""The pace is a mean of about so many measurements."""
+"""Nothing is read ahead for a client that needs longer than this for a usual message."""
+GROWTH_RATIO: Final = 8
+"""At most so many messages are read ahead for each one settled lately. One short job proves little."""
+AVERAGED_COUNT: Final = 8
+"""The ack rate is a moving average over about so many measurements."""
 AGE_MS_MAX = 700
-"""When a message has lain ahead for so long, the stock goes back. This is well below `ahead.EXPIRY_MS_MIN`."""
+"""When a message has been buffered for so long, the buffer is returned. This is well below `EXPIRY_MS_MIN`."""
 
 _new: Final = tuple.__new__  # makes a named tuple in a third of the time
 
@@ -37,31 +37,31 @@ class AckRate:
     __slots__ = ("_count", "_passed_ms", "_settled", "_since_ms")
 
     def __init__(self, now_ms: int) -> None:
-        self._settled = self._passed_ms = 0  # sums of the measurements, in which older ones count less
+        self._settled = self._passed_ms = 0  # exponentially decaying sums
         self.begin(0, now_ms)
 
     def begin(self, count: int, now_ms: int) -> None:
         """Begin the next measurement. The client has settled `count` messages so far."""
         self._count, self._since_ms = count, now_ms
 
-    def ahead(self, count: int, now_ms: int, round_ms: int) -> int:
-        """Measure the pace of the client since the last call. Returns how many messages its stock should hold.
+    def target_depth(self, count: int, now_ms: int, round_ms: int) -> int:
+        """Measure the ack rate since the last call. Returns how many messages to read ahead.
 
         Args:
             count: the client has settled so many messages so far.
-            round_ms: how long the group of the queue needs to carry out a command of this node.
+            round_ms: how long the group of the queue needs to apply a command of this node.
         """
         settled = count - self._count
         # One long pause must not hide for long that the client is fast again.
         passed_ms = min(now_ms - self._since_ms, AGE_MS_MAX * max(settled, 1))
-        self._settled += settled - self._settled // MEMORY
-        self._passed_ms += passed_ms - self._passed_ms // MEMORY
+        self._settled += settled - self._settled // AVERAGED_COUNT
+        self._passed_ms += passed_ms - self._passed_ms // AVERAGED_COUNT
         self.begin(count, now_ms)
         if self._passed_ms > self._settled * SLOW_MS:
             return 0
         ahead_ms = min(max(ROUNDS * round_ms, READ_AHEAD_MS_MIN), READ_AHEAD_MS_MAX)
-        needed = self._settled * ahead_ms // max(self._passed_ms, 1) + SPARE
-        return min(needed, self._settled * TRUST, READ_AHEAD_MAX)
+        needed = self._settled * ahead_ms // max(self._passed_ms, 1) + EXTRA_COUNT
+        return min(needed, self._settled * GROWTH_RATIO, READ_AHEAD_MAX)
 
 
 class ReadAheadBuffer:
@@ -97,7 +97,7 @@ class ReadAheadBuffer:
         self._end_id = slices[-1].first_id + slices[-1].count
 
     def take(self, count_max: int) -> Slice:
-        """Remove and return the next slice, or its first `count_max` messages. The stock must not be empty."""
+        """Remove and return the next slice, or its first `count_max` messages. The buffer must not be empty."""
         piece = self._slices[0]
         index, offset, record, count, first_id, redelivered, attempts = piece
         if count > count_max:
@@ -124,7 +124,7 @@ class ReadAheadBuffer:
         self.count += piece.count
 
     def keep(self, count_max: int) -> int:
-        """Drop all but the first `count_max` messages. Returns the first delivery id that the stock lacks then."""
+        """Drop all but the first `count_max` messages. Returns the first delivery id that is no longer buffered."""
         while self.count > count_max:
             piece = self._slices.pop()
             kept = max(piece.count - (self.count - count_max), 0)

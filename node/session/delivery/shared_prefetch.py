@@ -1,6 +1,6 @@
-"""One limit for several consumers of a client together. Consumers that wait for room take turns.
+"""One prefetch for several consumers of a client together (basic.qos with global=true). They take turns for credit.
 
-A consumer may have a prefetch of its own as well. Then the smaller room counts.
+A consumer may have a prefetch of its own as well. Then the smaller credit counts.
 """
 
 from typing import TYPE_CHECKING, Final
@@ -19,7 +19,7 @@ POLL_MS: Final = 1000
 
 
 class SharedPrefetch:
-    """See the module. It is made when the client sets its first limit.
+    """The shared credit of a channel. It is created when the client sets its first limit.
 
     Messages of consumers without acks do not count. But such a consumer gets nothing either while the limit is reached.
 
@@ -32,16 +32,8 @@ class SharedPrefetch:
     """
 
     __slots__ = (
-        "_consumers",
-        "_held",
-        "_parked",
-        "_timers",
-        "_turn",
-        "_unacked",
-        "_waited",
-        "prefetch",
-        "timer_due_ms",
-    )
+        "_consumers", "_held", "_next_ids", "_parked", "_timers", "_turn", "_unacked", "prefetch", "timer_due_ms",
+    )  # fmt: skip
 
     def __init__(self, consumers: "Mapping[str, ClientConsumer]", timers: "Timers") -> None:
         self._consumers = consumers
@@ -49,8 +41,8 @@ class SharedPrefetch:
         self._held = {each.id: each.unacked for each in consumers.values() if not each.no_ack}
         self._unacked = sum(self._held.values())
         self._turn = 0  # which consumer is served next
-        self._waited: dict[int, int] = {}  # consumer -> what was next in its stock when it was last looked at
-        self._parked: list[ClientConsumer] = []  # they get no messages while there is no room
+        self._next_ids: dict[int, int] = {}  # consumer -> its next delivery id at the last check
+        self._parked: list[ClientConsumer] = []  # they get no messages while there is no credit
         self.prefetch = 0
         self.timer_due_ms = NEVER_MS
 
@@ -67,7 +59,7 @@ class SharedPrefetch:
             self._set_timer()
 
     def settled(self, consumer: int, count: int) -> None:
-        """Count messages no longer: the client has settled them, or has lost them."""
+        """Return the credit of messages that the client has settled or lost."""
         held = self._held.get(consumer)
         if held is None:
             return
@@ -89,7 +81,7 @@ class SharedPrefetch:
             self._set_timer()
 
     def flush(self) -> None:
-        """Share the room among the consumers that wait for it. They take turns."""
+        """Share the credit among the consumers that wait for it. They take turns."""
         if self._parked and self.credit > 0:
             parked, self._parked = self._parked, []
             for consumer in parked:
@@ -110,21 +102,21 @@ class SharedPrefetch:
             waiting = served
 
     def on_timer(self, _now_ms: int) -> None:
-        """Called once a second while there is no room: give back messages that have waited since the last call.
+        """Called once a second while there is no credit: return messages that have waited since the last call.
 
         The client is busy for long, and others may take these messages.
         """
-        waited, self._waited = self._waited, {}
+        next_ids, self._next_ids = self._next_ids, {}
         if self.credit > 0:
             return
         for consumer in self._consumers.values():
             if not consumer.read_ahead.count or consumer.no_ack:
                 continue
-            if waited.get(consumer.id) == consumer.read_ahead.next_id:
+            if next_ids.get(consumer.id) == consumer.read_ahead.next_id:
                 consumer.park()
                 self._parked.append(consumer)
             else:
-                self._waited[consumer.id] = consumer.read_ahead.next_id
+                self._next_ids[consumer.id] = consumer.read_ahead.next_id
         self._set_timer()
 
     def _resize(self, consumer: "ClientConsumer") -> None:

@@ -1,1 +1,1 @@
-"""Bounds for the memory that clients take: for what they have handed in, have begun to send, and do not read."""
+"""Flow control: memory budgets for the input and output of clients, rate limits and back-pressure."""

@@ -1,4 +1,4 @@
-"""How many bytes the messages and requests of clients count for in the bounds."""
+"""How many bytes the messages and requests of clients count for in flow control."""
 
 from typing import TYPE_CHECKING, Final
 

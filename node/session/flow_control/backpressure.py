@@ -5,11 +5,11 @@ its bound. TCP then slows down this client and nobody else. While all connection
 the node stops reading each one that goes on publishing. It reads on when less than half of the bound waits, so that a
 socket is not switched for every run.
 
-What transactions keep is bounded in the same way, but a transaction over the bound ends with an error.
+Open transactions are bounded in the same way, but a transaction over the bound ends with an error.
 
-While any node is short of disk or memory, this one tells so to each client that publishes, and does not read
-this client until the shortage is over. Consumers that do not publish notice nothing. A vhost that stores as many bytes
-as it may is short of room in the same way, for its own clients only.
+While any node has a disk or memory alarm (a shortage), this one blocks each client that publishes: it notifies
+the client, and does not read it until the alarm clears. Consumers that do not publish notice nothing. A vhost at its
+storage quota blocks its own publishers in the same way.
 """
 
 from typing import TYPE_CHECKING
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 
 class BackPressure:
-    """Counts the bytes that clients have handed in and that are not applied yet.
+    """Counts the bytes that clients have submitted and that are not applied yet, and pauses their sockets.
 
     Args:
         connection_bytes_max: the bound of one connection.
@@ -33,20 +33,8 @@ class BackPressure:
     """
 
     __slots__ = (
-        "_connected",
-        "_connection_bytes_max",
-        "_full",
-        "_is_short",
-        "_node_bytes_max",
-        "_outputs",
-        "_told",
-        "_vhosts",
-        "awaiting_budget",
-        "is_low_on_memory",
-        "paused",
-        "pending_bytes",
-        "shortage",
-        "transaction_bytes",
+        "_connected", "_connection_bytes_max", "_full", "_full_vhosts", "_is_blocking", "_node_bytes_max", "_notified",
+        "_outputs", "awaiting_budget", "is_low_on_memory", "paused", "pending_bytes", "shortage", "transaction_bytes",
     )  # fmt: skip
 
     def __init__(
@@ -62,33 +50,33 @@ class BackPressure:
         self._outputs = outputs
         self.awaiting_budget: dict[int, ClientConnection] = {}  # `InputBudget.waiting`
         self._full = False
-        self._told: dict[int, ClientConnection] = {}  # clients that were told of the shortage
+        self._notified: dict[int, ClientConnection] = {}  # clients that were notified that they are blocked
         self.shortage: str | None = None
         self.is_low_on_memory = (
             False  # this node or another one is; every node stores all queues and bindings
         )
-        self._vhosts: Mapping[str, int] = {}  # those that store as many bytes as they may
-        self._is_short = False  # the node or a vhost is
+        self._full_vhosts: Mapping[str, int] = {}  # storage quotas of the vhosts that have reached them
+        self._is_blocking = False  # there is an alarm, or a vhost at its quota
         self.pending_bytes = 0
         self.transaction_bytes = 0
         self.paused: dict[int, ClientConnection] = {}
 
     def charge(self, session: "ClientConnection", size_bytes: int) -> None:
-        """Count `size_bytes` that a client has handed in."""
+        """Count `size_bytes` that a client has submitted."""
         session.submitted_bytes += size_bytes
         session.pending_bytes += size_bytes
         self.pending_bytes += size_bytes
         if self.pending_bytes > self._node_bytes_max:
             self._full = True
         over = self._full or session.pending_bytes > self._connection_bytes_max
-        if self._is_short and (reason := self._short_of(session)):
+        if self._is_blocking and (reason := self._block_reason(session)):
             over = True
             self.notify(session, reason)
         if over:
             self.stop(session)
 
     def release(self, session: "ClientConnection", size_bytes: int) -> None:
-        """Count `size_bytes` of a client no longer: they are applied, or were given up."""
+        """Release bytes of a client that are applied or abandoned."""
         session.pending_bytes -= size_bytes
         self.pending_bytes -= size_bytes
         if self._full and self.pending_bytes * 2 < self._node_bytes_max:
@@ -99,76 +87,75 @@ class BackPressure:
             self.resume(session)
 
     def charge_transaction(self, session: "ClientConnection", size_bytes: int) -> bool:
-        """Count bytes that wait for a commit. False: the transactions of this connection keep too much.
+        """Count bytes that wait for a commit. False: open transactions hold too much.
 
         The node goes on reading the socket. If it stopped, it would never read the commit.
         """
-        is_room = (
+        fits = (
             session.transaction_bytes <= self._connection_bytes_max
             and self.transaction_bytes <= self._node_bytes_max
         )
         session.transaction_bytes += size_bytes
         self.transaction_bytes += size_bytes
-        return is_room
+        return fits
 
     def release_transaction(self, session: "ClientConnection", size_bytes: int) -> None:
-        """Count bytes no longer that have waited for a commit."""
         session.transaction_bytes -= size_bytes
         self.transaction_bytes -= size_bytes
 
     def set_shortage(self, reason: str | None) -> None:
-        """Note that the node is short of something. None: the shortage is over."""
+        """Set the reason of a disk or memory alarm. None: there is no alarm."""
         if reason == self.shortage:
             return
         self.shortage = reason
-        self._look_again()
+        self._unblock()
 
     def set_full(self, vhosts: "Mapping[str, int]") -> None:
-        """Note which vhosts store as many bytes as they may, and how many that are."""
-        if vhosts != self._vhosts:
-            self._vhosts = vhosts
-            self._look_again()
+        """Set the vhosts that are at their storage quota, with their quotas in bytes."""
+        if vhosts != self._full_vhosts:
+            self._full_vhosts = vhosts
+            self._unblock()
 
-    def _look_again(self) -> None:
-        """Go on with the clients whose shortage is over."""
-        self._is_short = self.shortage is not None or bool(self._vhosts)
-        for session in list(self._told.values()):
-            if not self._short_of(session):
-                del self._told[session.conn]
+    def _unblock(self) -> None:
+        """Unblock the clients that no longer have a reason to be blocked."""
+        self._is_blocking = self.shortage is not None or bool(self._full_vhosts)
+        for session in list(self._notified.values()):
+            if not self._block_reason(session):
+                del self._notified[session.conn]
                 session.notify_blocked(None)
         for session in list(self.paused.values()):
             self.resume(session)
 
-    def _short_of(self, session: "ClientConnection") -> str:
-        """What the node lacks for messages of this client. "": nothing."""
+    def _block_reason(self, session: "ClientConnection") -> str:
+        """Why this client may not publish; "": it may."""
         if self.shortage is not None:
             return self.shortage
-        limit = None if session.is_internal else self._vhosts.get(session.vhost)
+        limit = None if session.is_internal else self._full_vhosts.get(session.vhost)
         return "" if limit is None else f"the virtual host stores the {limit} bytes that it may"
 
     def notify(self, session: "ClientConnection", reason: str) -> None:
-        """Tell a client why its socket is not read, if the client can understand that."""
-        if session.conn not in self._told and session.notify_blocked(reason):
-            self._told[session.conn] = session
+        """Notify a client once that it is blocked, if it supports that."""
+        if session.conn not in self._notified and session.notify_blocked(reason):
+            self._notified[session.conn] = session
 
     def remove(self, session: "ClientConnection") -> None:
-        """Forget a connection that has ended. If its socket is still open, read on: the client says goodbye."""
+        """Remove a connection that has ended. If its socket is still open, read on for the closing handshake."""
         was_paused = self.paused.pop(session.conn, None) is not None
-        self._told.pop(session.conn, None)
+        self._notified.pop(session.conn, None)
         if was_paused and session.conn in self._connected:
             session.core.reading_paused = False
             self._outputs.append(ResumeReading(session.conn))
 
     def is_over(self, session: "ClientConnection") -> bool:
-        """Whether a client must wait longer: it has handed in too much or too fast, or all clients have too much."""
-        is_much = session.pending_bytes * 2 >= self._connection_bytes_max
-        is_early = session.rests > 0 or (session.throttle is not None and session.throttle.waits)
-        is_short = self._is_short and self._short_of(session) != ""
-        return self._full or is_short or is_much or is_early
+        """Whether a client must wait longer: for its pending bytes, its rate, an alarm, or the bound of the node."""
+        is_over_bound = session.pending_bytes * 2 >= self._connection_bytes_max
+        is_paced = session.pause_count > 0 or (session.throttle is not None and session.throttle.is_waiting)
+        is_blocked = self._is_blocking and self._block_reason(session) != ""
+        return self._full or is_blocked or is_over_bound or is_paced
 
     def is_blocked(self, session: "ClientConnection") -> bool:
-        """Whether the socket of a client is not read, and not just for a rest."""
-        return session.conn in self.paused and not session.rests
+        """Whether the socket of a client is not read, and not just by `pause_for_a_while`."""
+        return session.conn in self.paused and not session.pause_count
 
     def stop(self, session: "ClientConnection") -> None:
         """Stop reading the socket of a client."""
@@ -179,20 +166,20 @@ class BackPressure:
 
     def pause_for_a_while(self, session: "ClientConnection") -> "Callable[[], None]":
         """Stop reading the socket of a client, until the returned function is called."""
-        session.rests += 1
+        session.pause_count += 1
         self.stop(session)
 
-        def go_on() -> None:
-            session.rests -= 1
+        def end_pause() -> None:
+            session.pause_count -= 1
             self.resume(session)
 
-        return go_on
+        return end_pause
 
     def resume(self, session: "ClientConnection") -> None:
         """Read the socket of a client again, unless there is another reason not to."""
         if self.is_over(session) or session.conn in self.awaiting_budget:
             return
-        if self._told.pop(session.conn, None) is not None:
+        if self._notified.pop(session.conn, None) is not None:
             session.notify_blocked(None)
         if self.paused.get(session.conn) is session:
             del self.paused[session.conn]

@@ -1,19 +1,20 @@
-"""Publishers make way for the consumers of a queue that lags: one in which messages wait although consumers work.
+"""Back-pressure from fast consumers on the publishers of a lagging queue: one with a backlog although consumers
+work.
 
-A node takes a burst of 500 messages as fast as it answers a few acks. So a publisher at full speed would take the time
-that the consumers need, and the queue would grow for ever. To prevent that, a queue that lags gets a level: a number of
-waiting messages. Publishers may fill the queue up to its level. Then they wait until acks have made room (ADR 43):
+A node takes a burst of 500 messages as fast as it answers a few acks. So a publisher at full speed would take the
+time that the consumers need, and the queue would grow for ever. To prevent that, a lagging queue gets a target
+depth. Publishers may fill the queue up to it. Then they wait for acks (ADR 43):
 
 - A publisher with confirms gets them later.
 - A publisher that floods the queue without confirms is read later.
-- Other messages without confirms get no round between the nodes of their own. They would wait in the queue anyway.
-- If a client only publishes to one queue, without confirms, the node reads its messages in batches.
+- Other messages without confirms are deferred, and share a round between the nodes. They would wait anyway.
+- A bulk publisher (`bulk_detector.py`) is read once a tick.
 
-A queue stays a buffer. With slow consumers it has no level, each publisher keeps a rate of its own, and no publisher
-waits for long.
+A queue stays a buffer. With slow consumers it has no target depth, each publisher keeps a free rate, and no
+publisher waits for long.
 
-Publishers go on only when acks come or with a tick, so many confirms leave together. A timer for each confirm would cut
-the window of a publisher into ever smaller pieces, and each piece costs a round between the nodes.
+Publishers resume only when acks come or with a tick, so many confirms leave together. A timer for each confirm would
+cut the window of a publisher into ever smaller pieces, and each piece costs a round between the nodes.
 """
 
 from collections.abc import Callable, Mapping
@@ -23,22 +24,24 @@ from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 from node.broker.effects import QueueFlow
 from node.limits import NEVER_MS
 from node.rate_limit import TokenBucket
-from node.session.flow_control.streak import Streak
+from node.session.flow_control.bulk_detector import BulkDetector
 
 if TYPE_CHECKING:
     from node.session.connection import ClientConnection
     from node.session.flow_control.backpressure import BackPressure
 
-LONG_MS: Final = 100
+LAG_MS_MIN: Final = 100
 """A queue begins to lag when its consumers need longer than this for the messages that wait."""
-AIM_MS_MIN: Final = 20
-AIM_MS_MAX: Final = 200
-"""The aim is how long messages should wait in a queue that lags. The level falls until they wait only so long."""
-AIM_STEP_MS: Final = 5
-"""The aim rises by this much when a consumer runs dry while publishers wait. It falls by 1 ms with each tick."""
+TARGET_DELAY_MS_MIN: Final = 20
+TARGET_DELAY_MS_MAX: Final = 200
+"""The target delay: how long messages should wait in a lagging queue. The target depth falls until they do."""
+TARGET_DELAY_STEP_MS: Final = 5
+"""The target delay rises by this much when a consumer runs dry while publishers wait. It falls by 1 ms with each
+tick.
+"""
 FALL_RATIO: Final = 4
-"""The level falls by one for every FALL_RATIO settled messages. So publishers keep 3/4 of the consumers' pace."""
-CALM_MS: Final = 1_000
+"""The target depth falls by one for so many settled messages. So publishers keep 3/4 of the consumers' rate."""
+IDLE_MS: Final = 1_000
 """A queue lags no longer when its consumers have kept up by themselves for this time, or have settled nothing."""
 FAST_PER_S = 1_000
 """Consumers that settle fewer messages a second take little of a node's time. Publishers do not wait for them."""
@@ -47,10 +50,10 @@ TICK_CAP: Final = 3
 WATCHED_RATIO: Final = 4
 """The node begins to watch a queue when, in one tick, it has fewer settled messages than this per waiting message."""
 STARVED_PER_S: Final = 20
-"""Consumers that settle so many may be slow only because publishers keep their node busy. A trial finds that out."""
-TRIAL_MS: Final = 300
-GAP_MS_MIN: Final = 2_000
-GAP_MS_MAX: Final = 60_000
+"""Consumers that settle so many may be slow only because publishers keep their node busy. A probe finds that out."""
+PROBE_MS: Final = 300
+PROBE_BACKOFF_MS_MIN: Final = 2_000
+PROBE_BACKOFF_MS_MAX: Final = 60_000
 FREE_PER_S = 4_000
 """Each publisher gets so many confirms a second without delay."""
 FLOOD_PER_S = 20_000
@@ -59,11 +62,11 @@ BURST_MS: Final = 100
 """After a wait, a publisher may catch up on this much time. So it still reaches FREE_PER_S or FLOOD_PER_S."""
 HOLD_MS_MAX: Final = 150
 """After this time, a publisher goes on with the next tick. So no confirm and no socket waits for more than 200 ms."""
-PATIENT_MS: Final = 50
-"""A patient command waits for a tick at most. That delays no message which would wait longer in its queue."""
-PATIENT_BYTES_MAX: Final = 128 << 10
+DEFER_MS: Final = 50
+"""A deferred command waits for a tick at most. That delays no message which would wait longer in its queue."""
+DEFERRED_BYTES_MAX: Final = 128 << 10
 """So many bytes of a client are worth a round between the nodes."""
-SHOWN_MS: Final = 1_000
+FLOW_STATE_MS: Final = 1_000
 """How long a connection keeps the state `flow` after its last wait."""
 
 _NO_FLOW: Final = QueueFlow(0, 0, is_dry=False)
@@ -79,19 +82,19 @@ class PacedPublisher(Protocol):
 
 
 class Hold(NamedTuple):
-    """A publisher that waits for room in a queue.
+    """A publisher that waits for a queue to fall below its target depth.
 
     Args:
-        due_ms: from this time on, the next tick ends the wait, also if there is no room.
+        due_ms: from this time on, the next tick ends the wait, whatever the depth.
         number: rises with each hold, so that holds with the same time keep their order.
         message_count: the publisher has sent so many messages, and will probably send as many again.
-        go_on: sends the confirms, or reads the socket again.
+        resume: sends the confirms, or reads the socket again.
     """
 
     due_ms: int
     number: int
     message_count: int
-    go_on: Callable[[], None]
+    resume: Callable[[], None]
 
 
 class Lag:
@@ -100,26 +103,12 @@ class Lag:
     Attributes:
         wait_ms: how long the consumers need for the messages that wait.
         seen_ms: when the consumers last settled messages while many messages waited, or while publishers did.
-        level: publishers wait while the queue has more waiting messages than this. 0: the queue has no level.
+        target_depth: publishers wait while the queue has more waiting messages than this. 0: there is none.
     """
 
     __slots__ = (
-        "_aim_ms",
-        "_capped",
-        "_gap_ms",
-        "_has_helped",
-        "_hold_count",
-        "_holds",
-        "_is_lagging",
-        "_own",
-        "_passed_ms",
-        "_remainder",
-        "_settled",
-        "_trial_ms",
-        "_waiting",
-        "seen_ms",
-        "target_depth",
-        "wait_ms",
+        "_backoff_ms", "_capped", "_has_helped", "_hold_count", "_holds", "_is_lagging", "_passed_ms", "_probe_ms",
+        "_published", "_remainder", "_settled", "_target_delay_ms", "_waiting", "seen_ms", "target_depth", "wait_ms",
     )  # fmt: skip
 
     def __init__(self, waiting: int, now_ms: int) -> None:
@@ -128,61 +117,64 @@ class Lag:
         self._waiting = waiting  # as in the last flow, plus what the publishers of this node have sent since
         self._is_lagging = False
         self._has_helped = False  # since the last tick, publishers have waited while the consumers had work
-        self._aim_ms = AIM_MS_MIN
-        self._remainder = 0  # settled messages that were too few to lower the level
+        self._target_delay_ms = TARGET_DELAY_MS_MIN
+        self._remainder = 0  # settled messages that were too few to lower the target depth
         # Sums over the last ticks: time, settled messages, and new messages of this node's publishers.
-        self._passed_ms = self._settled = self._own = 0
+        self._passed_ms = self._settled = self._published = 0
         self._capped = 0  # the sum of settled messages times 1,000; TICK_CAP limits what each tick adds
-        self._trial_ms = self._gap_ms = 0  # when the last trial began, and the time from then to the next
+        self._probe_ms = self._backoff_ms = 0  # when the last probe began, and the time from then to the next
         self._holds: list[Hold] = []  # a heap
         self._hold_count = 0
 
-    def learn(self, flow: QueueFlow) -> None:
-        """Lower the level, because consumers have settled messages. Let publishers go on while the queue has room."""
+    def observe(self, flow: QueueFlow) -> None:
+        """Lower the target depth, because consumers have settled messages. Resume publishers while there is credit."""
         self._waiting = flow.waiting
         if not self.target_depth:
             return
         if self._holds and flow.is_dry:
-            self._aim_ms = min(self._aim_ms + AIM_STEP_MS, AIM_MS_MAX)
+            self._target_delay_ms = min(self._target_delay_ms + TARGET_DELAY_STEP_MS, TARGET_DELAY_MS_MAX)
         elif self._holds:
             self._has_helped = True
-        aim = self._settled_in(self._aim_ms)
-        # The level stays near the length of the queue. So publishers cannot save up room for a burst, and they do not
-        # wait long for a burst of others.
-        highest, lowest = flow.waiting + flow.settled + aim, flow.waiting - self._settled_in(HOLD_MS_MAX)
+        depth_min = self._settled_in(self._target_delay_ms)
+        # The target stays near the real depth. So publishers cannot save up credit for a burst, and they do not wait
+        # long for a burst of others.
+        highest, lowest = (
+            flow.waiting + flow.settled + depth_min,
+            flow.waiting - self._settled_in(HOLD_MS_MAX),
+        )
         fall, self._remainder = divmod(self._remainder + flow.settled, FALL_RATIO)
-        self.target_depth = max(min(self.target_depth - fall, highest), lowest, aim)
-        room = self.target_depth - flow.waiting
-        while self._holds and room > 0:
+        self.target_depth = max(min(self.target_depth - fall, highest), lowest, depth_min)
+        credit = self.target_depth - flow.waiting
+        while self._holds and credit > 0:
             hold = heappop(self._holds)
-            room -= hold.message_count
-            hold.go_on()
+            credit -= hold.message_count
+            hold.resume()
 
     def tick(self, flow: QueueFlow, passed_ms: int, now_ms: int) -> None:
-        """Measure the pace of the consumers, and decide whether the queue has a level until the next tick."""
+        """Measure the rate of the consumers, and decide whether the queue has a target depth until the next tick."""
         settled, waiting = flow.settled, flow.waiting if flow.settled else self._waiting
-        self._passed_ms = _faded(self._passed_ms) + passed_ms
-        self._settled = _faded(self._settled) + settled
-        self._capped = _faded(self._capped) + min(settled * 1000, TICK_CAP * FAST_PER_S * passed_ms)
+        self._passed_ms = _decayed(self._passed_ms) + passed_ms
+        self._settled = _decayed(self._settled) + settled
+        self._capped = _decayed(self._capped) + min(settled * 1000, TICK_CAP * FAST_PER_S * passed_ms)
         self.wait_ms = waiting * self._passed_ms // self._settled if self._settled else 0
-        if self._has_helped or (settled and self.wait_ms * 2 > AIM_MS_MIN):
+        if self._has_helped or (settled and self.wait_ms * 2 > TARGET_DELAY_MS_MIN):
             self.seen_ms, self._has_helped = now_ms, False
-            self._is_lagging = self._is_lagging or self.wait_ms > LONG_MS
-        if self._is_lagging and self._own and self._is_worth_waiting(now_ms):
+            self._is_lagging = self._is_lagging or self.wait_ms > LAG_MS_MIN
+        if self._is_lagging and self._published and self._is_worth_waiting(now_ms):
             self.target_depth = self.target_depth or self._waiting
         else:
             self.target_depth = 0
-        self._own = _faded(self._own)
-        self._aim_ms = max(self._aim_ms - 1, AIM_MS_MIN)
+        self._published = _decayed(self._published)
+        self._target_delay_ms = max(self._target_delay_ms - 1, TARGET_DELAY_MS_MIN)
 
     def due_ms(self, publisher: PacedPublisher, count: int, free_per_s: int) -> int:
-        """Count new messages. Returns until when their publisher waits if the queue gets no room; 0: not at all.
+        """Count new messages. Returns until when their publisher waits if no acks come; 0: not at all.
 
         Args:
             free_per_s: the publisher may send so many messages a second, however slow the consumers are.
         """
         self._waiting += count
-        self._own += count
+        self._published += count
         if not 0 < self.target_depth < self._waiting:
             return 0
         now_ms = publisher.session.node.now_ms()
@@ -191,39 +183,42 @@ class Lag:
         wait_ms = bucket.take(count, now_ms, HOLD_MS_MAX)
         return now_ms + wait_ms if wait_ms else 0
 
-    def hold(self, due_ms: int, count: int, go_on: Callable[[], None]) -> None:
+    def hold(self, due_ms: int, count: int, resume: Callable[[], None]) -> None:
         """Let a publisher of `count` messages wait; see `Hold`."""
         self._hold_count += 1
-        heappush(self._holds, Hold(due_ms, self._hold_count, count, go_on))
+        heappush(self._holds, Hold(due_ms, self._hold_count, count, resume))
 
     def release(self, until_ms: int) -> None:
         """End each hold that is due at `until_ms` or earlier."""
         while self._holds and self._holds[0].due_ms <= until_ms:
-            heappop(self._holds).go_on()
+            heappop(self._holds).resume()
 
     def _settled_in(self, time_ms: int) -> int:
         """How many messages the consumers settle in this time; at least one."""
         return max(self._settled * time_ms // self._passed_ms, 1)
 
     def _is_worth_waiting(self, now_ms: int) -> bool:
-        """Whether the consumers are fast, or have a trial."""
+        """Whether the consumers are fast, or are being probed."""
         if self._capped < FAST_PER_S * self._passed_ms:
-            return self._settled * 1000 >= STARVED_PER_S * self._passed_ms and self._is_trial(now_ms)
-        self._trial_ms = self._gap_ms = 0
+            return self._settled * 1000 >= STARVED_PER_S * self._passed_ms and self._is_probing(now_ms)
+        self._probe_ms = self._backoff_ms = 0
         return True
 
-    def _is_trial(self, now_ms: int) -> bool:
-        """Whether slow consumers get room now, to show how fast they are. The gap between two trials doubles."""
-        if now_ms >= self._trial_ms + self._gap_ms:
-            self._trial_ms, self._gap_ms = now_ms, min(max(2 * self._gap_ms, GAP_MS_MIN), GAP_MS_MAX)
-        return now_ms < self._trial_ms + TRIAL_MS
+    def _is_probing(self, now_ms: int) -> bool:
+        """Whether publishers wait for slow consumers now, to measure how fast these can be. Exponential backoff."""
+        if now_ms >= self._probe_ms + self._backoff_ms:
+            self._probe_ms, self._backoff_ms = (
+                now_ms,
+                min(max(2 * self._backoff_ms, PROBE_BACKOFF_MS_MIN), PROBE_BACKOFF_MS_MAX),
+            )
+        return now_ms < self._probe_ms + PROBE_MS
 
 
 class LagControl:
-    """See the module. A node has one object of this class.
+    """The lagging queues of a node.
 
     Attributes:
-        controlled_uids: uids of the queues that have a level. Call `observe` in each turn while there are any.
+        controlled_uids: uids of the queues with a target depth. Call `observe` in each turn while there are any.
     """
 
     __slots__ = ("_by_uid", "_flows", "_pressure", "_tick_ms", "controlled_uids")
@@ -236,19 +231,19 @@ class LagControl:
         self._tick_ms = now_ms
 
     def observe(self, flows: Mapping[int, QueueFlow]) -> None:
-        """Take the news of queues whose consumers have settled messages since the last call, by uid."""
+        """Take the stats of queues whose consumers have settled messages since the last call, by uid."""
         for uid, flow in flows.items():
             self._flows[uid] = flow._replace(settled=self._flows.get(uid, _NO_FLOW).settled + flow.settled)
             if lag := self._by_uid.get(uid):
-                lag.learn(flow)
+                lag.observe(flow)
 
     def tick(self, now_ms: int) -> None:
-        """Decide which queues have a level, and let publishers go on that are due. Call `observe` first."""
+        """Decide which queues have a target depth, and resume publishers that are due. Call `observe` first."""
         passed_ms, self._tick_ms = max(now_ms - self._tick_ms, 1), now_ms
         flows, self._flows = self._flows, {}
         for uid, lag in list(self._by_uid.items()):
             lag.tick(flows.get(uid, _NO_FLOW), passed_ms, now_ms)
-            if now_ms - lag.seen_ms < CALM_MS:
+            if now_ms - lag.seen_ms < IDLE_MS:
                 lag.release(now_ms)
             else:
                 self._by_uid.pop(uid).release(NEVER_MS)
@@ -260,40 +255,40 @@ class LagControl:
     def confirm_in_time(
         self, publisher: PacedPublisher, uid: int, count: int, confirm: Callable[[], None]
     ) -> None:
-        """Call `confirm` for messages that a queue has taken: now, or when the queue has room for the next ones."""
+        """Call `confirm` for messages that a queue has taken: now, or when the queue is below its target depth."""
         lag = self._by_uid.get(uid)
         if lag is not None and (due_ms := lag.due_ms(publisher, count, FREE_PER_S)):
-            publisher.session.slowed_until_ms = due_ms + SHOWN_MS
+            publisher.session.slowed_until_ms = due_ms + FLOW_STATE_MS
             lag.hold(due_ms, count, confirm)
         else:
             confirm()
 
     def apply_backpressure(self, publisher: PacedPublisher, uid: int, count: int, size_bytes: int) -> bool:
-        """Read a publisher without confirms later if its queue is long. Returns whether its messages are patient."""
+        """Read a publisher without confirms later if its queue is long. Returns whether to defer its messages."""
         session = publisher.session
-        streak = session.streak = session.streak or Streak()
-        is_steady = streak.add(uid, count, size_bytes, session.submitted_bytes, session.node.now_ms())
+        detector = session.bulk_detector = session.bulk_detector or BulkDetector()
+        is_bulk = detector.add(uid, count, size_bytes, session.submitted_bytes, session.node.now_ms())
         lag = self._by_uid.get(uid)
         if lag is None:
             return False
         due_ms = lag.due_ms(publisher, count, FLOOD_PER_S)
         if due_ms and not session.consumes:  # acks on the same socket would have to wait, too
-            session.slowed_until_ms = due_ms + SHOWN_MS
+            session.slowed_until_ms = due_ms + FLOW_STATE_MS
             lag.hold(due_ms, count, self._pressure.pause_for_a_while(session))
             return False
-        if session.pending_bytes > PATIENT_BYTES_MAX:
+        if session.pending_bytes > DEFERRED_BYTES_MAX:
             return False
         # The consumers must not run out of messages before the next tick.
-        if is_steady and lag.wait_ms > LONG_MS and not session.consumes:
+        if is_bulk and lag.wait_ms > LAG_MS_MIN and not session.consumes:
             lag.hold(session.node.now_ms(), count, self._pressure.pause_for_a_while(session))
-        return lag.wait_ms > PATIENT_MS
+        return lag.wait_ms > DEFER_MS
 
     def release_all(self) -> None:
-        """Let all publishers go on."""
+        """Resume all publishers."""
         for lag in self._by_uid.values():
             lag.release(NEVER_MS)
 
 
-def _faded(total: int) -> int:
-    """What is left of a sum after a tick. So a sum is about the last four ticks."""
+def _decayed(total: int) -> int:
+    """Exponential decay for one tick. So a sum covers about the last four ticks."""
     return total * 3 // 4

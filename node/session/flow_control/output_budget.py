@@ -1,4 +1,4 @@
-"""Output that clients have not read yet. It is bounded for all connections of the node together.
+"""The output budget: bytes that clients have not read yet, bounded for all connections together.
 
 If a client reads slowly, most of its deliveries wait as references into the log, which take hardly any memory. But many
 slow clients, or large messages, can still take much memory. If all clients together have more unread output than the
@@ -16,19 +16,19 @@ if TYPE_CHECKING:
     from node.session.ports import Output
     from node.session.timers import Timers
 
-AHEAD_BYTES_MAX: Final = 1 << 20
+UNREAD_BYTES_MAX: Final = 1 << 20
 """A client with more unread bytes than this gets no more deliveries for now."""
 POLL_MS: Final = 1_000
 STALL_TIMEOUT_MS: Final = 10_000
 
 
 class OutputBudget:
-    """See the module.
+    """Counts unread output, and decides who may be sent deliveries.
 
     Args:
         bytes_max: the bound for all clients together.
         stalled: gets the clients that may be sent deliveries again.
-        outputs: gets Cut.
+        outputs: gets Abort.
         timers: timers of the node.
 
     Attributes:
@@ -37,14 +37,7 @@ class OutputBudget:
     """
 
     __slots__ = (
-        "_behind",
-        "_bytes_max",
-        "_outputs",
-        "_stalled",
-        "_timers",
-        "_waiting",
-        "built_bytes",
-        "size_bytes",
+        "_behind", "_bytes_max", "_outputs", "_stalled", "_timers", "_waiting", "built_bytes", "size_bytes",
         "timer_due_ms",
     )  # fmt: skip
 
@@ -66,7 +59,7 @@ class OutputBudget:
         self.built_bytes = 0
 
     def set(self, session: "ClientConnection", size_bytes: int, now_ms: int) -> None:
-        """Note that a client has `size_bytes` of unread output now."""
+        """Record that a client has `size_bytes` of unread output now."""
         is_less = size_bytes < session.unread_bytes
         if is_less or not session.unread_bytes:
             session.read_ms = now_ms
@@ -79,16 +72,15 @@ class OutputBudget:
         if self.size_bytes > self._bytes_max:
             self._timers.after(POLL_MS, self)
         if is_less and self.size_bytes <= 2 * self._bytes_max:
-            self._go_on()
+            self._retry_waiting()
 
     def sent(self) -> None:
-        """Note that the output of this turn goes out now."""
+        """Call this when the output of a turn goes out."""
         self.built_bytes = 0
         if self._waiting and self.size_bytes <= self._bytes_max:
-            self._go_on()
+            self._retry_waiting()
 
     def remove(self, session: "ClientConnection") -> None:
-        """Forget a connection that has ended."""
         self._waiting.pop(session.conn, None)
         self.set(session, 0, 0)
 
@@ -113,8 +105,7 @@ class OutputBudget:
                 )
                 self._outputs.append(Abort(session.conn, text))
 
-    def _go_on(self) -> None:
-        """Let all clients try again that had to wait."""
+    def _retry_waiting(self) -> None:
         if self._waiting:
             self._stalled.update(self._waiting)
             self._waiting.clear()

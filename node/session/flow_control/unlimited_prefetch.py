@@ -34,11 +34,11 @@ class UnlimitedWindows:
         self._narrowed: dict[ClientConsumer, None] = {}
 
     def tick(self) -> None:
-        """Tell the groups of the windows that must change. Call this a few times a second."""
+        """Submit the windows that must change. Call this a few times a second."""
         consumers, is_low = self._consumers, self._pressure.is_low_on_memory
         for consumer in list(self._narrowed):
             if not self._is_unlimited(consumer):
-                del self._narrowed[consumer]  # it has ended, or has told its group a window of its own
+                del self._narrowed[consumer]  # it has ended, or has submitted a window of its own
             elif not is_low and consumer.read_ahead.slice_count * 2 <= SLICES_MAX:
                 del self._narrowed[consumer]
                 self._resize(consumer, commands.UNLIMITED_WINDOW)

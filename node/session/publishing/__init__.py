@@ -1,1 +1,1 @@
-"""From basic.publish to a command for each group that has queues for the message."""
+"""From a publish to a command for each group that has queues for the message."""

@@ -9,7 +9,7 @@ if TYPE_CHECKING:
 
 
 class Bundle:
-    """Messages of a burst that go to the same queues and ask the same of them.
+    """Messages of a burst that go to the same queues and have the same options.
 
     Attributes:
         dedup_ids: of each message, or empty.
@@ -25,7 +25,7 @@ class Bundle:
         self.packed_bytes = 0
 
     def command(self, request_id: int, position: int) -> commands.Parts:
-        """What puts it into its queues in the group at this position of the plan."""
+        """The enqueue command for the group at this position of the plan."""
         target, options = self.plan.targets[position], self.plan.options
         if options is None:
             return commands.enqueue(request_id, target, self.count, self.packed)

@@ -1,11 +1,11 @@
 """From the messages of a burst to commands.
 
-Messages of a burst that go to the same queues and ask the same of them make one bundle, whatever came between them: a
+Messages of a burst that go to the same queues and have the same options make one bundle, whatever came between them: a
 queue keeps the order in which it was sent messages, and two bundles of a burst never share a queue, unless the queue
 itself keeps them apart by their priorities.
 
-Replies mostly go to an empty exclusive queue whose consumer waits without acks. The queue would forget them at once, so
-they pass it by (ADR 42).
+Replies mostly go to an empty exclusive queue whose consumer waits without acks. The queue would remove them at once,
+so they bypass it (ADR 42).
 """
 
 from typing import TYPE_CHECKING
@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from node.limits import RUN_BYTES_MAX_DEFAULT
 from node.session.publishing.bundle import Bundle
 from node.session.publishing.receipt import Receipt, RefusableReceipt
-from node.session.publishing.route_cache import BACK
+from node.session.publishing.route_cache import RETURN_PLAN
 
 if TYPE_CHECKING:
     from node.session.publishing.publisher import Publisher
@@ -51,11 +51,11 @@ class Bundler:
             plan: leads to a queue at least.
             count: messages.
             packed: their records.
-            size_bytes: what they count for in the bounds.
+            size_bytes: what they count for in flow control.
             dedup_ids: of each message, or empty.
         """
-        if not self._bundles and self._passes(plan, count, packed):
-            self._done(count, size_bytes)
+        if not self._bundles and self._try_bypass(plan, count, packed):
+            self._confirm_unstored(count, size_bytes)
             return
         entry = self._bundles.get(plan)
         if entry is None or entry[0].packed_bytes + len(packed) > RUN_BYTES_MAX_DEFAULT:
@@ -79,20 +79,19 @@ class Bundler:
         """No queue takes the next messages of the burst: the broker is done with them."""
         publisher = self._publisher
         for traffic in (publisher.traffic, publisher.session.traffic):
-            if part.plan is BACK:
+            if part.plan is RETURN_PLAN:
                 traffic.return_unroutable += part.count
             else:
                 traffic.drop_unroutable += part.count
-        if part.plan is BACK:
+        if part.plan is RETURN_PLAN:
             publisher.return_unroutable(part.count, part.packed)
-        self._done(part.count, part.size_bytes)
+        self._confirm_unstored(part.count, part.size_bytes)
 
     def submit(self) -> None:
-        """Send all on their way."""
         for receipt in self._receipts:
             receipt.submit()
 
-    def _passes(self, plan: "RoutePlan", count: int, packed: bytes) -> bool:
+    def _try_bypass(self, plan: "RoutePlan", count: int, packed: bytes) -> bool:
         """Write messages straight to their consumer, if their queue would do nothing else. Returns whether it did."""
         publisher = self._publisher
         context = publisher.session.context
@@ -105,7 +104,7 @@ class Bundler:
         consumer = context.consumers.by_id.get(consumer_id)
         return consumer is not None and consumer.deliver_directly(next_id, count, packed)
 
-    def _done(self, count: int, size_bytes: int) -> None:
+    def _confirm_unstored(self, count: int, size_bytes: int) -> None:
         """Confirm the next messages of the burst, which no group has to store."""
         if self._next_seq:
             self._publisher.confirm([(self._next_seq, self._next_seq + count - 1)])
@@ -115,16 +114,16 @@ class Bundler:
     def _begin(self, plan: "RoutePlan") -> tuple[Bundle, Receipt]:
         if plan.lane is not None:
             if plan.lane not in self._lanes:
-                self._make_way(plan)
+                self._submit_if_overlapping(plan)
                 self._lanes[plan.lane] = None
         elif self._bundles and plan not in self._bundles:
-            self._make_way(plan)
+            self._submit_if_overlapping(plan)
         bundle, receipt = self._bundles[plan] = Bundle(plan), self._receipt(plan)
         receipt.bundles.append(bundle)
         return bundle, receipt
 
     def _receipt(self, plan: "RoutePlan") -> Receipt:
-        """The receipt of all that go to the same groups; a new one where an answer counts the messages of a bundle."""
+        """The receipt of all that go to the same groups; a new one where a reply counts the messages of a bundle."""
         if plan.may_refuse and self._next_seq:
             receipt: Receipt = RefusableReceipt(self._publisher, plan)
         elif plan.groups in self._receipt_by_groups:
@@ -134,7 +133,7 @@ class Bundler:
         self._receipts.append(receipt)
         return receipt
 
-    def _make_way(self, plan: "RoutePlan") -> None:
+    def _submit_if_overlapping(self, plan: "RoutePlan") -> None:
         """Submit what there is if another bundle has a queue of this plan: its messages came before."""
         if not self._uids:
             self._uids.update(*[earlier.uids for earlier in self._bundles])

@@ -1,7 +1,7 @@
-"""What the properties of a special message ask of the broker: read once for each set of properties, then kept.
+"""Directives: the properties and headers of a special message that the broker acts on, such as TTL, priority and CC.
 
-On a message's path between the codec, which says which runs are special, and routing. Knows RabbitMQ's rules and texts
-for each of them; routes nothing and stores nothing.
+The codec flags the runs that have any. They are parsed once for each set of properties, and cached. The rules and
+error texts are RabbitMQ's.
 """
 
 import math
@@ -34,9 +34,9 @@ if TYPE_CHECKING:
     from node.session.client import ClientSession
     from node.session.publishing.publisher import Publisher
 
-KEPT_MAX = 1024
-"""Sets of properties whose meaning is kept: most publishers ask the same with each message."""
-KEPT_BYTES_MAX = 512
+CACHED_MAX = 1024
+"""Sets of properties whose directives are cached: most publishers use the same for each message."""
+CACHED_BYTES_MAX = 512
 """The longest of them, encoded."""
 DELAY_MS_MAX = (1 << 32) - 1
 """As the plugin for delayed messages takes at most."""
@@ -49,22 +49,22 @@ _DELAY_NAME = encode_shortstr("x-delay")
 _SIGNED: dict[type, type[int]] = {kind: kind for kind in (int, Long, Short, Byte)}
 """An x-delay of these types keeps its type when it is negated. Any other becomes a long."""
 _ESCAPES = {
-    ord(octet): "\\" + letter for octet, letter in zip('\b\t\n\v\f\r\x1b"\\', 'btnvfre"\\', strict=True)
+    ord(byte): "\\" + letter for byte, letter in zip('\b\t\n\v\f\r\x1b"\\', 'btnvfre"\\', strict=True)
 }
-"""How Erlang writes what else would not be seen or would end a string."""
+"""How Erlang writes control characters and quotes in a string."""
 _INTEGER = re.compile(r"([+-]?[0-9]+)(.*)", re.DOTALL)
 
 
 class Directives(NamedTuple):
-    """What one message asks.
+    """The directives of one message.
 
     Args:
-        options: as its queues are told, without the dedup id.
+        options: for its queues, without the dedup id.
         dedup_id: its x-dedup-id, empty: none.
         keys: the routing keys of CC and BCC.
         user_id: as the publisher claims; None: it claims nothing.
-        is_rewritten: its properties are stored otherwise than they came: see `kept_header`.
-        fault: why it must be refused with 406, "": it is right.
+        is_rewritten: its properties are stored otherwise than they came: see `stored_header`.
+        error: why it must be refused with 406, "": it is right.
     """
 
     options: MessageOptions = MessageOptions()
@@ -72,31 +72,31 @@ class Directives(NamedTuple):
     keys: tuple[str, ...] = ()
     user_id: str | None = None
     is_rewritten: bool = False
-    fault: str = ""
+    error: str = ""
 
 
 NOTHING = Directives()
 
 
 def directives_of(session: "ClientSession", header: bytes) -> Directives:
-    """What a message asks, by its content header.
+    """Parse the directives in a content header.
 
     Raises:
         PreconditionFailed: 406, a property has a value that it must not have, or names another user.
     """
     properties = header[_PROPERTIES_OFFSET:]
-    asked = _read_kept(properties) if len(properties) <= KEPT_BYTES_MAX else _read(properties)
-    if asked.user_id is not None and asked.user_id != session.user:
-        _check_impersonator(session, asked.user_id)
-    if asked.fault:
-        raise PreconditionFailed(asked.fault)
-    return asked
+    directives = _parse_cached(properties) if len(properties) <= CACHED_BYTES_MAX else _parse(properties)
+    if directives.user_id is not None and directives.user_id != session.user:
+        _check_impersonator(session, directives.user_id)
+    if directives.error:
+        raise PreconditionFailed(directives.error)
+    return directives
 
 
-def kept_header(publisher: "Publisher", header: bytes) -> bytes:
+def stored_header(publisher: "Publisher", header: bytes) -> bytes:
     """The content header that is stored for a message whose properties are rewritten.
 
-    Nobody is told of its BCC, and direct replies get an address.
+    BCC is removed, and direct replies get an address.
 
     Raises:
         PreconditionFailed: 406, it asks for a direct reply, and its publisher has no consumer for it.
@@ -142,19 +142,19 @@ def _check_impersonator(session: "ClientSession", claimed: str) -> None:
         )
 
 
-def _read(properties: bytes) -> Directives:
-    """Read encoded properties; a fault is kept rather than raised, because a wrong user id comes before it."""
+def _parse(properties: bytes) -> Directives:
+    """Parse encoded properties. An error is returned, not raised, because a wrong user id takes precedence."""
     decoded = decode_directives(properties)
     try:
-        return _meaning(decoded)
+        return _validate(decoded)
     except PreconditionFailed as error:
-        return Directives(user_id=decoded.user_id, fault=error.text)
+        return Directives(user_id=decoded.user_id, error=error.text)
 
 
-_read_kept = lru_cache(KEPT_MAX)(_read)
+_parse_cached = lru_cache(CACHED_MAX)(_parse)
 
 
-def _meaning(properties: DirectiveProperties) -> Directives:
+def _validate(properties: DirectiveProperties) -> Directives:
     ttl_ms = -1 if properties.expiration is None else _expiration(properties.expiration)
     headers = properties.headers or {}
     cc, bcc = _routing_keys(headers, "CC"), _routing_keys(headers, "BCC")
@@ -171,13 +171,13 @@ def _meaning(properties: DirectiveProperties) -> Directives:
 
 def _expiration(text: str) -> int:
     """The time to live in milliseconds; raises 406 with the term that RabbitMQ gives as the reason."""
-    found = _INTEGER.fullmatch(text)
-    if found is None:
+    match = _INTEGER.fullmatch(text)
+    if match is None:
         reason = "no_integer"
-    elif found[2]:
-        reason = f"{{leftover_string,{_erlang_string(found[2])}}}"
+    elif match[2]:
+        reason = f"{{leftover_string,{_erlang_string(match[2])}}}"
     else:
-        ttl_ms = int(found[1])
+        ttl_ms = int(match[1])
         if 0 <= ttl_ms <= EXPIRY_MS_MAX:
             return ttl_ms
         reason = f"{{value_negative,{ttl_ms}}}" if ttl_ms < 0 else f"{{value_too_large,{ttl_ms}}}"
@@ -186,15 +186,15 @@ def _expiration(text: str) -> int:
 
 def _erlang_string(text: str) -> str:
     """A list of bytes as Erlang prints it: as text where all of it is printable Latin-1, else as numbers."""
-    octets = text.encode("utf-8", "surrogateescape")
-    if all(octet in _ESCAPES or 32 <= octet < 127 or octet >= 160 for octet in octets):
-        shown = octets.decode("latin-1").translate(_ESCAPES).encode("latin-1")
+    encoded = text.encode("utf-8", "surrogateescape")
+    if all(byte in _ESCAPES or 32 <= byte < 127 or byte >= 160 for byte in encoded):
+        shown = encoded.decode("latin-1").translate(_ESCAPES).encode("latin-1")
         return f'"{shown.decode("utf-8", "surrogateescape")}"'
-    return f"[{','.join(map(str, octets))}]"
+    return f"[{','.join(map(str, encoded))}]"
 
 
 def _routing_keys(headers: "Table", name: str) -> tuple[str, ...]:
-    """The further routing keys in one of the headers CC and BCC: what is no text in the array counts for nothing."""
+    """The further routing keys in one of the headers CC and BCC: elements that are no text are ignored."""
     if name not in headers:
         return ()
     value = headers[name]
@@ -222,8 +222,8 @@ def _integer(value: "FieldValue") -> int | None:
     if isinstance(value, bytes):
         value = value.decode("latin-1")
     if isinstance(value, str):
-        found = _INTEGER.fullmatch(value) if len(value) <= 255 else None
-        return int(value) if found is not None and not found[2] else None
+        match = _INTEGER.fullmatch(value) if len(value) <= 255 else None
+        return int(value) if match is not None and not match[2] else None
     if isinstance(value, float):
         return int(value) if math.isfinite(value) else None
     return int(value) if isinstance(value, int) and not isinstance(value, bool) else None

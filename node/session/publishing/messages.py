@@ -1,4 +1,4 @@
-"""The messages of a published run, one by one. Most runs are never taken apart, because a plan for them is known."""
+"""The messages of a published run, one by one. Most runs are never taken apart, because their plan is cached."""
 
 import struct
 from typing import TYPE_CHECKING, Any
@@ -18,29 +18,31 @@ _FLAGS_BYTES = 1
 
 
 class Messages:
-    """The messages of a run, one after the other. To an exchange it is the one that stands first (`topology.message`).
+    """A cursor over the messages of a run. To an exchange it is the current message (`RoutableMessage`).
 
     Args:
-        run: where they are.
-        draw: gives so many unpredictable bytes.
+        random_bytes: returns so many unpredictable bytes.
 
     Attributes:
-        to: exchange, routing key, and whether to return what no queue takes.
-        is_special: their properties ask something of the broker.
-        left: how many there are from the first one on.
-        asked: a route depended on more than the routing key.
+        destination: exchange, routing key and the mandatory flag.
+        is_special: their properties have directives for the broker.
+        left: how many there are from the current one on.
+        was_inspected: a route depended on more than the routing key.
     """
 
-    __slots__ = ("_draw", "_exrk_bytes", "_offset", "_packed", "_start", "asked", "is_special", "left", "to")
+    __slots__ = (
+        "_address_bytes", "_offset", "_packed", "_random_bytes", "_start", "destination", "is_special", "left",
+        "was_inspected",
+    )  # fmt: skip
 
-    def __init__(self, run: "PublishedRun", draw: "Callable[[int], bytes]") -> None:
+    def __init__(self, run: "PublishedRun", random_bytes: "Callable[[int], bytes]") -> None:
         args, self.left, self._packed = run
-        self.to = parse_destination(args)
+        self.destination = parse_destination(args)
         self.is_special = bool(args[-1] & SPECIAL_FLAG)
-        self._exrk_bytes = len(args) - _FLAGS_BYTES
-        self._draw = draw
+        self._address_bytes = len(args) - _FLAGS_BYTES
+        self._random_bytes = random_bytes
         self._offset = self._start = 0
-        self.asked = False
+        self.was_inspected = False
 
     def skip(self) -> None:
         """Go to the next message."""
@@ -53,29 +55,26 @@ class Messages:
         return self._packed[start : self._offset]
 
     def header(self) -> bytes:
-        """The content header of the first message."""
+        """The content header of the current message."""
         size, _ = _LENGTHS.unpack_from(self._packed, self._offset)
         start = self._offset + _LENGTHS.size
-        return self._packed[start + self._exrk_bytes : start + size]
+        return self._packed[start + self._address_bytes : start + size]
 
     def rewritten(self, record: bytes, header: bytes) -> bytes:
         """A record of this run with another content header."""
         head_bytes, body_bytes = _LENGTHS.unpack_from(record)
-        exrk = record[_LENGTHS.size : _LENGTHS.size + self._exrk_bytes]
-        lengths = _LENGTHS.pack(len(exrk) + len(header), body_bytes)
-        return b"".join((lengths, exrk, header, record[_LENGTHS.size + head_bytes :]))
+        address = record[_LENGTHS.size : _LENGTHS.size + self._address_bytes]
+        lengths = _LENGTHS.pack(len(address) + len(header), body_bytes)
+        return b"".join((lengths, address, header, record[_LENGTHS.size + head_bytes :]))
 
     def headers(self) -> dict[str, Any]:
-        """The headers of the first message."""
-        self.asked = True
+        self.was_inspected = True
         return decode_only_headers(self.header())
 
     def properties(self) -> BasicProperties:
-        """The properties of the first message."""
-        self.asked = True
+        self.was_inspected = True
         return decode_header(self.header())[1]
 
     def random_below(self, bound: int) -> int:
-        """A number below `bound`."""
-        self.asked = True
-        return random_integer(self._draw, bound)
+        self.was_inspected = True
+        return random_integer(self._random_bytes, bound)

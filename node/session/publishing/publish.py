@@ -1,7 +1,7 @@
 """From a burst of messages to commands for the groups of their queues.
 
-A run whose plan is known needs nothing but a look-up; `routing.py` finds the plan of any other. `bundler.py` joins what
-goes the same way, and `receipt.py` confirms it when the groups have it.
+A run whose plan is cached needs nothing but a look-up; `routing.py` finds the plan of any other. `bundler.py` joins
+what goes the same way, and `receipt.py` confirms it when the groups have it.
 """
 
 from typing import TYPE_CHECKING
@@ -19,45 +19,45 @@ if TYPE_CHECKING:
 def publish(
     publisher: "Publisher", runs: "list[PublishedRun]", first_seq: int, *, is_current: bool = False
 ) -> int:
-    """Send a burst on its way.
+    """Route a burst, and submit it to the groups of its queues.
 
     Args:
         publisher: charged for it already.
         runs, first_seq: see `events.Publish`.
-        is_current: the topology is no older than the burst.
+        is_current: the metadata is no older than the burst.
 
     Returns:
-        How many runs are on their way. Of the next one, no queue takes some message, as far as this node knows. But a
-        binding made elsewhere may not have come here yet: publish the rest once the topology is current.
+        How many runs were submitted. The next one has a message that this node cannot route. But a binding made
+        elsewhere may not have come here yet: publish the rest once the metadata is current.
 
     Raises:
         AccessRefused: 403, the user may not write to the exchange, or it is internal.
         NotFound: 404, there is no such exchange.
-        PreconditionFailed: 406, a property of a message is wrong. All before that message is on its way.
+        PreconditionFailed: 406, a property of a message is wrong. All messages before it were submitted.
     """
     session = publisher.session
-    known = session.plans.known(session.node.metadata.routes_version)
-    sorter = Bundler(publisher, first_seq)
+    cached = session.plans.known(session.node.metadata.routes_version)
+    bundler = Bundler(publisher, first_seq)
     add_size = session.context.counters.sizes.add
     done = partial_bytes = published = 0
     try:
         for run in runs:
             args, count, packed = run
-            use = known.get(args)
-            if use is not None:
-                use.count += count
-                sorter.add(use.plan, count, packed, len(packed) + RUN_BYTES)
+            entry = cached.get(args)
+            if entry is not None:
+                entry.count += count
+                bundler.add(entry.plan, count, packed, len(packed) + RUN_BYTES)
             else:
-                parts, fault = route(publisher, run, is_current=is_current)
+                parts, error = route(publisher, run, is_current=is_current)
                 for part in parts:
                     session.plans.sent(exchange_of(args), part.plan, part.count)
                     if part.plan.groups:
-                        sorter.add(*part)
+                        bundler.add(*part)
                     else:
-                        sorter.drop(part)
-                if fault is not None:
+                        bundler.drop(part)
+                if error is not None:
                     partial_bytes = sum([part.size_bytes for part in parts])
-                    raise fault
+                    raise error
                 if not parts:
                     break
             published += count
@@ -69,7 +69,7 @@ def publish(
     finally:
         if published:
             _count(publisher, published, first_seq)
-        sorter.submit()
+        bundler.submit()
     return done
 
 

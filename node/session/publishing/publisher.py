@@ -9,18 +9,17 @@ if TYPE_CHECKING:
     from node.session.publishing.bundle import Bundle
 
 
-class Keeper(Protocol):
-    """Keeps messages until they are committed."""
+class Transaction(Protocol):
+    """A transaction: holds messages until they are committed."""
 
-    def keep(self, bundles: "list[Bundle]", size_bytes: int) -> None:
-        """Keep messages that go to queues."""
+    def keep(self, bundles: "list[Bundle]", size_bytes: int) -> None: ...
 
 
 class Publisher(Protocol):
-    """Hands in messages, and is told what became of them.
+    """Publishes messages, and gets their confirms and returns.
 
     Attributes:
-        in_flight: how often a group still has to answer for its messages.
+        in_flight: number of its receipts and requests that still wait for a group.
         free_rate: see `PacedPublisher`.
         traffic: counts its messages.
     """
@@ -31,21 +30,21 @@ class Publisher(Protocol):
 
     @property
     def session(self) -> "ClientSession":
-        """Its connection, which is charged for what it hands in."""
+        """Its connection, which is charged for what it publishes."""
 
     @property
     def reply_to(self) -> str:
         """Where direct replies to its messages go; "": it cannot take any."""
 
     @property
-    def transaction(self) -> Keeper | None:
-        """Keeps what it publishes; None: all is sent at once."""
+    def transaction(self) -> Transaction | None:
+        """None: it is not in transaction mode."""
 
     def confirm(self, ranges: list[tuple[int, int]], *, ok: bool = True) -> None:
         """All queues have the messages with these numbers, or (not `ok`) one of them has refused them."""
 
     def return_unroutable(self, count: int, packed: bytes) -> None:
-        """No queue takes these messages, and the publisher wants to know."""
+        """Return mandatory messages that no queue takes."""
 
     def answer_received(self) -> None:
-        """One answer that was `in_flight` has come."""
+        """One reply that was `in_flight` has come."""

@@ -20,21 +20,13 @@ class Receipt:
 
     Attributes:
         ranges: first and last confirm number, ascending; empty without confirms.
-        size_bytes: what the messages count for in the bounds.
+        size_bytes: what the messages count for in flow control.
         bundles: not submitted yet, in the order of their first message.
     """
 
     __slots__ = (
-        "_awaited",
-        "_count",
-        "_only",
-        "bundles",
-        "groups",
-        "publisher",
-        "ranges",
-        "session",
-        "size_bytes",
-    )
+        "_awaited", "_count", "_only", "bundles", "groups", "publisher", "ranges", "session", "size_bytes",
+    )  # fmt: skip
 
     def __init__(self, publisher: "Publisher", plan: "RoutePlan") -> None:
         self.publisher = publisher
@@ -48,7 +40,7 @@ class Receipt:
         self._only = plan.only  # as in a plan, but for all bundles
 
     def submit(self) -> None:
-        """Send the bundles on their way."""
+        """Submit the bundles to their groups, or pass them to the open transaction."""
         bundles, self.bundles = self.bundles, []
         session, publisher = self.session, self.publisher
         if publisher.transaction is not None:
@@ -65,7 +57,7 @@ class Receipt:
         )
         submit, last = session.node.submit, bundles[-1]
         for position, group in enumerate(self.groups):
-            # A group applies in order, so the answer to the last command is the answer to all.
+            # A group applies in order, so the reply to the last command covers all.
             request_id = session.requests.issue(self, group, has_deadline=False)
             for bundle in bundles:
                 submit(
@@ -77,7 +69,7 @@ class Receipt:
     def answered(self, value: object) -> None:
         """One group has them (or has deleted the queue, with what would have been in it), or has refused some."""
         if value and isinstance(value, Overflowed):
-            self._note(value)
+            self._on_rejected(value)
         self._awaited -= 1
         if self._awaited == 0:
             self.session.release(self.size_bytes)
@@ -93,7 +85,7 @@ class Receipt:
         raise AssertionError
 
     def abandoned(self) -> None:
-        """No answer will come: they count for nothing any more, and are never confirmed."""
+        """No reply will come: release the bytes. The messages are never confirmed."""
         if self._awaited > 0:
             self._awaited = 0
             self.session.release(self.size_bytes)
@@ -102,10 +94,10 @@ class Receipt:
         self._confirm()
         self.publisher.answer_received()
 
-    def _note(self, _refused: Overflowed) -> None:
-        """A queue refuses messages, and this node has not heard yet that it may: nobody can say which ones.
+    def _on_rejected(self, _refused: Overflowed) -> None:
+        """A queue has rejected messages before this node knew that it may, so their positions are unknown.
 
-        The publisher is told that all of them were refused. Some may be there twice when it has sent them again, but
+        All of them are nacked. Some may be there twice when it has sent them again, but
         none is lost.
         """
         if self.ranges:
@@ -120,7 +112,7 @@ class Receipt:
 class RefusableReceipt(Receipt):
     """For a single bundle to queues that may refuse its messages: what one of them refused is not confirmed.
 
-    A message is published to all of its queues or the publisher is told that it was not, though some may have it.
+    A message is published to all of its queues or nacked, though some may have it.
     """
 
     __slots__ = ("_refused",)
@@ -129,18 +121,18 @@ class RefusableReceipt(Receipt):
         super().__init__(publisher, plan)
         self._refused: list[tuple[int, int]] = []
 
-    def _note(self, refused: Overflowed) -> None:
+    def _on_rejected(self, refused: Overflowed) -> None:
         self._refused += refused.ranges
 
     def _confirm(self) -> None:
-        taken, refused = _told_apart(self.ranges, sorted(self._refused))
+        acked, refused = _split_confirms(self.ranges, sorted(self._refused))
         if refused:
             self.publisher.confirm(refused, ok=False)
-        if taken:
-            self.publisher.confirm(taken)
+        if acked:
+            self.publisher.confirm(acked)
 
 
-def _told_apart(
+def _split_confirms(
     numbers: list[tuple[int, int]], refused: list[tuple[int, int]]
 ) -> tuple[list[tuple[int, int]], list[tuple[int, int]]]:
     """The confirm numbers of the messages of a run that were taken, and of those that were refused.
@@ -149,9 +141,9 @@ def _told_apart(
         numbers: of all, as ranges; ascending.
         refused: positions in the run, as ranges; ascending by the first, they may overlap.
     """
-    taken: list[tuple[int, int]] = []
-    given_back: list[tuple[int, int]] = []
-    start = at = 0  # position of the first number of a range, and of the next one that is not told apart
+    acked: list[tuple[int, int]] = []
+    nacked: list[tuple[int, int]] = []
+    start = at = 0  # position of the first number of a range, and of the next one that is not classified yet
     left = deque(refused)
     for first, last in numbers:
         shift, end = first - start, start + last - first
@@ -161,10 +153,10 @@ def _told_apart(
             low, high = left[0] if left else (end + 1, end + 1)
             if low > at:
                 until = min(low - 1, end)
-                taken.append((at + shift, until + shift))
+                acked.append((at + shift, until + shift))
             else:
                 until = min(high, end)
-                given_back.append((at + shift, until + shift))
+                nacked.append((at + shift, until + shift))
             at = until + 1
         start = end + 1
-    return taken, given_back
+    return acked, nacked

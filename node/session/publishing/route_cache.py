@@ -1,6 +1,6 @@
-"""Plans: where the messages of a vhost go. Each plan is found once, and kept until the topology changes.
+"""The route cache. A plan is the result of routing: it is computed once, and cached until the routes change.
 
-All clients of a user in a vhost share the plans, which are found by the arguments of basic.publish. Arguments that lead
+All clients of a user in a vhost share a cache, whose keys are the destinations of publishes. Destinations that lead
 to the same queues share one plan. So the plans sort the messages of a burst into bundles.
 """
 
@@ -17,22 +17,22 @@ if TYPE_CHECKING:
     from node.broker.metadata.records import QueueRecord
     from node.session.ports import NodePort
 
-Way = tuple[tuple[int, tuple[int, ...]], ...]
+Route = tuple[tuple[int, tuple[int, ...]], ...]
 """(group, uids), with each group once."""
 
 PLANS_MAX = 16_384
-"""Plans kept for one user in one vhost, some 8 MB; all are forgotten when there are more."""
+"""Plans cached for one user in one vhost, some 8 MB; the cache is cleared when there are more."""
 
 
-ASKING_MAX = 1024
-"""Kinds of special messages that one way is known for; most publishers ask the same with each message."""
+VARIANTS_MAX = 1024
+"""Variants of one plan for different options. Most publishers use the same options for each message."""
 BCC_BYTES_MAX = 512
 """A plan whose options have longer BCC keys is not cached."""
 NO_OPTIONS = commands.MessageOptions()
 
 
 class RoutePlan:
-    """Where messages go, and what they ask of their queues.
+    """Where messages go, and with which options.
 
     Compared by identity: two plans of one `PlanCache` and version hardly ever mean the same.
 
@@ -40,52 +40,56 @@ class RoutePlan:
         groups: each once. Empty: no queue takes the message.
         targets: for each group its queues, as enqueue takes them.
         uids: all the queues.
-        only: the uid of the queue, if there is just one and the messages ask nothing of it. Otherwise 0.
+        only: the uid of the queue, if there is just one and the messages have no options. Otherwise 0.
         may_refuse: one of them refuses messages when it is full.
-        priority_max: the highest priority that one of them tells apart.
+        priority_max: the highest priority that one of them distinguishes.
         lane: the same for plans between whose messages no order need be kept: they go to the same queues and differ
-            in their priority only, and all of the queues tell all of these priorities apart.
-        options: what the messages ask, without dedup ids; None: nothing.
+            in their priority only, and all of the queues distinguish all of these priorities.
+        options: of the messages, without dedup ids; None: they have none.
     """
 
     __slots__ = (
-        "_asking", "_is_by_priority", "groups", "lane", "may_refuse", "only", "options", "priority_max", "targets",
+        "_is_by_priority", "_variants", "groups", "lane", "may_refuse", "only", "options", "priority_max", "targets",
         "uids",
     )  # fmt: skip
 
-    def __init__(self, way: Way, records: "Sequence[QueueRecord]" = ()) -> None:
-        self.groups = tuple([group for group, _ in way])
-        self.targets = tuple([commands.targets(uids) for _, uids in way])
-        self.uids = frozenset([uid for _, uids in way for uid in uids])
+    def __init__(self, route: Route, records: "Sequence[QueueRecord]" = ()) -> None:
+        self.groups = tuple([group for group, _ in route])
+        self.targets = tuple([commands.targets(uids) for _, uids in route])
+        self.uids = frozenset([uid for _, uids in route for uid in uids])
         self.only = min(self.uids) if len(self.uids) == 1 else 0
         settings = [record.settings for record in records]
         self.may_refuse = any(queue.can_refuse for queue in settings)
         priorities = [queue.priority_max for queue in settings]
         self.priority_max = max(priorities, default=0)
         self._is_by_priority = 0 < min(priorities, default=0) == self.priority_max
-        self._asking: dict[tuple[commands.MessageOptions, bool], RoutePlan] = {}
+        self._variants: dict[tuple[commands.MessageOptions, bool], RoutePlan] = {}
         self.options: commands.MessageOptions | None = None
         self.lane: object = self._lane(NO_OPTIONS, has_dedup_ids=False)
 
-    def asking(self, options: commands.MessageOptions, *, has_dedup_ids: bool) -> "RoutePlan":
-        """The plan for messages that go the same way and ask this."""
+    def with_options(self, options: commands.MessageOptions, *, has_dedup_ids: bool) -> "RoutePlan":
+        """The plan for messages that have the same route and these options."""
         if len(options.bcc) > BCC_BYTES_MAX:
-            return self._made(options, has_dedup_ids=has_dedup_ids)
-        plan = self._asking.get((options, has_dedup_ids))
+            return self._new_variant(options, has_dedup_ids=has_dedup_ids)
+        plan = self._variants.get((options, has_dedup_ids))
         if plan is None:
-            if len(self._asking) >= ASKING_MAX:
-                self._asking.clear()
-            plan = self._asking[options, has_dedup_ids] = self._made(options, has_dedup_ids=has_dedup_ids)
+            if len(self._variants) >= VARIANTS_MAX:
+                self._variants.clear()
+            plan = self._variants[options, has_dedup_ids] = self._new_variant(
+                options, has_dedup_ids=has_dedup_ids
+            )
         return plan
 
-    def _made(self, options: commands.MessageOptions, *, has_dedup_ids: bool) -> "RoutePlan":
+    def _new_variant(self, options: commands.MessageOptions, *, has_dedup_ids: bool) -> "RoutePlan":
         if options.priority > self.priority_max:
-            # What the queues cannot tell apart goes together.
-            return self.asking(options._replace(priority=self.priority_max), has_dedup_ids=has_dedup_ids)
+            # Priorities that the queues do not distinguish share a plan.
+            return self.with_options(
+                options._replace(priority=self.priority_max), has_dedup_ids=has_dedup_ids
+            )
         if not self.groups or (options == NO_OPTIONS and not has_dedup_ids):
             return self
         plan = copy(self)
-        plan._asking = {}  # not that of this plan, where the new one stands: it would keep itself alive
+        plan._variants = {}  # not the dict of this plan, which will hold the new one: a reference cycle
         plan.options, plan.only = options, 0
         plan.lane = self._lane(options, has_dedup_ids=has_dedup_ids)
         return plan
@@ -96,21 +100,21 @@ class RoutePlan:
         return (self.groups, self.targets, options._replace(priority=0), has_dedup_ids)
 
 
-BACK = RoutePlan(())
-"""No queue takes the messages, and their publisher wants to know."""
+RETURN_PLAN = RoutePlan(())
+"""The plan of mandatory messages that no queue takes."""
 
 
 class ReplyPlan(RoutePlan):
-    """The way to a client that waits for a reply. Such ways are too many to be kept, and soon lead nowhere."""
+    """The route of a direct reply. These are too many to be cached, and short-lived."""
 
     __slots__ = ()
 
 
-class Use:
-    """A plan as it is used from one exchange.
+class CacheEntry:
+    """A cached plan with its exchange and its hit count.
 
     Attributes:
-        count: messages that went by it and are not accounted for yet.
+        count: messages that went by it and are not in the node's counters yet.
     """
 
     __slots__ = ("count", "exchange", "plan")
@@ -126,20 +130,20 @@ Account = Callable[[str, frozenset[int], int], None]
 
 
 class PlanCache:
-    """The plans of one user in one vhost. Args: account: hears what was published by them."""
+    """The plans of one user in one vhost. Args: account: gets the counts of published messages."""
 
-    __slots__ = ("_account", "_by_key", "_by_way", "_version")
+    __slots__ = ("_account", "_by_key", "_by_route", "_version")
 
     def __init__(self, account: Account = lambda _exchange, _uids, _count: None) -> None:
         self._account = account
         self._version = -1
-        self._by_key: dict[Hashable, Use] = {}
-        self._by_way: dict[Way, RoutePlan] = {}
+        self._by_key: dict[Hashable, CacheEntry] = {}
+        self._by_route: dict[Route, RoutePlan] = {}
 
-    def known(self, version: int) -> dict[Hashable, Use]:
-        """The plans made under this version of the routes. Whoever sends messages by one counts them there.
+    def known(self, version: int) -> dict[Hashable, CacheEntry]:
+        """The entries for this version of the routes. The caller counts its messages in the entry that it uses.
 
-        Those of plain messages are found by the arguments of basic.publish as they came.
+        Those of plain messages have the encoded destination as their key.
         """
         if version != self._version:
             self.clear()
@@ -147,42 +151,41 @@ class PlanCache:
         return self._by_key
 
     def clear(self) -> None:
-        """Find every way anew."""
         self.account()
         self._by_key.clear()
-        self._by_way.clear()
+        self._by_route.clear()
 
     def account(self) -> None:
-        """Account for all that was counted at the plans."""
-        for use in self._by_key.values():
-            if use.count:
-                self._account(use.exchange, use.plan.uids, use.count)
-                use.count = 0
+        """Flush the hit counts to the node's counters."""
+        for entry in self._by_key.values():
+            if entry.count:
+                self._account(entry.exchange, entry.plan.uids, entry.count)
+                entry.count = 0
 
     def sent(self, exchange: str, plan: RoutePlan, count: int) -> None:
-        """Account for messages that went by a plan which was not known."""
+        """Count messages whose plan was not cached."""
         self._account(exchange, frozenset() if isinstance(plan, ReplyPlan) else plan.uids, count)
 
     def keep(self, key: Hashable, exchange: str, plan: RoutePlan) -> None:
-        """Remember a plan until the routes change."""
+        """Cache a plan until the routes change."""
         if isinstance(plan, ReplyPlan):
             return
         if len(self._by_key) >= PLANS_MAX:
             self.account()
             self._by_key.clear()
-        self._by_key[key] = Use(exchange, plan)
+        self._by_key[key] = CacheEntry(exchange, plan)
 
     def to(self, records: "Sequence[QueueRecord]") -> RoutePlan:
         """The plan that leads to these queues."""
         by_group: dict[int, list[int]] = {}
         for record in records:
             by_group.setdefault(record.group, []).append(record.uid)
-        way = tuple([(group, tuple(uids)) for group, uids in by_group.items()])
-        plan = self._by_way.get(way)
+        route = tuple([(group, tuple(uids)) for group, uids in by_group.items()])
+        plan = self._by_route.get(route)
         if plan is None:
-            if len(self._by_way) >= PLANS_MAX:
+            if len(self._by_route) >= PLANS_MAX:
                 self.clear()
-            plan = self._by_way[way] = RoutePlan(way, records)
+            plan = self._by_route[route] = RoutePlan(route, records)
         return plan
 
 
@@ -190,7 +193,6 @@ class ExpiringPlanCache(PlanCache):
     """The plans of a client with a token. When it has expired, each message is checked, and refused.
 
     Args:
-        now_ms: tells the time.
         ends_ms: when the token expires.
     """
 
@@ -201,8 +203,8 @@ class ExpiringPlanCache(PlanCache):
         self._now_ms = now_ms
         self._ends_ms = ends_ms
 
-    def known(self, version: int) -> dict[Hashable, Use]:
-        """As for others, but nothing is known any more when the token has expired."""
+    def known(self, version: int) -> dict[Hashable, CacheEntry]:
+        """Always empty once the token has expired."""
         if self._now_ms() >= self._ends_ms:
             self.clear()
         return super().known(version)

@@ -112,7 +112,7 @@ def test_workers_stay_busy_while_the_publisher_waits_for_them(
     done = sum(worker.count for worker in workers)
     busy_ms, waiting_ms = [count * JOB_MS / len(workers) for count in (done - before, publisher.count - done)]
     assert busy_ms > 0.85 * MEASURED_MS
-    assert waiting_ms < consumer_lag.AIM_MS_MAX
+    assert waiting_ms < consumer_lag.TARGET_DELAY_MS_MAX
 
 
 def test_node_may_be_a_spare_member_again_when_its_publisher_has_gone() -> None:

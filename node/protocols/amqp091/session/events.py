@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from node.broker.events import ACTOR, Event, pid, table_terms
 from node.config.addresses import Address
 from node.limits import NAME_BYTES_MAX
-from node.session.ports import WRONG
+from node.session.ports import BAD_CREDENTIALS
 
 if TYPE_CHECKING:
     from node.protocols.amqp091.connection.connection import Connection
@@ -29,7 +29,7 @@ def login_checked(session: "ClientSession", amqp: "Connection", rejection: str |
         "connection_type": "network",
     }
     if rejection is not None:
-        error = f"user '{user}' - {'invalid credentials' if rejection == WRONG else rejection}"
+        error = f"user '{user}' - {'invalid credentials' if rejection == BAD_CREDENTIALS else rejection}"
         headers["error"] = [ord(character) for character in error]  # an Erlang string is a list of numbers
     key = "user.authentication.success" if rejection is None else "user.authentication.failure"
     session.context.events.publish(Event(key, headers))

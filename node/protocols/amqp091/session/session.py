@@ -108,10 +108,10 @@ class AmqpSession(ClientSession):
                 if kind is Publish:
                     self.context.pressure.charge(self, charged_bytes(event.runs))  # type: ignore[union-attr]
                 else:
-                    self.streak = None
+                    self.bulk_detector = None
                 channel.handle(event)  # type: ignore[arg-type]
             else:
-                self.streak = None
+                self.bulk_detector = None
                 self._control(event)
         if self.conn not in self.context.dirty and self.amqp.has_output:
             self.touch()

@@ -7,7 +7,7 @@ from urllib.parse import quote
 import pytest
 
 from node.management.api.responses import server_sent_events
-from node.session.ports import WRONG
+from node.session.ports import BAD_CREDENTIALS
 from node.session.token_scopes import Identity
 from tests.management.api.client import Asking
 
@@ -71,7 +71,7 @@ def test_csv_cannot_be_watched(ask: Asking) -> None:
 def test_stream_ends_when_the_login_is_no_longer_valid(ask: Asking, monkeypatch: pytest.MonkeyPatch) -> None:
     """Its reader asks for a new one, and is refused."""
     monkeypatch.setattr(server_sent_events, "STREAM_S", 60)
-    answers = iter([Identity("guest"), Identity("guest"), WRONG])
+    answers = iter([Identity("guest"), Identity("guest"), BAD_CREDENTIALS])
 
     async def identify(_user: str, _password: str, _address: str) -> Identity | str:
         return next(answers)
