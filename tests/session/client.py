@@ -15,7 +15,7 @@ M = TypeVar("M", bound=Method)
 
 
 class Received(NamedTuple):
-    """What the broker said: on a channel, a method, and the body and the content header where it has content."""
+    """What the broker sent: on a channel, a method, and the body and the content header where it has content."""
 
     channel: int
     method: Any
@@ -69,13 +69,13 @@ class Client:
         return self
 
     def open(self, channel: int = 1) -> "Client":
-        """Open a channel and forget what was received so far."""
+        """Open a channel and discard what was received so far."""
         self.send(channel, methods.ChannelOpen())
         self.received.clear()
         return self
 
     def call(self, method: Method, answer: type[M], channel: int = 1) -> M:
-        """Send a method; the last thing received must be the answer to it."""
+        """Send a method; the last method received must be the reply to it."""
         self.send(channel, method)
         assert self.received, f"no answer to {method}"
         last = self.received.pop()

@@ -17,10 +17,10 @@ from node.broker.queues.machine import QueueMachine
 from node.broker.queues.transient import TransientQueueMachine
 from node.protocols.amqp091.session.session import AmqpSession
 from node.session.context import SessionOptions
-from node.session.flow_control.output_budget import AHEAD_BYTES_MAX
+from node.session.flow_control.output_budget import UNREAD_BYTES_MAX
 from node.session.frontend import Frontend
 from node.session.ports import (
-    WRONG,
+    BAD_CREDENTIALS,
     Abort,
     CheckLogin,
     Close,
@@ -40,7 +40,7 @@ HEADER_BYTES = 18
 
 
 class Loopback:
-    """Implements `node.session.ports.NodePort` and the shell's duties."""
+    """Implements `node.session.ports.NodePort` and the shell's part."""
 
     def __init__(self, **bounds: Any) -> None:
         self.node_id = NODE
@@ -53,28 +53,30 @@ class Loopback:
         self.other_memory = TransientQueueMachine(OTHER_NODE)
         self.entries: dict[tuple[int, int], bytes] = {}
         self.held: dict[int, None] = {}
-        self.damaged: dict[int, type[Exception]] = {}  # groups whose entries cannot be read, and what is said
-        self.patient = 0  # of these, commands that nobody waits for
+        self.damaged: dict[
+            int, type[Exception]
+        ] = {}  # groups whose entries cannot be read, and the exception
+        self.deferred = 0  # of these, commands that nobody waits for
         self.submitted = 0
         self.commands: list[tuple[int, bytes]] = []  # of this node: group, command
         self._indexes: dict[int, int] = {}
         self._waiting: dict[int, list[tuple[int, tuple[bytes, ...]]]] = {}
         self._barriers: list[int] = []
-        self._asked: list[tuple[int, int, int]] = []  # group, uid, ticket
+        self._queries: list[tuple[int, int, int]] = []  # group, uid, request id
         self._now_ms = 1000
         self._ids = 0
         self._conns = 0
         self.frontend = Frontend(SessionOptions(**bounds), self)
         self.clients: dict[int, Client] = {}
         self.faults: list[Fault] = []  # for the log
-        self.tokens: dict[str, Identity | str] = {}  # what is said of them
+        self.tokens: dict[str, Identity | str] = {}  # the result of checking them
 
     # NodePort
 
     def submit(self, group: int, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:
         """Queue a command of this node."""
         self.submitted += 1
-        self.patient += is_deferred
+        self.deferred += is_deferred
         self.commands.append((group, b"".join(parts)))
         assert self.has_group(group)
         self._waiting.setdefault(group, []).append((NODE, parts))
@@ -98,7 +100,7 @@ class Loopback:
     def query_queue(self, group: int, uid: int, request_id: int) -> None:
         """Answered when all that was submitted before is applied."""
         if group <= SHARDS:
-            self._asked.append((group, uid, request_id))
+            self._queries.append((group, uid, request_id))
         else:
             self.submit(group, commands.probe(request_id, uid))
 
@@ -116,7 +118,7 @@ class Loopback:
         self._barriers.append(request_id)
 
     def subscribe_metadata(self, *, is_needed: bool) -> None:
-        """Whether it was said last that somebody routes."""
+        """The last value of `subscribe_metadata`."""
         self.metadata.is_needed = is_needed
 
     def entry_data(self, group: int, index: int) -> bytes:
@@ -169,7 +171,7 @@ class Loopback:
     # The shell
 
     def connect(self, *, loopback: bool = True) -> Client:
-        """A new socket; nothing has been said on it."""
+        """A new socket; nothing has been sent on it."""
         self._conns += 1
         client = Client(self._conns, self._receive)
         self.clients[client.conn] = client
@@ -186,7 +188,7 @@ class Loopback:
         """Let time pass."""
         self._now_ms += time_ms
         self.frontend.tick()
-        self._tell_flows()
+        self._report_flows()
         self.frontend.lag_control.tick(self._now_ms)
         for group, machine in self.machines.items():
             if 0 < machine.due_ts <= self._now_ms:
@@ -200,16 +202,16 @@ class Loopback:
 
     def writable(self, client: Client, *, is_writable: bool) -> None:
         """The socket's buffer is full, or is not."""
-        self.frontend.unread(client.conn, 0 if is_writable else AHEAD_BYTES_MAX + 1)
+        self.frontend.unread(client.conn, 0 if is_writable else UNREAD_BYTES_MAX + 1)
         self.run()
 
     def run(self) -> None:
         """Turns until nothing moves."""
         while self._apply() or self._answer() or self._output():
             pass
-        self._forward_letters()
+        self._forward_dead_letters()
 
-    def _forward_letters(self) -> None:
+    def _forward_dead_letters(self) -> None:
         """What the leader's node does for dead letters."""
         before = (self.submitted, len(self._barriers))
         for group, machine in self.machines.items():
@@ -237,21 +239,21 @@ class Loopback:
                 machine = self.machines.get(group, self.metadata)
                 self.entries[group, index] = data
                 effects = machine.apply(meta, data, HEADER_BYTES)
-                self._tell(group, effects)
-                self._drop_memory_queues(effects)
+                self._dispatch_effects(group, effects)
+                self._drop_transient_queues(effects)
                 for dead in machine.take_dead():
                     del self.entries[group, dead]
                 if index not in machine.live():
                     self.entries.pop((group, index), None)
         if self.frontend.lag_control.controlled_uids:
-            self._tell_flows()
+            self._report_flows()
         return bool(groups)
 
-    def _tell_flows(self) -> None:
+    def _report_flows(self) -> None:
         for machine in self.machines.values():
             self.frontend.lag_control.observe(machine.take_flows())
 
-    def _tell(self, group: int, effects: Sequence[object]) -> None:
+    def _dispatch_effects(self, group: int, effects: Sequence[object]) -> None:
         self.frontend.on_effects(group, effects)
 
     def _apply_elsewhere(self, meta: Meta, data: bytes, parts: tuple[bytes, ...]) -> None:
@@ -264,7 +266,7 @@ class Loopback:
         replies = [Reply(request_id, 0) for request_id in commands.request_ids(parts)]
         self.frontend.on_effects(TRANSIENT_GROUP + OTHER_NODE, replies)
 
-    def _drop_memory_queues(self, effects: Sequence[object]) -> None:
+    def _drop_transient_queues(self, effects: Sequence[object]) -> None:
         for effect in effects:
             if isinstance(effect, QueueDeleted) and effect.reason is not QueueEnd.DELETED:
                 uid = effect.record.uid
@@ -272,12 +274,12 @@ class Loopback:
                 self.submit(effect.record.group, delete)
 
     def _answer(self) -> bool:
-        """Pass barriers, and tell of the queues that were asked for."""
+        """Pass barriers, and answer the queries for queues."""
         passed: list[int] = []
         if METADATA_GROUP not in self.held:
             passed, self._barriers = self._barriers, []
-        asked = [question for question in self._asked if question[0] not in self.held]
-        self._asked = [question for question in self._asked if question[0] in self.held]
+        asked = [question for question in self._queries if question[0] not in self.held]
+        self._queries = [question for question in self._queries if question[0] in self.held]
         for request_id in passed:
             self.frontend.on_barrier(request_id)
         for group, uid, request_id in asked:
@@ -312,6 +314,6 @@ class Loopback:
                     self.faults.append(output)
                 case CheckLogin(conn, _, user, password, _):
                     is_right = password == user and self.metadata.accounts.user(user) is not None
-                    answer = Identity(user) if is_right else WRONG
+                    answer = Identity(user) if is_right else BAD_CREDENTIALS
                     self.frontend.login_result(conn, self.tokens.get(password, answer))
         return bool(outputs) or self.frontend.has_work

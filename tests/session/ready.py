@@ -16,12 +16,12 @@ def ready(broker: Loopback, *capabilities: str) -> Client:
 
 
 def ready_count(client: Client) -> int:
-    """The ready messages in q, as a watching client is told."""
+    """The ready messages in q, as a passive declare reports them."""
     return client.call(m.QueueDeclare(queue="q", passive=True), m.QueueDeclareOk, channel=9).message_count
 
 
 def watched(broker: Loopback) -> Client:
-    """A client on channel 9 that looks on."""
+    """A client on channel 9 that only observes."""
     return broker.connect().login().open(9)
 
 

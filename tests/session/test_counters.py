@@ -9,7 +9,7 @@ from tests.session.loopback import Loopback
 from tests.session.ready import ready
 
 
-def _told(traffic: Traffic) -> dict[str, int]:
+def _totals(traffic: Traffic) -> dict[str, int]:
     return {kind: count for kind, (count, _) in traffic.counted(0).items()}
 
 
@@ -34,12 +34,12 @@ def test_publishes_are_counted_for_all_that_they_concern() -> None:
     client.publish("q", b"d", exchange="amq.fanout")
     client.publish("q", b"e", exchange="amq.fanout", mandatory=True)
     counters = broker.frontend.counters
-    assert _told(counters.queues[_uid(broker)]) == {"publish": 3}
-    assert _told(counters.exchanges["/", ""]) == {"publish": 3, "publish_out": 3}
-    assert _told(counters.exchanges["/", "amq.fanout"]) == {"publish": 2}
+    assert _totals(counters.queues[_uid(broker)]) == {"publish": 3}
+    assert _totals(counters.exchanges["/", ""]) == {"publish": 3, "publish_out": 3}
+    assert _totals(counters.exchanges["/", "amq.fanout"]) == {"publish": 2}
     unroutable = {"drop_unroutable": 1, "return_unroutable": 1}
     published = {"publish": 5, "publish_out": 3, "publish_confirm": 5, "confirm": 5}
-    assert _told(counters.vhosts["/"]) == {**published, **unroutable}
+    assert _totals(counters.vhosts["/"]) == {**published, **unroutable}
     (row,) = broker.frontend.sessions()[0].rows("channels")
     assert {kind: count for kind, (count, _) in row["traffic"].items()} == {
         "publish": 5,
@@ -57,7 +57,7 @@ def test_deliveries_are_counted_by_their_kind() -> None:
     client.send(1, m.BasicAck(delivery_tag=2, multiple=True), m.BasicNack(delivery_tag=3, requeue=True))
     client.send(1, m.BasicReject(delivery_tag=4, requeue=False))
     traffic = broker.frontend.counters.queues[_uid(broker)]
-    assert _told(traffic) == {"publish": 4, "deliver": 5, "redeliver": 1, "ack": 2}
+    assert _totals(traffic) == {"publish": 4, "deliver": 5, "redeliver": 1, "ack": 2}
 
 
 def test_single_messages_are_counted_and_so_are_their_acks() -> None:
@@ -67,7 +67,7 @@ def test_single_messages_are_counted_and_so_are_their_acks() -> None:
     client.send(1, m.BasicGet(queue="q"), m.BasicGet(queue="q", no_ack=True), m.BasicGet(queue="q"))
     client.send(1, m.BasicAck(delivery_tag=1))
     counted = {"publish": 2, "get": 1, "get_no_ack": 1, "get_empty": 1, "ack": 1}
-    assert _told(broker.frontend.counters.queues[_uid(broker)]) == counted
+    assert _totals(broker.frontend.counters.queues[_uid(broker)]) == counted
 
 
 def test_rate_is_that_of_the_last_seconds() -> None:
@@ -86,7 +86,7 @@ def test_rate_is_that_of_the_last_seconds() -> None:
     assert rates[29] == 0
 
 
-def test_counters_of_what_is_gone_are_forgotten() -> None:
+def test_counters_of_deleted_entities_are_dropped() -> None:
     """Queues come and go for years; what the vhost has counted stays."""
     broker = Loopback()
     client = ready(broker)

@@ -47,7 +47,7 @@ def _reject(client: Client, queue: str = SOURCE) -> None:
     client.send(1, m.BasicReject(delivery_tag=got.method.delivery_tag, requeue=False))
 
 
-def test_rejected_message_is_told_why_where_and_how_it_came() -> None:
+def test_rejected_message_gets_x_death_with_reason_queue_and_route() -> None:
     """x-death and its neighbours; the rest of the message is as it was."""
     broker = Loopback()
     client = _open(broker, {"x-dead-letter-exchange": "dead", "x-dead-letter-routing-key": TARGET}, TARGET)
@@ -77,7 +77,7 @@ def test_rejected_message_is_told_why_where_and_how_it_came() -> None:
     assert _get(client, SOURCE) is None
 
 
-def test_expired_message_loses_its_expiration_and_says_what_it_was() -> None:
+def test_expired_message_loses_its_expiration_and_records_it_in_x_death() -> None:
     """Lest it expire again in the next queue."""
     broker = Loopback()
     client = _open(broker, {"x-dead-letter-exchange": "dead", "x-dead-letter-routing-key": TARGET}, TARGET)
@@ -95,7 +95,7 @@ def test_expired_message_loses_its_expiration_and_says_what_it_was() -> None:
 
 
 def test_without_a_key_of_its_own_the_message_keeps_its_keys() -> None:
-    """Those in CC too; they route the letter as they routed the message."""
+    """Those in CC too; they route the dead letter as they routed the message."""
     broker = Loopback()
     client = _open(broker, {"x-dead-letter-exchange": "dead"}, "one", "two")
     client.call(m.ExchangeDeclare(exchange="in", type="fanout"), m.ExchangeDeclareOk)
@@ -110,7 +110,7 @@ def test_without_a_key_of_its_own_the_message_keeps_its_keys() -> None:
         assert headers["x-death"][0]["routing-keys"] == ["one", "two"]
 
 
-def test_letter_says_the_beginning_of_a_key_that_is_too_long() -> None:
+def test_dead_letter_truncates_a_routing_key_that_is_too_long() -> None:
     """A queue may be declared with a longer key than a message can have."""
     broker = Loopback()
     key = "k" + 150 * "é"
@@ -121,7 +121,7 @@ def test_letter_says_the_beginning_of_a_key_that_is_too_long() -> None:
     assert _got(client, TARGET).method.routing_key == "k" + 127 * "é"
 
 
-def test_letter_is_dropped_when_no_exchange_can_have_the_name() -> None:
+def test_dead_letter_is_dropped_when_no_exchange_can_have_the_name() -> None:
     """The name of the dead letter exchange may be longer than any exchange's."""
     broker = Loopback()
     client = _open(broker, {"x-dead-letter-exchange": 300 * "x"}, TARGET)
@@ -171,7 +171,7 @@ def test_cycle_without_a_rejection_ends() -> None:
 
 
 def test_x_death_of_a_client_is_not_believed() -> None:
-    """RabbitMQ 4: a republished message with the header of its earlier life is no cycle, and starts anew."""
+    """RabbitMQ 4: a republished message with the header of its earlier life is no cycle, and starts over."""
     broker = Loopback()
     client = _open(broker, {"x-dead-letter-exchange": "dead", "x-dead-letter-routing-key": TARGET}, TARGET)
     forged = [{"queue": TARGET, "reason": "expired", "count": 7}, "nonsense"]
@@ -181,7 +181,7 @@ def test_x_death_of_a_client_is_not_believed() -> None:
     assert [(death["queue"], death["count"]) for death in headers["x-death"]] == [(SOURCE, 1)]
 
 
-def test_letter_without_a_queue_is_dropped_or_waits_as_the_strategy_says() -> None:
+def test_dead_letter_without_a_queue_is_dropped_or_waits_as_the_strategy_says() -> None:
     """At-least-once keeps it until somebody binds a queue."""
     broker = Loopback()
     arguments = {"x-dead-letter-exchange": "dead", "x-dead-letter-routing-key": TARGET}
@@ -201,7 +201,7 @@ def test_letter_without_a_queue_is_dropped_or_waits_as_the_strategy_says() -> No
 
 
 def test_a_binding_made_elsewhere_a_moment_ago_is_not_missed() -> None:
-    """Before a letter is dropped this node makes sure that it knows all bindings."""
+    """Before a dead letter is dropped this node makes sure that it knows all bindings."""
     broker = Loopback()
     client = _open(broker, {"x-dead-letter-exchange": "dead", "x-dead-letter-routing-key": "new"}, TARGET)
     client.publish(SOURCE, b"x")
@@ -214,7 +214,7 @@ def test_a_binding_made_elsewhere_a_moment_ago_is_not_missed() -> None:
     assert _got(client, TARGET).body == b"x"
 
 
-def test_letters_refused_by_a_full_queue_come_when_there_is_room_and_once() -> None:
+def test_dead_letters_refused_by_a_full_queue_arrive_once_when_it_has_capacity() -> None:
     """At-least-once: those that were taken do not come again with those that were not."""
     broker = Loopback()
     client = _open(
@@ -240,7 +240,7 @@ def test_letters_refused_by_a_full_queue_come_when_there_is_room_and_once() -> N
 
 
 def test_new_leader_sends_again_and_nothing_comes_twice() -> None:
-    """What was under way when the leader went is sent once more, under the same numbers."""
+    """What was in flight when the leader went is sent once more, under the same numbers."""
     broker = Loopback()
     client = _open(broker, {"x-dead-letter-exchange": "dead", "x-dead-letter-routing-key": TARGET}, TARGET)
     client.publish(SOURCE, *[b"%d" % number for number in range(20)])
@@ -262,7 +262,7 @@ def test_new_leader_sends_again_and_nothing_comes_twice() -> None:
     assert not any(machine.live() for machine in broker.machines.values())
 
 
-def test_deleted_queue_takes_its_letters_along() -> None:
+def test_deleted_queue_takes_its_dead_letters_along() -> None:
     """They wait for a binding that nobody makes."""
     broker = Loopback()
     client = _open(
@@ -277,7 +277,7 @@ def test_deleted_queue_takes_its_letters_along() -> None:
     assert not any(machine.live() for machine in broker.machines.values())
 
 
-def test_redelivery_says_how_often_it_failed() -> None:
+def test_redelivery_has_its_delivery_count() -> None:
     """x-delivery-count on quorum queues, as RabbitMQ has it; the client's own headers stay."""
     broker = Loopback()
     client = _open(broker, {"x-queue-type": "quorum"})
@@ -306,7 +306,7 @@ def test_recover_counts_as_a_failed_delivery() -> None:
     assert client.take_methods() == [m.BasicRecoverOk()], "dead"
 
 
-def test_letters_wait_while_the_metadata_knows_no_exchange_for_them() -> None:
+def test_dead_letters_wait_while_the_metadata_knows_no_exchange_for_them() -> None:
     """x-dead-letter-exchange changed a moment ago: one of the two groups has not heard of it yet."""
     broker = Loopback()
     client = _open(broker, {}, TARGET)
@@ -334,7 +334,7 @@ def test_letters_wait_while_the_metadata_knows_no_exchange_for_them() -> None:
 @pytest.mark.parametrize(
     "more", [[], ["k" * 300, "", LongstrBytes(b"\xff"), 5] + [f"key {n}" for n in range(600)]]
 )
-def test_letter_is_routed_by_its_bcc_keys_which_nobody_sees(more: list[Any]) -> None:
+def test_dead_letter_is_routed_by_its_bcc_keys_which_nobody_sees(more: list[Any]) -> None:
     """docs/dlx: all routing keys count, and x-death names those of CC but not those of BCC."""
     client = _open(Loopback(), {"x-dead-letter-exchange": "dead"}, "copy", "blind", "other")
     client.call(m.QueueBind(queue=SOURCE, exchange="amq.fanout"), m.QueueBindOk)

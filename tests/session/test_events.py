@@ -235,7 +235,7 @@ def test_events_hold_no_password_and_no_hash() -> None:
 
 
 @pytest.mark.parametrize("value", ["x" * 5000, 1 << 70, {"n" * 300: 1}, "\ud800"], ids=range(4))
-def test_header_that_cannot_be_carried_is_named_instead(value: object) -> None:
+def test_header_that_cannot_be_encoded_is_named_instead(value: object) -> None:
     audit = Audit("parameter.set")
     audit.change(changes.set_parameter(0, "", "", "g", value))
     ((_, headers),) = audit.take()

@@ -1,4 +1,4 @@
-"""A node hears of changes of the metadata at once while somebody routes there, and nobody routes before it has."""
+"""A node is subscribed to the metadata while somebody routes there, and nobody routes before it is current."""
 
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
@@ -11,11 +11,11 @@ from tests.session.ready import ready, ready_count, watched
 
 def _leave(client: Client) -> None:
     client.send(0, m.ConnectionClose(reply_code=200))
-    assert [type(said) for said in client.take_methods()] == [m.ConnectionCloseOk]
+    assert [type(method) for method in client.take_methods()] == [m.ConnectionCloseOk]
 
 
-def test_changes_are_told_at_once_until_the_last_client_has_left_for_long() -> None:
-    """And the next one waits until all is told that was committed before it came."""
+def test_node_stays_subscribed_until_the_last_client_has_left_for_long() -> None:
+    """And the next one waits until all is applied that was committed before it came."""
     broker = Loopback()
     assert not broker.metadata.serves()
     client = watched(broker)
@@ -31,11 +31,11 @@ def test_changes_are_told_at_once_until_the_last_client_has_left_for_long() -> N
     broker.tick(2000)
     assert not broker.metadata.serves()
     late = broker.connect().login()
-    assert [type(said) for said in late.take_methods()] == [m.ConnectionStart]
+    assert [type(method) for method in late.take_methods()] == [m.ConnectionStart]
     assert broker.metadata.serves()
     del broker.held[METADATA_GROUP]
     broker.run()
-    assert [type(said) for said in late.take_methods()] == [m.ConnectionTune, m.ConnectionOpenOk]
+    assert [type(method) for method in late.take_methods()] == [m.ConnectionTune, m.ConnectionOpenOk]
 
 
 def test_dead_letters_are_routed_by_current_metadata() -> None:
@@ -66,13 +66,13 @@ def test_dead_letters_are_routed_by_current_metadata() -> None:
 
 
 def test_user_who_was_added_on_another_node_can_log_in_at_once() -> None:
-    """This node has not heard of the user yet, because nobody used it."""
+    """This node does not know the user yet, because nobody used it."""
     broker = Loopback()
     broker.held[METADATA_GROUP] = None
     early = broker.connect().login(user="u")
     broker.submit_elsewhere(0, changes.add_user(0, "u", b"", b""))
     broker.submit_elsewhere(0, changes.set_permissions(0, "u", "/", "", "", ""))
-    assert [type(said) for said in early.take_methods()] == [m.ConnectionStart]
+    assert [type(method) for method in early.take_methods()] == [m.ConnectionStart]
     del broker.held[METADATA_GROUP]
     broker.run()
-    assert [type(said) for said in early.take_methods()] == [m.ConnectionTune, m.ConnectionOpenOk]
+    assert [type(method) for method in early.take_methods()] == [m.ConnectionTune, m.ConnectionOpenOk]

@@ -1,4 +1,4 @@
-"""Who waits for a time is looked at when that time has come, and costs nothing before."""
+"""A timer fires when it is due, and costs nothing before."""
 
 import sys
 from types import FrameType
@@ -10,14 +10,14 @@ from tests.session.ready import watched
 
 
 class Bell:
-    """Notes when it was looked at."""
+    """Records when its timer fired."""
 
     def __init__(self) -> None:
         self.timer_due_ms = NEVER_MS
-        self.looks: list[int] = []
+        self.fired_ms: list[int] = []
 
     def on_timer(self, now_ms: int) -> None:
-        self.looks.append(now_ms)
+        self.fired_ms.append(now_ms)
 
 
 def _pass(broker: Loopback, timers: Timers, until_ms: int) -> None:
@@ -31,7 +31,7 @@ def test_timer_rings_once_and_never_early() -> None:
     timers = Timers(broker)
     timers.at(1501, bell)
     _pass(broker, timers, 3000)
-    assert bell.looks == [1550]
+    assert bell.fired_ms == [1550]
 
 
 def test_timer_keeps_the_earliest_of_its_times() -> None:
@@ -40,7 +40,7 @@ def test_timer_keeps_the_earliest_of_its_times() -> None:
     for due_ms in (1800, 1300, 2500):
         timers.at(due_ms, bell)
     _pass(broker, timers, 3000)
-    assert bell.looks == [1300]
+    assert bell.fired_ms == [1300]
 
 
 def test_dropped_timer_does_not_ring() -> None:
@@ -49,7 +49,7 @@ def test_dropped_timer_does_not_ring() -> None:
     timers.after(500, bell)
     timers.drop(bell)
     _pass(broker, timers, 3000)
-    assert bell.looks == []
+    assert bell.fired_ms == []
 
 
 def _calls_of_idle_seconds(connections: int) -> int:
@@ -76,5 +76,5 @@ def _calls_of_idle_seconds(connections: int) -> int:
 
 
 def test_idle_connections_cost_nothing_until_a_heartbeat_is_due() -> None:
-    """No tick goes through all connections: a node may have 100,000 that say nothing."""
+    """No tick goes through all connections: a node may have 100,000 idle ones."""
     assert _calls_of_idle_seconds(50) == _calls_of_idle_seconds(1)

@@ -1,4 +1,6 @@
-"""Clients that log in with a token: it says what they may do, until it expires, and the next one goes on from there."""
+"""Clients that log in with a token: it decides what they may do, until it expires, and the next one goes on from
+there.
+"""
 
 import pytest
 
@@ -47,7 +49,7 @@ def refusal(client: Client) -> str:
         (m.QueueBind(queue="anna.1", exchange="amq.direct", routing_key="b"), ""),
     ],
 )
-def test_scopes_say_what_a_client_may_do(method: m.Method, refused: str) -> None:
+def test_scopes_decide_what_a_client_may_do(method: m.Method, refused: str) -> None:
     """The user is in no table of the cluster. Errors are the same as for other users."""
     broker = broker_for(
         "read:%2F/q", "configure:*/anna.*", "write:*/anna.*", "read:*/amq.topic/a.*", "read:*/amq.direct"
@@ -102,7 +104,7 @@ def test_next_token_renews_an_expired_one() -> None:
     [(NEXT, "its token has expired"), (NEXT, identity("read:*/*", user="eve")), ("anna", Identity("anna"))],
 )
 def test_wrong_secret_ends_the_connection(secret: str, answer: Identity | str) -> None:
-    """A token that is refused, or another user's. A password is not even looked at."""
+    """A token that is refused, or another user's. A password is not even checked."""
     broker = broker_for("read:*/*")
     broker.tokens[secret] = answer
     client = broker.connect().login(user=TOKEN).open()
@@ -151,12 +153,12 @@ def test_nothing_of_a_token_remains_when_its_client_has_gone() -> None:
     client = broker.connect().login(user=TOKEN).open()
     client.write(PUBLISH)
     broker.lose(client)
-    assert broker.frontend._context._lent == {}
+    assert broker.frontend._context._token_plans == {}
     assert "anna" not in str(broker.frontend._context._plans.keys())
 
 
 @pytest.mark.parametrize(("user", "is_let_in"), [("anna", True), ("guest", False)])
-def test_name_in_the_token_says_whether_a_client_may_come_from_afar(user: str, is_let_in: bool) -> None:
+def test_user_in_the_token_decides_the_loopback_restriction(user: str, is_let_in: bool) -> None:
     """The name that the client gives does not count. Many give guest, because their library does."""
     broker = broker_for()
     broker.tokens[TOKEN] = identity("read:*/*", user=user)

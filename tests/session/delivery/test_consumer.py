@@ -105,7 +105,7 @@ def test_ended_consumer_stays_ended() -> None:
     assert ready_count(watched(broker)) == 1
 
 
-def test_writer_hears_that_the_queue_is_gone() -> None:
+def test_writer_is_notified_that_the_queue_is_gone() -> None:
     broker = Loopback()
     client = ready(broker)
     writer = Notes(_session(broker))

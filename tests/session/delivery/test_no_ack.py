@@ -1,4 +1,4 @@
-"""Consumers without acks: what is written to their sockets is settled, in ranges and with little haste."""
+"""Consumers without acks: what is written to their sockets is settled, in batched ranges."""
 
 import pytest
 
@@ -27,7 +27,7 @@ def test_deliveries_without_acks_are_settled_together_at_the_next_tick() -> None
 
 
 def test_a_small_window_without_acks_opens_without_a_tick(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The session and the machine mean the same window, half of which is news to the group."""
+    """The session and the machine mean the same window, and the acks for half of it are submitted at once."""
     monkeypatch.setattr(commands, "NO_ACK_WINDOW", 1)
     client = ready(Loopback())
     client.call(m.BasicConsume(queue="q", no_ack=True), m.BasicConsumeOk)
@@ -37,7 +37,7 @@ def test_a_small_window_without_acks_opens_without_a_tick(monkeypatch: pytest.Mo
 
 @pytest.mark.parametrize("end", ["cancel", "close the channel", "lose the connection"])
 def test_what_was_sent_without_acks_does_not_come_back_when_its_consumer_ends(end: str) -> None:
-    """It was settled when it was written, whether or not the group had been told."""
+    """It was settled when it was written, whether or not that had been submitted to the group."""
     broker = Loopback()
     client, watch = ready(broker), watched(broker)
     client.call(m.BasicConsume(queue="q", consumer_tag="t", no_ack=True), m.BasicConsumeOk)

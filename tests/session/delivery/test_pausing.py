@@ -1,4 +1,4 @@
-"""A paused queue: its clients get nothing, and their nodes give back all that was not sent."""
+"""A paused queue: its clients get nothing, and their nodes return all that was not sent."""
 
 from typing import Any
 
@@ -24,7 +24,7 @@ def bodies(client: Client) -> list[Any]:
 
 
 def test_client_that_acks_gets_nothing_of_a_paused_queue() -> None:
-    """Messages that lay ahead of it go back, and come again in their order."""
+    """Its read-ahead goes back, and comes again in order."""
     broker = Loopback()
     client = ready(broker)
     client.call(m.BasicQos(prefetch_count=2), m.BasicQosOk)
@@ -59,7 +59,7 @@ def test_messages_that_wait_for_the_socket_go_back(no_ack: bool) -> None:
 
 
 def test_basic_get_finds_nothing_in_a_paused_queue() -> None:
-    """This holds as well if messages lay ahead of the client."""
+    """This holds as well if messages were read ahead for the client."""
     broker = Loopback()
     client = ready(broker)
     client.publish("q", *[b"x"] * 9)

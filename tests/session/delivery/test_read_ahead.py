@@ -1,4 +1,4 @@
-"""How many messages lie ahead of a consumer, for how long, and in which order they come after they went back."""
+"""How many messages are read ahead for a consumer, for how long, and in which order they come after they went back."""
 
 from typing import Any
 
@@ -10,7 +10,7 @@ from node.broker.queues import engine
 from node.broker.queues.read_ahead import TIMEOUT_MS_MIN
 from node.protocols.amqp091.wire import methods as m
 from tests.session.client import Client
-from tests.session.delivery.test_read_ahead_delivery import ahead_count
+from tests.session.delivery.test_read_ahead_delivery import total_read_ahead
 from tests.session.loopback import Loopback
 
 TICK_MS = 50
@@ -68,7 +68,7 @@ def test_limit_of_stored_bytes_allows_read_ahead() -> None:
     broker.submit(0, changes.set_limits(0, Scope.VHOST, "/", {"max-stored-bytes": 1 << 30}))
     _filled(broker, 100)
     Worker(broker).finish(3)
-    assert ahead_count(broker) > 0
+    assert total_read_ahead(broker) > 0
 
 
 def test_next_job_is_at_hand_after_one_long_job() -> None:
@@ -82,13 +82,13 @@ def test_next_job_is_at_hand_after_one_long_job() -> None:
     assert len(worker.read()) == 5
 
 
-def test_idle_worker_has_the_job_ahead_of_a_busy_one_after_two_rounds() -> None:
-    """One entry tells that the worker is idle, and one brings the job back."""
+def test_idle_worker_gets_the_read_ahead_of_a_busy_one_after_two_rounds() -> None:
+    """One entry reports that the worker is idle, and one brings the job back."""
     broker = Loopback()
     _filled(broker, 9)
     idle, busy = Worker(broker), Worker(broker)
     busy.finish()
-    assert ahead_count(broker) == 6
+    assert total_read_ahead(broker) == 6
     shard = broker.place("/", "q")
     before = broker._indexes[shard]
     idle.finish()
@@ -122,10 +122,10 @@ def test_few_jobs_wait_in_their_queue_for_the_worker_that_is_free_first() -> Non
     _filled(broker, 6)
     Worker(broker)
     Worker(broker).finish()
-    assert ahead_count(broker) == 0
+    assert total_read_ahead(broker) == 0
 
 
-def test_nothing_lies_ahead_of_a_worker_whose_jobs_are_all_long() -> None:
+def test_no_read_ahead_for_a_worker_whose_jobs_are_all_long() -> None:
     broker = Loopback()
     _filled(broker, 100)
     worker = Worker(broker)
@@ -133,7 +133,7 @@ def test_nothing_lies_ahead_of_a_worker_whose_jobs_are_all_long() -> None:
     for _ in range(5):
         _wait(broker, 300)
         worker.finish()
-        found.append(ahead_count(broker))
+        found.append(total_read_ahead(broker))
     assert found == [0] * 5
 
 
@@ -145,16 +145,16 @@ def test_time_without_messages_does_not_make_a_worker_look_slow() -> None:
     _wait(broker, 3000)
     publisher.publish("q", *[b"1"] * 100)
     worker.finish()
-    assert ahead_count(broker) > 0
+    assert total_read_ahead(broker) > 0
 
 
 def test_expired_message_is_not_sent_to_a_worker_that_has_become_slow() -> None:
-    """The worker never stands still, but it would need many seconds for the messages ahead."""
+    """The worker never stands still, but it would need many seconds for its read-ahead."""
     broker = Loopback()
     _filled(broker, 1000, x_message_ttl=1500)
     worker = Worker(broker)
     worker.finish(200)
-    assert ahead_count(broker) > 100
+    assert total_read_ahead(broker) > 100
     for _ in range(1500 // TICK_MS):
         worker.finish()
         broker.tick(TICK_MS)
@@ -176,7 +176,7 @@ def test_expired_message_is_not_given_to_a_basic_get_that_has_become_slow() -> N
 
 
 def test_timeout_does_not_cancel_a_worker_that_finishes_each_job_in_time() -> None:
-    """The time that a message lies ahead must not count against the worker."""
+    """The time that a message spends in the read-ahead buffer must not count against the worker."""
     broker = Loopback()
     _filled(broker, 1000, x_consumer_timeout=300)
     worker = Worker(broker)
@@ -195,7 +195,7 @@ def test_timeout_marks_only_the_messages_that_the_worker_was_sent() -> None:
     ahead_counts = []
     while broker.frontend.consumer_count:
         worker.finish()
-        ahead_counts.append(ahead_count(broker))
+        ahead_counts.append(total_read_ahead(broker))
         broker.tick(TICK_MS)
     assert min(ahead_counts[10:-50]) > 0
     marked = {number for number, is_marked in Worker(broker, 100).read() if is_marked}
@@ -246,7 +246,7 @@ def test_next_single_active_consumer_begins_with_what_waited_for_a_full_socket(
 
 
 def test_single_active_consumer_that_is_cancelled_slowly_leaves_its_messages_in_order() -> None:
-    """Its stock becomes stale before the group has answered. The client has room for two of these messages."""
+    """Its read-ahead becomes stale before the group has replied. The client has credit for two of these messages."""
     broker = Loopback()
     _filled(broker, 100, x_single_active_consumer=True)
     first, second = Worker(broker, 2), Worker(broker)
@@ -403,12 +403,12 @@ def test_returned_message_does_not_push_others_over_the_limit_of_length(count: i
 
 
 @pytest.mark.parametrize("ends", [True, False], ids=["it ends", "its window changes"])
-def test_basic_get_that_waits_for_messages_ahead_gets_one_whatever_their_consumer_does(ends: bool) -> None:
+def test_basic_get_that_waits_for_read_ahead_gets_one_whatever_their_consumer_does(ends: bool) -> None:
     broker = Loopback()
     client = _filled(broker, 30)
     worker = Worker(broker, 10, is_global=True)
     worker.client.send(1, m.BasicAck(10, multiple=True))
-    assert ahead_count(broker) == 10
+    assert total_read_ahead(broker) == 10
     broker.held[broker.place("/", "q")] = None
     client.send(1, m.BasicGet(queue="q"))
     if ends:

@@ -1,4 +1,4 @@
-"""Messages that lie ahead of fast consumers: sent at once after an ack, and given back when others could have them."""
+"""The read-ahead of fast consumers: sent at once after an ack, and returned when others could have them."""
 
 import pytest
 
@@ -19,7 +19,7 @@ def tags_and_bodies(client: Client) -> list[tuple[int, bytes | None, bool]]:
 
 
 def _fast(broker: Loopback, published: int) -> Client:
-    """A client that has settled its first messages at once, so that others lie ahead of its consumer."""
+    """A client that has settled its first messages at once, so that others are read ahead for it."""
     client = ready(broker)
     client.call(m.BasicQos(prefetch_count=PREFETCH), m.BasicQosOk)
     client.call(m.BasicConsume(queue="q", consumer_tag="t"), m.BasicConsumeOk)
@@ -29,18 +29,18 @@ def _fast(broker: Loopback, published: int) -> Client:
     return client
 
 
-def ahead_count(broker: Loopback) -> int:
+def total_read_ahead(broker: Loopback) -> int:
     queues = [queue for machine in broker.machines.values() for queue in machine._queues.values()]
     return sum(read_ahead_count(queue.consumers.reading_ahead.values()) for queue in queues)
 
 
-def test_what_lies_ahead_never_passes_the_prefetch() -> None:
+def test_read_ahead_never_passes_the_prefetch() -> None:
     """A group assigns more than the client may hold; the rest waits at the node."""
     client = _fast(Loopback(), 10 * PREFETCH)
     assert [tag for tag, _, _ in tags_and_bodies(client)] == list(range(PREFETCH + 1, 2 * PREFETCH + 1))
 
 
-def test_an_ack_lets_what_lies_ahead_go_at_once() -> None:
+def test_an_ack_lets_read_ahead_go_at_once() -> None:
     """Without waiting for the group to commit it; in order, and each message once."""
     broker = Loopback()
     client = _fast(broker, 10 * PREFETCH)
@@ -52,7 +52,7 @@ def test_an_ack_lets_what_lies_ahead_go_at_once() -> None:
     ]
 
 
-def test_what_lies_ahead_goes_back_to_its_place_after_cancel() -> None:
+def test_read_ahead_goes_back_to_its_place_after_cancel() -> None:
     """It was never sent, so it is not redelivered."""
     client = _fast(Loopback(), 4 * PREFETCH)
     client.take()
@@ -71,26 +71,26 @@ def test_a_consumer_that_has_settled_nothing_is_assigned_no_more_than_its_prefet
     client.call(m.BasicConsume(queue="q"), m.BasicConsumeOk)
     client.publish("q", *[b"x"] * (PREFETCH + 9))
     client.take()
-    assert not ahead_count(broker)
+    assert not total_read_ahead(broker)
 
 
-def test_what_lies_ahead_goes_back_when_the_client_works_for_long() -> None:
+def test_read_ahead_goes_back_when_the_client_works_for_long() -> None:
     """So others can have it, and it expires and counts like all that waits."""
     broker = Loopback()
     client = _fast(broker, 10 * PREFETCH)
-    assert ahead_count(broker) == 8 * PREFETCH
+    assert total_read_ahead(broker) == 8 * PREFETCH
     broker.tick(50)
     broker.tick(AGE_MS_MAX)
-    assert not ahead_count(broker)
+    assert not total_read_ahead(broker)
     assert ready_count(watched(broker)) == 8 * PREFETCH
     assert len(client.take()) == PREFETCH
 
 
-def test_what_lies_ahead_goes_to_who_could_have_it_at_once() -> None:
+def test_read_ahead_goes_to_who_could_have_it_at_once() -> None:
     """A message does not wait behind another while a consumer is idle."""
     broker = Loopback()
     busy = _fast(broker, 3 * PREFETCH)
-    assert ahead_count(broker) == PREFETCH
+    assert total_read_ahead(broker) == PREFETCH
     idle = ready(broker)
     idle.send(1, m.BasicConsume(queue="q"))
     assert [item.body for item in idle.take()[1:]] == [
@@ -99,7 +99,7 @@ def test_what_lies_ahead_goes_to_who_could_have_it_at_once() -> None:
     assert len(busy.take()) == PREFETCH
 
 
-def test_basic_get_finds_what_lies_ahead_of_others() -> None:
+def test_basic_get_finds_read_ahead_of_others() -> None:
     """A queue is not empty while a message in it was sent to nobody."""
     broker = Loopback()
     _fast(broker, 3 * PREFETCH)
@@ -108,7 +108,7 @@ def test_basic_get_finds_what_lies_ahead_of_others() -> None:
     assert (got.redelivered, got.message_count) == (False, PREFETCH - 1)
 
 
-def test_what_lies_ahead_comes_after_recover_ok() -> None:
+def test_read_ahead_comes_after_recover_ok() -> None:
     """A client takes what it gets before the answer for returned."""
     client = _fast(Loopback(), 4 * PREFETCH)
     client.take()
@@ -119,7 +119,7 @@ def test_what_lies_ahead_comes_after_recover_ok() -> None:
 
 
 @pytest.mark.parametrize("how", ["nack", "recover"])
-def test_a_returned_message_comes_again_before_what_lies_ahead(how: str) -> None:
+def test_a_returned_message_comes_again_before_read_ahead(how: str) -> None:
     """Who takes one message at a time relies on it: nothing passes a message that has failed."""
     broker = Loopback()
     client = ready(broker)
@@ -127,7 +127,7 @@ def test_a_returned_message_comes_again_before_what_lies_ahead(how: str) -> None
     client.call(m.BasicConsume(queue="q"), m.BasicConsumeOk)
     client.publish("q", *[b"%d" % number for number in range(9)])
     client.send(1, m.BasicAck(1))
-    assert ahead_count(broker)
+    assert total_read_ahead(broker)
     shard = broker.place("/", "q")
     broker.held[shard] = None
     client.send(1, m.BasicAck(2))  # the group assigns more for it, which comes before the returned message
@@ -142,7 +142,7 @@ def test_a_returned_message_comes_again_before_what_lies_ahead(how: str) -> None
     assert found == [(b"2", True), *[(b"%d" % number, False) for number in range(3, 9)]]
 
 
-def test_basic_get_finds_what_was_returned_before_what_lies_ahead() -> None:
+def test_basic_get_finds_what_was_returned_before_read_ahead() -> None:
     broker = Loopback()
     client = ready(broker)
     client.publish("q", *[b"%d" % number for number in range(9)])
@@ -155,7 +155,7 @@ def test_basic_get_finds_what_was_returned_before_what_lies_ahead() -> None:
 
 
 def test_single_basic_gets_of_two_clients_take_messages_in_order() -> None:
-    """Nothing lies ahead of a client that has not yet shown that it takes one message after the other."""
+    """Nothing is read ahead for a client that has not yet shown that it takes one message after the other."""
     broker = Loopback()
     one, other = ready(broker), ready(broker)
     one.publish("q", b"0", b"1", b"2")

@@ -131,7 +131,7 @@ def test_channel_limit_that_comes_late_counts_what_is_held() -> None:
     assert _bodies(client) == [b"new"]
 
 
-def test_room_of_the_channel_goes_round() -> None:
+def test_channel_credit_goes_round() -> None:
     """No consumer starves because another one's messages come first."""
     broker = Loopback()
     client = _opened(broker, "a", "b", "c")
@@ -162,7 +162,7 @@ def test_channel_limit_does_not_count_gets_nor_consumers_without_acks() -> None:
 
 
 def test_full_channel_holds_back_consumers_without_acks() -> None:
-    """As in RabbitMQ: they take no room, and get nothing while there is none."""
+    """As in RabbitMQ: they take no credit, and get nothing while there is none."""
     broker = Loopback()
     client = _opened(broker, "a", "b")
     _qos(client, 2, is_global=True)
@@ -178,7 +178,7 @@ def test_full_channel_holds_back_consumers_without_acks() -> None:
 
 
 @pytest.mark.parametrize("end", ["reject", "recover", "cancel"])
-def test_room_of_the_channel_is_free_again(end: str) -> None:
+def test_channel_credit_is_free_again(end: str) -> None:
     broker = Loopback()
     client = _opened(broker, "a", "b")
     _qos(client, 1, is_global=True)
@@ -198,7 +198,7 @@ def test_room_of_the_channel_is_free_again(end: str) -> None:
     assert _bodies(client)[:1] == [b"b"]
 
 
-def test_what_waits_for_room_for_long_goes_to_others() -> None:
+def test_what_waits_for_credit_for_long_goes_to_others() -> None:
     """A client that is busy for an hour with one message keeps no other for that time."""
     broker = Loopback()
     client = _opened(broker, "a", "b")
@@ -222,7 +222,7 @@ def test_what_waits_for_room_for_long_goes_to_others() -> None:
     assert _bodies(client) == [b"last"]
 
 
-def test_what_waits_for_room_stays_while_the_client_goes_on() -> None:
+def test_what_waits_for_credit_stays_while_the_client_goes_on() -> None:
     broker = Loopback()
     client = _opened(broker, "a", "b")
     _qos(client, 1, is_global=True)
@@ -269,7 +269,7 @@ def test_other_channels_are_not_limited() -> None:
 
 
 def test_rejected_messages_do_not_make_later_acks_urgent() -> None:
-    """What a group was told in a command that waits for nobody is no more than what is held."""
+    """Messages whose rejection was submitted no longer count as held when the next ack is batched."""
     broker = Loopback()
     client = _opened(broker, "a")
     _qos(client, 10, is_global=False)

@@ -1,4 +1,4 @@
-"""Publishers make way for fast consumers of a queue that lags, and only for those."""
+"""Fast consumers of a lagging queue exert back-pressure on its publishers; slow ones do not."""
 
 from typing import cast
 
@@ -79,7 +79,7 @@ def test_queue_catches_up_with_a_publisher_at_full_speed(consumed_per_s: int, co
     scene.second()
     scene.second()
     assert scene.second() == pytest.approx(consumed_per_s, rel=0.1)
-    assert scene.waiting < consumed_per_s * consumer_lag.LONG_MS // 1000
+    assert scene.waiting < consumed_per_s * consumer_lag.LAG_MS_MIN // 1000
 
 
 @pytest.mark.parametrize(
@@ -124,7 +124,7 @@ def test_publisher_does_not_wait_long_for_a_burst_of_others() -> None:
     assert scene.second() == pytest.approx(1500 * 3 / 4, rel=0.1)
 
 
-def test_publisher_saves_up_no_room_for_a_burst() -> None:
+def test_publisher_saves_up_no_credit_for_a_burst() -> None:
     """It has hardly published for a second, while the consumer worked on a long queue."""
     scene = Scene(1500, window=1)
     ready(scene.broker).write(scene.message * 5000)
@@ -133,32 +133,32 @@ def test_publisher_saves_up_no_room_for_a_burst() -> None:
     assert scene.second() == pytest.approx(1500 * 3 / 4, rel=0.1)
 
 
-def _lag_with_level() -> consumer_lag.Lag:
+def _lag_with_target_depth() -> consumer_lag.Lag:
     lag = consumer_lag.Lag(1000, 0)
     lag.due_ms(cast("consumer_lag.PacedPublisher", None), 1, consumer_lag.FREE_PER_S)
     lag.tick(QueueFlow(100, 1000, is_dry=False), 50, 50)
     return lag
 
 
-def test_level_falls_with_acks_that_come_one_by_one() -> None:
-    lag = _lag_with_level()
+def test_target_depth_falls_with_acks_that_come_one_by_one() -> None:
+    lag = _lag_with_target_depth()
     before = lag.target_depth
     for waiting in range(999, 959, -1):
-        lag.learn(QueueFlow(1, waiting, is_dry=False))
+        lag.observe(QueueFlow(1, waiting, is_dry=False))
     assert before - lag.target_depth == 40 // consumer_lag.FALL_RATIO
 
 
 def test_queue_lags_on_while_it_is_short_only_because_publishers_wait() -> None:
     """If the lag ended, the publishers would go at full speed and make the queue long again."""
-    lag = _lag_with_level()
+    lag = _lag_with_target_depth()
     flow = QueueFlow(100, 5, is_dry=False)
     lag.hold(200, 50, lambda: None)
-    lag.learn(flow)
+    lag.observe(flow)
     lag.tick(flow, 50, 100)
     assert lag.seen_ms == 100
 
 
-def test_queue_has_no_level_any_more_when_its_consumer_keeps_up() -> None:
+def test_queue_has_no_target_depth_any_more_when_its_consumer_keeps_up() -> None:
     """Messages that go to the consumer at once must not count as waiting."""
     scene = Scene(100_000)  # with a prefetch of 1,001
     scene.consumed_per_s = 1500
@@ -170,7 +170,7 @@ def test_queue_has_no_level_any_more_when_its_consumer_keeps_up() -> None:
     assert not scene.broker.frontend.lag_control.controlled_uids
 
 
-def test_consumer_that_is_slow_only_beside_the_publisher_gets_room() -> None:
+def test_consumer_that_is_slow_only_beside_the_publisher_is_probed() -> None:
     """In a step in which the node takes a burst, it has time for hardly any ack."""
     scene = Scene(1500)
     for _ in range(2 * STEPS_PER_S):
@@ -218,13 +218,13 @@ def test_confirm_that_waits_comes_before_the_end_of_its_channel() -> None:
     ]
 
 
-@pytest.mark.parametrize(("window", "confirms", "patient"), [(5, False, 1), (5, True, 0), (1, False, 0)])
-def test_message_is_patient_only_if_nobody_waits_for_it(window: int, confirms: bool, patient: int) -> None:
+@pytest.mark.parametrize(("window", "confirms", "deferred"), [(5, False, 1), (5, True, 0), (1, False, 0)])
+def test_message_is_deferred_only_if_nobody_waits_for_it(window: int, confirms: bool, deferred: int) -> None:
     scene = Scene(200, window, confirms=confirms)
     scene.second()
-    before = scene.broker.patient
+    before = scene.broker.deferred
     scene.publisher.write(scene.message)
-    assert scene.broker.patient - before == patient
+    assert scene.broker.deferred - before == deferred
 
 
 def test_slow_consumer_that_acks_many_at_once_sets_no_pace() -> None:
@@ -232,7 +232,7 @@ def test_slow_consumer_that_acks_many_at_once_sets_no_pace() -> None:
     for number in range(6 * STEPS_PER_S):
         scene.consumed_per_s = 0 if number % 50 else 2500  # 25 messages, twice a second
         scene.step()
-    assert scene.published > 6 * 5000 * 0.85  # two trials take the rest
+    assert scene.published > 6 * 5000 * 0.85  # two probes take the rest
 
 
 @pytest.mark.parametrize("stops", [True, False], ids=["the node stops", "an operator closes"])
@@ -267,7 +267,7 @@ def _reads_per_s(scene: Scene, between: bytes = b"") -> int:
 @pytest.mark.parametrize(
     ("consumed_per_s", "window", "between", "reads"),
     [
-        pytest.param(200, 10, b"", 20, id="a steady streak"),
+        pytest.param(200, 10, b"", 20, id="a bulk publisher"),
         pytest.param(2000, 10, b"", 100, id="the consumer keeps up"),
         pytest.param(200, 3, b"", 100, id="few messages"),
         pytest.param(200, 10, content(1, "r", b""), 100, id="messages to another queue"),
@@ -290,5 +290,5 @@ def test_operators_see_that_a_publisher_is_slowed_down(window: int, confirms: bo
     session = scene.broker.frontend._sessions[scene.publisher.conn]
     scene.second()
     assert [row["state"] for row in session.rows("connections")] == [state]
-    scene.broker.tick(consumer_lag.HOLD_MS_MAX + consumer_lag.SHOWN_MS)
+    scene.broker.tick(consumer_lag.HOLD_MS_MAX + consumer_lag.FLOW_STATE_MS)
     assert [row["state"] for row in session.rows("connections")] == ["running"]

@@ -1,4 +1,4 @@
-"""Unfinished messages of all connections together are bounded: who finds no room waits, and nobody waits for ever."""
+"""Unfinished messages of all connections together are bounded: who does not fit waits, and nobody waits for ever."""
 
 import struct
 
@@ -45,7 +45,7 @@ def _closes(client: Client) -> list[m.ConnectionClose]:
     return [method for method in client.take_methods() if isinstance(method, m.ConnectionClose)]
 
 
-def test_publisher_waits_for_room_until_another_has_finished() -> None:
+def test_publisher_waits_for_budget_until_another_has_finished() -> None:
     broker = Loopback(budget_bytes_max=ROOM)
     first, second, third = ready(broker), ready(broker), ready(broker)
     for client in (first, second, third):
@@ -71,7 +71,7 @@ def test_publisher_that_was_let_in_is_not_stopped_again_when_others_wait() -> No
         assert not first.paused
 
 
-def test_small_messages_and_consumers_go_on_when_there_is_no_room() -> None:
+def test_small_messages_and_consumers_go_on_when_the_budget_is_used_up() -> None:
     broker = Loopback(budget_bytes_max=ROOM)
     for _ in range(3):
         _begin(ready(broker))
@@ -83,7 +83,7 @@ def test_small_messages_and_consumers_go_on_when_there_is_no_room() -> None:
     assert [len(item.body or b"") for item in client.take()] == [3000]
 
 
-def test_silent_client_is_refused_when_others_wait_for_its_room() -> None:
+def test_silent_client_is_refused_when_others_wait_for_its_reservation() -> None:
     """The text names the setting, for the client did nothing that was wrong yesterday."""
     broker = Loopback(budget_bytes_max=ROOM)
     silent, other = ready(broker), ready(broker)
@@ -121,7 +121,7 @@ def test_half_a_message_may_rest_when_nobody_waits() -> None:
 
 
 def test_clients_that_wait_for_each_other_are_parted() -> None:
-    """Each has begun a message on one channel, and finds no room for that on another."""
+    """Each has begun a message on one channel, and gets no budget for that on another."""
     broker = Loopback(budget_bytes_max=ROOM)
     one, other = ready(broker), ready(broker)
     for client in (one, other):
@@ -135,7 +135,7 @@ def test_clients_that_wait_for_each_other_are_parted() -> None:
     assert not other.paused
 
 
-def test_waiting_publisher_is_told_why_and_when_it_is_over() -> None:
+def test_waiting_publisher_is_notified_of_block_and_unblock() -> None:
     broker = Loopback(budget_bytes_max=ROOM)
     first, second = ready(broker), ready(broker, "connection.blocked")
     _begin(first)
@@ -146,7 +146,7 @@ def test_waiting_publisher_is_told_why_and_when_it_is_over() -> None:
     assert second.take_methods() == [m.ConnectionUnblocked()]
 
 
-def test_room_is_free_again_when_those_who_held_it_are_gone() -> None:
+def test_budget_is_free_again_when_those_who_held_it_are_gone() -> None:
     broker = Loopback(budget_bytes_max=ROOM)
     clients = [ready(broker) for _ in range(10)]
     for client in clients:

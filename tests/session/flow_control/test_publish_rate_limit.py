@@ -6,7 +6,7 @@ from node.session.flow_control import publish_rate_limit
 from tests.session.client import Client
 from tests.session.loopback import Loopback
 from tests.session.ready import declare, ready_count, watched
-from tests.session.test_limits import limit, limited
+from tests.session.test_connection_limits import limit, limited
 
 RATE = 1000
 BATCH = [b"x"] * 500
@@ -37,7 +37,7 @@ def _published_in(broker: Loopback, time_ms: int, *clients: Client) -> int:
     return ready_count(watched(broker)) - before
 
 
-def test_user_publishes_as_fast_as_the_limit_says() -> None:
+def test_user_publishes_as_fast_as_the_limit_allows() -> None:
     """Over all connections of the user. Nothing is lost, and another user's socket is never left unread."""
     broker = _throttled()
     first, second, other = (broker.connect().login(user=user).open() for user in ("u", "u", "w"))
@@ -126,7 +126,7 @@ def test_bytes_that_wait_are_bounded() -> None:
     _flood(broker, broker.connect().login(user="u").open())
     large = [bytes(100_000)] * 40
     taken = []
-    for _ in range(publish_rate_limit.KEPT_BYTES_MAX // 4_000_000 + 1):
+    for _ in range(publish_rate_limit.BUFFERED_BYTES_MAX // 4_000_000 + 1):
         before = ready_count(looking)
         client = broker.connect().login(user="u").open()
         client.publish("q", *BATCH, *large)

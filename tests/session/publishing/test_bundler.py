@@ -8,7 +8,7 @@ from node.broker.queues.commands import CommandKind
 from node.broker.queues.commands.publishing import decode_enqueue
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods as m
-from node.session.publishing.receipt import _told_apart
+from node.session.publishing.receipt import _split_confirms
 from tests.session.client import Client, content
 from tests.session.loopback import Loopback
 from tests.session.ready import declare, publisher
@@ -17,19 +17,19 @@ LIMITED = {"x-max-length": 1, "x-overflow": "reject-publish"}
 
 
 def _held_up(broker: Loopback, client: Client, frames: bytes) -> dict[int, list[int]]:
-    """Publish while no group applies; the tickets in each group that await an answer."""
+    """Publish while no group applies; the request ids in each group that await a reply."""
     for group in (1, 2):
         broker.held[group] = None
     broker.commands.clear()
     client.write(frames)
-    tickets: dict[int, list[int]] = {}
+    request_ids: dict[int, list[int]] = {}
     for group, data in broker.commands:
         if data[0] in (CommandKind.ENQUEUE, CommandKind.ENQUEUE_WITH):
             request_id, _, _ = decode_enqueue(data, 5, len(data))
-            tickets.setdefault(group, []).append(request_id)
+            request_ids.setdefault(group, []).append(request_id)
     for group in (1, 2):
         broker.drop_held(group)
-    return tickets
+    return request_ids
 
 
 def _answer(broker: Loopback, group: int, request_id: int, value: object) -> None:
@@ -41,8 +41,10 @@ def test_refused_messages_are_nacked_and_the_others_confirmed() -> None:
     broker = Loopback()
     client = publisher(broker)
     declare(broker, "full", LIMITED)
-    tickets = _held_up(broker, client, b"".join(content(1, "full", b"x", mandatory=True) for _ in range(6)))
-    ((group, (request_id,)),) = tickets.items()
+    request_ids = _held_up(
+        broker, client, b"".join(content(1, "full", b"x", mandatory=True) for _ in range(6))
+    )
+    ((group, (request_id,)),) = request_ids.items()
     _answer(broker, group, request_id, Overflowed(((1, 2), (4, 5))))
     assert client.take_methods() == [
         m.BasicAck(2, multiple=False),
@@ -54,13 +56,13 @@ def test_refused_messages_are_nacked_and_the_others_confirmed() -> None:
 
 
 def test_refusals_count_within_the_messages_of_the_full_queue() -> None:
-    """A burst mixes queues: a run that may be refused has a ticket of its own, though it shares its group."""
+    """A burst mixes queues: a run that may be refused has a request id of its own, though it shares its group."""
     broker = Loopback()
     client = publisher(broker)
     declare(broker, "small", LIMITED)
     keys = ("q", "small", "q", "small", "small", "q")
-    tickets = _held_up(broker, client, b"".join(content(1, key, b"x") for key in keys))
-    ((group, (plain, full)),) = tickets.items()
+    request_ids = _held_up(broker, client, b"".join(content(1, key, b"x") for key in keys))
+    ((group, (plain, full)),) = request_ids.items()
     _answer(broker, group, full, Overflowed(((0, 1),)))
     assert client.take_methods() == [
         m.BasicNack(3, multiple=False),
@@ -78,10 +80,10 @@ def test_message_that_one_of_its_queues_refused_is_nacked_once_all_have_answered
     for queue in ("full", "small"):
         declare(broker, queue, LIMITED)
         client.call(m.QueueBind(queue=queue, exchange="amq.fanout"), m.QueueBindOk)
-    tickets = _held_up(
+    request_ids = _held_up(
         broker, client, b"".join(content(1, "", b"x", exchange="amq.fanout") for _ in range(4))
     )
-    (one, (first,)), (other, (second,)) = tickets.items()
+    (one, (first,)), (other, (second,)) = request_ids.items()
     _answer(broker, one, first, Overflowed(((1, 1),)))
     assert client.take() == []
     _answer(broker, other, second, Overflowed(((0, 1),)))
@@ -89,19 +91,19 @@ def test_message_that_one_of_its_queues_refused_is_nacked_once_all_have_answered
 
 
 def test_all_are_nacked_where_nobody_knew_that_a_queue_refuses() -> None:
-    """x-overflow changed a moment ago: one reply tells of several commands, and not which messages it means."""
+    """x-overflow changed a moment ago: one reply covers several commands, and does not show which messages it means."""
     broker = Loopback()
     client = publisher(broker)
     declare(broker, "small", {})
-    tickets = _held_up(broker, client, b"".join(content(1, key, b"x") for key in ("q", "small")))
-    ((group, (first, last)),) = tickets.items()
+    request_ids = _held_up(broker, client, b"".join(content(1, key, b"x") for key in ("q", "small")))
+    ((group, (first, last)),) = request_ids.items()
     assert first == 0
     _answer(broker, group, last, Overflowed(()))
     assert client.take_methods() == [m.BasicNack(3, multiple=True)]
     assert broker.frontend.pending_bytes == 0
 
 
-def test_refusal_without_confirms_tells_nobody() -> None:
+def test_rejection_without_confirms_is_silent() -> None:
     broker = Loopback()
     declare(broker, "full", LIMITED)
     client = broker.connect().login().open()
@@ -115,14 +117,16 @@ RANGES = st.lists(st.tuples(st.integers(1, 4), st.integers(0, 3)), max_size=6)
 
 
 @given(RANGES, st.lists(st.tuples(st.integers(0, 30), st.integers(0, 6)), max_size=5))
-def test_told_apart_agrees_with_counting(gaps: list[tuple[int, int]], refused: list[tuple[int, int]]) -> None:
+def test_split_confirms_agrees_with_counting(
+    gaps: list[tuple[int, int]], refused: list[tuple[int, int]]
+) -> None:
     """Each position is one number; the naive model writes them all out."""
     numbers, at = [], 0
     for gap, more in gaps:
         numbers.append((at + gap, at + gap + more))
         at += gap + more
     positions = sorted((first, first + more) for first, more in refused)
-    taken, given_back = _told_apart(numbers, positions)
+    taken, given_back = _split_confirms(numbers, positions)
     flat = [number for first, last in numbers for number in range(first, last + 1)]
     bad = {position for first, last in positions for position in range(first, last + 1)}
     assert _flat(taken) == [number for position, number in enumerate(flat) if position not in bad]
@@ -134,7 +138,7 @@ def _flat(ranges: list[tuple[int, int]]) -> list[int]:
 
 
 def test_priorities_of_a_burst_make_a_run_each_and_keep_their_order() -> None:
-    """A queue that tells them apart needs no order between them; one that does not keeps it."""
+    """A queue that distinguishes them needs no order between them; one that does not keeps it."""
     broker = Loopback()
     client = broker.connect().login().open()
     arguments = {"x-max-priority": 2}

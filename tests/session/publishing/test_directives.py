@@ -1,4 +1,4 @@
-"""Special messages: what their properties ask, and how it reaches the queues."""
+"""Special messages: the directives in their properties, and how they reach the queues."""
 
 from typing import Any
 
@@ -131,12 +131,12 @@ def test_expiration_that_is_no_time_is_refused(text: str, reason: str) -> None:
     assert _refusal_of(expiration=text) == f"invalid expiration '{text}': {reason}"
 
 
-def test_priority_that_no_queue_tells_apart_asks_nothing() -> None:
+def test_priority_that_no_queue_distinguishes_needs_no_options() -> None:
     """Else each change of priority would cut a run."""
     assert _options_of(priority=5) is None
 
 
-def test_priority_is_told_up_to_what_the_queue_knows() -> None:
+def test_priority_is_capped_at_the_maximum_of_the_queue() -> None:
     broker = Loopback()
     client = publisher(broker)
     declare(broker, "p", {"x-max-priority": 10})
@@ -148,7 +148,7 @@ def test_priority_is_told_up_to_what_the_queue_knows() -> None:
 # CC and BCC
 
 
-def test_cc_and_bcc_are_further_routing_keys_and_bcc_is_not_told() -> None:
+def test_cc_and_bcc_are_further_routing_keys_and_bcc_is_removed() -> None:
     """Sender-selected distribution: each queue once, though two keys lead to it."""
     broker = Loopback()
     client = publisher(broker, queues=("q", "qq", "qqq", "qqqq"))

@@ -132,7 +132,7 @@ def test_messages_before_a_refused_one_are_published_and_later_ones_are_not() ->
     assert broker.frontend.pending_bytes == 0
 
 
-def test_end_of_an_epoch_forgets_the_ways_of_all_clients() -> None:
+def test_end_of_an_epoch_clears_all_route_caches() -> None:
     """A queue's creation may end with the epoch: whoever publishes next has to see to it again."""
     broker = Loopback()
     client = _ready(broker)
@@ -298,7 +298,7 @@ def _get(client: Client, queue: str) -> Received:
 
 
 def test_shortage_blocks_who_publishes_and_nobody_else() -> None:
-    """RabbitMQ's connection.blocked: told once, with the reason; what was read is taken; acks of others go on."""
+    """RabbitMQ's connection.blocked: sent once, with the reason; what was read is taken; acks of others go on."""
     broker = Loopback()
     consumer = _ready(broker)
     publisher = broker.connect().login(capabilities=("connection.blocked",)).open()

@@ -1,4 +1,4 @@
-"""Whoever hands in messages is a publisher: the way of a message needs no channel, and no AMQP."""
+"""Any `Publisher` can publish: the publish path needs no channel, and no AMQP."""
 
 from typing import Any
 
@@ -12,7 +12,7 @@ from tests.session.ready import ready, ready_count, watched
 
 
 class Notes:
-    """A publisher that writes down what it is told."""
+    """A publisher that records its confirms and returns."""
 
     transaction = None
     reply_to = ""

@@ -18,7 +18,7 @@ URGENT = BasicProperties(priority=3, expiration="60000")
 
 
 def play(broker: Loopback, first: int) -> None:
-    """Clients come, make things with names that nobody had before, use them, and leave."""
+    """Clients come, declare entities with names that nobody had before, use them, and leave."""
     for number in range(first, first + ROUNDS):
         client = broker.connect().login().open()
         lasting, passing, news = f"lasting.{number}", f"passing.{number}", f"news.{number}"
@@ -33,7 +33,7 @@ def play(broker: Loopback, first: int) -> None:
         broker.lose(client)
 
 
-def test_names_that_never_come_again_are_forgotten() -> None:
+def test_names_that_never_come_again_take_no_memory() -> None:
     """A client that makes a queue for each task makes thousands an hour."""
     broker = Loopback()
     held, kept = [], []
@@ -48,7 +48,7 @@ def test_names_that_never_come_again_are_forgotten() -> None:
     assert kept[1:] == kept[:1] * 2
 
 
-def test_what_is_forgotten_does_not_wait_for_the_collector() -> None:
+def test_removed_objects_do_not_wait_for_the_gc() -> None:
     """A node's collector runs after 100,000 more objects: until then, what holds itself fills the memory."""
     broker = Loopback()
     play(broker, 0)

@@ -1,4 +1,4 @@
-"""What a connection held is free as soon as it has ended, however it ends: nothing of it waits for the collector.
+"""What a connection held is free as soon as it has ended, however it ends: nothing of it waits for the GC.
 
 A client that sends half of a large message and leaves, again and again, would fill the node's memory otherwise.
 """
@@ -26,7 +26,7 @@ End = Callable[[Loopback, Client], None]
 
 
 def _lose(*before: Method) -> End:
-    """The client says something on its channel, and then the socket breaks."""
+    """The client sends a method on its channel, and then the socket breaks."""
 
     def end(broker: Loopback, client: Client) -> None:
         for method in before:
@@ -36,7 +36,7 @@ def _lose(*before: Method) -> End:
     return end
 
 
-def _say_goodbye(broker: Loopback, client: Client) -> None:
+def _close_cleanly(broker: Loopback, client: Client) -> None:
     client.publish("q", b"a")
     client.send(0, m.ConnectionClose(200, "bye", 0, 0))
 
@@ -117,7 +117,7 @@ def _close_all_at_once(broker: Loopback, client: Client) -> None:
 
 
 ENDS: dict[str, End] = {
-    "a goodbye": _say_goodbye,
+    "a goodbye": _close_cleanly,
     "a lost socket": _lose(),
     "half a message": _leave_amid_a_message,
     "silence": _fall_silent,

@@ -9,9 +9,9 @@ import pytest
 from node.protocols.amqp091.wire import methods as m
 from tests.protocols.amqp091.session import test_consume, test_declare, test_transaction
 from tests.session import test_dead_lettering, test_direct_reply
-from tests.session.elsewhere import Elsewhere
 from tests.session.publishing import test_publish
 from tests.session.ready import ready, watched
+from tests.session.remote_shards import RemoteShards
 
 MODULES = (test_consume, test_declare, test_direct_reply, test_dead_lettering, test_publish, test_transaction)
 
@@ -28,13 +28,13 @@ CLAIMS = [
 @pytest.mark.parametrize("claim", CLAIMS, ids=lambda claim: claim.__name__)
 def test_holds_without_a_replica(claim: Callable[[], None], monkeypatch: pytest.MonkeyPatch) -> None:
     """Each claim about sessions is also true of a node that has no replica of any shard."""
-    monkeypatch.setattr(sys.modules[claim.__module__], "Loopback", Elsewhere)
+    monkeypatch.setattr(sys.modules[claim.__module__], "Loopback", RemoteShards)
     claim()
 
 
 def test_queue_is_used_from_a_node_without_a_replica() -> None:
-    """Declared, declared again, published to, consumed from, looked at, and deleted."""
-    broker = Elsewhere()
+    """Declared, declared again, published to, consumed from, browsed, and deleted."""
+    broker = RemoteShards()
     client, watch = ready(broker), watched(broker)
     client.publish("q", b"1", b"2")
     again = m.QueueDeclare(queue="q", durable=True)

@@ -46,8 +46,8 @@ EXCHANGE_TYPES = {
 
 def codes(client: Client) -> list[int]:
     """The reply codes of all that has closed a channel or the connection."""
-    told = client.take_methods()
-    return [each.reply_code for each in told if isinstance(each, m.ChannelClose | m.ConnectionClose)]
+    replies = client.take_methods()
+    return [each.reply_code for each in replies if isinstance(each, m.ChannelClose | m.ConnectionClose)]
 
 
 @pytest.mark.parametrize("method", WITH_ARGUMENTS, ids=lambda method: method.name)

@@ -1,4 +1,4 @@
-"""Messages pass an exclusive queue by if it would forget them at once. Their consumer gets the same."""
+"""Messages bypass an exclusive queue if it would remove them at once. Their consumer gets the same."""
 
 import random
 from typing import Any
@@ -46,12 +46,12 @@ def test_reply_in_a_transaction_waits_for_the_commit() -> None:
     assert owner.take() == []
 
 
-def _heard(broker: Loopback, seed: int) -> list[Any]:
-    """What the owner of a queue is sent after each of many steps that are drawn by chance."""
+def _received(broker: Loopback, seed: int) -> list[Any]:
+    """What the owner of a queue is sent after each of many random steps."""
     chance = random.Random(seed)
     owner, sender = _clients(broker)
     record: Any = broker.metadata.topology.queue("/", "q")
-    tags, heard = {"a"}, []
+    tags, received = {"a"}, []
     for number in range(80):
         match chance.randrange(12):
             case 0:
@@ -68,14 +68,14 @@ def _heard(broker: Loopback, seed: int) -> list[Any]:
                 )
             case 3:
                 broker.tick(50)
-            case 4:  # the socket has room again, but what waited for that is not written yet
+            case 4:  # the socket is writable again, but what waited for that is not written yet
                 broker.frontend.unread(owner.conn, 0)
             case _:
                 sender.write(content(1, "q", b"%d" % number) * chance.randint(1, 3))
-        heard.append([(item.method, item.body) for item in owner.take()])
-    return heard
+        received.append([(item.method, item.body) for item in owner.take()])
+    return received
 
 
 @pytest.mark.parametrize("seed", range(30))
-def test_client_hears_the_same_as_through_the_queue(seed: int) -> None:
-    assert _heard(Loopback(), seed) == _heard(AlwaysQueued(), seed)
+def test_client_receives_the_same_as_through_the_queue(seed: int) -> None:
+    assert _received(Loopback(), seed) == _received(AlwaysQueued(), seed)

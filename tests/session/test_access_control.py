@@ -73,7 +73,7 @@ def broker_with(needs: list[Need]) -> Loopback:
 
 
 def refusal(broker: Loopback, operation: m.Method | bytes) -> str:
-    """What u is told when the channel closes for it; "" if it does not."""
+    """The reply text with which the channel of u is closed; "" if it stays open."""
     client = broker.connect().login(user="u").open()
     if isinstance(operation, bytes):
         client.write(operation)
@@ -85,7 +85,7 @@ def refusal(broker: Loopback, operation: m.Method | bytes) -> str:
 
 @pytest.mark.parametrize(("operation", "needs"), OPERATIONS)
 def test_operation_needs_its_permissions_and_no_others(operation: m.Method | bytes, needs: str) -> None:
-    """Without one of them the client is told which one; without all of them, the first."""
+    """Without one of them the error names which one; without all of them, the first."""
     needed = need(needs)
     assert not refusal(broker_with(needed), operation).startswith("ACCESS_REFUSED")
     for missing in needed:

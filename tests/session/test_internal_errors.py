@@ -1,4 +1,4 @@
-"""541: the broker's own fault. The client is told, its connection ends, and the log gets what leads to the cause."""
+"""541: an internal error. The client is notified, its connection ends, and the log gets what leads to the cause."""
 
 import pytest
 
@@ -8,11 +8,11 @@ from tests.session.loopback import Loopback
 from tests.session.ready import ready
 
 
-def _told(fault: Fault) -> str:
+def _logged_text(fault: Fault) -> str:
     return "\n".join([str(fault.error), *fault.error.__notes__])
 
 
-def test_missing_message_is_told_once_to_the_client_and_to_the_log() -> None:
+def test_missing_message_is_reported_once_to_the_client_and_to_the_log() -> None:
     """Though two consumers wait for messages that are not there."""
     broker = Loopback()
     client = ready(broker)
@@ -28,7 +28,7 @@ def test_missing_message_is_told_once_to_the_client_and_to_the_log() -> None:
     (fault,) = broker.faults
     assert isinstance(fault.error.__cause__, KeyError)
     for fact in ("entry 4 of group", "127.0.0.1", "user 'guest'", "vhost '/'", "channel 1", "Slice("):
-        assert fact in _told(fault)
+        assert fact in _logged_text(fault)
 
 
 def test_unexpected_exception_ends_only_the_connection_that_it_concerns() -> None:

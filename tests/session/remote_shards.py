@@ -9,12 +9,12 @@ from tests.session.loopback import SHARDS, Loopback
 TICK_MS = 50
 
 
-class Elsewhere(Loopback):
-    """Whatever a shard says arrives a turn later. The data of an entry arrives with the next tick."""
+class RemoteShards(Loopback):
+    """The effects of a shard arrive a turn later. The data of an entry arrives with the next tick."""
 
     def __init__(self, **bounds: Any) -> None:
         self._on_the_way: list[tuple[int, Sequence[object]]] = []  # effects, by group
-        self._wanted: dict[tuple[int, int], None] = {}  # entries that the sessions wait for
+        self._awaited: dict[tuple[int, int], None] = {}  # entries that the sessions wait for
         self._fetched: dict[tuple[int, int], None] = {}
         super().__init__(**bounds)
 
@@ -29,27 +29,27 @@ class Elsewhere(Loopback):
         if (group, index) not in self.entries:
             raise LostEntry
         if (group, index) not in self._fetched:
-            self._wanted[group, index] = None
+            self._awaited[group, index] = None
             raise RepairPending
         return self.entries[group, index]
 
     def tick(self, time_ms: int) -> None:
         """Let time pass."""
-        self._fetched |= self._wanted
-        self._wanted.clear()
+        self._fetched |= self._awaited
+        self._awaited.clear()
         super().tick(time_ms)
 
     def run(self) -> None:
         """Turns and ticks until nothing moves."""
         super().run()
-        if self._wanted:
+        if self._awaited:
             self.tick(TICK_MS)
 
-    def _tell(self, group: int, effects: Sequence[object]) -> None:
+    def _dispatch_effects(self, group: int, effects: Sequence[object]) -> None:
         if group in range(1, SHARDS + 1):
             self._on_the_way.append((group, effects))
         else:
-            super()._tell(group, effects)
+            super()._dispatch_effects(group, effects)
 
     def _answer(self) -> bool:
         arrived, self._on_the_way = self._on_the_way, []

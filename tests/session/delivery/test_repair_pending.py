@@ -1,4 +1,4 @@
-"""Messages that this node's disk has damaged: who wants them waits until another node has given them back."""
+"""Messages that this node's disk has damaged: their consumer waits until they are repaired from another node."""
 
 from cluster.ports import LostEntry, RepairPending
 from node.protocols.amqp091.wire import methods as m
