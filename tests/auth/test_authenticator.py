@@ -16,7 +16,7 @@ from node.broker.metadata.machine import MetadataMachine
 from node.config.settings import load
 from node.session.token_scopes import Identity
 from tests.auth.oauth.signer import AUDIENCE, Signer
-from tests.broker.metadata.driver import Topology
+from tests.broker.metadata.driver import MetadataDriver
 
 SALT = bytes(16)
 HERE = "127.0.0.1"
@@ -69,7 +69,7 @@ def test_password_that_was_checked_is_answered_at_once(password: str) -> None:
 
 def test_answers_are_forgotten_when_the_password_changes() -> None:
     """The old one was right, and the new one was wrong."""
-    topology = Topology()
+    topology = MetadataDriver()
 
     async def talk(logins: Authenticator) -> None:
         assert [await logins.check("guest", each, HERE) for each in ("guest", "new")] == [True, False]

@@ -15,7 +15,7 @@ from node.management.administration import Administration
 from node.management.ports import Caller, UnansweredError
 from node.message.properties import BasicProperties
 from node.message.records import pack_record
-from tests.node.test_core import SHARD, Alone
+from tests.node.single_node import SHARD, SingleNode
 
 TIMEOUT_MS = 10_000
 ADMIN = Caller("admin", ("administrator",))
@@ -23,7 +23,7 @@ ADMIN = Caller("admin", ("administrator",))
 
 def test_change_is_answered_when_it_is_applied(caplog: pytest.LogCaptureFixture) -> None:
     """The log says who changed what."""
-    alone = Alone()
+    alone = SingleNode()
     administration = Administration(alone.core, alone.turn)
 
     async def change() -> None:
@@ -42,7 +42,7 @@ def test_change_is_answered_when_it_is_applied(caplog: pytest.LogCaptureFixture)
 
 def test_log_names_no_more_than_the_beginning_of_a_long_change(caplog: pytest.LogCaptureFixture) -> None:
     """An argument may have a megabyte."""
-    alone = Alone()
+    alone = SingleNode()
     administration = Administration(alone.core, alone.turn)
     with caplog.at_level("INFO"):
         asyncio.run(
@@ -59,7 +59,7 @@ def test_log_names_no_more_than_the_beginning_of_a_long_change(caplog: pytest.Lo
 
 def test_change_without_a_majority_is_said_to_be_unanswered() -> None:
     """Whoever asks must not wait for ever."""
-    alone = Alone()
+    alone = SingleNode()
 
     def pass_the_deadline() -> None:
         alone.now_ms += TIMEOUT_MS + 1
@@ -80,7 +80,7 @@ def test_change_without_a_majority_is_said_to_be_unanswered() -> None:
 
 def test_arguments_do_not_change_while_nodes_run_an_older_release() -> None:
     """They would not know the command."""
-    alone = Alone(FIRST)
+    alone = SingleNode(FIRST)
     alone.declare("jobs")
     administration = Administration(alone.core, alone.turn)
     with pytest.raises(PreconditionFailed, match="newest release"):
@@ -89,7 +89,7 @@ def test_arguments_do_not_change_while_nodes_run_an_older_release() -> None:
 
 def test_request_waits_until_the_nodes_of_a_new_cluster_have_met() -> None:
     """All of them run this release, but the cluster has not come to its version yet."""
-    alone = Alone(NEWEST)
+    alone = SingleNode(NEWEST)
     alone.declare("jobs")
     alone.wait(40)
     groups = alone.core.host.groups.values()
@@ -113,7 +113,7 @@ def test_request_waits_until_the_nodes_of_a_new_cluster_have_met() -> None:
 
 def test_arguments_of_a_queue_change_while_it_runs() -> None:
     """They are in force when the answer comes. The leader reads what the messages that are there need."""
-    alone = Alone(NEWEST)
+    alone = SingleNode(NEWEST)
     alone.declare("jobs")
     alone.wait(40)
     record = alone.core.metadata.topology.queue("/", "jobs")
@@ -140,7 +140,7 @@ def test_arguments_of_a_queue_change_while_it_runs() -> None:
     assert alone.core.frontend.open_requests == 0
 
 
-def set_policy(alone: Alone, definition: dict[str, Any]) -> None:
+def set_policy(alone: SingleNode, definition: dict[str, Any]) -> None:
     made = Administration(alone.core, alone.turn).change(
         ADMIN,
         "",
@@ -151,7 +151,7 @@ def set_policy(alone: Alone, definition: dict[str, Any]) -> None:
 
 def test_policy_alters_the_messages_that_are_there() -> None:
     """As if the queues' own arguments had changed; it is in force when the answer comes."""
-    alone = Alone(NEWEST)
+    alone = SingleNode(NEWEST)
     for name in ("jobs", "other"):
         alone.declare(name)
     alone.wait(40)
@@ -175,7 +175,7 @@ def test_policy_alters_the_messages_that_are_there() -> None:
 
 def test_shard_hears_of_a_policy_though_nobody_tells_it() -> None:
     """Who set it may have died in between; each queue is told once."""
-    alone = Alone(NEWEST)
+    alone = SingleNode(NEWEST)
     alone.declare("jobs", "jars")
     alone.wait(40)
     made = changes.set_policy(0, "/", "p", pattern="^j", definition={"max-length": 3})
@@ -194,7 +194,7 @@ def test_shard_hears_of_a_policy_though_nobody_tells_it() -> None:
 def test_request_waits_for_the_metadata_but_not_for_ever(monkeypatch: pytest.MonkeyPatch) -> None:
     """With a majority, its node knows what was changed on others. Without one, people still want to see the cluster."""
     monkeypatch.setattr("node.management.administration.METADATA_WAIT_S_MAX", 0.01)
-    alone = Alone()
+    alone = SingleNode()
     cut_off = Administration(alone.core, lambda: None)
     asyncio.run(cut_off.await_metadata())
     assert not alone.core.frontend.metadata_sync.need()

@@ -6,13 +6,13 @@ from cluster.replication.checksums import Divergence
 from cluster.replication.histogram import LATENCIES_MS, Histogram
 from node.config.settings import Config
 from node.management.status import CoreStatus
-from tests.broker.metadata.driver import Topology
+from tests.broker.metadata.driver import MetadataDriver
 
 
 class Core:
     """As much of a node as the text of an alarm needs."""
 
-    def __init__(self, topology: Topology) -> None:
+    def __init__(self, topology: MetadataDriver) -> None:
         self.metadata = topology.machine
         self.host = None
 
@@ -22,7 +22,7 @@ async def nobody(_user: str, _password: str, _address: str) -> bool:
     return False
 
 
-def status(topology: Topology) -> CoreStatus:
+def status(topology: MetadataDriver) -> CoreStatus:
     """The status of n1, one of three."""
     peers: Any = "n1=127.0.0.1:1,n2=127.0.0.1:2,n3=127.0.0.1:3"
     config = Config(name="n1", peers=peers, cluster_secret="0123456789abcdef" * 4)
@@ -40,7 +40,7 @@ def status(topology: Topology) -> CoreStatus:
 
 def test_alarm_names_who_is_wrong_and_the_queues() -> None:
     """By their names; what the metadata does not know is only counted."""
-    topology = Topology()
+    topology = MetadataDriver()
     uids = tuple(topology.queue(f"q{number}").uid for number in range(7))
     found = Divergence(3, 66, ((1, 3), (2,)), (2,), (*uids, 1 << 60), 0)
     assert status(topology).format_divergence(found) == (
@@ -52,6 +52,6 @@ def test_alarm_names_who_is_wrong_and_the_queues() -> None:
 def test_alarm_says_so_where_nobody_is_known_to_be_right() -> None:
     """Only the logs differ, and a node is down."""
     found = Divergence(0, 9, ((1,), (2,)), (), (), 0)
-    assert status(Topology()).format_divergence(found) == (
+    assert status(MetadataDriver()).format_divergence(found) == (
         "the replicas of group 0 differ as of entry 9: n1 against n2; there is no majority that shows which is right"
     )

@@ -64,7 +64,7 @@ def test_reply_text_fits_a_shortstr(text: str) -> None:
 
 
 def test_reply_text_shows_that_it_was_cut() -> None:
-    """As in RabbitMQ: 252 octets and three dots."""
+    """As in RabbitMQ: 252 bytes and three dots."""
     whole = "a" * (255 - len("NOT_FOUND - "))
     assert NotFound(whole).reply_text == f"NOT_FOUND - {whole}"
     assert NotFound(whole + "a").reply_text == f"NOT_FOUND - {whole[:-3]}..."

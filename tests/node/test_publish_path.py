@@ -1,4 +1,4 @@
-"""The way of a message is the one that ARCHITECTURE.md tells."""
+"""The path of a message is the one that ARCHITECTURE.md describes."""
 
 import re
 import sys
@@ -9,21 +9,21 @@ from node.protocols.amqp091.session.session import AmqpSession
 from node.protocols.amqp091.wire import methods as m
 from node.session.ports import CheckLogin, Write
 from node.session.token_scopes import Identity
-from tests.node.test_core import Alone
+from tests.node.single_node import SingleNode
 from tests.session.client import Client, content
 
 ROOT = Path(__file__).parents[2]
 HOPS = 10
 
 
-def _told() -> list[tuple[str, str]]:
+def _documented_hops() -> list[tuple[str, str]]:
     """File and function of each hop on the page."""
     page = (ROOT / "ARCHITECTURE.md").read_text()
     section = page.split("## One message, from publish to confirm")[1].split("\n## ")[0]
     return re.findall(r"(?m)^\d+\. `([\w/]+\.py)`: `([\w.]+)`", section)
 
 
-class _Node(Alone):
+class _Node(SingleNode):
     """A node with one client."""
 
     def __init__(self) -> None:
@@ -45,7 +45,7 @@ class _Node(Alone):
                     self.core.frontend.login_result(output.conn, Identity(output.user))
 
 
-def test_publish_calls_what_architecture_tells_in_its_order() -> None:
+def test_publish_takes_the_documented_hops_in_order() -> None:
     """Ten hops from the bytes of basic.publish to those of its confirm."""
     client = _Node().client
     client.login().open()
@@ -68,6 +68,6 @@ def test_publish_calls_what_architecture_tells_in_its_order() -> None:
     finally:
         sys.setprofile(before)
     assert client.take_methods() == [m.BasicAck(2, multiple=False)]
-    told = _told()
-    assert len(told) == HOPS
-    assert [call for call in called if call in told] == told
+    hops = _documented_hops()
+    assert len(hops) == HOPS
+    assert [call for call in called if call in hops] == hops

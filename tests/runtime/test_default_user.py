@@ -11,23 +11,23 @@ from node.config.settings import load
 from node.management.administration import Administration
 from node.runtime.default_user import DefaultUser
 from node.storage.data_directory import OPEN_TO_GUEST
-from tests.node.test_core import Alone
+from tests.node.single_node import SingleNode
 
 
-def start(alone: Alone, settings: dict[str, str], *, is_new: bool = False) -> None:
+def start(alone: SingleNode, settings: dict[str, str], *, is_new: bool = False) -> None:
     """What a node does at its start, with these settings."""
     administration = Administration(alone.core, alone.turn)
     user = DefaultUser(load(None, settings), alone.core, administration)
     asyncio.run(user.create() if is_new else user.compare())
 
 
-def new_cluster() -> Alone:
-    alone = Alone()
+def new_cluster() -> SingleNode:
+    alone = SingleNode()
     start(alone, {"default_user": "shop", "default_password": "first"}, is_new=True)
     return alone
 
 
-def knows(alone: Alone, password: str) -> bool:
+def knows(alone: SingleNode, password: str) -> bool:
     return verify_password(alone.core.metadata.accounts.user("shop"), password)
 
 
@@ -44,7 +44,7 @@ def test_all_nodes_of_a_new_cluster_make_the_same_hash() -> None:
     """Otherwise the second one would seem to change the password."""
     users = []
     for _ in range(2):
-        alone = Alone()
+        alone = SingleNode()
         settings = {"default_user": "shop", "default_password": "first", "cluster_secret": "s" * 16}
         start(alone, settings, is_new=True)
         users.append(alone.core.metadata.accounts.user("shop"))
@@ -52,7 +52,7 @@ def test_all_nodes_of_a_new_cluster_make_the_same_hash() -> None:
 
 
 def test_guest_stays_where_nothing_is_configured() -> None:
-    alone = Alone()
+    alone = SingleNode()
     start(alone, {}, is_new=True)
     assert verify_password(alone.core.metadata.accounts.user("guest"), "guest")
 
@@ -102,7 +102,7 @@ def test_reset_gives_back_what_was_lost(harm: changes.Parts, caplog: pytest.LogC
     assert alone.core.metadata.accounts.permission("shop", "/") == (".*", ".*", ".*")
 
 
-def default_user(alone: Alone, settings: dict[str, str]) -> DefaultUser:
+def default_user(alone: SingleNode, settings: dict[str, str]) -> DefaultUser:
     config = load(None, settings)
     config = config.with_members([member.name for member in config.members])  # as `node.app.run` does
     return DefaultUser(config, alone.core, Administration(alone.core, alone.turn))
@@ -110,7 +110,7 @@ def default_user(alone: Alone, settings: dict[str, str]) -> DefaultUser:
 
 @pytest.mark.parametrize("user", ["guest", "shop"])
 def test_default_vhost_is_made_for_the_default_user(user: str) -> None:
-    alone = Alone()
+    alone = SingleNode()
     start(alone, {"default_user": user, "default_vhost": "orders"}, is_new=True)
     assert alone.core.metadata.accounts.permission(user, "orders") == (".*", ".*", ".*")
 
@@ -130,13 +130,13 @@ def test_definitions_with_users_replace_guest(
     settings: dict[str, str], imported: set[str], users: list[str]
 ) -> None:
     """A default user that is set by name is made all the same. In a cluster, guest may be the imported one already."""
-    alone = Alone()
+    alone = SingleNode()
     asyncio.run(default_user(alone, {"definitions_replace_guest": "true"} | settings).create(imported))
     assert [user.name for user in alone.core.metadata.accounts.users()] == users
 
 
 def test_data_remember_that_they_are_open_to_guest_until_they_are_closed_once(tmp_path: Path) -> None:
-    alone, closed = Alone(), {"data": str(tmp_path)}
+    alone, closed = SingleNode(), {"data": str(tmp_path)}
     opened = closed | {"loopback_users": ""}
     marks = []
     for settings, is_new in ((opened, True), (opened, False), (closed, False), (opened, False)):
@@ -157,7 +157,7 @@ def test_data_remember_that_they_are_open_to_guest_until_they_are_closed_once(tm
 def test_warning_comes_only_if_guest_gets_in_from_afar(
     settings: dict[str, str], is_warned: bool, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    user = default_user(Alone(), settings | {"data": str(tmp_path)})
+    user = default_user(SingleNode(), settings | {"data": str(tmp_path)})
     asyncio.run(user.create())
     asyncio.run(user.warn_of_guest())
     assert ("may log in from other machines" in caplog.text) == is_warned

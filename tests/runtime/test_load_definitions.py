@@ -12,7 +12,7 @@ from node.broker.version import NEWEST
 from node.config.settings import ConfigError
 from node.management.administration import Administration
 from node.runtime.load_definitions import begin_load, load, read_definitions
-from tests.node.test_core import Alone
+from tests.node.single_node import SingleNode
 
 
 def write(path: Path, length: int) -> Path:
@@ -23,18 +23,18 @@ def write(path: Path, length: int) -> Path:
     return path
 
 
-def start(alone: Alone, path: Path) -> None:
+def start(alone: SingleNode, path: Path) -> None:
     asyncio.run(load(alone.core, Administration(alone.core, alone.turn), read_definitions(path)))
 
 
-def length(alone: Alone) -> int | None:
+def length(alone: SingleNode) -> int | None:
     policy = alone.core.metadata.policies.get("/", "p", is_operator=False)
     return None if policy is None else policy.definition["max-length"]
 
 
 def test_file_is_imported_once(tmp_path: Path) -> None:
     """What people change later stays when a node starts again, until the file changes, too."""
-    alone = Alone(NEWEST)
+    alone = SingleNode(NEWEST)
     file = write(tmp_path / "d.json", 1)
     start(alone, file)
     assert length(alone) == 1
@@ -47,7 +47,7 @@ def test_file_is_imported_once(tmp_path: Path) -> None:
 
 
 def test_import_waits_until_all_nodes_run_this_release(tmp_path: Path) -> None:
-    alone = Alone(FIRST)
+    alone = SingleNode(FIRST)
     with pytest.raises(TimeoutError):
         asyncio.run(
             asyncio.wait_for(
@@ -68,7 +68,7 @@ def test_file_that_makes_no_sense_is_named_in_the_log(
     """The node serves all the same, and what it has stays."""
     file = tmp_path / "d.json"
     file.write_text('{"queues": [{"vhost": "none", "name": "q"}]}')
-    start(Alone(NEWEST), file)
+    start(SingleNode(NEWEST), file)
     assert f"{file} is not imported: there is no vhost 'none'" in caplog.text
 
 
@@ -93,7 +93,7 @@ def test_file_that_holds_no_definitions_is_a_wrong_setting(
 
 def test_clients_may_come_when_the_file_is_imported(tmp_path: Path) -> None:
     """Whoever connects as soon as the node is ready finds the definitions."""
-    alone, file = Alone(NEWEST), read_definitions(write(tmp_path / "d.json", 1))
+    alone, file = SingleNode(NEWEST), read_definitions(write(tmp_path / "d.json", 1))
 
     async def begin() -> int | None:
         await begin_load(alone.core, Administration(alone.core, alone.turn), file, asyncio.Event())
@@ -104,7 +104,7 @@ def test_clients_may_come_when_the_file_is_imported(tmp_path: Path) -> None:
 
 def test_clients_do_not_wait_for_an_upgrade(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     """A rolling upgrade goes on only when this node is ready."""
-    alone, file = Alone(FIRST), read_definitions(write(tmp_path / "d.json", 1))
+    alone, file = SingleNode(FIRST), read_definitions(write(tmp_path / "d.json", 1))
 
     async def begin() -> bool:
         return (
@@ -119,7 +119,7 @@ def test_folder_is_imported_in_the_order_of_its_names(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     """Hidden entries, as in a volume of Kubernetes, do not count. A change of any file counts."""
-    alone = Alone(NEWEST)
+    alone = SingleNode(NEWEST)
     write(tmp_path / "20.json", 2)
     write(tmp_path / "10.json", 1)
     (tmp_path / "30").write_text('{"users": [{"name": "bo", "tags": ""}], "policies": null}', "utf-16")

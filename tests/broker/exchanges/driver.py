@@ -37,5 +37,5 @@ class LoneExchange:
 
     def match(self, *routing_keys: str, **properties: Any) -> list[str]:
         """The queues that a message with these keys and properties reaches."""
-        found = self.matcher.match(routing_keys, message(**properties))
-        return [binding.destination.record.name for binding in found]
+        matched = self.matcher.match(routing_keys, message(**properties))
+        return [binding.destination.record.name for binding in matched]

@@ -7,7 +7,7 @@ import pytest
 
 from node.broker.metadata import changes as commands
 from tests.broker.exchanges.driver import LoneExchange
-from tests.broker.metadata.driver import SESSION, Topology, exchange
+from tests.broker.metadata.driver import SESSION, MetadataDriver, exchange
 
 KEYS = [f"key-{number}" for number in range(4000)]
 
@@ -18,7 +18,7 @@ def _targets(hashed: LoneExchange) -> dict[str, str]:
 
 
 def test_messages_are_spread_by_weight() -> None:
-    """Each queue gets its share, within what chance allows (four standard deviations)."""
+    """Each queue gets its share, within four standard deviations."""
     weights = [1, 2, 5]
     counts = Counter(_targets(LoneExchange("x-consistent-hash", *map(str, weights))).values())
     for number, weight in enumerate(weights):
@@ -72,11 +72,11 @@ def test_message_goes_nowhere_without_bindings() -> None:
 )
 def test_binding_key_is_a_weight(key: str, text: str) -> None:
     """406 with the plugin's text."""
-    topology = Topology()
-    topology.queue("q")
-    topology.exchange("x", "x-consistent-hash")
-    made = commands.bind_queue(1, "/", "q", "x", key, {}, SESSION)
-    assert topology.refusal(made) == f"406 {text}"
+    driver = MetadataDriver()
+    driver.queue("q")
+    driver.exchange("x", "x-consistent-hash")
+    command = commands.bind_queue(1, "/", "q", "x", key, {}, SESSION)
+    assert driver.error(command) == f"406 {text}"
 
 
 @pytest.mark.parametrize(
@@ -89,6 +89,6 @@ def test_binding_key_is_a_weight(key: str, text: str) -> None:
         ),
     ],
 )
-def test_exchange_is_refused_when_it_cannot_hash_what_it_shall(arguments: dict[str, Any], text: str) -> None:
-    """An unknown property, or two things to hash."""
-    assert Topology().refusal(exchange("x", "x-consistent-hash", arguments=arguments)) == text
+def test_exchange_is_refused_for_invalid_hash_arguments(arguments: dict[str, Any], text: str) -> None:
+    """An unknown property, or both a header and a property."""
+    assert MetadataDriver().error(exchange("x", "x-consistent-hash", arguments=arguments)) == text

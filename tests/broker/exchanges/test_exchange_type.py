@@ -3,7 +3,7 @@
 import pytest
 
 from node.broker.exchanges.exchange_type import ExchangeType
-from tests.broker.metadata.driver import Topology, exchange
+from tests.broker.metadata.driver import MetadataDriver, exchange
 
 
 def test_each_type_of_rabbitmq_is_there() -> None:
@@ -18,7 +18,7 @@ def test_each_type_of_rabbitmq_is_there() -> None:
 
 def test_exchange_is_refused_when_its_type_is_unknown() -> None:
     """406 with RabbitMQ's text."""
-    assert Topology().refusal(exchange("x", "nope")) == "406 unknown exchange type 'nope'"
+    assert MetadataDriver().error(exchange("x", "nope")) == "406 unknown exchange type 'nope'"
 
 
 def test_type_is_refused_when_its_name_is_taken() -> None:

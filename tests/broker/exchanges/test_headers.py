@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from node.broker.exchanges.headers import HeadersPattern
 from node.broker.metadata import changes as commands
 from node.message.field_types import Long, Timestamp
-from tests.broker.metadata.driver import SESSION, Topology
+from tests.broker.metadata.driver import SESSION, MetadataDriver
 
 
 @pytest.mark.parametrize(
@@ -73,10 +73,10 @@ def test_headers_agree_with_definition(
 )
 def test_binding_is_refused_when_x_match_is_unknown(mode: Any, text: str) -> None:
     """406 names the value, or its type. To exchanges of other types x-match means nothing."""
-    topology = Topology()
-    topology.queue("q")
-    topology.exchange("h", "headers")
-    topology.exchange("t", "topic")
-    made = commands.bind_queue(1, "/", "q", "h", "", {"x-match": mode}, SESSION)
-    assert topology.refusal(made) == f"406 {text}"
-    topology.bind("t", "q", "", {"x-match": mode})
+    driver = MetadataDriver()
+    driver.queue("q")
+    driver.exchange("h", "headers")
+    driver.exchange("t", "topic")
+    command = commands.bind_queue(1, "/", "q", "h", "", {"x-match": mode}, SESSION)
+    assert driver.error(command) == f"406 {text}"
+    driver.bind("t", "q", "", {"x-match": mode})

@@ -1,4 +1,4 @@
-"""The index of a headers exchange finds what a comparison with every binding finds, and spares that comparison."""
+"""The index of a headers exchange finds what a comparison with every binding finds, without making that comparison."""
 
 import random
 from types import SimpleNamespace
@@ -25,17 +25,17 @@ def match(exchange: Headers, headers: dict[str, Any]) -> list[int]:
 
 
 def test_index_agrees_with_the_patterns_while_bindings_come_and_go() -> None:
-    chance, exchange = random.Random(0), Headers({}, ())
+    rng, exchange = random.Random(0), Headers({}, ())
     bound: dict[int, Any] = {}
 
     def table() -> dict[str, Any]:
-        return {chance.choice(["a", "b", "x-c"]): chance.choice(VALUES) for _ in range(chance.randrange(4))}
+        return {rng.choice(["a", "b", "x-c"]): rng.choice(VALUES) for _ in range(rng.randrange(4))}
 
     for uid in range(1000):
-        bound[uid] = binding(uid, table() | {"x-match": chance.choice(X_MATCH_MODES)})
+        bound[uid] = binding(uid, table() | {"x-match": rng.choice(X_MATCH_MODES)})
         exchange.add(bound[uid])
         if len(bound) > 20:
-            exchange.remove(bound.pop(chance.choice(list(bound))))
+            exchange.remove(bound.pop(rng.choice(list(bound))))
         headers = table()
         patterns = {uid: HeadersPattern(decode_table(each.arguments)) for uid, each in bound.items()}
         assert match(exchange, headers) == [uid for uid in bound if patterns[uid].matches(headers)]

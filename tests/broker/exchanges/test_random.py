@@ -1,4 +1,4 @@
-"""x-random and x-local-random: one queue for each message, by chance."""
+"""x-random and x-local-random: one random queue for each message."""
 
 import pytest
 
@@ -10,17 +10,17 @@ TYPES = ["x-random", "x-local-random"]
 
 
 @pytest.mark.parametrize("exchange_type", TYPES)
-def test_message_goes_where_chance_says(exchange_type: str) -> None:
-    """Chance comes from the node, anew for each message: no route is kept."""
+def test_each_message_gets_a_random_binding(exchange_type: str) -> None:
+    """The node supplies fresh random bytes for each message: no route is cached."""
     exchange = LoneExchange(exchange_type, *"abc")
     assert exchange.matcher.uses_message
     drawn = iter(range(6))
-    found = []
+    matched = []
     for _ in range(6):
         view = DecodedMessage(BasicProperties(), lambda size: next(drawn).to_bytes(size, "big"))
         (binding,) = exchange.matcher.match(("k",), view)
-        found.append(binding.destination.record.name)
-    assert found == ["q0", "q1", "q2"] * 2
+        matched.append(binding.destination.record.name)
+    assert matched == ["q0", "q1", "q2"] * 2
 
 
 @pytest.mark.parametrize("exchange_type", TYPES)

@@ -8,7 +8,7 @@ from cluster.replication.version import FIRST
 from node.broker.exchanges.topic import split_words
 from tests.broker.exchanges.driver import LoneExchange
 from tests.broker.exchanges.test_topic import naive_match
-from tests.broker.metadata.driver import Topology, exchange
+from tests.broker.metadata.driver import MetadataDriver, exchange
 
 LAMPS = ("hall.lamp", "hall.lamp.left", "kitchen.lamp", "kitchen.oven")
 
@@ -29,8 +29,8 @@ LAMPS = ("hall.lamp", "hall.lamp.left", "kitchen.lamp", "kitchen.oven")
 )
 def test_message_reaches_the_queues_that_its_pattern_matches(pattern: str, expected: list[str]) -> None:
     """`*` in the routing key is one word of a binding key, `#` any number of words."""
-    found = LoneExchange("x-rtopic", *LAMPS).match(pattern)
-    assert sorted(LAMPS[int(queue[1:])] for queue in found) == expected
+    matched = LoneExchange("x-rtopic", *LAMPS).match(pattern)
+    assert sorted(LAMPS[int(queue[1:])] for queue in matched) == expected
 
 
 WORDS = st.lists(st.sampled_from(["a", "b", "", "*", "#"]), max_size=6).map(".".join)
@@ -47,18 +47,18 @@ def test_match_agrees_with_the_definition_of_topics(keys: list[str], pattern: st
 
 def test_each_key_of_a_message_is_a_pattern() -> None:
     """Those in the headers CC and BCC too; a queue that two of them match gets the message once."""
-    topology = Topology()
-    topology.exchange("x", "x-rtopic")
+    driver = MetadataDriver()
+    driver.exchange("x", "x-rtopic")
     for lamp in LAMPS:
-        topology.queue(lamp)
-        topology.bind("x", lamp, lamp)
-    assert topology.route_all("x", "*.oven", "kitchen.#") == ["kitchen.lamp", "kitchen.oven"]
+        driver.queue(lamp)
+        driver.bind("x", lamp, lamp)
+    assert driver.route_all("x", "*.oven", "kitchen.#") == ["kitchen.lamp", "kitchen.oven"]
 
 
 def test_type_is_refused_until_all_members_know_it() -> None:
     """An older node refuses the declaration, so a newer one must too."""
-    topology = Topology()
-    topology.machine.version = FIRST
-    assert topology.refusal(exchange("x", "x-rtopic")) == "406 unknown exchange type 'x-rtopic'"
+    driver = MetadataDriver()
+    driver.machine.version = FIRST
+    assert driver.error(exchange("x", "x-rtopic")) == "406 unknown exchange type 'x-rtopic'"
     delayed = exchange("x", "x-delayed-message", arguments={"x-delayed-type": "x-rtopic"})
-    assert "must be an existing exchange type" in topology.refusal(delayed)
+    assert "must be an existing exchange type" in driver.error(delayed)

@@ -76,11 +76,11 @@ def test_trie_agrees_with_definition_while_bindings_come_and_go(
     trie: TopicTrie[int] = TopicTrie()
     for uid, pattern in enumerate(patterns):
         trie.add(pattern, uid, uid)
-    kept = dict(enumerate(patterns))
-    for uid in data.draw(st.lists(st.sampled_from(sorted(kept)), unique=True)) if kept else []:
-        trie.remove(kept.pop(uid), uid)
+    remaining = dict(enumerate(patterns))
+    for uid in data.draw(st.lists(st.sampled_from(sorted(remaining)), unique=True)) if remaining else []:
+        trie.remove(remaining.pop(uid), uid)
     for key in keys:
-        expected = [uid for uid in kept if naive_match(split_words(kept[uid]), split_words(key))]
+        expected = [uid for uid in remaining if naive_match(split_words(remaining[uid]), split_words(key))]
         assert sorted(bound(trie, key)) == expected
 
 

@@ -1,4 +1,4 @@
-"""Drives a TopologyMachine by commands, as a host would: one entry a call, behind an origin header."""
+"""Drives a MetadataMachine by commands, as a host would: one entry a call, behind an origin header."""
 
 from collections.abc import Iterable
 from typing import Any
@@ -18,11 +18,11 @@ HEADER = b"origin header, 18b"
 
 
 def message(headers: dict[str, Any] | None = None, **properties: Any) -> DecodedMessage:
-    """A message with these headers and properties; chance gives the same each time."""
+    """A message with these headers and properties; its random bytes are all zero."""
     return DecodedMessage(BasicProperties(headers=headers, **properties), bytes)
 
 
-class Topology:
+class MetadataDriver:
     """A machine with the position of its log; `run` returns the values of the replies."""
 
     def __init__(self) -> None:
@@ -30,18 +30,18 @@ class Topology:
         self.index = 0
         self.effects: list[Any] = []
 
-    def run(self, *made: tuple[bytes, ...], origin: int = NODE) -> list[Any]:
+    def run(self, *command: tuple[bytes, ...], origin: int = NODE) -> list[Any]:
         self.index += 1
-        data = HEADER + b"".join(part for parts in made for part in parts)
+        data = HEADER + b"".join(part for parts in command for part in parts)
         self.effects = self.machine.apply(Meta(self.index, 0, origin), data, len(HEADER))
         return [effect.value for effect in self.effects if isinstance(effect, Reply)]
 
-    def one(self, made: tuple[bytes, ...], origin: int = NODE) -> Any:
-        values = self.run(made, origin=origin)
+    def one(self, command: tuple[bytes, ...], origin: int = NODE) -> Any:
+        values = self.run(command, origin=origin)
         return values[0] if values else None
 
-    def refusal(self, made: tuple[bytes, ...], origin: int = NODE) -> str:
-        value = self.one(made, origin)
+    def error(self, command: tuple[bytes, ...], origin: int = NODE) -> str:
+        value = self.one(command, origin)
         assert isinstance(value, AmqpError), value
         return f"{value.reply_code} {value.text}"
 

@@ -7,7 +7,7 @@ import pytest
 from node.broker.metadata.records import Owner
 from node.broker.version import Behaviour
 from node.message.field_types import Byte, Long
-from tests.broker.metadata.driver import Topology, exchange, queue
+from tests.broker.metadata.driver import MetadataDriver, exchange, queue
 
 Q = "queue 'q' in vhost '/'"
 
@@ -60,9 +60,9 @@ Q = "queue 'q' in vhost '/'"
 )
 def test_declare_is_refused_for_an_invalid_argument(arguments: dict[str, Any], text: str) -> None:
     """406 names the argument and what is wrong, as an Erlang term."""
-    topology = Topology()
-    assert topology.refusal(queue("q", arguments=arguments)) == f"406 {text}"
-    assert topology.machine.topology.queue("/", "q") is None
+    driver = MetadataDriver()
+    assert driver.error(queue("q", arguments=arguments)) == f"406 {text}"
+    assert driver.machine.topology.queue("/", "q") is None
 
 
 def test_declare_takes_valid_and_unknown_arguments() -> None:
@@ -81,26 +81,26 @@ def test_declare_takes_valid_and_unknown_arguments() -> None:
         "x-queue-version": 1,
         "x-of-mine": [1, {"deep": None}],
     }
-    assert Topology().queue("q", arguments=arguments).arguments == arguments
+    assert MetadataDriver().queue("q", arguments=arguments).arguments == arguments
 
 
 def test_older_behaviour_refuses_what_rabbitmq_4_takes() -> None:
     """Nodes of an older release apply the same entries."""
-    topology = Topology()
-    topology.machine.version = Behaviour.RABBITMQ_4 - 1
-    assert "unsupported queue version '1'" in topology.refusal(queue("q", arguments={"x-queue-version": 1}))
-    topology.queue("q", arguments={"x-consumer-timeout": 60_000})
-    assert "inequivalent arg 'x-consumer-timeout'" in topology.refusal(queue("q"))
+    driver = MetadataDriver()
+    driver.machine.version = Behaviour.RABBITMQ_4 - 1
+    assert "unsupported queue version '1'" in driver.error(queue("q", arguments={"x-queue-version": 1}))
+    driver.queue("q", arguments={"x-consumer-timeout": 60_000})
+    assert "inequivalent arg 'x-consumer-timeout'" in driver.error(queue("q"))
 
 
 def test_quorum_queue_is_refused_when_not_durable_or_exclusive() -> None:
-    """Who asks for a quorum queue asks for a replicated one."""
-    topology = Topology()
+    """A quorum queue is a replicated one."""
+    driver = MetadataDriver()
     quorum = {"x-queue-type": "quorum"}
     expected = f"406 invalid property 'non-durable' for {Q}"
-    assert topology.refusal(queue("q", arguments=quorum, durable=False)) == expected
+    assert driver.error(queue("q", arguments=quorum, durable=False)) == expected
     expected = f"406 invalid property 'exclusive-owner' for {Q}"
-    assert topology.refusal(queue("q", arguments=quorum, exclusive=True)) == expected
+    assert driver.error(queue("q", arguments=quorum, exclusive=True)) == expected
 
 
 @pytest.mark.parametrize(
@@ -129,9 +129,9 @@ def test_redeclare_is_refused_when_it_differs(
     current: dict[str, Any], received: dict[str, Any], text: str
 ) -> None:
     """406 names the first difference: durable, auto_delete, then arguments."""
-    topology = Topology()
-    topology.queue("q", **current)
-    assert topology.refusal(queue("q", **received)) == f"406 inequivalent arg {text.format(Q)}"
+    driver = MetadataDriver()
+    driver.queue("q", **current)
+    assert driver.error(queue("q", **received)) == f"406 inequivalent arg {text.format(Q)}"
 
 
 @pytest.mark.parametrize(
@@ -149,9 +149,9 @@ def test_redeclare_is_refused_when_it_differs(
 )
 def test_redeclare_is_accepted_when_equivalent(current: dict[str, Any], received: dict[str, Any]) -> None:
     """Widths of integers, types that mean the same queue, and unknown arguments make no difference."""
-    topology = Topology()
-    record = topology.queue("q", arguments=current)
-    answer = topology.one(queue("q", arguments=received))
+    driver = MetadataDriver()
+    record = driver.queue("q", arguments=current)
+    answer = driver.one(queue("q", arguments=received))
     assert (answer.record, answer.created) == (record, False)
 
 
@@ -170,38 +170,38 @@ def test_redeclare_is_accepted_when_equivalent(current: dict[str, Any], received
 )
 def test_redeclare_of_exchange_is_refused_when_it_differs(received: tuple[bytes, ...], text: str) -> None:
     """406 for exchanges: type, durable, auto_delete, internal, alternate-exchange."""
-    topology = Topology()
-    topology.exchange("x")
+    driver = MetadataDriver()
+    driver.exchange("x")
     expected = "406 inequivalent arg " + text.format("exchange 'x' in vhost '/'")
-    assert topology.refusal(received) == expected
+    assert driver.error(received) == expected
 
 
 def test_exclusive_queue_is_locked_for_others() -> None:
     """405 for every other session, and for its own where the exclusive property differs."""
-    topology = Topology()
-    topology.queue("q", exclusive=True)
-    locked_error = (
+    driver = MetadataDriver()
+    driver.queue("q", exclusive=True)
+    locked_text = (
         f"405 cannot obtain exclusive access to locked {Q}. It could be originally declared on another "
         "connection or the exclusive property value does not match that of the original declaration."
     )
-    assert topology.refusal(queue("q", exclusive=True, session=8)) == locked_error
-    assert topology.refusal(queue("q")) == locked_error
-    found = topology.machine.topology.find_queue("/", "q", Owner(1, 8))
-    assert f"{found.reply_code} {found.text}" == locked_error  # type: ignore[union-attr]  # an error, or this fails
-    assert topology.one(queue("q", exclusive=True, durable=False)).created is False
+    assert driver.error(queue("q", exclusive=True, session=8)) == locked_text
+    assert driver.error(queue("q")) == locked_text
+    error = driver.machine.topology.find_queue("/", "q", Owner(1, 8))
+    assert f"{error.reply_code} {error.text}" == locked_text  # type: ignore[union-attr]  # an error, or this fails
+    assert driver.one(queue("q", exclusive=True, durable=False)).created is False
 
 
 def test_alternate_exchange_must_be_a_name() -> None:
     """406 for a value of another type."""
     expected = "406 invalid type 'signedint' for arg 'alternate-exchange' in exchange 'x' in vhost '/'"
-    assert Topology().refusal(exchange("x", arguments={"alternate-exchange": 1})) == expected
+    assert MetadataDriver().error(exchange("x", arguments={"alternate-exchange": 1})) == expected
 
 
 def test_name_prefix_is_checked_and_not_kept() -> None:
     """A server-named queue may ask for a prefix of 64 bytes at most."""
-    topology = Topology()
+    driver = MetadataDriver()
     long = {"x-name-prefix": "p" * 65}
     expected = f"406 Queue name prefix '{'p' * 65}' exceeds the 64-byte limit"
-    assert topology.refusal(queue("amq.gen-1", arguments=long, server_named=True)) == expected
-    record = topology.queue("p.1", arguments={"x-name-prefix": "p."}, server_named=True)
+    assert driver.error(queue("amq.gen-1", arguments=long, server_named=True)) == expected
+    record = driver.queue("p.1", arguments={"x-name-prefix": "p."}, server_named=True)
     assert record.arguments == {}

@@ -10,119 +10,118 @@ from node.broker.exchanges.topic import split_words
 from node.broker.metadata import changes as commands
 from node.broker.metadata.vhost import ROUTE_CACHE_WEIGHT_MAX
 from tests.broker.exchanges.test_topic import naive_match
-from tests.broker.metadata.driver import Topology, message, queue
+from tests.broker.metadata.driver import MetadataDriver, message, queue
 from tests.counting import counted
 
 
 def test_default_exchange_routes_to_the_queue_of_that_name() -> None:
     """AMQP 3.1.3.1: every queue is bound to the default exchange by its name."""
-    topology = Topology()
-    topology.queue("q")
-    assert topology.route("", "q") == ["q"]
-    assert topology.route("", "p") == []
-    assert topology.route("no", "q") is None
+    driver = MetadataDriver()
+    driver.queue("q")
+    assert driver.route("", "q") == ["q"]
+    assert driver.route("", "p") == []
+    assert driver.route("no", "q") is None
 
 
 def test_route_of_several_keys_is_all_that_they_lead_to() -> None:
     """Sender-selected distribution: direct and topic exchanges look at each key, each queue comes once, by age."""
-    topology = Topology()
+    driver = MetadataDriver()
     for name in ("a", "b", "c"):
-        topology.queue(name)
-    topology.exchange("t", "topic")
-    topology.link("amq.direct", "t", "2")
-    topology.bind("amq.direct", "c", "1")
-    topology.bind("t", "a", "#")
-    topology.bind("amq.headers", "b", arguments={"x-match": "any", "kind": 1})
-    assert topology.route_all("amq.direct", "1", "1") == ["c"]
-    assert topology.route_all("amq.direct", "1", "2", "3") == ["a", "c"]
-    assert topology.route_all("", "c", "none", "a") == ["a", "c"]
-    assert topology.route_all("amq.headers", "1", "2", headers={"kind": 1}) == ["b"]
-    assert topology.route_all("none", "1") is None
+        driver.queue(name)
+    driver.exchange("t", "topic")
+    driver.link("amq.direct", "t", "2")
+    driver.bind("amq.direct", "c", "1")
+    driver.bind("t", "a", "#")
+    driver.bind("amq.headers", "b", arguments={"x-match": "any", "kind": 1})
+    assert driver.route_all("amq.direct", "1", "1") == ["c"]
+    assert driver.route_all("amq.direct", "1", "2", "3") == ["a", "c"]
+    assert driver.route_all("", "c", "none", "a") == ["a", "c"]
+    assert driver.route_all("amq.headers", "1", "2", headers={"kind": 1}) == ["b"]
+    assert driver.route_all("none", "1") is None
 
 
 def test_alternate_exchange_gets_what_no_key_leads_anywhere() -> None:
     """AMQP 3.1.3.1 by name: also where the default exchange is the alternate."""
-    topology = Topology()
-    topology.queue("q")
-    topology.queue("p")
-    topology.exchange("d", "direct", arguments={"alternate-exchange": ""})
-    topology.bind("d", "q", "k")
-    assert topology.route_all("d", "k", "p") == ["q"]
-    assert topology.route_all("d", "x", "p") == ["p"]
+    driver = MetadataDriver()
+    driver.queue("q")
+    driver.queue("p")
+    driver.exchange("d", "direct", arguments={"alternate-exchange": ""})
+    driver.bind("d", "q", "k")
+    assert driver.route_all("d", "k", "p") == ["q"]
+    assert driver.route_all("d", "x", "p") == ["p"]
 
 
 def test_route_follows_bindings_between_exchanges_in_a_circle() -> None:
     """Each queue gets the message once, and a cycle ends."""
-    topology = Topology()
+    driver = MetadataDriver()
     for name in ("a", "b"):
-        topology.exchange(name, "fanout")
-        topology.queue(f"q{name}")
-        topology.bind(name, f"q{name}")
-    topology.link("a", "b")
-    topology.link("b", "a")
-    topology.link("a", "a")
-    assert topology.route("a") == topology.route("b") == ["qa", "qb"]
-    topology.run(commands.unbind_exchange(1, "/", "b", "a", "", {}))
-    assert topology.route("a") == ["qa"]
-    assert topology.route("b") == ["qa", "qb"]
-    topology.run(commands.delete_exchange(1, "/", "a", if_unused=False))
-    assert topology.route("b") == ["qb"]
+        driver.exchange(name, "fanout")
+        driver.queue(f"q{name}")
+        driver.bind(name, f"q{name}")
+    driver.link("a", "b")
+    driver.link("b", "a")
+    driver.link("a", "a")
+    assert driver.route("a") == driver.route("b") == ["qa", "qb"]
+    driver.run(commands.unbind_exchange(1, "/", "b", "a", "", {}))
+    assert driver.route("a") == ["qa"]
+    assert driver.route("b") == ["qa", "qb"]
+    driver.run(commands.delete_exchange(1, "/", "a", if_unused=False))
+    assert driver.route("b") == ["qb"]
 
 
 def test_alternate_exchange_takes_what_has_no_other_way() -> None:
     """Also when it comes into being later, and when it is the default exchange."""
-    topology = Topology()
-    topology.exchange("x", arguments={"alternate-exchange": "rest"})
-    topology.queue("q")
-    topology.queue("r")
-    topology.bind("x", "q", "k")
-    assert topology.route("x", "other") == []
-    topology.exchange("rest", "fanout")
-    topology.bind("rest", "r")
-    assert topology.route("x", "other") == ["r"]
-    assert topology.route("x", "k") == ["q"]
-    topology.exchange("y", "topic", arguments={"alternate-exchange": ""})
-    assert topology.route("y", "q") == ["q"]
+    driver = MetadataDriver()
+    driver.exchange("x", arguments={"alternate-exchange": "rest"})
+    driver.queue("q")
+    driver.queue("r")
+    driver.bind("x", "q", "k")
+    assert driver.route("x", "other") == []
+    driver.exchange("rest", "fanout")
+    driver.bind("rest", "r")
+    assert driver.route("x", "other") == ["r"]
+    assert driver.route("x", "k") == ["q"]
+    driver.exchange("y", "topic", arguments={"alternate-exchange": ""})
+    assert driver.route("y", "q") == ["q"]
 
 
-def test_trace_names_all_that_a_message_passes() -> None:
+def test_trace_lists_the_bindings_that_a_message_follows() -> None:
     """Through several exchanges, by an alternate one and by the default exchange; what leads elsewhere is not named."""
-    topology = Topology()
-    topology.queue("q")
-    topology.queue("p")
-    topology.exchange("x", "topic")
-    topology.exchange("y", "direct", arguments={"alternate-exchange": ""})
-    topology.link("x", "y", "a.#")
-    topology.bind("x", "p", "a.b")
-    topology.bind("y", "p", "other")
-    way = topology.trace("x", "a.b", "q")
-    assert [queue.name for queue in way.queues] == topology.route_all("x", "a.b", "q") == ["q", "p"]
+    driver = MetadataDriver()
+    driver.queue("q")
+    driver.queue("p")
+    driver.exchange("x", "topic")
+    driver.exchange("y", "direct", arguments={"alternate-exchange": ""})
+    driver.link("x", "y", "a.#")
+    driver.bind("x", "p", "a.b")
+    driver.bind("y", "p", "other")
+    way = driver.trace("x", "a.b", "q")
+    assert [queue.name for queue in way.queues] == driver.route_all("x", "a.b", "q") == ["q", "p"]
     assert [(one.source, one.destination, one.routing_key) for one in way.bindings] == [
         ("x", "p", "a.b"), ("x", "y", "a.#"), ("", "q", "q"),
     ]  # fmt: skip
     assert way.alternates == (("y", ""),)
 
 
-def test_bindings_of_one_thing_are_those_in_both_directions() -> None:
+def test_bindings_at_an_exchange_include_both_directions() -> None:
     """A binding of an exchange to itself comes once."""
-    topology = Topology()
-    topology.queue("q")
-    topology.exchange("x", "fanout")
-    topology.bind("x", "q", "1")
-    topology.link("x", "x", "2")
-    topology.link("amq.topic", "x", "3")
-    topology.bind("amq.topic", "q", "4")
+    driver = MetadataDriver()
+    driver.queue("q")
+    driver.exchange("x", "fanout")
+    driver.bind("x", "q", "1")
+    driver.link("x", "x", "2")
+    driver.link("amq.topic", "x", "3")
+    driver.bind("amq.topic", "q", "4")
 
     def keys(name: str, *, is_exchange: bool) -> list[str]:
         return [
-            one.routing_key
-            for one in topology.machine.topology.bindings_at("/", name, is_exchange=is_exchange)
+            one.routing_key for one in driver.machine.topology.bindings_at("/", name, is_exchange=is_exchange)
         ]
 
     assert keys("x", is_exchange=True) == ["1", "2", "3"]
     assert keys("q", is_exchange=False) == ["1", "4"]
     assert keys("none", is_exchange=False) == []
-    assert [one.routing_key for one in topology.machine.topology.explicit_bindings("/")] == [
+    assert [one.routing_key for one in driver.machine.topology.explicit_bindings("/")] == [
         "1",
         "4",
         "2",
@@ -131,30 +130,30 @@ def test_bindings_of_one_thing_are_those_in_both_directions() -> None:
 
 
 def test_headers_are_only_decoded_where_needed() -> None:
-    """A headers exchange without bindings, and every other type, never asks."""
-    topology = Topology()
-    topology.queue("q")
-    topology.bind("amq.topic", "q", "#")
+    """A headers exchange without bindings, and every other type, never reads them."""
+    driver = MetadataDriver()
+    driver.queue("q")
+    driver.bind("amq.topic", "q", "#")
 
     unread: Any = None
 
-    assert topology.machine.topology.route("/", "amq.topic", "k", unread) is not None
-    assert topology.machine.topology.route("/", "amq.match", "k", unread) == ()
-    topology.bind("amq.match", "q", "", {"a": 1})
-    assert topology.route("amq.match", "", {"a": 1}) == ["q"]
-    assert topology.route("amq.match", "", {"a": 2}) == []
+    assert driver.machine.topology.route("/", "amq.topic", "k", unread) is not None
+    assert driver.machine.topology.route("/", "amq.match", "k", unread) == ()
+    driver.bind("amq.match", "q", "", {"a": 1})
+    assert driver.route("amq.match", "", {"a": 1}) == ["q"]
+    assert driver.route("amq.match", "", {"a": 2}) == []
 
 
-def test_routes_are_kept_within_bounds() -> None:
+def test_route_cache_is_bounded() -> None:
     """A client that never repeats a routing key cannot fill the memory."""
-    topology = Topology()
-    topology.queue("q")
-    topology.bind("amq.topic", "q", "#")
+    driver = MetadataDriver()
+    driver.queue("q")
+    driver.bind("amq.topic", "q", "#")
     for number in range(ROUTE_CACHE_WEIGHT_MAX // 5 + 10):
-        topology.machine.topology.route("/", "amq.topic", str(number), message())
-    node = topology.machine._context.vhosts["/"].exchanges["amq.topic"]
+        driver.machine.topology.route("/", "amq.topic", str(number), message())
+    node = driver.machine._context.vhosts["/"].exchanges["amq.topic"]
     assert len(node.routes) < 20
-    assert topology.machine.topology.route("/", "amq.topic", "k", dict) is topology.machine.topology.route(
+    assert driver.machine.topology.route("/", "amq.topic", "k", dict) is driver.machine.topology.route(
         "/", "amq.topic", "k", dict
     )
 
@@ -197,12 +196,12 @@ class Naive:
             self.bindings = [b for b in self.bindings if b != binding]
 
     def route(self, exchange: str, key: str, headers: dict[str, Any]) -> list[str]:
-        reached, found = [exchange], list[str]()
+        reached, matched = [exchange], list[str]()
         for current in reached:
             for kind, source, target, pattern, table in self.bindings:
                 if source == current and self.matches(current, pattern, table, key, headers):
-                    (reached if kind == "link" and target not in reached else found).append(target)
-        return [name for name in self.queues if name in found]
+                    (reached if kind == "link" and target not in reached else matched).append(target)
+        return [name for name in self.queues if name in matched]
 
     def matches(
         self, exchange: str, pattern: str, table: dict[str, Any], key: str, headers: dict[str, Any]
@@ -219,46 +218,46 @@ class Naive:
 @given(STEPS)
 def test_routes_agree_with_naive_model(steps: list[Step]) -> None:
     """After each change, for each exchange: cached or not, the route is what a full search finds."""
-    topology, naive = Topology(), Naive()
-    topology.queue("q1")
+    driver, naive = MetadataDriver(), Naive()
+    driver.queue("q1")
     for name, kind in EXCHANGES:
-        topology.exchange(name, kind)
+        driver.exchange(name, kind)
     for action, source, target, key, table in steps:
         if action == "declare":
-            topology.queue(target)
+            driver.queue(target)
         elif action == "delete":
-            record = topology.machine.topology.queue("/", target)
-            topology.run(commands.delete_queue(1, record.uid if record else 0))
+            record = driver.machine.topology.queue("/", target)
+            driver.run(commands.delete_queue(1, record.uid if record else 0))
         elif action in ("bind", "unbind"):
             make = commands.bind_queue if action == "bind" else commands.unbind_queue
-            topology.run(make(1, "/", target, source, key, table, 7))
+            driver.run(make(1, "/", target, source, key, table, 7))
         else:
             make_link = commands.bind_exchange if action == "link" else commands.unbind_exchange
-            topology.run(make_link(1, "/", target, source, key, table))
+            driver.run(make_link(1, "/", target, source, key, table))
         naive.step(action, source, target, key, table)
         for name, _ in EXCHANGES:
             for routing_key, headers in (("a", {}), ("a.b", {"k": 1}), ("", {"l": 1, "k": 1})):
-                assert topology.route(name, routing_key, headers) == naive.route(name, routing_key, headers)
-                way = topology.trace(name, routing_key, headers=headers)
-                assert [queue.name for queue in way.queues] == topology.route(name, routing_key, headers)
+                assert driver.route(name, routing_key, headers) == naive.route(name, routing_key, headers)
+                way = driver.trace(name, routing_key, headers=headers)
+                assert [queue.name for queue in way.queues] == driver.route(name, routing_key, headers)
 
 
-class Keeper:
-    """Keeps where messages went as a channel does: what was found, as long as the version of the routes stands."""
+class RouteCache:
+    """Caches routes like a channel: hits only, and while `routes_version` is unchanged."""
 
-    def __init__(self, topology: Topology) -> None:
-        self.topology = topology
+    def __init__(self, driver: MetadataDriver) -> None:
+        self.driver = driver
         self.version = -1
-        self.kept: dict[tuple[str, str], list[str]] = {}
+        self.cached: dict[tuple[str, str], list[str]] = {}
 
     def route(self, exchange: str, key: str) -> list[str] | None:
-        if self.version != self.topology.machine.routes_version:
-            self.version = self.topology.machine.routes_version
-            self.kept.clear()
-        found = self.kept.get((exchange, key)) or self.topology.route(exchange, key)
-        if found:
-            self.kept[exchange, key] = found
-        return found
+        if self.version != self.driver.machine.routes_version:
+            self.version = self.driver.machine.routes_version
+            self.cached.clear()
+        matched = self.cached.get((exchange, key)) or self.driver.route(exchange, key)
+        if matched:
+            self.cached[exchange, key] = matched
+        return matched
 
 
 CHANGES = st.lists(
@@ -273,73 +272,74 @@ ALTERNATES = {"a": {"alternate-exchange": "c"}, "b": {"alternate-exchange": ""},
 
 @settings(max_examples=300)
 @given(CHANGES)
-def test_kept_route_is_that_of_today_while_its_version_stands(steps: list[tuple[str, str, str]]) -> None:
-    """A new queue or exchange leaves the version alone where nothing that was found before can be wrong now."""
-    topology = Topology()
-    keeper = Keeper(topology)
+def test_cached_route_is_valid_while_routes_version_is_unchanged(steps: list[tuple[str, str, str]]) -> None:
+    """A new queue or exchange leaves the version alone if no cached route can be stale."""
+    driver = MetadataDriver()
+    cache = RouteCache(driver)
     for action, one, other in steps:
         if action == "declare":
-            topology.queue(one)
+            driver.queue(one)
         elif action == "delete":
-            record = topology.machine.topology.queue("/", one)
-            topology.run(commands.delete_queue(1, record.uid if record else 0))
+            record = driver.machine.topology.queue("/", one)
+            driver.run(commands.delete_queue(1, record.uid if record else 0))
         elif action == "make":
-            topology.exchange(one, "direct", arguments=ALTERNATES[one])
+            driver.exchange(one, "direct", arguments=ALTERNATES[one])
         elif action == "remove":
-            topology.run(commands.delete_exchange(1, "/", one, if_unused=False))
+            driver.run(commands.delete_exchange(1, "/", one, if_unused=False))
         elif action in ("bind", "unbind"):
             make = commands.bind_queue if action == "bind" else commands.unbind_queue
-            topology.run(make(1, "/", one, other, "q1", {}, 7))
+            driver.run(make(1, "/", one, other, "q1", {}, 7))
         else:
             make_link = commands.bind_exchange if action == "link" else commands.unbind_exchange
-            topology.run(make_link(1, "/", other, one, "q1", {}))
+            driver.run(make_link(1, "/", other, one, "q1", {}))
         for exchange in ("", "a", "b", "c"):
             for key in ("q1", "q2"):
-                assert keeper.route(exchange, key) == topology.route(exchange, key)
+                assert cache.route(exchange, key) == driver.route(exchange, key)
 
 
 def test_declaring_a_queue_leaves_the_routes_of_others_alone() -> None:
-    """Publishers would have to look for theirs again, with each declaration of anybody."""
-    topology = Topology()
-    topology.queue("q")
-    version = topology.machine.routes_version
-    topology.queue("p")
-    topology.exchange("x", "fanout")
-    assert topology.machine.routes_version == version
-    topology.bind("x", "p")
-    assert topology.machine.routes_version > version
+    """Otherwise every declaration would invalidate the route caches of all publishers."""
+    driver = MetadataDriver()
+    driver.queue("q")
+    version = driver.machine.routes_version
+    driver.queue("p")
+    driver.exchange("x", "fanout")
+    assert driver.machine.routes_version == version
+    driver.bind("x", "p")
+    assert driver.machine.routes_version > version
 
 
-def test_new_queue_is_reached_from_an_exchange_that_had_another_way() -> None:
-    """The default exchange as an alternate, behind an exchange that also routes elsewhere: what was kept is wrong."""
-    topology = Topology()
-    topology.queue("p")
-    topology.exchange("x", "fanout")
-    topology.exchange("y", "direct", arguments={"alternate-exchange": ""})
-    topology.bind("x", "p")
-    topology.link("x", "y")
-    assert topology.route("x", "q") == ["p"]
-    version = topology.machine.routes_version
-    topology.queue("q")
-    assert topology.machine.routes_version > version
-    assert topology.route("x", "q") == ["p", "q"]
+def test_new_queue_invalidates_a_route_through_an_alternate_exchange() -> None:
+    """The default exchange as an alternate, behind an exchange that also routes elsewhere: the cached route is stale.
+    """
+    driver = MetadataDriver()
+    driver.queue("p")
+    driver.exchange("x", "fanout")
+    driver.exchange("y", "direct", arguments={"alternate-exchange": ""})
+    driver.bind("x", "p")
+    driver.link("x", "y")
+    assert driver.route("x", "q") == ["p"]
+    version = driver.machine.routes_version
+    driver.queue("q")
+    assert driver.machine.routes_version > version
+    assert driver.route("x", "q") == ["p", "q"]
 
 
 def test_bindings_cost_what_they_touch() -> None:
     """Binding, matching and deleting: ten times the bindings are about ten times the work, not a hundred times."""
 
     def lines(queues: int) -> int:
-        topology = Topology()
+        driver = MetadataDriver()
         with counted() as work:
             for number in range(queues):
                 name, keys = f"q{number}", [f"{number}.*.{n}" for n in range(10)]
                 binds = [commands.bind_queue(0, "/", name, "amq.topic", key, {}, 1) for key in keys]
-                topology.run(queue(name), *binds)
+                driver.run(queue(name), *binds)
             for number in range(queues):
-                assert topology.route("amq.topic", f"{number}.x.3") == [f"q{number}"]
-            for record in list(topology.machine.topology.queues()):
-                topology.run(commands.delete_queue(0, record.uid))
-        assert topology.route("amq.topic", "1.x.3") == []
+                assert driver.route("amq.topic", f"{number}.x.3") == [f"q{number}"]
+            for record in list(driver.machine.topology.queues()):
+                driver.run(commands.delete_queue(0, record.uid))
+        assert driver.route("amq.topic", "1.x.3") == []
         return work.lines
 
     assert lines(200) < 11 * lines(20)

@@ -1,4 +1,4 @@
-"""Patterns by chance, in the part of PCRE that Python's `re` reads in the same way."""
+"""Random patterns, in the part of PCRE that Python's `re` reads in the same way."""
 
 from random import Random
 

@@ -22,7 +22,7 @@ def matches(pattern: str, name: str) -> bool:
 
 
 @pytest.mark.parametrize("seed", range(10))
-def test_pattern_finds_what_python_finds(seed: int) -> None:
+def test_pattern_agrees_with_python(seed: int) -> None:
     """With lookarounds, atomic groups and lazy and possessive repetitions, all inside each other."""
     random = Random(seed)
     for _ in range(40):
@@ -90,7 +90,7 @@ def test_plain_text_may_be_as_long_as_a_pattern(before: str) -> None:
 
 @pytest.mark.parametrize("pattern", ["(a+)+$", "(a*)*b", "(x+x+)+y", ".*.*.*.*.*=.*"])
 def test_pattern_that_explodes_elsewhere_takes_one_step_for_each_character(pattern: str) -> None:
-    """A search that goes back would not end today."""
+    """A backtracking search would not end today."""
     assert not matches(pattern, "a" * 5000 + "!")
 
 
@@ -119,8 +119,8 @@ def test_pattern_that_explodes_elsewhere_takes_one_step_for_each_character(patte
         ("(" * 255, "more than 100 groups inside each other"),
     ],
 )
-def test_pattern_that_is_none_is_refused_with_the_reason(pattern: str, reason: str) -> None:
-    """406, before anything stands in a log."""
+def test_invalid_pattern_is_refused_with_the_reason(pattern: str, reason: str) -> None:
+    """406, before anything is logged."""
     with pytest.raises(PreconditionFailed) as refused:
         compile_pattern(pattern)
     assert refused.value.text == f"invalid pattern '{pattern}': {reason}"

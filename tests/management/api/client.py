@@ -30,7 +30,7 @@ from node.session.ports import CheckLogin, Output, Write
 from node.session.token_scopes import Identity
 from node.system.log_buffer import LogBuffer
 from tests.management.status_source import MadeUp
-from tests.node.test_core import Alone
+from tests.node.single_node import SingleNode
 from tests.session.client import Client
 
 FIRST_CLIENT = 1000
@@ -50,7 +50,7 @@ class Answered:
         return json.loads(self.body) if self.body else None
 
 
-class Serving(Alone):
+class Serving(SingleNode):
     """A node whose clients come from inside of it. Whoever logs in is let in."""
 
     def __init__(self) -> None:

@@ -15,7 +15,7 @@ from node.broker.metadata.records import Scope
 from node.management.definitions.definitions import FOR_RABBITMQ
 from node.management.definitions.export_notes import REFUSED
 from node.management.definitions.topology import BindingSection
-from tests.broker.metadata.driver import Topology
+from tests.broker.metadata.driver import MetadataDriver
 from tests.management.api.client import Asking
 
 RABBITMQ = Path(__file__).parents[2] / "golden/definitions/rabbitmq-3.10.8.json"
@@ -310,7 +310,7 @@ def test_only_administrators_see_definitions(ask: Asking) -> None:
 
 def test_no_binding_is_exported_whose_queue_was_deleted_meanwhile() -> None:
     """A long export goes on while clients come and go, and their exclusive queues with them."""
-    topology = Topology()
+    topology = MetadataDriver()
     topology.exchange("news")
     for name, is_exclusive in (("stays", False), ("goes", True)):
         topology.queue(name, exclusive=is_exclusive)

@@ -6,7 +6,7 @@ import pytest
 
 from node.protocols.amqp091.wire import methods as m
 from tests.management.api.client import Asking
-from tests.node.test_core import SHARD
+from tests.node.single_node import SHARD
 from tests.session.client import Client
 
 QUORUM = {"x-queue-type": "quorum"}

@@ -11,7 +11,7 @@ from node.management.api.responses.pagination import column_value
 from node.management.stats.process import threads_max
 from node.protocols.amqp091.wire import methods as m
 from tests.management.api.client import Asking
-from tests.node.test_core import SHARD
+from tests.node.single_node import SHARD
 
 MESSAGES = ("messages", "messages_ready", "messages_unacknowledged")
 STATS = tuple(f"message_stats.{each}" for each in ("ack", "deliver", "deliver_get", "publish", "redeliver"))

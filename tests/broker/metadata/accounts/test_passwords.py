@@ -1,4 +1,4 @@
-"""The time of a refused login tells nothing: each takes the same slow hashes, whoever the user is."""
+"""The timing of a failed login reveals nothing: each takes the same slow hashes, whoever the user is."""
 
 import hashlib
 from typing import Any
@@ -18,7 +18,7 @@ from node.broker.metadata.accounts.passwords import (
     verify_password,
 )
 from node.broker.metadata.records import UserRecord
-from tests.broker.metadata.driver import Topology
+from tests.broker.metadata.driver import MetadataDriver
 
 SALT = bytes(range(16))
 MODERN = UserRecord(1, "modern", SALT, hash_password("secret", SALT), ())
@@ -27,34 +27,34 @@ SHORT = bytes(4)
 MOVED = UserRecord(
     3, "moved", SHORT, b"rabbit_password_hashing_sha256:" + hashlib.sha256(SHORT + b"secret").digest(), ()
 )
-GUEST = Topology().machine.accounts.user("guest")
+GUEST = MetadataDriver().machine.accounts.user("guest")
 
 
 @pytest.fixture
 def slow(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """The slow hashes that are made."""
-    made: list[str] = []
+    command: list[str] = []
 
     def counted(name: str, original: Any) -> Any:
         def make(*args: Any, **options: Any) -> Any:
-            made.append(name)
+            command.append(name)
             return original(*args, **options)
 
         return make
 
     monkeypatch.setattr(hashlib, "scrypt", counted(SCRYPT, hashlib.scrypt))
     monkeypatch.setattr(passwords, "Argon2id", counted(ARGON2ID, passwords.Argon2id))
-    return made
+    return command
 
 
 @pytest.mark.parametrize("user", [None, MODERN, OLD, MOVED, GUEST])
-def test_refusal_takes_all_slow_hashes_in_use(user: UserRecord | None, slow: list[str]) -> None:
+def test_failed_login_runs_all_slow_hashes_in_use(user: UserRecord | None, slow: list[str]) -> None:
     assert not verify_password(user, "wrong", is_scrypt_used=True)
     assert sorted(slow) == [ARGON2ID, SCRYPT]
 
 
 @pytest.mark.parametrize("user", [None, MODERN, MOVED, GUEST])
-def test_refusal_is_cheaper_if_nobody_has_an_old_hash(user: UserRecord | None, slow: list[str]) -> None:
+def test_failed_login_skips_scrypt_if_no_user_has_it(user: UserRecord | None, slow: list[str]) -> None:
     assert not verify_password(user, "wrong")
     assert slow == [ARGON2ID]
 
@@ -65,8 +65,8 @@ def test_right_password_takes_its_own_hash_only(user: UserRecord, slow: list[str
     assert len(slow) == (user is not MOVED)
 
 
-def test_guest_of_the_formation_counts_as_no_old_hash() -> None:
-    """Else each cluster that has a guest would take longer for each refusal."""
+def test_default_guest_does_not_count_as_a_scrypt_user() -> None:
+    """Else each cluster that has a guest would take longer for each failed login."""
     assert ALGORITHMS[SCRYPT].derive(GUEST_PASSWORD, GUEST_SALT) == GUEST_HASH
     assert GUEST is not None
     assert [uses_scrypt([each]) for each in (GUEST, MODERN, MOVED, OLD)] == [False, False, False, True]

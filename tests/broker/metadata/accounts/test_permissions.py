@@ -1,4 +1,4 @@
-"""Users and permissions: who may what, and which patterns are taken."""
+"""Users and permissions: access checks, and which patterns are accepted."""
 
 import pytest
 
@@ -8,24 +8,24 @@ from node.broker.metadata.accounts.permissions import allows, check_sizes, expan
 from node.broker.metadata.effects import UserChanged
 from node.broker.version import Behaviour
 from node.errors import PreconditionFailed
-from tests.broker.metadata.driver import Topology
+from tests.broker.metadata.driver import MetadataDriver
 from tests.counting import counted
 
 SALT = bytes(16)
 
 
-def with_user(configure: str, write: str, read: str) -> Topology:
-    topology = Topology()
-    topology.run(
+def with_user(configure: str, write: str, read: str) -> MetadataDriver:
+    driver = MetadataDriver()
+    driver.run(
         commands.add_user(1, "u", b"salt", b"hash", ("b", "a")),
         commands.set_permissions(1, "u", "/", configure, write, read),
     )
-    return topology
+    return driver
 
 
 def test_password_of_guest_is_guest() -> None:
-    """The hash at formation is a constant, for every node must form the same; it is the hash of guest."""
-    guest = Topology().machine.accounts.user("guest")
+    """The initial hash is a constant, because every node must start with the same state."""
+    guest = MetadataDriver().machine.accounts.user("guest")
     assert verify_password(guest, "guest")
     assert not verify_password(guest, "Guest")
     assert not verify_password(None, "guest")
@@ -33,11 +33,11 @@ def test_password_of_guest_is_guest() -> None:
 
 def test_password_changes_with_the_user() -> None:
     """add_user for one who is there changes password and tags, and keeps the permissions."""
-    topology = with_user(".*", "", "")
-    topology.run(commands.add_user(1, "u", SALT, hash_password("secret", SALT)))
-    assert topology.effects[0] == UserChanged("u", deleted=False)
-    assert verify_password(topology.machine.accounts.user("u"), "secret")
-    assert topology.machine.accounts.permission("u", "/") is not None
+    driver = with_user(".*", "", "")
+    driver.run(commands.add_user(1, "u", SALT, hash_password("secret", SALT)))
+    assert driver.effects[0] == UserChanged("u", deleted=False)
+    assert verify_password(driver.machine.accounts.user("u"), "secret")
+    assert driver.machine.accounts.permission("u", "/") is not None
 
 
 @pytest.mark.parametrize(
@@ -57,7 +57,7 @@ def test_access_is_as_the_patterns_say(action: str, name: str, allowed: bool) ->
         assert (machine.accounts.check_access("u", "/", action, "queue", name) is None) is allowed
 
 
-def test_refusal_names_resource_and_user() -> None:
+def test_access_error_names_resource_and_user() -> None:
     """403 with RabbitMQ's text; the default exchange is called amq.default."""
     machine = with_user("", "", "").machine
     error = machine.accounts.check_access("u", "/", "read", "queue", "q")
@@ -70,25 +70,25 @@ def test_refusal_names_resource_and_user() -> None:
 
 def test_vhost_is_closed_without_permissions() -> None:
     """530 when connection.open asks for a vhost the user has no permissions in."""
-    topology = with_user("", "", "")
-    assert topology.machine.accounts.check_vhost_access("u", "/") is None
-    topology.run(commands.clear_permissions(1, "u", "/"))
-    error = topology.machine.accounts.check_vhost_access("u", "/")
+    driver = with_user("", "", "")
+    assert driver.machine.accounts.check_vhost_access("u", "/") is None
+    driver.run(commands.clear_permissions(1, "u", "/"))
+    error = driver.machine.accounts.check_vhost_access("u", "/")
     assert error is not None
     assert error.reply_text == "NOT_ALLOWED - access to vhost '/' refused for user 'u'"
 
 
-def test_permissions_are_in_force_as_soon_as_they_change() -> None:
+def test_changed_permissions_take_effect_at_once() -> None:
     """What was allowed is refused after the change, and publishers' plans are stale."""
-    topology = with_user(".*", ".*", ".*")
-    assert topology.machine.accounts.check_access("u", "/", "read", "queue", "q") is None
-    version = topology.machine.routes_version
-    topology.run(commands.set_permissions(1, "u", "/", "", "", ""))
-    assert topology.machine.accounts.check_access("u", "/", "read", "queue", "q") is not None
-    assert topology.machine.routes_version > version
-    topology.run(commands.delete_user(1, "u"))
-    assert topology.machine.accounts.user("u") is None
-    assert topology.machine.accounts.check_access("u", "/", "read", "queue", "q") is not None
+    driver = with_user(".*", ".*", ".*")
+    assert driver.machine.accounts.check_access("u", "/", "read", "queue", "q") is None
+    version = driver.machine.routes_version
+    driver.run(commands.set_permissions(1, "u", "/", "", "", ""))
+    assert driver.machine.accounts.check_access("u", "/", "read", "queue", "q") is not None
+    assert driver.machine.routes_version > version
+    driver.run(commands.delete_user(1, "u"))
+    assert driver.machine.accounts.user("u") is None
+    assert driver.machine.accounts.check_access("u", "/", "read", "queue", "q") is not None
 
 
 @pytest.mark.parametrize(
@@ -114,7 +114,7 @@ def test_pattern_is_refused(pattern: str) -> None:
         "^q[0-9]{1,3}$",
     ],
 )
-def test_pattern_is_taken(pattern: str) -> None:
+def test_pattern_is_accepted(pattern: str) -> None:
     """What people write."""
     assert commands.set_permissions(1, "u", "/", pattern, pattern, pattern)
 
@@ -123,7 +123,7 @@ def test_pattern_is_taken(pattern: str) -> None:
     "pattern",
     ["(a+)+$", "(a|a)*b", "^.*a.*a.*a.*a.*b", "(a|a)" * 49 + "b", "a?" * 80 + "a" * 80 + "b", "a*b"],
 )
-def test_name_that_was_chosen_to_take_long_takes_no_time(pattern: str) -> None:
+def test_crafted_name_causes_no_backtracking(pattern: str) -> None:
     """Python's own expressions would need hours for it, and every client of the node would wait."""
     with counted() as work:
         assert not allows(pattern, "a" * 254 + "!")
@@ -135,7 +135,7 @@ def test_pattern_that_cannot_be_read_allows_nothing() -> None:
     assert [allows(pattern, "abc") for pattern in ("b", "x", "(")] == [True, False, False]
 
 
-def test_name_in_a_topic_pattern_stands_for_itself() -> None:
+def test_variable_in_a_topic_pattern_matches_literally() -> None:
     """A user cannot choose a name that opens other routing keys."""
     pattern = expand_variables("^{username}[.]{vhost}$", "a.*|b-c", "/")
     assert [allows(pattern, key) for key in ("a.*|b-c./", "axx./", "b-c./")] == [True, False, False]

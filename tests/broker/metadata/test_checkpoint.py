@@ -1,4 +1,4 @@
-"""Saved state: rows that restore to the same state, and the same bytes on every replica."""
+"""Checkpoints: rows that restore to the same state, and the same bytes on every replica."""
 
 import os
 import subprocess
@@ -14,7 +14,7 @@ from node.broker.errors import UnknownCommand
 from node.broker.metadata import changes as commands
 from node.broker.metadata.changes import pack_fields
 from node.broker.metadata.machine import MetadataMachine
-from tests.broker.metadata.driver import NODE, Topology, exchange, queue
+from tests.broker.metadata.driver import NODE, MetadataDriver, exchange, queue
 
 Commands = list[tuple[bytes, ...]]
 
@@ -70,39 +70,39 @@ def everything(machine: MetadataMachine) -> list[Any]:
 
 def test_restored_state_is_the_original() -> None:
     """It reads the same, saves the same, has nothing new to save, and goes on the same."""
-    topology, copy = Topology(), MetadataMachine(NODE)
+    driver, copy = MetadataDriver(), MetadataMachine(NODE)
     for entry in sample():
-        topology.run(*entry)
-        copy = restored(as_rows(topology.machine), node=2)
-        assert everything(copy) == everything(topology.machine)
-        assert as_rows(copy) == as_rows(topology.machine)
+        driver.run(*entry)
+        copy = restored(as_rows(driver.machine), node=2)
+        assert everything(copy) == everything(driver.machine)
+        assert as_rows(copy) == as_rows(driver.machine)
         assert copy.checkpoint(full=False) == []
-    later = b"".join(part for entry in sample() for made in entry for part in made)
-    assert str(copy.apply(Meta(50, 0, 3), later, 0)) == str(topology.machine.apply(Meta(50, 0, 3), later, 0))
-    assert str(copy.origin_gone(Meta(51, 0, 1))) == str(topology.machine.origin_gone(Meta(51, 0, 1)))
-    assert as_rows(copy) == as_rows(topology.machine)
-    assert everything(copy) == everything(topology.machine)
+    later = b"".join(part for entry in sample() for command in entry for part in command)
+    assert str(copy.apply(Meta(50, 0, 3), later, 0)) == str(driver.machine.apply(Meta(50, 0, 3), later, 0))
+    assert str(copy.origin_gone(Meta(51, 0, 1))) == str(driver.machine.origin_gone(Meta(51, 0, 1)))
+    assert as_rows(copy) == as_rows(driver.machine)
+    assert everything(copy) == everything(driver.machine)
 
 
 @settings(max_examples=30)
 @given(st.permutations(range(11)), st.lists(st.booleans(), min_size=11, max_size=11))
-def test_changes_add_up_to_the_whole(order: list[int], saves: list[bool]) -> None:
+def test_incremental_checkpoints_add_up_to_a_full_one(order: list[int], saves: list[bool]) -> None:
     """A store that takes the changes of each checkpoint holds, in the end, what a full one says."""
-    topology, store = Topology(), dict[bytes, bytes]()
+    driver, store = MetadataDriver(), dict[bytes, bytes]()
     entries = sample()
     for number, save in zip(order, [*saves[:-1], True], strict=True):
-        topology.run(*entries[number])
-        topology.machine.checkpoint(full=True)  # takes nothing away from the next
-        for key, value in topology.machine.checkpoint(full=False) if save else ():
+        driver.run(*entries[number])
+        driver.machine.checkpoint(full=True)  # takes nothing away from the next
+        for key, value in driver.machine.checkpoint(full=False) if save else ():
             if value is None:
                 store.pop(key, None)
             else:
                 store[key] = value
-    assert sorted(store.items()) == as_rows(topology.machine)
-    assert everything(restored(sorted(store.items()))) == everything(topology.machine)
+    assert sorted(store.items()) == as_rows(driver.machine)
+    assert everything(restored(sorted(store.items()))) == everything(driver.machine)
 
 
-def test_formation_state_is_saved_and_is_what_no_rows_mean() -> None:
+def test_initial_state_is_checkpointed_and_restored_from_no_rows() -> None:
     """The first checkpoint has it; a group that has no rows yet begins with it."""
     machine = MetadataMachine(NODE)
     assert machine.checkpoint(full=False) == as_rows(MetadataMachine(2))
@@ -119,32 +119,32 @@ def test_rows_of_a_newer_version_are_refused() -> None:
 
 def test_machine_needs_no_entry_once_it_is_applied() -> None:
     """All that matters is in the rows, so the log of the group can go."""
-    topology = Topology()
-    topology.queue("q")
-    assert (dict(topology.machine.live()), topology.machine.take_dead()) == ({}, [])
+    driver = MetadataDriver()
+    driver.queue("q")
+    assert (dict(driver.machine.live()), driver.machine.take_dead()) == ({}, [])
 
 
 def test_a_uid_is_never_given_twice() -> None:
-    """Not after a delete, not after a restore, and not by an entry with more than 65,536 new things."""
-    topology = Topology()
-    made = [commands.bind_queue(0, "/", "q", "amq.direct", f"{n}", {}, 1) for n in range(66_000)]
-    topology.run(queue("q"), *made)
-    copy = restored(as_rows(topology.machine))
-    assert copy.revision == topology.machine.revision > (topology.index + 1) << 16
-    copy.apply(Meta(topology.index + 1, 0, NODE), b"".join(queue("p")), 0)
+    """Not after a delete, not after a restore, and not by an entry with more than 65,536 new entities."""
+    driver = MetadataDriver()
+    command = [commands.bind_queue(0, "/", "q", "amq.direct", f"{n}", {}, 1) for n in range(66_000)]
+    driver.run(queue("q"), *command)
+    copy = restored(as_rows(driver.machine))
+    assert copy.revision == driver.machine.revision > (driver.index + 1) << 16
+    copy.apply(Meta(driver.index + 1, 0, NODE), b"".join(queue("p")), 0)
     record = copy.topology.queue("/", "p")
-    assert record is not None and record.uid == topology.machine.revision + 1
+    assert record is not None and record.uid == driver.machine.revision + 1
 
 
 PROGRAM = """
 import hashlib
-from tests.broker.metadata.test_state import as_rows, sample
-from tests.broker.metadata.driver import Topology
-topology, effects = Topology(), []
+from tests.broker.metadata.test_checkpoint import as_rows, sample
+from tests.broker.metadata.driver import MetadataDriver
+driver, effects = MetadataDriver(), []
 for entry in sample():
-    topology.run(*entry)
-    effects.append(str(topology.effects))
-print(hashlib.sha256(repr((as_rows(topology.machine), effects)).encode()).hexdigest())
+    driver.run(*entry)
+    effects.append(str(driver.effects))
+print(hashlib.sha256(repr((as_rows(driver.machine), effects)).encode()).hexdigest())
 """
 
 
@@ -164,15 +164,15 @@ def test_hash_seed_makes_no_difference() -> None:
 
 
 def test_checksum_is_the_same_after_a_restart_and_sees_every_row() -> None:
-    """Rows come back table by table; replicas compare them in the order in which things were made."""
-    topology = Topology()
+    """Rows come back table by table; replicas compare them in order of creation."""
+    driver = MetadataDriver()
     for entry in sample():
-        topology.run(*entry)
-    rows = [(key, value) for key, value in topology.machine.checkpoint(full=True) if value is not None]
+        driver.run(*entry)
+    rows = [(key, value) for key, value in driver.machine.checkpoint(full=True) if value is not None]
     copy = restored(rows)
     starts = range(0, len(rows), 3)
     assert [copy.checksums(start, 3) for start in starts] == [
-        topology.machine.checksums(start, 3) for start in starts
+        driver.machine.checksums(start, 3) for start in starts
     ]
     assert [copy.checksums(start, 3)[1] for start in starts] == [*starts[1:], 0]
     sums, _ = copy.checksums(0, len(rows))

@@ -7,14 +7,14 @@ from node.protocols.amqp091.session.session import AmqpSession
 from node.protocols.amqp091.wire import methods as m
 from node.session.ports import CheckLogin, Close, Output, PauseReading, ResumeReading, Write
 from node.session.token_scopes import Identity
-from tests.node.test_core import Alone
+from tests.node.single_node import SingleNode
 from tests.session.client import Client
 
 LIMIT = 1000
 BODY = bytes(100)
 
 
-class Serving(Alone):
+class Serving(SingleNode):
     """A node with clients of the vhosts a and b."""
 
     def __init__(self) -> None:
@@ -34,7 +34,7 @@ class Serving(Alone):
         self.wait(40)
 
     def client(self, vhost: str, port: int = 1) -> Client:
-        """A client that is told why it is not read, with a queue q."""
+        """A client that supports connection.blocked, with a queue q."""
         client = Client(len(self.clients) + 1, self._receive)
         self.clients[client.conn] = client
         self.core.frontend.connect(AmqpSession, client.conn, f"127.0.0.1:{port}", loopback=True)
@@ -61,7 +61,7 @@ class Serving(Alone):
 
 
 def _blocked(client: Client) -> list[str]:
-    """What the client was told: why it must wait, or "" when it may go on."""
+    """The reason of each connection.blocked, and "" for each connection.unblocked."""
     kinds = (m.ConnectionBlocked, m.ConnectionUnblocked)
     return [getattr(method, "reason", "") for method in client.take_methods() if isinstance(method, kinds)]
 
@@ -69,8 +69,8 @@ def _blocked(client: Client) -> list[str]:
 REASON = f"the virtual host stores the {LIMIT} bytes that it may"
 
 
-def test_publishers_of_a_full_vhost_wait_until_there_is_room() -> None:
-    """They are told why. Consumers make room, and clients of another vhost go on all the time."""
+def test_publishers_are_blocked_while_their_vhost_is_over_quota() -> None:
+    """They get the reason. Consumers free the space, and other vhosts are not affected."""
     node = Serving()
     node.limit(LIMIT)
     publisher, consumer, other = node.client("a"), node.client("a"), node.client("b")
@@ -91,7 +91,7 @@ def test_publishers_of_a_full_vhost_wait_until_there_is_room() -> None:
 
 
 def test_messages_count_until_they_are_settled() -> None:
-    """Who takes messages and never acknowledges them makes no room; to purge the queue and to ack does."""
+    """Unacked messages count; a purge or an ack frees them."""
     node = Serving()
     node.limit(LIMIT)
     publisher, consumer = node.client("a"), node.client("a")
@@ -108,7 +108,7 @@ def test_messages_count_until_they_are_settled() -> None:
 
 
 def test_limit_counts_what_was_there_before() -> None:
-    """Also on open connections. Without the limit they go on at once."""
+    """Also on open connections. Clearing the limit unblocks them at once."""
     node = Serving()
     publisher = node.client("a")
     publisher.publish("q", *[BODY] * 20)
@@ -124,8 +124,8 @@ def test_limit_counts_what_was_there_before() -> None:
     assert not publisher.paused
 
 
-def test_what_comes_over_http_does_not_wait() -> None:
-    """It comes from port 0. Whoever asked for it would only hear that the node does not answer."""
+def test_publish_over_http_is_not_blocked() -> None:
+    """It comes from port 0. If it were blocked, the HTTP client would only see a timeout."""
     node = Serving()
     node.limit(0)
     publisher, inner = node.client("a"), node.client("a", port=0)

@@ -1,0 +1,75 @@
+"""A `NodeCore` that is its own cluster, driven tick by tick."""
+
+import random
+
+from cluster.host import HostOptions
+from cluster.replication.version import FIRST
+from cluster.types import METADATA_GROUP, Configuration, GroupId
+from node.broker.metadata import changes
+from node.core import NodeCore
+from node.session.context import SessionOptions
+from node.session.ports import Output
+from tests.sim.disk import Disk
+
+START_MS = 1_700_000_000_000
+
+
+SHARD = GroupId(1)
+FIRST_UID = 1 << 16
+
+
+class SingleNode:
+    """A node that is its own cluster, with one shard; everything that it writes is durable at once."""
+
+    def __init__(self, version: int = FIRST) -> None:
+        self.disk = Disk()
+        for group in (METADATA_GROUP, SHARD):
+            self.disk.form(group, Configuration((1,)))
+        options = HostOptions(1, (1,), boot=START_MS, election_ticks=4, version=version)
+        self.core = NodeCore(
+            options,
+            SessionOptions(),
+            1,
+            self.disk,
+            draw=random.Random(1).randint,
+            draw_bytes=bytes,
+            now_ms=START_MS,
+        )
+        self.now_ms = START_MS
+        self.wait(40)
+
+    def wait(self, ticks: int) -> None:
+        """Let time pass: 20 ticks are one pass of the reconciler."""
+        for _ in range(ticks):
+            self.now_ms += 50
+            self.core.tick(self.now_ms)
+            self.turn()
+
+    def turn(self) -> None:
+        """Run turns until the node is idle."""
+        for _ in range(8):
+            turn = self.core.flush(self.now_ms)
+            if turn.writes:
+                self.disk.submit(turn.number, turn.writes)
+                self.core.persisted(self.disk.sync())
+            self.carry_out(turn.outputs)
+
+    def carry_out(self, outputs: list[Output]) -> None:
+        """Subclasses with clients override this."""
+
+    def declare(self, *names: str, auto_delete: bool = False) -> None:
+        """Declare in the metadata only, like a node that died before the queues were used."""
+        for name in names:
+            parts = changes.declare_queue(
+                0,
+                "/",
+                name,
+                durable=True,
+                exclusive=False,
+                auto_delete=auto_delete,
+                arguments={},
+                group=SHARD,
+                session=1,
+            )
+            self.core.submit(METADATA_GROUP, parts)
+        self.turn()
