@@ -63,12 +63,12 @@ class Reconciler:
             record = self._topology.queue_by_uid(uid)
             if record is None or not self._host.all[record.group].leads:
                 continue
-            followed = self._queues[record.group].arguments_of(uid)
-            if followed is None:
+            current = self._queues[record.group].arguments_of(uid)
+            if current is None:
                 if record.group in self._host.groups:  # only its owner may create an exclusive queue
                     self._submit(record.group, create_command(self._metadata, record))
                 continue
-            arguments, revision = followed
+            arguments, revision = current
             if arguments != record.effective_arguments and revision < self._metadata.revision:
                 self._submit(record.group, arguments_command(self._metadata, uid, 0))
 

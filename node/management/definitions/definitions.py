@@ -28,8 +28,8 @@ FOR_RABBITMQ = "RabbitMQ cannot check passwords that were set in Warren. After a
 class Definitions:
     def __init__(self, core: NodeCore) -> None:
         self._core = core
-        # In dependency order. Policies precede queues, so that a new queue is not reconfigured at once. Parameters\n
-        # # come last: they include the vhost limits, which must not block the file's own queues.
+        # In dependency order. Policies precede queues, so that a new queue is not reconfigured at once. Parameters
+        # come last: they include the vhost limits, which must not block the file's own queues.
         self._sections: list[Section] = [
             VhostSection(),
             UserSection(),
