@@ -9,7 +9,7 @@ const count = Number(process.argv[2]);
 const send = (channel, number, confirmed) =>
   channel.sendToQueue(queue, Buffer.from(`${number}`), { persistent: true }, confirmed);
 
-// Slowest: every message waits for its own confirm, and an exception tells of one that was refused.
+// Slowest: every message waits for its own confirm, and a nack raises an exception.
 async function oneByOne(channel) {
   for (let number = 0; number < count; number += 1) {
     send(channel, number);
@@ -36,7 +36,7 @@ function asTheyCome(channel) {
   });
 }
 
-// A confirm says that the broker has done its part, even if no queue wanted the message: `mandatory` tells.
+// A confirm says that the broker has done its part, even if no queue wanted the message: `mandatory` reports that.
 async function returned(channel) {
   let text = "nothing";
   channel.on("return", (message) => (text = message.fields.replyText));

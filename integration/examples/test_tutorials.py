@@ -38,7 +38,7 @@ def modules() -> None:
     install_modules()
 
 
-def forget(url: str, queue: str) -> None:
+def delete_queue(url: str, queue: str) -> None:
     """Delete a queue, with what a worker that was ended did not get to ack."""
     with pika.Connection(pika.URLParameters(url)) as connection:
         connection.channel().queue_delete(queue)
@@ -58,19 +58,19 @@ def test_hello(urls: tuple[str, str], source: str, target: str) -> None:
 
 
 @crossed
-def test_work_goes_to_who_is_free(urls: tuple[str, str], source: str, target: str) -> None:
+def test_task_goes_to_the_free_worker(urls: tuple[str, str], source: str, target: str) -> None:
     """2: while a worker has a long task, the other does all the short ones."""
     first, last = urls
-    forget(first, "work")
+    delete_queue(first, "work")
     with (
-        Watched(first, f"tutorials/work_do.{target}") as one,
-        Watched(last, f"tutorials/work_do.{target}") as other,
+        Watched(first, f"tutorials/work_worker.{target}") as one,
+        Watched(last, f"tutorials/work_worker.{target}") as other,
     ):
         assert one.first == other.first == "ready"
-        assert run(first, f"tutorials/work_give.{source}", "long" + 30 * ".") == "gave 1"
+        assert run(first, f"tutorials/work_send.{source}", "long" + 30 * ".") == "sent 1"
         long, free = (one, other) if one.has_line(1.0) else (other, one)
         assert long.line() == "begins long" + 30 * "."
-        assert run(first, f"tutorials/work_give.{source}", "a.", "b.", "c.") == "gave 3"
+        assert run(first, f"tutorials/work_send.{source}", "a.", "b.", "c.") == "sent 3"
         wanted = [f"{does} {task}." for task in "abc" for does in ("begins", "done")]
         assert [free.line() for _ in wanted] == wanted
         assert long.line() == "done long" + 30 * "."
@@ -80,59 +80,59 @@ def test_work_goes_to_who_is_free(urls: tuple[str, str], source: str, target: st
 def test_work_of_a_dead_worker_is_done_by_another(urls: tuple[str, str], source: str, target: str) -> None:
     """2: what was not acked goes to another worker, marked as redelivered."""
     first, last = urls
-    forget(first, "work")
-    with Watched(first, f"tutorials/work_do.{target}") as doomed:
+    delete_queue(first, "work")
+    with Watched(first, f"tutorials/work_worker.{target}") as doomed:
         assert doomed.first == "ready"
-        run(first, f"tutorials/work_give.{source}", "heavy..........")
+        run(first, f"tutorials/work_send.{source}", "heavy..........")
         assert doomed.line() == "begins heavy.........."
-    with Watched(last, f"tutorials/work_do.{target}") as survivor:
+    with Watched(last, f"tutorials/work_worker.{target}") as survivor:
         assert {survivor.first, survivor.line()} == {"ready", "again heavy.........."}
         assert survivor.line() == "done heavy.........."
 
 
 @crossed
-def test_news_reach_all_who_listen(urls: tuple[str, str], source: str, target: str) -> None:
-    """3: every listener hears everything from the moment it listens; what nobody hears is gone."""
+def test_fanout_reaches_every_subscriber(urls: tuple[str, str], source: str, target: str) -> None:
+    """3: a subscriber gets everything from the moment it binds; without subscribers a message is dropped."""
     first, last = urls
-    assert run(first, f"tutorials/news_tell.{source}", "too early") == "told too early"
+    assert run(first, f"tutorials/fanout_publish.{source}", "too early") == "published too early"
     with (
-        Watched(first, f"tutorials/news_hear.{target}") as one,
-        Watched(last, f"tutorials/news_hear.{target}") as other,
+        Watched(first, f"tutorials/fanout_subscribe.{target}") as one,
+        Watched(last, f"tutorials/fanout_subscribe.{target}") as other,
     ):
         assert one.first == other.first == "listening"
-        run(first, f"tutorials/news_tell.{source}", "토끼")
-        assert one.line() == other.line() == "heard 토끼"
+        run(first, f"tutorials/fanout_publish.{source}", "토끼")
+        assert one.line() == other.line() == "received 토끼"
 
 
 @crossed
-def test_words_reach_who_asked_for_them(urls: tuple[str, str], source: str, target: str) -> None:
+def test_direct_routes_by_key(urls: tuple[str, str], source: str, target: str) -> None:
     """4: a direct exchange; one listener may ask for several words, and several for one."""
     first, last = urls
     with (
-        Watched(last, f"tutorials/route_hear.{target}", "rain", "snow") as wet,
-        Watched(first, f"tutorials/route_hear.{target}", "snow") as cold,
+        Watched(last, f"tutorials/direct_subscribe.{target}", "rain", "snow") as wet,
+        Watched(first, f"tutorials/direct_subscribe.{target}", "snow") as cold,
     ):
         assert wet.first == cold.first == "listening"
         for word in ("rain", "sun", "snow"):
-            assert run(first, f"tutorials/route_tell.{source}", word, "today") == f"told {word}: today"
-        assert [wet.line(), wet.line()] == ["heard rain: today", "heard snow: today"]
-        assert cold.line() == "heard snow: today"
+            assert run(first, f"tutorials/direct_publish.{source}", word, "today") == f"published {word}: today"
+        assert [wet.line(), wet.line()] == ["received rain: today", "received snow: today"]
+        assert cold.line() == "received snow: today"
         assert wet.is_silent(0.1)
 
 
 @crossed
-def test_topics_reach_whose_pattern_fits(urls: tuple[str, str], source: str, target: str) -> None:
+def test_topic_routes_by_pattern(urls: tuple[str, str], source: str, target: str) -> None:
     """5: * is one word, # any number; two patterns of one listener that fit bring one copy."""
     first, last = urls
     with (
-        Watched(last, f"tutorials/topic_hear.{target}", "garden.#", "*.*.rain") as garden,
-        Watched(first, f"tutorials/topic_hear.{target}", "*.north.*") as north,
+        Watched(last, f"tutorials/topic_subscribe.{target}", "garden.#", "*.*.rain") as garden,
+        Watched(first, f"tutorials/topic_subscribe.{target}", "*.north.*") as north,
     ):
         assert garden.first == north.first == "listening"
         for key in ("garden", "garden.north.rain", "roof.rain", "roof.north.wind"):
-            run(first, f"tutorials/topic_tell.{source}", key, "now")
-        assert [garden.line(), garden.line()] == ["heard garden: now", "heard garden.north.rain: now"]
-        assert [north.line(), north.line()] == ["heard garden.north.rain: now", "heard roof.north.wind: now"]
+            run(first, f"tutorials/topic_publish.{source}", key, "now")
+        assert [garden.line(), garden.line()] == ["received garden: now", "received garden.north.rain: now"]
+        assert [north.line(), north.line()] == ["received garden.north.rain: now", "received roof.north.wind: now"]
         assert garden.is_silent(0.1)
 
 
@@ -143,10 +143,10 @@ def test_requests_are_answered(
 ) -> None:
     """6: each answer finds its question, through a queue of its own or directly."""
     first, last = urls
-    with Watched(last, f"tutorials/rpc_answer.{target}") as server:
+    with Watched(last, f"tutorials/rpc_server.{target}") as server:
         assert server.first == "answering"
-        told = run(first, f"tutorials/rpc_ask.{source}", *direct, "27", "1", "97")
-        assert told.splitlines() == ["27 takes 111 steps", "1 takes 0 steps", "97 takes 118 steps"]
+        output = run(first, f"tutorials/rpc_client.{source}", *direct, "27", "1", "97")
+        assert output.splitlines() == ["27 takes 111 steps", "1 takes 0 steps", "97 takes 118 steps"]
 
 
 @pytest.mark.parametrize("source", LANGUAGES)

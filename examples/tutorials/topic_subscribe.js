@@ -1,4 +1,4 @@
-// 5. Hear what fits patterns, * one word and # any number: topic_hear.js PATTERN..., like garden.# or *.north.*
+// 5. Subscribe by pattern (* one word, # any number): topic_subscribe.js PATTERN..., like garden.# or *.north.*
 const amqp = require("amqplib");
 
 const url = process.env.AMQP_URL || "amqp://guest:guest@127.0.0.1:5672";
@@ -12,7 +12,7 @@ async function main() {
   console.log("listening");
   await channel.consume(
     queue,
-    (message) => message && console.log(`heard ${message.fields.routingKey}: ${message.content}`),
+    (message) => message && console.log(`received ${message.fields.routingKey}: ${message.content}`),
     { noAck: true },
   );
 }

@@ -1,4 +1,4 @@
-"""2. Do tasks, one at a time; each dot of its text is a tenth of a second: work_do.py"""
+"""2. Process tasks one at a time; each dot in a task takes a tenth of a second: work_worker.py"""
 
 import os
 import queue
@@ -9,7 +9,7 @@ import pika
 URL = os.environ.get("AMQP_URL", "amqp://guest:guest@127.0.0.1:5672")
 
 
-def do(channel, method, _properties, body):
+def on_task(channel, method, _properties, body):
     task = body.decode()
     print(f"{'again' if method.redelivered else 'begins'} {task}", flush=True)
     time.sleep(task.count(".") / 10)
@@ -23,5 +23,5 @@ channel = connection.channel()
 channel.queue_declare("work", durable=True)
 channel.basic_qos(prefetch_count=1)  # the next task comes after the ack of this one
 print("ready", flush=True)
-channel.basic_consume("work", do)
-raise ended.get()  # pika hands messages to `do` in a thread of its own, until the connection ends
+channel.basic_consume("work", on_task)
+raise ended.get()  # pika hands messages to `on_task` in a thread of its own, until the connection ends

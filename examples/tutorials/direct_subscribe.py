@@ -1,4 +1,4 @@
-"""4. Hear what is told under some words, and nothing else: route_hear.py WORD..."""
+"""4. Receive only messages with the given routing keys: direct_subscribe.py KEY..."""
 
 import os
 import queue
@@ -9,8 +9,8 @@ import pika
 URL = os.environ.get("AMQP_URL", "amqp://guest:guest@127.0.0.1:5672")
 
 
-def hear(_channel, method, _properties, body):
-    print(f"heard {method.routing_key}: {body.decode()}", flush=True)
+def on_message(_channel, method, _properties, body):
+    print(f"received {method.routing_key}: {body.decode()}", flush=True)
 
 
 ended = queue.SimpleQueue()
@@ -21,5 +21,5 @@ own = channel.queue_declare("", exclusive=True).method.queue
 for word in sys.argv[1:]:
     channel.queue_bind(own, "weather", routing_key=word)  # one binding a word
 print("listening", flush=True)
-channel.basic_consume(own, hear, auto_ack=True)
-raise ended.get()  # pika hands messages to `hear` in a thread of its own, until the connection ends
+channel.basic_consume(own, on_message, auto_ack=True)
+raise ended.get()  # pika hands messages to `on_message` in a thread of its own, until the connection ends

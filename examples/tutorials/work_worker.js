@@ -1,4 +1,4 @@
-// 2. Do tasks, one at a time; each dot of its text is a tenth of a second: work_do.js
+// 2. Process tasks one at a time; each dot in a task takes a tenth of a second: work_worker.js
 const amqp = require("amqplib");
 const { setTimeout: sleep } = require("node:timers/promises");
 

@@ -1,4 +1,4 @@
-// 5. Tell those whose pattern fits a key of several words: topic_tell.js KEY TEXT, like garden.north.rain
+// 5. Publish with a routing key of several words: topic_publish.js KEY TEXT, like garden.north.rain
 const amqp = require("amqplib");
 
 const url = process.env.AMQP_URL || "amqp://guest:guest@127.0.0.1:5672";
@@ -11,7 +11,7 @@ async function main() {
   channel.publish("weather by place", key, Buffer.from(text));
   await channel.close();
   await connection.close();
-  console.log(`told ${key}: ${text}`);
+  console.log(`published ${key}: ${text}`);
 }
 
 main();

@@ -1,4 +1,4 @@
-// 2. Give tasks to whichever worker is free: work_give.js TASK...
+// 2. Queue tasks for whichever worker is free: work_send.js TASK...
 const amqp = require("amqplib");
 
 const url = process.env.AMQP_URL || "amqp://guest:guest@127.0.0.1:5672";
@@ -11,7 +11,7 @@ async function main() {
   for (const task of tasks) channel.sendToQueue("work", Buffer.from(task), { persistent: true });
   await channel.close();
   await connection.close();
-  console.log(`gave ${tasks.length}`);
+  console.log(`sent ${tasks.length}`);
 }
 
 main();

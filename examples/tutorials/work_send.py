@@ -1,4 +1,4 @@
-"""2. Give tasks to whichever worker is free: work_give.py TASK..."""
+"""2. Queue tasks for whichever worker is free: work_send.py TASK..."""
 
 import os
 import sys
@@ -13,4 +13,4 @@ with pika.Connection(pika.URLParameters(URL)) as connection:
     for task in sys.argv[1:]:
         kept = pika.BasicProperties(delivery_mode=pika.DeliveryMode.Persistent)
         channel.basic_publish("", "work", task.encode(), kept)
-print(f"gave {len(sys.argv) - 1}")
+print(f"sent {len(sys.argv) - 1}")

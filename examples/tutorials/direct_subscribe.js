@@ -1,4 +1,4 @@
-// 4. Hear what is told under some words, and nothing else: route_hear.js WORD...
+// 4. Receive only messages with the given routing keys: direct_subscribe.js KEY...
 const amqp = require("amqplib");
 
 const url = process.env.AMQP_URL || "amqp://guest:guest@127.0.0.1:5672";
@@ -12,7 +12,7 @@ async function main() {
   console.log("listening");
   await channel.consume(
     queue,
-    (message) => message && console.log(`heard ${message.fields.routingKey}: ${message.content}`),
+    (message) => message && console.log(`received ${message.fields.routingKey}: ${message.content}`),
     { noAck: true },
   );
 }

@@ -1,17 +1,17 @@
-// 4. Tell those who asked for this word: route_tell.js WORD TEXT
+// 3. Publish to every current subscriber: fanout_publish.js TEXT
 const amqp = require("amqplib");
 
 const url = process.env.AMQP_URL || "amqp://guest:guest@127.0.0.1:5672";
-const [word, text] = process.argv.slice(2);
+const text = process.argv[2];
 
 async function main() {
   const connection = await amqp.connect(url);
   const channel = await connection.createChannel();
-  await channel.assertExchange("weather", "direct", { durable: false });
-  channel.publish("weather", word, Buffer.from(text));
+  await channel.assertExchange("news", "fanout", { durable: false });
+  channel.publish("news", "", Buffer.from(text));
   await channel.close();
   await connection.close();
-  console.log(`told ${word}: ${text}`);
+  console.log(`published ${text}`);
 }
 
 main();

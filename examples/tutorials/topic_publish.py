@@ -1,4 +1,4 @@
-"""5. Tell those whose pattern fits a key of several words: topic_tell.py KEY TEXT, like garden.north.rain"""
+"""5. Publish with a routing key of several words: topic_publish.py KEY TEXT, like garden.north.rain"""
 
 import os
 import sys
@@ -12,4 +12,4 @@ with pika.Connection(pika.URLParameters(URL)) as connection:
     channel = connection.channel()
     channel.exchange_declare("weather by place", exchange_type="topic")
     channel.basic_publish(exchange="weather by place", routing_key=key, body=text.encode())
-print(f"told {key}: {text}")
+print(f"published {key}: {text}")

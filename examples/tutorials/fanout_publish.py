@@ -1,4 +1,4 @@
-"""3. Tell everyone who listens now: news_tell.py TEXT"""
+"""3. Publish to every current subscriber: fanout_publish.py TEXT"""
 
 import os
 import sys
@@ -12,4 +12,4 @@ with pika.Connection(pika.URLParameters(URL)) as connection:
     channel = connection.channel()
     channel.exchange_declare("news", exchange_type="fanout")
     channel.basic_publish(exchange="news", routing_key="", body=text.encode())
-print(f"told {text}")
+print(f"published {text}")

@@ -1,4 +1,4 @@
-// 6. Ask and wait for the answers: rpc_ask.js [--direct] NUMBER...; --direct asks without a queue for the answers
+// 6. Send requests, wait for replies: rpc_client.js [--direct] NUMBER...; --direct uses direct reply-to
 const amqp = require("amqplib");
 const { randomUUID } = require("node:crypto");
 
@@ -9,18 +9,18 @@ const numbers = process.argv.slice(isDirect ? 3 : 2);
 async function main() {
   const connection = await amqp.connect(url);
   const channel = await connection.createChannel();
-  const answers = isDirect
-    ? "amq.rabbitmq.reply-to" // the broker brings answers straight to this channel
+  const replyQueue = isDirect
+    ? "amq.rabbitmq.reply-to" // the broker delivers replies straight to this channel
     : (await channel.assertQueue("", { exclusive: true })).queue;
   const waiting = new Map();
-  const take = (message) => waiting.get(message.properties.correlationId)?.(message.content.toString());
-  await channel.consume(answers, take, { noAck: true }); // before the first question
-  const told = numbers.map((number) => {
+  const onReply = (message) => waiting.get(message.properties.correlationId)?.(message.content.toString());
+  await channel.consume(replyQueue, onReply, { noAck: true }); // before the first request
+  const results = numbers.map((number) => {
     const correlationId = randomUUID();
-    channel.sendToQueue("steps", Buffer.from(number), { replyTo: answers, correlationId });
+    channel.sendToQueue("steps", Buffer.from(number), { replyTo: replyQueue, correlationId });
     return new Promise((resolve) => waiting.set(correlationId, resolve));
   });
-  for (const [at, answer] of (await Promise.all(told)).entries()) {
+  for (const [at, answer] of (await Promise.all(results)).entries()) {
     console.log(`${numbers[at]} takes ${answer} steps`);
   }
   await connection.close();

@@ -1,4 +1,4 @@
-"""4. Tell those who asked for this word: route_tell.py WORD TEXT"""
+"""4. Publish to the subscribers of one routing key: direct_publish.py KEY TEXT"""
 
 import os
 import sys
@@ -12,4 +12,4 @@ with pika.Connection(pika.URLParameters(URL)) as connection:
     channel = connection.channel()
     channel.exchange_declare("weather", exchange_type="direct")
     channel.basic_publish(exchange="weather", routing_key=word, body=text.encode())
-print(f"told {word}: {text}")
+print(f"published {word}: {text}")

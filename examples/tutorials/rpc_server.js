@@ -1,4 +1,4 @@
-// 6. Answer requests: how many steps a number takes to 1, halved if even, else tripled and one more: rpc_answer.js
+// 6. Reply to each number with the count of its Collatz steps: rpc_server.js
 const amqp = require("amqplib");
 
 const url = process.env.AMQP_URL || "amqp://guest:guest@127.0.0.1:5672";

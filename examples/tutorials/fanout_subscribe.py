@@ -1,4 +1,4 @@
-"""3. Hear all that is told while this runs: news_hear.py"""
+"""3. Receive every message that is published while this runs: fanout_subscribe.py"""
 
 import os
 import queue
@@ -8,8 +8,8 @@ import pika
 URL = os.environ.get("AMQP_URL", "amqp://guest:guest@127.0.0.1:5672")
 
 
-def hear(_channel, _method, _properties, body):
-    print(f"heard {body.decode()}", flush=True)
+def on_message(_channel, _method, _properties, body):
+    print(f"received {body.decode()}", flush=True)
 
 
 ended = queue.SimpleQueue()
@@ -19,5 +19,5 @@ channel.exchange_declare("news", exchange_type="fanout")
 own = channel.queue_declare("", exclusive=True).method.queue  # a copy of everything for this program alone
 channel.queue_bind(own, "news")
 print("listening", flush=True)
-channel.basic_consume(own, hear, auto_ack=True)
-raise ended.get()  # pika hands messages to `hear` in a thread of its own, until the connection ends
+channel.basic_consume(own, on_message, auto_ack=True)
+raise ended.get()  # pika hands messages to `on_message` in a thread of its own, until the connection ends

@@ -1,4 +1,4 @@
-// 3. Hear all that is told while this runs: news_hear.js
+// 3. Receive every message that is published while this runs: fanout_subscribe.js
 const amqp = require("amqplib");
 
 const url = process.env.AMQP_URL || "amqp://guest:guest@127.0.0.1:5672";
@@ -9,7 +9,7 @@ async function main() {
   const { queue } = await channel.assertQueue("", { exclusive: true }); // a copy of everything for this program alone
   await channel.bindQueue(queue, "news", "");
   console.log("listening");
-  await channel.consume(queue, (message) => message && console.log(`heard ${message.content}`), { noAck: true });
+  await channel.consume(queue, (message) => message && console.log(`received ${message.content}`), { noAck: true });
 }
 
 main();

@@ -1,4 +1,4 @@
-"""6. Answer requests: how many steps a number takes to 1, halved if even, else tripled and one more: rpc_answer.py"""
+"""6. Reply to each number with the count of its Collatz steps: rpc_server.py"""
 
 import os
 import queue
@@ -16,9 +16,9 @@ def steps(number: int) -> int:
     return count
 
 
-def answer(channel, method, asked, body):
-    same = pika.BasicProperties(correlation_id=asked.correlation_id)  # by this the asker knows its question
-    channel.basic_publish("", asked.reply_to, str(steps(int(body))).encode(), same)
+def on_request(channel, method, request, body):
+    same = pika.BasicProperties(correlation_id=request.correlation_id)  # lets the client match the reply
+    channel.basic_publish("", request.reply_to, str(steps(int(body))).encode(), same)
     channel.basic_ack(method.delivery_tag)
 
 
@@ -28,5 +28,5 @@ channel = connection.channel()
 channel.queue_declare("steps", durable=True)
 channel.basic_qos(prefetch_count=1)  # several of these share the requests
 print("answering", flush=True)
-channel.basic_consume("steps", answer)
-raise ended.get()  # pika hands messages to `answer` in a thread of its own, until the connection ends
+channel.basic_consume("steps", on_request)
+raise ended.get()  # pika hands messages to `on_request` in a thread of its own, until the connection ends
