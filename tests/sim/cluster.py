@@ -136,7 +136,7 @@ class WatchedFrontend:
     def on_effects(self, group: int, effects: Iterable[object]) -> None:
         """Effects name tickets and consumers by numbers that the process has given out."""
         for effect in effects:
-            number = getattr(effect, "ticket", getattr(effect, "consumer", 0))
+            number = getattr(effect, "request_id", getattr(effect, "consumer", 0))
             if number > self._core._ids:
                 raise Violation("effect of an earlier process", f"n{self._core.node_id} g{group} {effect}")
         self._frontend.on_effects(group, effects)
