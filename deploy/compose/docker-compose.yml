@@ -20,13 +20,13 @@ x-environment: &environment
   WARREN_LOOPBACK_USERS: ""
   # For TLS, make one certificate for all nodes beside this file:
   #   warren certs nodes --hosts localhost; sudo chown 5672 certs/nodes.key
-  # Then take away the # of these lines. Give each node the volume "./certs:/tls:ro", and n1 the port "127.0.0.1:5671:5671":
+  # Then uncomment these lines. Give each node the volume "./certs:/tls:ro", and n1 the port "127.0.0.1:5671:5671":
   # WARREN_AMQPS: 0.0.0.0:5671
   # WARREN_TLS_CERTIFICATE_FILE: /tls/nodes.pem
   # WARREN_TLS_KEY_FILE: /tls/nodes.key
 
 services:
-  # Makes what the nodes know each other by, at the first start, and ends.
+  # Generates the cluster secret at the first start, and exits.
   secret:
     image: ${WARREN_IMAGE:-warren:dev}
     entrypoint: [bash, -c, "umask 077; [ -s secret ] || od -An -N32 -tx1 /dev/urandom | tr -d ' \n' >secret"]
@@ -68,7 +68,7 @@ services:
     restart: unless-stopped
     networks: [warren]
     environment:
-      # Whoever reaches the port may look, and nobody can log in to change things.
+      # Anonymous and read-only: there is no login.
       GF_AUTH_ANONYMOUS_ENABLED: "true"
       GF_AUTH_DISABLE_LOGIN_FORM: "true"
       GF_AUTH_BASIC_ENABLED: "false"

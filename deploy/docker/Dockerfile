@@ -22,9 +22,9 @@ LABEL warren.stage=builder
 RUN apt-get update \
     && apt-get install -y --no-install-recommends python3-venv libpython3-dev gcc libc6-dev \
     && rm -rf /var/lib/apt/lists/*
-# What a build trusts in addition stays in this stage.
+# Extra CA certificates for the build stay in this stage.
 COPY deploy/docker/trust/ /usr/local/share/ca-certificates/
-# Another index than the usual one: --build-arg PIP_INDEX_URL=...
+# For another package index: --build-arg PIP_INDEX_URL=...
 ARG PIP_INDEX_URL
 ENV PIP_CERT=/etc/ssl/certs/ca-certificates.crt PIP_NO_CACHE_DIR=1 PIP_DISABLE_PIP_VERSION_CHECK=1 \
     PIP_DEFAULT_TIMEOUT=120 PIP_ROOT_USER_ACTION=ignore
@@ -40,7 +40,7 @@ COPY pyproject.toml LICENSE ./
 COPY node/__init__.py node/
 COPY node/message/_codec.pyx node/message/_stored_form.pxi node/message/
 COPY node/protocols/amqp091/wire/_codec.pyx node/protocols/amqp091/wire/
-# Wheels come with the symbols of a debugger, and what builds is of no use any more.
+# Strip the debug symbols from the wheels, and remove the build tools.
 RUN mkdir cluster && touch README.md cluster/__init__.py node/message/__init__.py node/protocols/__init__.py node/protocols/amqp091/__init__.py node/protocols/amqp091/wire/__init__.py \
     && /opt/warren/bin/pip install --quiet --no-deps --no-build-isolation --editable . \
     && /opt/warren/bin/pip uninstall --quiet --yes cython pip setuptools \

@@ -1,4 +1,4 @@
-# What the health checks share: where the node of this container listens, and how to ask it.
+# What the health checks share: where the node of this container listens, and how to query it.
 # They start no other program. A shell answers in milliseconds; a new Python takes seconds on a busy machine.
 
 # The node writes this file at its start (node/runtime/rabbitmq_compat/image.py). A port that it does not have is "-".

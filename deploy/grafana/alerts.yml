@@ -1,5 +1,5 @@
 # Alert rules for Prometheus. docs/operations/monitoring.md says what each of them asks you to do.
-# They expect that the job that reads the nodes is called "warren".
+# They expect that the job that scrapes the nodes is called "warren".
 groups:
   - name: warren
     rules:

@@ -15,24 +15,24 @@ image:
 imagePullSecrets: []
 
 cluster:
-  # Name of the cluster; empty: the name of the release. Fixed when the cluster is formed, as are the next two.
+  # Name of the cluster; empty: the name of the release. Fixed when the cluster is bootstrapped, as are the next two.
   name: ""
   shards: 16
   # Voting replicas of a shard. It works while a majority of them does.
   replicas: 3
   domain: cluster.local
-  # A Secret with the key `secret`, by which the nodes know each other: at least 16 characters. Empty: the chart makes
-  # one at the first installation and keeps it. Name one of your own where charts are rendered without a look at the
+  # A Secret with the key `secret`, with which nodes authenticate each other: at least 16 characters. Empty: the chart makes
+  # one at the first installation and keeps it. Name one of your own where charts are rendered without access to the
   # cluster, as Argo CD does: it cannot find the one that was made, and would make another each time.
   existingSecret: ""
   # The key in that Secret, if it has another name.
   existingSecretKey: secret
 
-# The first user. Used when the cluster is formed; a later change has no effect.
+# The first user. Used when the cluster is bootstrapped; a later change has no effect.
 auth:
   user: warren
-  # Empty: made by chance at the first installation and kept, also when the release is uninstalled and its volumes stay.
-  # Set it, or existingSecret, where charts are rendered without a look at what is installed, as Argo CD does.
+  # Empty: generated at random at the first installation and kept, also when the release is uninstalled and its volumes stay.
+  # Set it, or existingSecret, where charts are rendered without access to the cluster, as Argo CD does.
   password: ""
   # A Secret with the keys `user` and `password`, instead of the two above.
   existingSecret: ""
@@ -57,7 +57,7 @@ tls:
     kind: Issuer
   # More names by which clients reach the nodes. The issuer puts them into the certificate, beside those of the services.
   hosts: []
-  # Clients may log in with a certificate that the authority in `ca.crt` has signed.
+  # Clients may log in with a certificate that the CA in `ca.crt` has signed.
   clientCertificates: false
   # The nodes speak TLS with each other, too. The certificate must name each pod, as that of the issuer does. A node with it
   # and a node without it do not understand each other: to change it, scale the StatefulSet to 0 before the upgrade.
@@ -148,7 +148,7 @@ resources:
 
 # For the Prometheus Operator: each is an object of its own.
 monitoring:
-  # Let Prometheus read the metrics of every node.
+  # Let Prometheus scrape every node.
   serviceMonitor: false
   # The alert rules of docs/operations/monitoring.md. They expect the service monitor.
   alerts: false
@@ -163,15 +163,15 @@ networkPolicy:
   clients: []
   monitoring: []
 
-# How many nodes Kubernetes may take away at a time, as when it empties a machine. The chart lowers a number that is
+# How many nodes Kubernetes may evict at a time, as in a drain. The chart lowers a number that is
 # more than the cluster survives, but not below 1.
 podDisruptionBudget:
   enabled: true
   maxUnavailable: 1
 
 # A node that stops goes on for 5 s, until no new clients are sent to it. If the others have no majority without it, it goes
-# on until they have, but at most until 20 s of this time are left. Then it tells its clients to leave, gives what it leads to
-# other nodes and writes what it has. That takes a few seconds; after this time it is killed, and nothing is lost.
+# on until they have, but at most until 20 s of this time are left. Then it closes its clients, transfers its leaderships to
+# other nodes and flushes its store. That takes a few seconds; after this time it is killed, and nothing is lost.
 terminationGracePeriodSeconds: 60
 
 # Each probe takes enabled, initialDelaySeconds, periodSeconds, timeoutSeconds, failureThreshold and successThreshold.

@@ -15,7 +15,7 @@ spec:
   privateKey:
     algorithm: ECDSA
     rotationPolicy: Always
-  # Nodes call each other, so the certificate is one of a client, too.
+  # Nodes call each other, so the certificate is a client certificate, too.
   usages: [digital signature, server auth, client auth]
   dnsNames:
     - localhost

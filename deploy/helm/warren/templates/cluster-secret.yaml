@@ -1,7 +1,7 @@
 {{- if not .Values.cluster.existingSecret }}
 {{- $name := include "warren.clusterSecret" . }}
 {{- $stored := lookup "v1" "Secret" .Release.Namespace $name }}
-# What the nodes know each other by.
+# The shared secret with which nodes authenticate each other.
 apiVersion: v1
 kind: Secret
 metadata:

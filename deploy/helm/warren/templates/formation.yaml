@@ -1,6 +1,6 @@
 {{- /*
-What is fixed when the cluster is formed, noted for the next upgrade or installation: with other members than before,
-new nodes could form a second, empty cluster beside the data. Where charts are rendered without a look at what is installed
+What is fixed when the cluster is bootstrapped, noted for the next upgrade or installation: with other members than before,
+new nodes could form a second, empty cluster beside the data. Where charts are rendered without access to the cluster
 (`helm template`, Argo CD), `lookup` finds nothing, and the nodes themselves refuse.
 */}}
 {{- $name := printf "%s-formation" (include "warren.fullname" .) }}

@@ -1,6 +1,6 @@
 {{- $full := include "warren.fullname" . }}
 {{- if (.Values.monitoring).serviceMonitor }}
-# Prometheus reads every node, also one that is not ready.
+# Prometheus scrapes every node, also one that is not ready.
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
@@ -11,7 +11,7 @@ spec:
   selector:
     matchLabels: {{- include "warren.selector" . | nindent 6 }}
   endpoints:
-    # Only the service of the nodes among themselves has this port.
+    # Only the headless service has this port.
     - port: metrics
 {{- end }}
 {{- if (.Values.monitoring).alerts }}

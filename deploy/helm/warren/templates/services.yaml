@@ -1,4 +1,4 @@
-# For the nodes among themselves: names of pods, also of those that are not ready, or a cluster that
+# Headless, for peer discovery: names of pods, also of those that are not ready, or a cluster that
 # was stopped as a whole could never find itself again.
 apiVersion: v1
 kind: Service

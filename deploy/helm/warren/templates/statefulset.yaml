@@ -180,7 +180,7 @@ spec:
             {{- include "warren.probeTiming" (list .Values.startupProbe (dict "periodSeconds" 2 "failureThreshold" 150)) | nindent 12 }}
           {{- end }}
           {{- if ne (toString (.Values.livenessProbe).enabled) "false" }}
-          # Live means that the process answers, whatever the other nodes do: a restart would not bring them back.
+          # Liveness means that the process answers, whatever the other nodes do: a restart would not bring them back.
           livenessProbe:
             httpGet:
               path: /health/live
