@@ -272,10 +272,10 @@ class Cluster:
         assert found is not None, f"group {group} has no leader after {timeout_s:.0f} s"
         return found
 
-    def wait_level(self, group: int, node: Node, timeout_s: float = 60.0) -> bool:
+    def wait_caught_up(self, group: int, node: Node, timeout_s: float = 60.0) -> bool:
         """Wait until a node has applied as much of a group as its leader; False if it does not."""
 
-        def is_level() -> bool:
+        def is_caught_up() -> bool:
             leader = self.leader(group)
             if leader is None:
                 return False
@@ -283,9 +283,9 @@ class Cluster:
                 _shard(leader.status(), group)["commit"]
             )
 
-        return bool(wait_for(is_level, timeout_s))
+        return bool(wait_for(is_caught_up, timeout_s))
 
-    def wait_whole(self, timeout_s: float = READY_S_MAX) -> float:
+    def wait_recovered(self, timeout_s: float = READY_S_MAX) -> float:
         """Wait until no node lacks anything that its disk lost; returns the seconds."""
         started = time.monotonic()
 

@@ -153,7 +153,7 @@ class Run:
         for i in range(options.publishers):
             queue = self._queues[i % len(self._queues)]
             publisher = Publisher(f"p{i}", queue, nodes, i, self.history, size=options.size, rate=rate)
-            publisher.enough = self._is_enough_under_way
+            publisher.enough = self._is_enough_in_flight
             self._publishers.append(publisher)
         queues = [self._queues[i % len(self._queues)] for i in range(options.consumers)]
         for i, queue in enumerate(queues):
@@ -165,11 +165,11 @@ class Run:
         for client in [*self._publishers, *self._consumers]:
             client.start()
 
-    def _is_enough_under_way(self) -> bool:
+    def _is_enough_in_flight(self) -> bool:
         if self.result.kills < self._kills_min:
             return False
-        under_way = sum(publisher.unconfirmed for publisher in self._publishers)
-        return self.history.confirmed + under_way >= self._target
+        in_flight = sum(publisher.unconfirmed for publisher in self._publishers)
+        return self.history.confirmed + in_flight >= self._target
 
     def _has_enough(self) -> bool:
         return self.result.kills >= self._kills_min and self.history.confirmed >= self._target
@@ -262,7 +262,7 @@ class Run:
             victim.start()
         self.cluster.wait_ready(list(victims))
         if damage is not None:
-            self.cluster.wait_whole()
+            self.cluster.wait_recovered()
             self.result.whole_s.append(time.monotonic() - started)
 
     def _pause(self, leader: Node) -> None:
@@ -301,7 +301,7 @@ class Run:
         )
         await asyncio.to_thread(cluster.restart, follower)
         for each in sorted({0, *self._groups}):
-            if not await asyncio.to_thread(cluster.wait_level, each, follower):
+            if not await asyncio.to_thread(cluster.wait_caught_up, each, follower):
                 self.result.errors.append(f"{follower.name} does not come level in group {each}")
         self.result.snapshots = int(
             await asyncio.to_thread(follower.metric, "warren_snapshots_installed_total")

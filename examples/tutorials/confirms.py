@@ -34,7 +34,9 @@ def publish(connection: pika.Connection, window: int) -> int:
 
 
 def returned(connection: pika.Connection) -> str:
-    """A confirm says that the broker has done its part, even if no queue wanted the message: `mandatory` reports that."""
+    """A confirm says that the broker has done its part, even if no queue wanted the message: `mandatory` reports
+    that.
+    """
     channel = connection.channel()
     answers = queue.SimpleQueue()
     channel.add_on_return_callback(lambda _channel, method, *_message: answers.put(method.reply_text))

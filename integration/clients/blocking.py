@@ -38,9 +38,9 @@ class Client:
         self._channels.append(Channel(self, self._connection.channel()))
         return self._channels[-1]
 
-    def on_blocked(self, tell: Callable[[str], None]) -> None:
-        """Have `tell` called with the reason when the broker does not read the connection."""
-        self._connection.add_on_connection_blocked_callback(lambda _, frame: tell(frame.method.reason))
+    def on_blocked(self, callback: Callable[[str], None]) -> None:
+        """Have `callback` called with the reason when the broker does not read the connection."""
+        self._connection.add_on_connection_blocked_callback(lambda _, frame: callback(frame.method.reason))
 
     def close(self) -> None:
         """End the connection, if it has not ended."""

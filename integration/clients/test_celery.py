@@ -111,7 +111,7 @@ def test_urgent_tasks_go_first(app: Celery, tmp_path: Path) -> None:
     assert Path(file).read_text().split() == ["9", "7", "5", "1", "0"]
 
 
-def test_workers_hear_commands(app: Celery, tmp_path: Path) -> None:
+def test_workers_receive_remote_commands(app: Celery, tmp_path: Path) -> None:
     """Remote control: a fanout exchange to the workers, and their answers."""
     assert app.control.ping(timeout=WAIT_S_MAX, limit=1) == [{"w1@host": {"ok": "pong"}}]
     queues = app.control.inspect(timeout=WAIT_S_MAX, limit=1).active_queues()
@@ -141,7 +141,7 @@ def test_a_killed_worker_loses_no_task(cluster: Cluster, tmp_path: Path) -> None
 # With quorum queues, Celery calls the dead node for 18 s after it has reconnected, and sends no heartbeat meanwhile.
 @pytest.mark.parametrize("queues", ["moved", pytest.param("quorum", marks=pytest.mark.long)])
 def test_a_killed_node_loses_no_task(cluster: Cluster, tmp_path: Path, queues: str) -> None:
-    """The worker's node dies with tasks waiting, under way and due later: each is done, and answered.
+    """The worker's node dies with tasks waiting, in flight and due later: each is done, and answered.
 
     With queues of type quorum, what is due later goes through Celery's own delayed delivery: a chain of queues
     with x-message-ttl that are each other's dead-letter exchanges, at-least-once.

@@ -105,8 +105,8 @@ def test_serves_the_example_of_the_readme(project: Project) -> None:
 def test_monitoring_finds_its_files() -> None:
     """Compose reads the profile, and each file that it brings into a container is there."""
     command = [*tool(), "-f", str(DIRECTORY / "docker-compose.yml"), "--profile", "monitoring", "config"]
-    told = subprocess.run(command, capture_output=True, text=True, check=True, timeout=60).stdout
-    files = re.findall(rf"{re.escape(str(ROOT / 'deploy'))}/[\w./-]+", told)
+    output = subprocess.run(command, capture_output=True, text=True, check=True, timeout=60).stdout
+    files = re.findall(rf"{re.escape(str(ROOT / 'deploy'))}/[\w./-]+", output)
     assert len(files) == 5
     assert [file for file in files if not Path(file).is_file()] == []
 

@@ -47,7 +47,7 @@ def test_it_trusts_nobody_of_the_machine_that_built_it(engine: docker.DockerClie
     assert ask(engine, image, "sh", "-c", "ls /usr/local/share/ca-certificates 2>/dev/null; true") == ""
 
 
-def test_it_trusts_the_public_authorities(engine: docker.DockerClient, image: str) -> None:
+def test_it_trusts_the_public_cas(engine: docker.DockerClient, image: str) -> None:
     """The keys of a public OAuth server are fetched over HTTPS."""
     count = "import ssl; print(len(ssl.create_default_context().get_ca_certs()))"
     assert int(ask(engine, image, "python3", "-c", count)) > 50

@@ -45,7 +45,7 @@ class Lost(Exception):
 
 
 class Wire(AmqpClient):
-    """Tells the closes of the server with all their fields."""
+    """Reports the closes of the server with all their fields."""
 
     def _receive_method(self, channel: int, method: Method, events: list[ClientEvent]) -> None:
         if isinstance(method, ChannelClose | ConnectionClose):

@@ -84,8 +84,10 @@ class Case:
     row: str | None = None
 
 
-def _start_ok(mechanism: str, response: bytes, *, tells: bool = True, locale: str = "en_US") -> bytes:
-    properties = {"capabilities": {"authentication_failure_close": True}} if tells else {}
+def _start_ok(
+    mechanism: str, response: bytes, *, has_capability: bool = True, locale: str = "en_US"
+) -> bytes:
+    properties = {"capabilities": {"authentication_failure_close": True}} if has_capability else {}
     return method_frame(0, ConnectionStartOk(properties, mechanism, response, locale))  # type: ignore[arg-type]
 
 
@@ -137,14 +139,16 @@ def _login() -> Iterator[tuple[str, Case]]:
         "AMQPLAIN without password": _start_ok("AMQPLAIN", short("LOGIN") + b"S\0\0\0\x05guest"),
         "AMQPLAIN, broken table": _start_ok("AMQPLAIN", b"\x05LOGINS\0\0\0\x50x"),
         "wrong password": _start_ok("PLAIN", b"\0guest\0wrong"),
-        "wrong password, client without capability": _start_ok("PLAIN", b"\0guest\0wrong", tells=False),
+        "wrong password, client without capability": _start_ok(
+            "PLAIN", b"\0guest\0wrong", has_capability=False
+        ),
         "no such user": _start_ok("PLAIN", b"\0nobody\0guest"),
         "authorisation id": _start_ok("PLAIN", b"guest\0guest\0guest"),
         "empty response": _start_ok("PLAIN", b""),
         "response without password": _start_ok("PLAIN", b"\0guest"),
         "response of other bytes": _start_ok("PLAIN", b"\xff\xfe"),
         "unknown mechanism": _start_ok("KERBEROS", plain),
-        "unknown mechanism, client without capability": _start_ok("KERBEROS", plain, tells=False),
+        "unknown mechanism, client without capability": _start_ok("KERBEROS", plain, has_capability=False),
         "unknown locale": _start_ok("PLAIN", plain, locale="xx_YY"),
         "tune-ok too early": method_frame(0, ConnectionTuneOk(2047, FRAME_MAX, 0)),
         "open too early": method_frame(0, ConnectionOpen("/")),

@@ -42,13 +42,13 @@ UNTOLD: dict[type[Method], set[str]] = {ConnectionStart: {"server_properties", "
 """Fields that differ by nature."""
 
 
-class Talk:
+class Conversation:
     """One connection, brought to where a case begins."""
 
     def __init__(self, address: Address, case: Case) -> None:
         self._socket = socket.create_connection(address, SILENCE_S)
         self._rest = b""
-        self._told: list[str] = []
+        self._transcript: list[str] = []
         self._case = case
 
     def run(self) -> list[str]:
@@ -60,10 +60,10 @@ class Talk:
             if is_open:
                 self._send(method_frame(1, ChannelFlow(active=True)))
             while self._take():
-                if is_open and self._told[-1].startswith("1 ChannelFlowOk(active=True"):
-                    self._told[-1] = "and goes on"
+                if is_open and self._transcript[-1].startswith("1 ChannelFlowOk(active=True"):
+                    self._transcript[-1] = "and goes on"
                     break
-        return self._told
+        return self._transcript
 
     def _prepare(self) -> None:
         case = self._case
@@ -97,16 +97,16 @@ class Talk:
         try:
             kind, channel, payload = self._frame()
         except TimeoutError:
-            self._told.append("silence")
+            self._transcript.append("silence")
             return False
         except (ConnectionError, EOFError):
-            self._told.append("the end")
+            self._transcript.append("the end")
             return False
         if kind != METHOD:
-            self._told.append(f"{channel} frame of type {kind}: {payload!r}")
+            self._transcript.append(f"{channel} frame of type {kind}: {payload!r}")
             return True
         found = decode_method(int.from_bytes(payload[:4], "big"), payload[4:])
-        self._told.append(f"{channel} {_shown(found)}")
+        self._transcript.append(f"{channel} {_shown(found)}")
         if isinstance(found, ConnectionClose):
             self._send(method_frame(0, ConnectionCloseOk()))
         elif isinstance(found, ChannelClose):
@@ -134,8 +134,8 @@ class Talk:
 
 def _shown(found: Method) -> str:
     names = [field.name for field in dataclasses.fields(found)]  # type: ignore[arg-type]
-    untold = UNTOLD.get(type(found), set())
-    values = ", ".join(f"{name}={getattr(found, name)!r}" for name in names if name not in untold)
+    ignored = UNTOLD.get(type(found), set())
+    values = ", ".join(f"{name}={getattr(found, name)!r}" for name in names if name not in ignored)
     return f"{type(found).__name__}({values})"
 
 
@@ -150,7 +150,7 @@ def compare(
 
     def both_of(name: str) -> tuple[str, list[str], list[str]]:
         for _ in range(ATTEMPTS):
-            said = Talk(rabbitmq, CASES[name]).run(), Talk(warren, CASES[name]).run()
+            said = Conversation(rabbitmq, CASES[name]).run(), Conversation(warren, CASES[name]).run()
             if said[0] == said[1] or CASES[name].row is not None:
                 break
         return name, *said

@@ -89,7 +89,7 @@ class Generator:
     """Makes the steps of one seed."""
 
     def __init__(self, seed: int) -> None:
-        self._chance = random.Random(seed)
+        self._rng = random.Random(seed)
         self._theme = seed % len(THEMES)
         self._is_odd = seed // len(THEMES) % 2 == 1
         self._prefix = f"d{seed}."
@@ -104,10 +104,10 @@ class Generator:
         """The whole sequence: first something to work with, then what the theme brings."""
         made = self._opening()
         kinds, weights = zip(*THEMES[self._theme].items(), strict=True)
-        for kind in self._chance.choices(kinds, weights, k=self._chance.randint(STEPS_MIN, STEPS_MAX)):
+        for kind in self._rng.choices(kinds, weights, k=self._rng.randint(STEPS_MIN, STEPS_MAX)):
             step: Callable[[], Step] = getattr(self, f"_{kind}")
             made.append(self._placed(step()))
-        return [with_odd_values(each, self._chance) for each in made] if self._is_odd else made
+        return [with_odd_values(each, self._rng) for each in made] if self._is_odd else made
 
     def _opening(self) -> list[Step]:
         if self._theme == CREATING:
@@ -117,10 +117,10 @@ class Generator:
                 Step(QueueDeclare(queue=self._queues[0])),
                 Step(BasicConsume(queue=REPLY_QUEUE, no_ack=not self._one_in(10), consumer_tag="replies")),
             ]
-        made = [Step(self._declaration(name)) for name in self._queues[: self._chance.choice((1, 2, 3))]]
+        made = [Step(self._declaration(name)) for name in self._queues[: self._rng.choice((1, 2, 3))]]
         if self._theme in (ROUTING, LIMITS, CONFIRMS, ALL):
             for name in self._exchanges[:2]:
-                self._types[name] = self._chance.choice(("direct", "fanout", "topic", "headers"))
+                self._types[name] = self._rng.choice(("direct", "fanout", "topic", "headers"))
                 made.append(Step(ExchangeDeclare(exchange=name, type=self._types[name])))
             made += [self._bind() for _ in range(3)]
         if self._theme == TRANSACTIONS:
@@ -138,28 +138,28 @@ class Generator:
         return step
 
     def _one_in(self, count: int) -> bool:
-        return self._chance.randrange(count) == 0
+        return self._rng.randrange(count) == 0
 
     def _queue(self) -> str:
         """Mostly one that should be there."""
-        chance = self._chance.randrange(40)
-        if chance == 0:
+        rng = self._rng.randrange(40)
+        if rng == 0:
             return f"{self._prefix}none"
-        if chance == 1:
+        if rng == 1:
             return ""
-        if chance == 2:
+        if rng == 2:
             return "amq.gen#0"
-        return self._chance.choice(self._queues)
+        return self._rng.choice(self._queues)
 
     def _exchange_name(self) -> str:
-        chance = self._chance.randrange(30)
-        if chance == 0:
+        rng = self._rng.randrange(30)
+        if rng == 0:
             return f"{self._prefix}none"
-        if chance == 1:
+        if rng == 1:
             return ""
-        if chance == 2:
-            return self._chance.choice(("amq.direct", "amq.fanout", "amq.topic", "amq.headers", "amq.match"))
-        return self._chance.choice(self._exchanges)
+        if rng == 2:
+            return self._rng.choice(("amq.direct", "amq.fanout", "amq.topic", "amq.headers", "amq.match"))
+        return self._rng.choice(self._exchanges)
 
     def _declaration(self, name: str) -> QueueDeclare:
         if self._theme == QUORUM:
@@ -168,16 +168,16 @@ class Generator:
                 queue=name or self._queues[0],
                 durable=not (odd and self._one_in(2)),
                 exclusive=odd and self._one_in(2),
-                arguments=quorum_arguments(self._chance, self._queues),
+                arguments=quorum_arguments(self._rng, self._queues),
             )
         arguments = queue_arguments(
-            self._chance, self._queues, self._exchanges, rich=self._theme in (CREATING, LIMITS), queue=name,
+            self._rng, self._queues, self._exchanges, rich=self._theme in (CREATING, LIMITS), queue=name,
             wrong=self._theme in (CREATING, ALL),
         )  # fmt: skip
         self._has_priorities = self._has_priorities or "x-max-priority" in arguments
         return QueueDeclare(
             queue=name,
-            durable=self._chance.random() < 0.6,
+            durable=self._rng.random() < 0.6,
             exclusive=self._one_in(8),
             auto_delete=self._one_in(8),
             arguments=arguments,
@@ -186,35 +186,33 @@ class Generator:
     # One method for each kind of step
 
     def _declare(self) -> Step:
-        chance = self._chance.randrange(20)
-        if chance == 0:
+        rng = self._rng.randrange(20)
+        if rng == 0:
             return Step(self._declaration(""))
-        if chance == 1:
+        if rng == 1:
             return Step(self._declaration("amq.q" if self._one_in(2) else "amq.gen#0"))
         method = self._declaration(self._queue())
-        if chance < 7:
+        if rng < 7:
             method.passive = True
-        if chance == 7:
+        if rng == 7:
             method.no_wait = True
-        if chance > 14:
+        if rng > 14:
             method.arguments = {}
         return Step(method)
 
     def _exchange(self) -> Step:
         name = self._exchange_name()
-        kind = self._types.get(name) if self._chance.random() < 0.6 else None
-        kind = kind or self._chance.choice(EXCHANGE_TYPES)
+        kind = self._types.get(name) if self._rng.random() < 0.6 else None
+        kind = kind or self._rng.choice(EXCHANGE_TYPES)
         self._types.setdefault(name, kind)
         arguments: dict[str, Any] = {}
         if self._one_in(5):
-            arguments["alternate-exchange"] = self._chance.choice(
-                [*self._exchanges, f"{self._prefix}none", ""]
-            )
+            arguments["alternate-exchange"] = self._rng.choice([*self._exchanges, f"{self._prefix}none", ""])
         if self._theme == CREATING and self._one_in(12):
-            arguments["alternate-exchange"] = self._chance.choice([7, True, None])
+            arguments["alternate-exchange"] = self._rng.choice([7, True, None])
         return Step(
             ExchangeDeclare(
-                exchange=name if self._chance.randrange(25) else "amq.mine",
+                exchange=name if self._rng.randrange(25) else "amq.mine",
                 type=kind,
                 passive=self._one_in(6),
                 durable=self._one_in(3),
@@ -227,7 +225,7 @@ class Generator:
 
     def _bind(self) -> Step:
         exchange = self._exchange_name()
-        key, arguments = bindings(self._chance, self._types.get(exchange, "direct"))
+        key, arguments = bindings(self._rng, self._types.get(exchange, "direct"))
         return Step(
             QueueBind(
                 queue=self._queue(),
@@ -240,12 +238,12 @@ class Generator:
 
     def _unbind(self) -> Step:
         exchange = self._exchange_name()
-        key, arguments = bindings(self._chance, self._types.get(exchange, "direct"))
+        key, arguments = bindings(self._rng, self._types.get(exchange, "direct"))
         return Step(QueueUnbind(queue=self._queue(), exchange=exchange, routing_key=key, arguments=arguments))
 
     def _exchange_bind(self) -> Step:
         source = self._exchange_name()
-        key, arguments = bindings(self._chance, self._types.get(source, "direct"))
+        key, arguments = bindings(self._rng, self._types.get(source, "direct"))
         return Step(
             ExchangeBind(
                 destination=self._exchange_name(), source=source, routing_key=key, arguments=arguments
@@ -254,7 +252,7 @@ class Generator:
 
     def _exchange_unbind(self) -> Step:
         source = self._exchange_name()
-        key, arguments = bindings(self._chance, self._types.get(source, "direct"))
+        key, arguments = bindings(self._rng, self._types.get(source, "direct"))
         return Step(
             ExchangeUnbind(
                 destination=self._exchange_name(), source=source, routing_key=key, arguments=arguments
@@ -280,13 +278,13 @@ class Generator:
 
     def _publish(self) -> Step:
         exchange, key = "", self._queue()
-        if self._theme in (ROUTING, CONFIRMS, ALL, CREATING) and self._chance.random() < 0.7:
-            exchange, key = self._exchange_name(), self._chance.choice(KEYS)
+        if self._theme in (ROUTING, CONFIRMS, ALL, CREATING) and self._rng.random() < 0.7:
+            exchange, key = self._exchange_name(), self._rng.choice(KEYS)
         self._bodies += 1
         body = f"m{self._bodies}".encode()
         immediate = self._one_in(80)
         if self._one_in(12) and not immediate:
-            body += b"." * self._chance.choice((8, 30, 5000, 200_000))
+            body += b"." * self._rng.choice((8, 30, 5000, 200_000))
         properties, wait_ms = self._properties()
         return Step(
             BasicPublish(exchange=exchange, routing_key=key, mandatory=self._one_in(3), immediate=immediate),
@@ -296,38 +294,36 @@ class Generator:
         )
 
     def _properties(self) -> tuple[BasicProperties, int]:
-        properties = BasicProperties(delivery_mode=self._chance.choice((None, 1, 2)))
+        properties = BasicProperties(delivery_mode=self._rng.choice((None, 1, 2)))
         wait_ms = 0
         if self._theme in (LIMITS, ALL):
             if self._one_in(5):
-                properties.priority = self._chance.choice((0, 1, 2, 5, 200))
+                properties.priority = self._rng.choice((0, 1, 2, 5, 200))
             if self._one_in(6):
-                properties.expiration = self._chance.choice(
-                    ("60000", "30", "30", "0", "soon", "-1", "1.5", "")
-                )
+                properties.expiration = self._rng.choice(("60000", "30", "30", "0", "soon", "-1", "1.5", ""))
                 if properties.expiration == "30" and self._has_priorities:
                     # What expires behind a message of another priority differs on purpose (compatibility.md).
                     properties.expiration = "60000"
                 wait_ms = 120 if properties.expiration == "30" else 0
         if self._one_in(15):
-            properties.user_id = self._chance.choice(("guest", "guest", "other"))
+            properties.user_id = self._rng.choice(("guest", "guest", "other"))
         if self._one_in(10):
             properties.content_type, properties.correlation_id = "text/plain", "c1"
             properties.message_id, properties.app_id, properties.type = "m1", "app", "kind"
             properties.timestamp, properties.reply_to = 1_700_000_000, "somewhere"
         if self._one_in(3 if self._theme == ROUTING else 10):
-            properties.headers = headers_of(self._chance, self._queues)
+            properties.headers = headers_of(self._rng, self._queues)
         return properties, wait_ms
 
     def _get(self) -> Step:
         return Step(BasicGet(queue=self._queue(), no_ack=self._one_in(4)))
 
     def _settle(self) -> Step:
-        pick = self._chance.randrange(5)
+        pick = self._rng.randrange(5)
         tag = None
         if self._one_in(25):
-            pick, tag = None, self._chance.choice((0, 99))  # type: ignore[assignment]
-        kind = self._chance.randrange(10)
+            pick, tag = None, self._rng.choice((0, 99))  # type: ignore[assignment]
+        kind = self._rng.randrange(10)
         method: Method
         if kind < 5:
             method = BasicAck(delivery_tag=tag or 0, multiple=self._one_in(4))
@@ -349,8 +345,8 @@ class Generator:
         )
 
     def _reply(self) -> Step:
-        """To whom asked, if an address was seen yet; a reply may be mandatory, and the address looked at."""
-        address = f"{REPLY_QUEUE}#{0 if self._chance.random() < 0.8 else 1}"
+        """Reply to the requester, if an address was seen yet; it may be mandatory, or a passive declare of it."""
+        address = f"{REPLY_QUEUE}#{0 if self._rng.random() < 0.8 else 1}"
         if self._one_in(6):
             return Step(QueueDeclare(queue=address, passive=not self._one_in(3)))
         self._bodies += 1
@@ -359,7 +355,7 @@ class Generator:
         )
 
     def _expire(self) -> Step:
-        """A queue that has ended when it is looked at next."""
+        """A queue that has ended when it is next inspected."""
         self._tags += 1
         return Step(
             QueueDeclare(queue=f"{self._prefix}e{self._tags}", arguments={"x-expires": 60}), wait_ms=250
@@ -370,10 +366,10 @@ class Generator:
 
     def _consume(self) -> Step:
         self._tags += 1
-        tag = f"t{self._tags}" if self._chance.randrange(8) else self._chance.choice(("", "t1"))
+        tag = f"t{self._tags}" if self._rng.randrange(8) else self._rng.choice(("", "t1"))
         arguments: dict[str, Any] = {}
         if self._one_in(8):
-            arguments["x-priority"] = self._chance.choice((0, 5, -3, 5, "high"))
+            arguments["x-priority"] = self._rng.choice((0, 5, -3, 5, "high"))
         return Step(
             BasicConsume(
                 queue=self._queue(),
@@ -387,12 +383,12 @@ class Generator:
         )
 
     def _cancel(self) -> Step:
-        return Step(BasicCancel(consumer_tag=f"t{self._chance.randint(1, max(1, self._tags))}"))
+        return Step(BasicCancel(consumer_tag=f"t{self._rng.randint(1, max(1, self._tags))}"))
 
     def _qos(self) -> Step:
         return Step(
             BasicQos(
-                prefetch_count=self._chance.choice((0, 1, 2, 3)),
+                prefetch_count=self._rng.choice((0, 1, 2, 3)),
                 global_=self._one_in(4),
                 prefetch_size=1 if self._one_in(20) else 0,
             )

@@ -90,11 +90,11 @@ def _matched_by_value(step: Step, rabbitmq: str, warren: str) -> bool:
     return is_doubtful and is_routed_apart and bool(getattr(step.method, "exchange", ""))
 
 
-def _copies_of_a_letter(_: Step, rabbitmq: str, warren: str) -> bool:
+def _dead_letter_cc(_: Step, rabbitmq: str, warren: str) -> bool:
     return "x-death" in warren and "CC: " in rabbitmq and "CC: " not in warren
 
 
-def _count_of_a_letter(step: Step, rabbitmq: str, warren: str) -> bool:
+def _dead_letter_count(step: Step, rabbitmq: str, warren: str) -> bool:
     return "x-death" in warren and _only(_ATTEMPTS)(step, rabbitmq, warren)
 
 
@@ -114,7 +114,7 @@ _CONSUMER_TAG = re.compile("consumer_tag='[^']*'")
 
 RULES: list[tuple[Rule, Known]] = [
     (_only(_CONSUMERS), Known("a quorum queue counts consumers", is_end=False, is_of_quorum=True)),
-    (_count_of_a_letter, Known("a dead letter from a quorum queue", is_end=False, is_of_quorum=True)),
+    (_dead_letter_count, Known("a dead letter from a quorum queue", is_end=False, is_of_quorum=True)),
     (_other_words, Known("error texts print odd values", is_end=False)),
     (
         _warren_says("basic.get operations are not supported by classic queues"),
@@ -132,7 +132,7 @@ RULES: list[tuple[Rule, Known]] = [
     (_rabbitmq_says("expected integer, got timestamp"), Known("`x-priority` of a consumer")),
     (_name_not_utf_8, Known("the name or key in `x-dead-letter-*`")),
     (_matched_by_value, Known("a headers exchange tells 1 from 1.0")),
-    (_copies_of_a_letter, Known("a dead letter keeps its header `CC`", is_end=False)),
+    (_dead_letter_cc, Known("a dead letter keeps its header `CC`", is_end=False)),
     (_another_consumer, Known("consumers of a queue take turns")),
 ]
 

@@ -26,7 +26,7 @@ TIMEOUT_S = 1.5
 """Nothing new for so long: it will not come any more."""
 ANSWER_S_MAX = 20.0
 FIRST_PROBE = 1000
-"""Channels from here on look at queues; a sequence uses lower ones."""
+"""Channels from here on inspect queues; a sequence uses lower ones."""
 
 
 _Events = tuple[list[tuple[int, ClientEvent]], list[tuple[int, ClientEvent]]]
@@ -68,11 +68,11 @@ class Lockstep:
     def __init__(self, rabbitmq: tuple[str, int], warren: tuple[str, int]) -> None:
         self.sides = (Side(*rabbitmq), Side(*warren))
         self._queues: dict[str, int] = {}
-        """Queues that are or were, and a connection that may look at them."""
+        """Queues that are or were, and a connection that may inspect them."""
         self._probes: dict[str, int] = {}
         self._is_quorum = False
         self._late: _Events = ([], [])
-        """What came while queues were looked at."""
+        """What came while queues were inspected."""
 
     def close(self) -> None:
         for side in self.sides:
@@ -198,7 +198,7 @@ class Lockstep:
             time.sleep(0.02)
 
     def _counts(self) -> tuple[Outcome, Outcome]:
-        """Look at each queue, each on a channel of its own."""
+        """Inspect each queue, each on a channel of its own."""
         found: tuple[Outcome, Outcome] = ({}, {})
         waiting: list[dict[tuple[int, int], str]] = [{}, {}]
         for name, number in self._queues.items():

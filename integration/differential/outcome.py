@@ -1,7 +1,7 @@
 """What a step brought, in a form that is equal where two brokers did the same.
 
-Names that a broker made are numbered, times in x-death are left out. Deliveries are told by consumer, since nobody
-promises in which order two consumers of a channel are served; everything else of a channel is told in its order.
+Names that a broker made are numbered, times in x-death are left out. Deliveries are grouped by consumer, since nobody
+promises in which order two consumers of a channel are served; everything else of a channel keeps its order.
 """
 
 from collections.abc import Callable
@@ -21,14 +21,14 @@ UNTOLD = {"BasicDeliver": {"delivery_tag"}}
 
 def outcome_of(events: list[tuple[int, ClientEvent]], known: Callable[[str], str]) -> Outcome:
     """What came of a step. `known`: gives a broker's own names their numbers."""
-    told: Outcome = {}
+    outcome: Outcome = {}
     confirmed: dict[str, tuple[list[int], list[int]]] = {}
     for link, event in events:
         if is_barrier(event) or isinstance(event, ChannelGone):
             continue
         if isinstance(event, ConnectionGone):
             if event.reply_code < 0:
-                told.setdefault(f"{link}", []).append(event.reply_text)
+                outcome.setdefault(f"{link}", []).append(event.reply_text)
             continue
         place = f"{link}.{event.channel}" if hasattr(event, "channel") else f"{link}"
         if isinstance(event, Confirmed):
@@ -36,16 +36,16 @@ def outcome_of(events: list[tuple[int, ClientEvent]], known: Callable[[str], str
         elif isinstance(event, Received):
             if isinstance(event.method, BasicDeliver):
                 place += f" {known(event.method.consumer_tag)}"
-            told.setdefault(place, []).append(
+            outcome.setdefault(place, []).append(
                 f"{_method(event.method, known)} {_properties(event, known)} {event.body!r}"
             )
         elif isinstance(event, Replied) and not isinstance(event.method, ChannelOpenOk):
             if isinstance(event.method, BasicCancel):
                 place += " cancelled"  # nobody says when, compared with other answers
-            told.setdefault(place, []).append(_method(event.method, known))
+            outcome.setdefault(place, []).append(_method(event.method, known))
     for place, (acks, nacks) in confirmed.items():
-        told.setdefault(f"{place} confirms", []).append(f"ack {sorted(acks)} nack {sorted(nacks)}")
-    return told
+        outcome.setdefault(f"{place} confirms", []).append(f"ack {sorted(acks)} nack {sorted(nacks)}")
+    return outcome
 
 
 def _method(method: Method, known: Callable[[str], str]) -> str:

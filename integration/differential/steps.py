@@ -1,7 +1,7 @@
 """A step of a sequence: one method on one channel of one connection, the same for both brokers.
 
 What a broker makes up by itself (names of queues, consumer tags) is written as `amq.gen#0`, the first such name of the
-sequence; deliveries are named by `pick`, because their tags are told at run time only.
+sequence; deliveries are named by `pick`, because their tags are known at run time only.
 """
 
 from dataclasses import dataclass, fields
@@ -36,9 +36,9 @@ class Step:
         return ", ".join(parts)
 
 
-def shown(thing: Method | BasicProperties) -> str:
+def shown(item: Method | BasicProperties) -> str:
     """A method or properties with those fields that are not as usual."""
-    usual = type(thing)()
-    values = ((field.name, getattr(thing, field.name)) for field in fields(thing))
-    told = [f"{name}={value!r}" for name, value in values if value != getattr(usual, name)]
-    return f"{type(thing).__name__}({', '.join(told)})"
+    usual = type(item)()
+    values = ((field.name, getattr(item, field.name)) for field in fields(item))
+    changed = [f"{name}={value!r}" for name, value in values if value != getattr(usual, name)]
+    return f"{type(item).__name__}({', '.join(changed)})"

@@ -1,4 +1,4 @@
-"""RabbitMQ and Warren say the same to the same operations, but for what docs/reference/compatibility.md tells."""
+"""RabbitMQ and Warren say the same to the same operations, but for what docs/reference/compatibility.md documents."""
 
 import contextlib
 from pathlib import Path

@@ -65,28 +65,28 @@ TEXT_PROPERTIES = (
 )
 
 
-def with_odd_values(step: Step, chance: random.Random) -> Step:
+def with_odd_values(step: Step, rng: random.Random) -> Step:
     """The step, now and then with odd values in its key, its arguments or its properties."""
-    if chance.randrange(3):
+    if rng.randrange(3):
         return step
     method = step.method
-    if getattr(method, "exchange", "") and hasattr(method, "routing_key") and chance.randrange(3) == 0:
-        method = replace(method, routing_key=chance.choice(KEYS))  # type: ignore[type-var]  # all are dataclasses
+    if getattr(method, "exchange", "") and hasattr(method, "routing_key") and rng.randrange(3) == 0:
+        method = replace(method, routing_key=rng.choice(KEYS))  # type: ignore[type-var]  # all are dataclasses
     if hasattr(method, "arguments"):
-        method = replace(method, arguments=_table(method.arguments, chance))  # type: ignore[type-var]  # as above
+        method = replace(method, arguments=_table(method.arguments, rng))  # type: ignore[type-var]  # as above
     if not isinstance(method, BasicPublish):
         return replace(step, method=method)
     properties = replace(step.properties or BasicProperties())
-    properties.headers = _table(properties.headers or {}, chance)
-    if chance.randrange(3) == 0:
-        name = chance.choice(TEXT_PROPERTIES)
-        setattr(properties, name, getattr(properties, name) or chance.choice(("", NOT_UTF_8_TEXT)))
+    properties.headers = _table(properties.headers or {}, rng)
+    if rng.randrange(3) == 0:
+        name = rng.choice(TEXT_PROPERTIES)
+        setattr(properties, name, getattr(properties, name) or rng.choice(("", NOT_UTF_8_TEXT)))
     return replace(step, method=method, properties=properties)
 
 
-def _table(table: Table, chance: random.Random) -> Table:
+def _table(table: Table, rng: random.Random) -> Table:
     """With an odd value under a name that bindings and messages share, or under an odd name; or left as it is."""
-    if chance.randrange(5) == 0:
+    if rng.randrange(5) == 0:
         return table
-    name = chance.choice(("h1", "h1", "h2", "x-h3", chance.choice(KEYS)))
-    return {**table, name: chance.choice([*VALUES.values()])}
+    name = rng.choice(("h1", "h1", "h2", "x-h3", rng.choice(KEYS)))
+    return {**table, name: rng.choice([*VALUES.values()])}

@@ -83,7 +83,7 @@ def test_mail_that_nobody_writes_comes_back(urls: list[str], sender: str) -> Non
 
 @pytest.mark.parametrize("sender", LANGUAGES)
 @pytest.mark.parametrize("receiver", LANGUAGES)
-def test_logs_reach_who_watches_their_severity(urls: list[str], sender: str, receiver: str) -> None:
+def test_logs_are_routed_by_severity(urls: list[str], sender: str, receiver: str) -> None:
     first, last = urls[0], urls[-1]
     with (
         Watched(last, f"logs/watch.{receiver}", "error", "warning") as serious,

@@ -114,7 +114,9 @@ def test_direct_routes_by_key(urls: tuple[str, str], source: str, target: str) -
     ):
         assert wet.first == cold.first == "listening"
         for word in ("rain", "sun", "snow"):
-            assert run(first, f"tutorials/direct_publish.{source}", word, "today") == f"published {word}: today"
+            assert (
+                run(first, f"tutorials/direct_publish.{source}", word, "today") == f"published {word}: today"
+            )
         assert [wet.line(), wet.line()] == ["received rain: today", "received snow: today"]
         assert cold.line() == "received snow: today"
         assert wet.is_silent(0.1)
@@ -132,7 +134,10 @@ def test_topic_routes_by_pattern(urls: tuple[str, str], source: str, target: str
         for key in ("garden", "garden.north.rain", "roof.rain", "roof.north.wind"):
             run(first, f"tutorials/topic_publish.{source}", key, "now")
         assert [garden.line(), garden.line()] == ["received garden: now", "received garden.north.rain: now"]
-        assert [north.line(), north.line()] == ["received garden.north.rain: now", "received roof.north.wind: now"]
+        assert [north.line(), north.line()] == [
+            "received garden.north.rain: now",
+            "received roof.north.wind: now",
+        ]
         assert garden.is_silent(0.1)
 
 

@@ -40,7 +40,7 @@ def test_node_without_its_data_gets_them_back_by_itself(tmp_path: Path, damage: 
         damage(two, CHANCE)
         publish(one, 50)
         cluster.restart(two)
-        cluster.wait_whole()
+        cluster.wait_recovered()
         assert kept(two) == 100
         three.kill()
         publish(two, 1)
@@ -65,7 +65,7 @@ def test_confirmed_message_outlives_a_flipped_bit_and_a_node_that_missed_it(tmp_
         assert not wait_for(lambda: cluster.leader(group), 3)
         cluster.restart(one)
         cluster.wait_ready()
-        cluster.wait_whole()
+        cluster.wait_recovered()
         assert [kept(node) for node in cluster.nodes] == [20, 20, 20]
 
 

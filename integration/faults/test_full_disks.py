@@ -92,7 +92,7 @@ def test_node_that_has_missed_more_than_it_can_hold_lives_and_recovers(
         assert wait_for(lambda: disk_alarm(small), ANSWER_S_MAX)
         one.api("DELETE", "queues/%2F/bulk/contents")
         assert wait_for(lambda: not disk_alarm(small), ANSWER_S_MAX), small.log()
-        assert cluster.wait_level(1, small)
+        assert cluster.wait_caught_up(1, small)
         two.kill()
         publish(one, 2)
         assert wait_for(lambda: cluster.counts("bulk", small) == (2, 0), ANSWER_S_MAX)

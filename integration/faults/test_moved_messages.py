@@ -6,7 +6,7 @@ from integration.harness import Cluster, wait_for
 from integration.helpers.failover_scenario import confirming, connect, declare, drain, send
 
 COUNT = 1500
-"""More than are under way at once."""
+"""More than are in flight at once."""
 ARRIVED_S_MAX = 30
 
 

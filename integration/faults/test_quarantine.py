@@ -37,13 +37,13 @@ def put_back(node: Node) -> None:
     (store / "trust").touch()
 
 
-def test_cluster_without_a_whole_store_waits_for_its_operator(tmp_path: Path) -> None:
+def test_cluster_without_an_intact_store_waits_for_its_operator(tmp_path: Path) -> None:
     """The first node has lost its whole volume, and the others quarantine their stores."""
     with Cluster(tmp_path, settings=SETTINGS) as cluster:
         one, *others = cluster.nodes
         publish(one, 10)
         for node in cluster.nodes:
-            assert cluster.wait_level(1, node)
+            assert cluster.wait_caught_up(1, node)
         for node in cluster.nodes:
             node.kill()
         lose_disk(one, random.Random(1))
@@ -87,7 +87,7 @@ def test_trusted_stores_are_used_though_a_node_remembers_newer_ones(tmp_path: Pa
         assert not (store_of(others[0]) / "trust").exists()
 
 
-def test_single_node_with_only_its_identity_founds_no_cluster(tmp_path: Path) -> None:
+def test_single_node_with_only_its_identity_bootstraps_no_cluster(tmp_path: Path) -> None:
     with Cluster(tmp_path, nodes=1, settings=SETTINGS) as cluster:
         (node,) = cluster.nodes
         node.stop()

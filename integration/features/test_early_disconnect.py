@@ -70,7 +70,7 @@ def test_messages_without_confirms_are_there_when_close_is_answered(client: Raw,
         channel.queue_purge("messages0")
 
 
-def test_clients_are_told_when_their_node_stops(tmp_path: Path) -> None:
+def test_clients_get_a_close_when_their_node_stops(tmp_path: Path) -> None:
     """Also by a node that has nothing else to do before it ends: a single one has nobody to lead in its place."""
     with Cluster(tmp_path, nodes=1) as alone:
         clients = [Raw(alone.nodes[0]).open() for _ in range(5)]

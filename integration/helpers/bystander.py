@@ -15,7 +15,7 @@ from integration.nothing_lost import connected
 GROWTH_BYTES_MAX = 96 << 20
 """What a node may grow by under any of this, beyond what it needs by itself."""
 HELD_S_MAX = 2.0
-"""The processor time that the node's event loop may spend on others while the neighbour waits for one confirm.
+"""The processor time that the node's event loop may spend on others while the bystander waits for one confirm.
 
 Time that the node waits for a processor or the disk is not counted, so a busy machine fails no test.
 """
@@ -23,7 +23,7 @@ WAIT_S_MAX = 15.0
 """By the clock: a node can also hold a client up without working."""
 
 
-class Neighbour(threading.Thread):
+class Bystander(threading.Thread):
     """A client that does nothing wrong, on the same node: how long it ever waits for a confirm."""
 
     def __init__(self, node: Node) -> None:
@@ -38,15 +38,15 @@ class Neighbour(threading.Thread):
     def run(self) -> None:
         try:
             with connected(self._node) as channel:
-                channel.queue_declare("neighbour", durable=True)
+                channel.queue_declare("bystander", durable=True)
                 channel.confirm_delivery()
                 while not self._stopped.wait(0.02):
                     started, worked_s = time.monotonic(), self._node.loop_cpu_s()
-                    channel.basic_publish("", "neighbour", b"x", pika.BasicProperties(delivery_mode=2))
+                    channel.basic_publish("", "bystander", b"x", pika.BasicProperties(delivery_mode=2))
                     self.worst_s = max(self.worst_s, time.monotonic() - started)
                     self.held_s = max(self.held_s, self._node.loop_cpu_s() - worked_s)
                     self.count += 1
-                    channel.basic_get("neighbour", auto_ack=True)
+                    channel.basic_get("bystander", auto_ack=True)
         except Exception as error:
             self.error = error
 
@@ -56,20 +56,20 @@ class Neighbour(threading.Thread):
 
 
 @contextlib.contextmanager
-def in_peace(node: Node) -> Iterator[Neighbour]:
-    """Around an attack: the neighbour is served, and the memory of the node is bounded."""
-    neighbour = Neighbour(node)
-    neighbour.start()
-    assert wait_for(lambda: neighbour.count or neighbour.error, 20), (
-        "the neighbour is not served before the attack"
+def undisturbed_bystander(node: Node) -> Iterator[Bystander]:
+    """Around an attack: the bystander is served, and the memory of the node is bounded."""
+    bystander = Bystander(node)
+    bystander.start()
+    assert wait_for(lambda: bystander.count or bystander.error, 20), (
+        "the bystander is not served before the attack"
     )
     before = node.rss_bytes()
-    yield neighbour
+    yield bystander
     grown = node.rss_bytes() - before
-    neighbour.stop()
-    assert neighbour.error is None
-    assert neighbour.held_s < HELD_S_MAX, f"the node worked {neighbour.held_s:.1f} s before a confirm"
-    assert neighbour.worst_s < WAIT_S_MAX, f"a confirm took {neighbour.worst_s:.1f} s"
+    bystander.stop()
+    assert bystander.error is None
+    assert bystander.held_s < HELD_S_MAX, f"the node worked {bystander.held_s:.1f} s before a confirm"
+    assert bystander.worst_s < WAIT_S_MAX, f"a confirm took {bystander.worst_s:.1f} s"
     assert grown < GROWTH_BYTES_MAX, f"the node grew by {grown >> 20} MiB"
 
 

@@ -12,7 +12,7 @@ from integration.harness import Node
 
 BLOCK_BYTES = 4096
 _HEADER = re.compile(rb"wjr.(.{8})", re.DOTALL)
-"""Every record of the journal begins so, on a block of its own; the eight octets are its number."""
+"""Every record of the journal begins so, on a block of its own; the eight bytes are its number."""
 
 
 def store_of(node: Node) -> Path:
@@ -20,30 +20,30 @@ def store_of(node: Node) -> Path:
     return node.home / "data" / "store"
 
 
-def lose_disk(node: Node, _chance: random.Random) -> None:
+def lose_disk(node: Node, _rng: random.Random) -> None:
     """A new, empty volume in the place of the old one."""
     shutil.rmtree(node.home / "data")
 
 
-def flip_a_bit(node: Node, chance: random.Random) -> None:
+def flip_a_bit(node: Node, rng: random.Random) -> None:
     """One bit of the journal's newest record, which the node may have acknowledged a moment ago."""
     file, offset = _newest_record(store_of(node))
     with file.open("r+b") as journal:
-        at = offset + chance.randrange(64)
+        at = offset + rng.randrange(64)
         journal.seek(at)
         (octet,) = journal.read(1)
         journal.seek(at)
-        journal.write(bytes([octet ^ 1 << chance.randrange(8)]))
+        journal.write(bytes([octet ^ 1 << rng.randrange(8)]))
 
 
-def empty_journal(node: Node, _chance: random.Random) -> None:
+def empty_journal(node: Node, _rng: random.Random) -> None:
     """All files of the journal are there, with nothing in them."""
     for file in store_of(node).glob("journal.*"):
         with file.open("r+b") as journal:
             journal.truncate(0)
 
 
-def truncate_table(node: Node, _chance: random.Random) -> None:
+def truncate_table(node: Node, _rng: random.Random) -> None:
     """LMDB's file lacks its second half."""
     with (store_of(node) / "data.mdb").open("r+b") as file:
         file.truncate(file.seek(0, 2) // 2 // BLOCK_BYTES * BLOCK_BYTES)
@@ -80,7 +80,7 @@ class Copies:
     def __init__(self) -> None:
         self._taken: dict[str, Path] = {}
 
-    def put_back(self, node: Node, _chance: random.Random) -> None:
+    def put_back(self, node: Node, _rng: random.Random) -> None:
         """Put the copy of an earlier call in the place of the data; the first call only takes one."""
         data, copy = node.home / "data", node.home / "copy"
         if node.name in self._taken:

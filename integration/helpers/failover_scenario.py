@@ -1,4 +1,4 @@
-"""What tests share that look at features across a change of leader: clients, kills, and the steps of all tests."""
+"""Shared by the tests of features across a failover: clients, kills, and the steps of all tests."""
 
 import functools
 import time
@@ -22,33 +22,33 @@ WAIT_MS = 8000
 """Times to live, delays and timeouts: they begin before the first kill, and end after it."""
 
 Steps = Iterator[None]
-Prepare = Callable[["Scene"], Steps]
+Prepare = Callable[["Scenario"], Steps]
 
 _PREPARED: dict[str, Prepare] = {}
 _TIMED: dict[str, Prepare] = {}
 
 
-def across_leaders(steps: Prepare) -> Callable[["Scene"], None]:
+def across_leaders(steps: Prepare) -> Callable[["Scenario"], None]:
     """Make a test of a generator: up to its `yield` before the kills, the rest after them."""
     return _test_of(steps, _PREPARED)
 
 
-def timed_across_leaders(steps: Prepare) -> Callable[["Scene"], None]:
+def timed_across_leaders(steps: Prepare) -> Callable[["Scenario"], None]:
     """As `across_leaders`, for what lasts `WAIT_MS`: prepared last, right before the first kill."""
     return _test_of(steps, _TIMED)
 
 
-def _test_of(steps: Prepare, kept: dict[str, Prepare]) -> Callable[["Scene"], None]:
+def _test_of(steps: Prepare, kept: dict[str, Prepare]) -> Callable[["Scenario"], None]:
     kept[steps.__name__] = steps
 
     @functools.wraps(steps)
-    def test(scene: "Scene") -> None:
-        scene.go_on(steps.__name__)
+    def test(scenario: "Scenario") -> None:
+        scenario.resume(steps.__name__)
 
     return test
 
 
-class Scene:
+class Scenario:
     """A cluster in which leaders die, and the clients of all tests.
 
     Attributes:
@@ -68,7 +68,7 @@ class Scene:
         self.kept_node = next(node for node in cluster.nodes if node not in self._leaders)
         self.first = confirming(connect(self.first_node))
         self.kept = connect(self.kept_node)
-        self._looking: Client | None = None
+        self._verifier: Client | None = None
         self._steps = {name: prepare(self) for name, prepare in (_PREPARED | _TIMED).items()}
 
     def run(self) -> None:
@@ -83,7 +83,7 @@ class Scene:
             in_time = len(self.victims) > 0 or time.monotonic() - started < WAIT_MS / 1000
             assert in_time, "what should last across the kill was over before it"
             self._bring_back(leader)
-        self._looking = connect(self.victims[-1])
+        self._verifier = connect(self.victims[-1])
 
     def _bring_back(self, node: Node) -> None:
         self.victims.append(node)
@@ -91,14 +91,14 @@ class Scene:
             self.cluster.wait_leader(group)
         self.cluster.restart(node)
 
-    def go_on(self, name: str) -> None:
+    def resume(self, name: str) -> None:
         """What a test does after the kills."""
         assert next(self._steps[name], self) is self, "a test has one yield"
 
-    def look(self) -> Channel:
+    def verifier(self) -> Channel:
         """A channel to a node that was killed and is back."""
-        assert self._looking is not None
-        return confirming(self._looking)
+        assert self._verifier is not None
+        return confirming(self._verifier)
 
     def ready(self, queue: str) -> int | None:
         """Ready messages of a queue as another node sees them; None: it is not there."""
@@ -107,7 +107,7 @@ class Scene:
 
     def close(self) -> None:
         """End what is left of the clients."""
-        for connection in (self.kept, self._looking):
+        for connection in (self.kept, self._verifier):
             if connection is not None:
                 connection.close()
 

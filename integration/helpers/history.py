@@ -1,6 +1,6 @@
 """What publishers and consumers saw, and whether a broker that loses and doubles nothing can have caused it.
 
-All clients of a run live in one event loop, so the facts of all connections stand in one order. The rules:
+All clients of a run live in one event loop, so the events of all connections stand in one order. The rules:
 
 1. every confirmed message is consumed;
 2. nothing is consumed that was not published, and nothing is returned as unroutable;
@@ -50,7 +50,7 @@ class _Fate:
 
 @dataclass(slots=True)
 class History:
-    """The facts so far. A message is named (publisher, session, number); its queue is the publisher's."""
+    """The events so far. A message is named (publisher, session, number); its queue is the publisher's."""
 
     fates: dict[tuple[str, int, int], _Fate] = field(default_factory=dict)
     errors: list[str] = field(default_factory=list)

@@ -1,4 +1,4 @@
-"""A cluster that speaks TLS, with an authority of its own and certificates for clients."""
+"""A cluster that speaks TLS, with a CA of its own and certificates for clients."""
 
 import ssl
 from pathlib import Path
@@ -13,27 +13,27 @@ ABOVE = 3000
 """A node's port for AMQP with TLS lies so far above that without."""
 
 
-class ProtectedCluster(Cluster):
+class TlsCluster(Cluster):
     """Three nodes. Clients may log in with a certificate, and the nodes show theirs to each other."""
 
     def __init__(self, directory: Path) -> None:
         super().__init__(directory)
-        self.authority = CertificateAuthority(directory / "certs")
+        self.ca = CertificateAuthority(directory / "certs")
         for node in self.nodes:
-            certificate, key = self.authority.make(node.name, (HOST, "localhost"))
+            certificate, key = self.ca.make(node.name, (HOST, "localhost"))
             lines = {"amqps": f"{HOST}:{node.amqp + ABOVE}", "https": f"{HOST}:{node.http + ABOVE}"}
             for purpose in ("tls", "cluster"):
                 lines[f"{purpose}_certificate_file"] = str(certificate)
                 lines[f"{purpose}_key_file"] = str(key)
-                lines[f"{purpose}_authority_file"] = str(self.authority.file)
+                lines[f"{purpose}_authority_file"] = str(self.ca.file)
             with node.file.open("a") as file:
                 file.writelines(f'{name} = "{value}"\n' for name, value in lines.items())
 
     def context(self, user: str = "") -> ssl.SSLContext:
         """What a client needs to trust the nodes. Args: user: shows a certificate of this name, too."""
-        context = ssl.create_default_context(cafile=self.authority.file)
+        context = ssl.create_default_context(cafile=self.ca.file)
         if user:
-            context.load_cert_chain(*self.authority.make(user))
+            context.load_cert_chain(*self.ca.make(user))
         return context
 
     def parameters(self, node: Node, user: str = "", **more: Any) -> pika.ConnectionParameters:

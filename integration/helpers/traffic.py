@@ -27,7 +27,7 @@ RETRY_S = 0.05
 CONNECT_S = 3.0
 HEARTBEAT_S = 4
 SILENT_S = 4.0
-"""A publisher that hears nothing for this long tries another node."""
+"""A publisher that gets no reply for this long tries another node."""
 PROBE_S = 0.5
 """How often a consumer makes sure that its acks were applied."""
 PERSISTENT = pika.BasicProperties(delivery_mode=2)
@@ -156,7 +156,7 @@ class Publisher(Client):
         self._number = 0
         self._base = 0  # the delivery tag before the first of `_open`
         self._open: deque[tuple[str, int, int] | None] = deque()
-        self._heard = 0.0
+        self._last_reply_s = 0.0
         self._started = time.monotonic()
         self._sent = 0
 
@@ -164,7 +164,7 @@ class Publisher(Client):
         self._session += 1
         self._number = self._base = 0
         self._open.clear()
-        self._heard = time.monotonic()
+        self._last_reply_s = time.monotonic()
         self.channel.confirm_delivery(partial(self._on_confirm, self.channel))
         self.channel.add_on_return_callback(self._on_return)
         self._pump(self.channel)
@@ -183,7 +183,7 @@ class Publisher(Client):
         now = time.monotonic()
         due = int((now - self._started) * self._rate) - self._sent
         due = min(due, BURST)
-        if due < -BURST or (now - self._heard > SILENT_S and self._open):
+        if due < -BURST or (now - self._last_reply_s > SILENT_S and self._open):
             self.give_up()
             return
         while due > 0 and len(self._open) < WINDOW and not self.enough():
@@ -201,7 +201,7 @@ class Publisher(Client):
     def _on_confirm(self, channel: Any, frame: Any) -> None:
         if channel is not self.channel:
             return  # a node that stood still confirms what it has, on a connection that was given up meanwhile
-        now = self._heard = time.monotonic()
+        now = self._last_reply_s = time.monotonic()
         method = frame.method
         is_ack = isinstance(method, pika.spec.Basic.Ack)
         first = self._base + 1 if method.multiple else method.delivery_tag

@@ -44,7 +44,7 @@ def test_publish_rate_holds_back_one_tenant_until_it_is_lifted(cluster: Cluster)
     first = cluster.wait_leader(0)
     node, other = [node for node in cluster.nodes if node is not first]
     node.api("PUT", f"vhost-limits/{LOUD}/max-publish-rate", {"value": 20})
-    loud, looking, quiet = _enter(node, LOUD), _enter(node, LOUD), _enter(node, QUIET)
+    loud, observer, quiet = _enter(node, LOUD), _enter(node, LOUD), _enter(node, QUIET)
     channel = loud.channel()
     declare(channel, "q")
     for _ in range(MANY):
@@ -54,25 +54,27 @@ def test_publish_rate_holds_back_one_tenant_until_it_is_lifted(cluster: Cluster)
     for _ in range(50):
         sure.basic_publish("", "q", b"x")
     assert _ready(quiet) == 50
-    assert _ready(looking) < MANY / 2
+    assert _ready(observer) < MANY / 2
     first.kill()
     cluster.wait_leader(0)
-    assert _ready(looking) < MANY / 2
+    assert _ready(observer) < MANY / 2
     other.api("DELETE", f"vhost-limits/{LOUD}/max-publish-rate")
-    assert wait_for(lambda: _ready(looking) == MANY, ANSWER_S_MAX)
+    assert wait_for(lambda: _ready(observer) == MANY, ANSWER_S_MAX)
     cluster.restart(first)
-    for client in (loud, looking, quiet):
+    for client in (loud, observer, quiet):
         client.close()
 
 
 def test_full_virtual_host_waits_for_its_consumers(cluster: Cluster) -> None:
-    """The publisher is told why. The other tenant goes on, and so does the publisher once there is room."""
+    """The publisher gets connection.blocked with the reason. The other tenant goes on, and so does the publisher once
+    the quota allows.
+    """
     first = cluster.wait_leader(1)
     node = next(node for node in cluster.nodes if node is not first)
     node.api("PUT", f"vhost-limits/{LOUD}/max-stored-bytes", {"value": 100_000})
-    told: queue.SimpleQueue[str] = queue.SimpleQueue()
-    loud, looking, quiet = _enter(node, LOUD), _enter(node, LOUD), _enter(node, QUIET)
-    loud.on_blocked(told.put)
+    reasons: queue.SimpleQueue[str] = queue.SimpleQueue()
+    loud, observer, quiet = _enter(node, LOUD), _enter(node, LOUD), _enter(node, QUIET)
+    loud.on_blocked(reasons.put)
     channel, sure = loud.channel(), confirming(quiet)
     declare(channel, "full")
     numbers = itertools.count()
@@ -80,17 +82,17 @@ def test_full_virtual_host_waits_for_its_consumers(cluster: Cluster) -> None:
     def is_held_back() -> bool:
         for number in itertools.islice(numbers, 10):
             channel.basic_publish("", "full", b"%1000d" % number)
-        return not told.empty()
+        return not reasons.empty()
 
     assert wait_for(is_held_back, ANSWER_S_MAX)
-    assert "100000 bytes" in told.get()
+    assert "100000 bytes" in reasons.get()
     first.kill()
     cluster.wait_leader(1)
     declare(sure, "free")
     for _ in range(50):
         sure.basic_publish("", "free", bytes(10_000))
     channel.basic_publish("", "full", b"last")
-    taking = looking.channel()
+    taking = observer.channel()
     taken: list[str] = []
 
     def has_all() -> bool:
@@ -100,5 +102,5 @@ def test_full_virtual_host_waits_for_its_consumers(cluster: Cluster) -> None:
     assert wait_for(has_all, ANSWER_S_MAX)
     assert taken[:-1] == [f"{number:1000}" for number in range(len(taken) - 1)]
     cluster.restart(first)
-    for client in (loud, looking, quiet):
+    for client in (loud, observer, quiet):
         client.close()

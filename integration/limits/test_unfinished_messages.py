@@ -14,15 +14,15 @@ from integration.helpers.raw_client import BODY, Raw, content, frame, method, pu
 
 MIB = 1 << 20
 MEMORY_BYTES = 640 * MIB
-"""What the node is told to have: a tenth of it is for unfinished messages, room for three of the largest."""
+"""The node's memory limit: a tenth of it is for unfinished messages, room for three of the largest."""
 GROWTH_BYTES_MAX = 128 * MIB
 MESSAGE_BYTES = 16 * MIB
 ATTACKERS = 12
 READERS = 20
 TIMEOUT_S = 40.0
-"""Two looks at who does not go on, and the message itself, on a busy machine."""
+"""Two checks for stalled clients, and the message itself, on a busy machine."""
 QUEUE = "memory"
-NEWS = "amq.fanout"
+BROADCAST = "amq.fanout"
 
 
 @pytest.fixture
@@ -77,8 +77,8 @@ def _refusal(client: Raw) -> str:
     return ""
 
 
-def test_half_messages_leave_room_for_others(node: Node, stack: contextlib.ExitStack) -> None:
-    """Small messages go on, a large one waits for its turn, and silent clients are told why they have to go."""
+def test_unfinished_messages_leave_memory_for_others(node: Node, stack: contextlib.ExitStack) -> None:
+    """Small messages go on, a large one waits for its turn, and silent clients are closed with a reason."""
     large, small = (stack.enter_context(_publisher(node)) for _ in range(2))
     before = private_bytes(node.pid)
     attackers = [stack.enter_context(_send_half(node)) for _ in range(ATTACKERS)]
@@ -110,12 +110,12 @@ def test_memory_comes_back_when_clients_leave_amid_messages(node: Node) -> None:
 
 
 def _listener(node: Node) -> Raw:
-    """A client with an exclusive queue that hears all news."""
+    """A client with an exclusive queue that gets every broadcast."""
     client = Raw(node, TIMEOUT_S).open()
     client.send(method(1, 50, 10, b"\0\0" + short("") + b"\x04" + bytes(4)))  # queue.declare, exclusive
     client.wait(50, 11)
     client.send(
-        method(1, 50, 20, b"\0\0" + short("") + short(NEWS) + short("") + b"\0" + bytes(4))
+        method(1, 50, 20, b"\0\0" + short("") + short(BROADCAST) + short("") + b"\0" + bytes(4))
     )  # queue.bind
     client.wait(50, 21)
     client.send(method(1, 60, 20, b"\0\0" + short("") + short("") + b"\0" + bytes(4)))  # basic.consume
@@ -131,8 +131,8 @@ def test_clients_that_do_not_read_are_cut_off(node: Node, stack: contextlib.Exit
         stack.enter_context(_listener(node))
     reader = stack.enter_context(_listener(node))
     before = private_bytes(node.pid)
-    news = method(1, 60, 40, b"\0\0" + short(NEWS) + short("") + b"\0")
-    _confirm_s(publisher, _message(MESSAGE_BYTES, news))
+    broadcast = method(1, 60, 40, b"\0\0" + short(BROADCAST) + short("") + b"\0")
+    _confirm_s(publisher, _message(MESSAGE_BYTES, broadcast))
     worst, deadline = 0, time.monotonic() + TIMEOUT_S
     while "is cut off" not in node.log():
         assert time.monotonic() < deadline

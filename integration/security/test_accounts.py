@@ -11,7 +11,7 @@ from integration.clients.blocking import Client
 from integration.harness import HOST, Cluster, Node, wait_for
 from node.cli.api_client import ApiClient
 
-HEARD_S_MAX = 30
+PROPAGATION_S_MAX = 30
 ALL = {"configure": ".*", "write": ".*", "read": ".*"}
 
 
@@ -32,7 +32,7 @@ def client(node: Node, user: str) -> Client:
 
 
 def refusal_to_declare(connection: Client, queue: str) -> str:
-    """What the client is told; "" if it may."""
+    """The error that the client gets; "" if it may."""
     try:
         connection.channel().queue_declare(queue)
     except pika.exceptions.ChannelClosedByBroker as closed:
@@ -46,11 +46,11 @@ def test_change_is_in_force_on_every_node_for_open_connections(cluster: Cluster)
     with client(second, "anna") as connection:
         assert refusal_to_declare(connection, "b1") == ""
         ApiClient(url(third)).put("permissions", "/", "anna", body={**ALL, "configure": "^a"})
-        refusal = wait_for(lambda: refusal_to_declare(connection, "b1"), HEARD_S_MAX)
+        refusal = wait_for(lambda: refusal_to_declare(connection, "b1"), PROPAGATION_S_MAX)
         assert refusal == "ACCESS_REFUSED - access to queue 'b1' in vhost '/' refused for user 'anna'"
         channel = connection.channel()
         ApiClient(url(first)).delete("users", "anna")
-        closed = channel.answers.get(timeout=HEARD_S_MAX)
+        closed = channel.answers.get(timeout=PROPAGATION_S_MAX)
         assert closed.args == (320, "CONNECTION_FORCED - user 'anna' is deleted")
 
 

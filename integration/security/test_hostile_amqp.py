@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from integration.harness import Cluster, Node, wait_for
-from integration.helpers.bystander import Neighbour, allow_files, in_peace
+from integration.helpers.bystander import Bystander, allow_files, undisturbed_bystander
 from integration.helpers.raw_client import (
     BODY,
     CONTENT,
@@ -36,10 +36,10 @@ def node(cluster: Cluster) -> Node:
 
 
 @pytest.fixture
-def peace(node: Node) -> Iterator[Neighbour]:
-    """Around each attack: the neighbour is served, and the node's memory is bounded."""
-    with in_peace(node) as neighbour:
-        yield neighbour
+def bystander(node: Node) -> Iterator[Bystander]:
+    """Around each attack: the bystander is served, and the node's memory is bounded."""
+    with undisturbed_bystander(node) as bystander:
+        yield bystander
 
 
 @pytest.mark.parametrize(
@@ -54,53 +54,53 @@ def peace(node: Node) -> Iterator[Neighbour]:
     ],
     ids=["0-9-0", "1-0", "sasl", "http", "tls", "zeros"],
 )
-def test_wrong_protocol_header(node: Node, peace: Neighbour, hello: bytes, answer: bytes | None) -> None:
-    """The server says in eight octets what it speaks, and closes (AMQP 2.2.4; 4.2.2)."""
+def test_wrong_protocol_header(node: Node, bystander: Bystander, hello: bytes, answer: bytes | None) -> None:
+    """The server says in eight bytes what it speaks, and closes (AMQP 2.2.4; 4.2.2)."""
     with Raw(node) as client:
         client.send(hello)
-        told = client.end()
-    assert len(told) == 8 and told.startswith(b"AMQP")
-    assert answer is None or answer == told
+        reply = client.end()
+    assert len(reply) == 8 and reply.startswith(b"AMQP")
+    assert answer is None or answer == reply
 
 
-def test_garbage_instead_of_a_handshake(node: Node, peace: Neighbour) -> None:
-    """Random octets after a right header end the connection."""
-    chance = random.Random(1)
+def test_garbage_instead_of_a_handshake(node: Node, bystander: Bystander) -> None:
+    """Random bytes after a right header end the connection."""
+    rng = random.Random(1)
     for size in (1, 7, 8, 100, 4096, 100_000):
         with Raw(node) as client:
             client.send(HEADER)
             client.wait(10, 10)
-            client.send(b"\xff" + chance.randbytes(size))
+            client.send(b"\xff" + rng.randbytes(size))
             if size >= 8:
                 client.end()
 
 
-def test_garbage_on_an_open_connection(node: Node, peace: Neighbour) -> None:
-    """Random octets are no frames: 501 or another hard error, then the end."""
-    chance = random.Random(2)
+def test_garbage_on_an_open_connection(node: Node, bystander: Bystander) -> None:
+    """Random bytes are no frames: 501 or another hard error, then the end."""
+    rng = random.Random(2)
     for size in (64, 1000, 65536, 1 << 20):
         with Raw(node).open() as client:
-            client.send(b"\xff" + chance.randbytes(size))
-            told = client.until_close()
-            assert told is None or (told.channel == 0 and told.code == 501), told
+            client.send(b"\xff" + rng.randbytes(size))
+            reply = client.until_close()
+            assert reply is None or (reply.channel == 0 and reply.code == 501), reply
             client.end()
 
 
-def test_garbage_in_right_frames(node: Node, peace: Neighbour) -> None:
-    """Frames that are well-formed, with random octets in them, on open channels and others."""
-    chance = random.Random(3)
+def test_garbage_in_right_frames(node: Node, bystander: Bystander) -> None:
+    """Frames that are well-formed, with random bytes in them, on open channels and others."""
+    rng = random.Random(3)
     for _ in range(200):
         with Raw(node).open() as client:
             data = b""
             for _ in range(5):
-                kind = chance.choice((METHOD, METHOD, CONTENT, BODY))
-                data += frame(kind, chance.choice((0, 1, 1, 1, 2)), chance.randbytes(chance.randrange(40)))
+                kind = rng.choice((METHOD, METHOD, CONTENT, BODY))
+                data += frame(kind, rng.choice((0, 1, 1, 1, 2)), rng.randbytes(rng.randrange(40)))
             client.send(data + method(1, 85, 10, b"\0"))
             client.socket.shutdown(1)
             client.end()
 
 
-def test_truncated_frames(node: Node, peace: Neighbour) -> None:
+def test_truncated_frames(node: Node, bystander: Bystander) -> None:
     """A client that goes away in the middle of anything leaves nothing behind: not even the message."""
     whole = publish(1, "truncated") + content(1, 3000) + frame(BODY, 1, b"x" * 3000)
     with connected(node) as channel:
@@ -115,22 +115,22 @@ def test_truncated_frames(node: Node, peace: Neighbour) -> None:
 
 
 @pytest.mark.parametrize("announced", [FRAME_MAX + 1, 1 << 24, 0xFFFFFFFF], ids=["by-one", "16-MiB", "4-GiB"])
-def test_frame_larger_than_negotiated(node: Node, peace: Neighbour, announced: int) -> None:
-    """501, as soon as the size is read: the octets are not waited for."""
+def test_frame_larger_than_negotiated(node: Node, bystander: Bystander, announced: int) -> None:
+    """501, as soon as the size is read: the bytes are not waited for."""
     with Raw(node).open() as client:
         client.send(publish(1, "q") + b"\x03\x00\x01" + announced.to_bytes(4, "big"))
         client.send(b"x" * 4096)
-        told = client.until_close()
-    assert told is not None and (told.channel, told.code) == (0, 501), told
-    assert told.text.startswith("FRAME_ERROR - ")
+        reply = client.until_close()
+    assert reply is not None and (reply.channel, reply.code) == (0, 501), reply
+    assert reply.text.startswith("FRAME_ERROR - ")
 
 
-def test_frame_end_is_wrong(node: Node, peace: Neighbour) -> None:
+def test_frame_end_is_wrong(node: Node, bystander: Bystander) -> None:
     """501."""
     with Raw(node).open() as client:
         client.send(frame(METHOD, 1, b"\x00\x55\x00\x0a\x00", end=b"\x00"))
-        told = client.until_close()
-    assert told is not None and (told.channel, told.code) == (0, 501), told
+        reply = client.until_close()
+    assert reply is not None and (reply.channel, reply.code) == (0, 501), reply
 
 
 @pytest.mark.parametrize(
@@ -138,14 +138,14 @@ def test_frame_end_is_wrong(node: Node, peace: Neighbour) -> None:
     [(10, 11), (10, 5000), (0, 1), (70_000, 70_001)],
     ids=["by-one", "by-much", "empty", "large"],
 )
-def test_body_longer_than_announced(node: Node, peace: Neighbour, announced: int, sent: int) -> None:
+def test_body_longer_than_announced(node: Node, bystander: Bystander, announced: int, sent: int) -> None:
     """501 or 505; the message is not taken."""
     with connected(node) as channel:
         channel.queue_declare("longer")
     with Raw(node).open() as client:
         client.send(publish(1, "longer") + content(1, announced) + frame(BODY, 1, b"x" * sent))
-        told = client.until_close()
-    assert told is not None and told.channel == 0 and told.code in (501, 505), told
+        reply = client.until_close()
+    assert reply is not None and reply.channel == 0 and reply.code in (501, 505), reply
     with connected(node) as channel:
         time.sleep(0.2)
         left = channel.queue_declare("longer", passive=True).method.message_count
@@ -154,17 +154,17 @@ def test_body_longer_than_announced(node: Node, peace: Neighbour, announced: int
     assert left == (1 if announced == 0 else 0)
 
 
-def test_message_too_large(node: Node, peace: Neighbour) -> None:
+def test_message_too_large(node: Node, bystander: Bystander) -> None:
     """A header that announces more than the broker takes closes the channel, before any octet of the body."""
     for size in (MESSAGE_BYTES_MAX + 1, 1 << 40, (1 << 64) - 1):
         with Raw(node).open() as client:
             client.send(publish(1, "q") + content(1, size))
-            told = client.until_close()
-        assert told is not None and told.code in (406, 501), told
-        assert "larger than" in told.text or "exceeds" in told.text
+            reply = client.until_close()
+        assert reply is not None and reply.code in (406, 501), reply
+        assert "larger than" in reply.text or "exceeds" in reply.text
 
 
-def test_largest_message_passes(node: Node, peace: Neighbour) -> None:
+def test_largest_message_passes(node: Node, bystander: Bystander) -> None:
     """16 MiB is not too large."""
     body = random.Random(4).randbytes(MESSAGE_BYTES_MAX)
     with connected(node) as channel:
@@ -175,7 +175,7 @@ def test_largest_message_passes(node: Node, peace: Neighbour) -> None:
         channel.queue_delete("largest")
 
 
-def test_half_messages_do_not_fill_the_memory(node: Node, peace: Neighbour) -> None:
+def test_half_messages_do_not_fill_the_memory(node: Node, bystander: Bystander) -> None:
     """Connections that announce large messages and stop in the middle hold what they sent, not what they announced."""
     with contextlib.ExitStack() as stack:
         for _ in range(20):
@@ -184,7 +184,7 @@ def test_half_messages_do_not_fill_the_memory(node: Node, peace: Neighbour) -> N
         time.sleep(1)
 
 
-def test_method_flood_without_reading(node: Node, peace: Neighbour) -> None:
+def test_method_flood_without_reading(node: Node, bystander: Bystander) -> None:
     """A client that asks and never reads is not read any more; what it is owed does not pile up."""
     with Raw(node, timeout_s=2.0).open() as client:
         asked = method(1, 50, 10, b"\0\0" + short("unread") + b"\x00" + b"\0\0\0\0") * 100
@@ -213,18 +213,18 @@ def test_method_flood_without_reading(node: Node, peace: Neighbour) -> None:
         "no-header", "wrong-class", "second-open", "heartbeat-on-channel",
     ],
 )  # fmt: skip
-def test_protocol_broken(node: Node, peace: Neighbour, frames: bytes, code: tuple[int, ...]) -> None:
+def test_protocol_broken(node: Node, bystander: Bystander, frames: bytes, code: tuple[int, ...]) -> None:
     """Hard errors close the connection with their code."""
     with Raw(node).open() as client:
         client.send(frames)
-        told = client.until_close()
-        assert isinstance(told, Close), "closed without a word"
-        assert told.channel == 0 and told.code in code, told
+        reply = client.until_close()
+        assert isinstance(reply, Close), "closed without a word"
+        assert reply.channel == 0 and reply.code in code, reply
 
 
 @pytest.mark.long  # all must be open before the first is closed, which needs a quiet machine
 @pytest.mark.timeout(120)
-def test_silent_connections(node: Node, peace: Neighbour) -> None:
+def test_silent_connections(node: Node, bystander: Bystander) -> None:
     """2,000 connections that say nothing cost little, and each is closed after the handshake's time."""
     allow_files(SILENT + 200)
     started = time.monotonic()

@@ -1,4 +1,6 @@
-"""Hostile HTTP, from strangers and from a user with few rights: AMQP clients notice nothing, memory stays bounded."""
+"""Hostile HTTP, from anonymous clients and from a user with few rights: AMQP clients notice nothing, memory stays
+bounded.
+"""
 
 import contextlib
 import gzip
@@ -12,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from integration.harness import HOST, Cluster, Node, wait_for
-from integration.helpers.bystander import GROWTH_BYTES_MAX, Neighbour, in_peace
+from integration.helpers.bystander import GROWTH_BYTES_MAX, Bystander, undisturbed_bystander
 from integration.nothing_lost import connected
 
 PUBLISH = "/api/exchanges/%2F/amq.default/publish"
@@ -31,14 +33,14 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
 
 
 @pytest.fixture
-def peace(node: Node) -> Iterator[Neighbour]:
-    """Around each attack: the neighbour is served, and the node's memory is bounded."""
-    with in_peace(node) as neighbour:
-        yield neighbour
+def bystander(node: Node) -> Iterator[Bystander]:
+    """Around each attack: the bystander is served, and the node's memory is bounded."""
+    with undisturbed_bystander(node) as bystander:
+        yield bystander
 
 
 def post(node: Node, path: str, body: bytes, user: str, **headers: str) -> int:
-    """The status of the answer. Args: user: whose password is the name; "": a stranger."""
+    """The status of the answer. Args: user: whose password is the name; "": anonymous."""
     if user:
         headers["Authorization"] = f"Basic {b64encode(f'{user}:{user}'.encode()).decode()}"
     client = http.client.HTTPConnection(HOST, node.http, timeout=60)
@@ -50,7 +52,9 @@ def post(node: Node, path: str, body: bytes, user: str, **headers: str) -> int:
 
 
 @pytest.mark.parametrize(("user", "status"), [("", 401), ("mia", 415)])
-def test_packed_body_is_never_unpacked(node: Node, peace: Neighbour, user: str, status: int) -> None:
+def test_compressed_body_is_never_decompressed(
+    node: Node, bystander: Bystander, user: str, status: int
+) -> None:
     """Not even to throw it away after the answer. Each of these is a megabyte, and would become a gigabyte."""
     bomb = gzip.compress(bytes(1 << 20)) * 1000
     for _ in range(3):
@@ -69,15 +73,15 @@ def test_packed_body_is_never_unpacked(node: Node, peace: Neighbour, user: str, 
     ],
     ids=["lists", "objects", "names", "deep", "number", "bytes"],
 )
-def test_huge_json_holds_up_nobody(node: Node, peace: Neighbour, body: bytes, status: int) -> None:
+def test_huge_json_holds_up_nobody(node: Node, bystander: Bystander, body: bytes, status: int) -> None:
     """A user who may do next to nothing can send it, also many times at once."""
     with ThreadPoolExecutor() as threads:
         answers = [threads.submit(post, node, PUBLISH, body, "mia") for _ in range(2)]
         assert [answer.result() for answer in answers] == [status] * 2
 
 
-def test_garbage_does_not_fill_the_log(node: Node, peace: Neighbour) -> None:
-    """Anybody can send what is no HTTP. The log tells of some of it, and never what was sent."""
+def test_garbage_does_not_fill_the_log(node: Node, bystander: Bystander) -> None:
+    """Anybody can send what is no HTTP. The log reports some of it, and never what was sent."""
     before = len(node.log().splitlines())
     for number in range(100):
         with socket.create_connection((HOST, node.http), 10) as client:
@@ -88,7 +92,7 @@ def test_garbage_does_not_fill_the_log(node: Node, peace: Neighbour) -> None:
     assert "secret" not in "".join(added)
 
 
-def test_slow_readers_of_long_answers(node: Node, peace: Neighbour) -> None:
+def test_slow_readers_of_long_answers(node: Node, bystander: Bystander) -> None:
     """A user asks for 16 MiB of messages, many times at once, and reads nothing: one answer at a time is made."""
     node.take_peak_bytes()
     before = node.rss_bytes()

@@ -70,8 +70,8 @@ def nginx(server: str, node: Node, folder: Path) -> Iterator[Proxy]:
     """Run a `server` block. Only its ports and the files of its certificate are replaced."""
     with socket.create_server((HOST, 0)) as probe:
         port = probe.getsockname()[1]
-    authority = CertificateAuthority(folder)
-    certificate, key = authority.make("proxy", [NAME])
+    ca = CertificateAuthority(folder)
+    certificate, key = ca.make("proxy", [NAME])
     server = re.sub(r"listen \d+", f"listen {HOST}:{port}", server).replace(":15672", f":{node.http}")
     server = server.replace("/etc/ssl/broker.pem", str(certificate)).replace("/etc/ssl/broker.key", str(key))
     paths = [f"{kind}_temp_path {folder};" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")]
@@ -83,7 +83,7 @@ def nginx(server: str, node: Node, folder: Path) -> Iterator[Proxy]:
         try:
             wait_for(lambda: (folder / "pid").exists() or process.poll() is not None, 30)
             assert process.poll() is None
-            yield Proxy(port, ssl.create_default_context(cafile=authority.file) if "ssl" in server else None)
+            yield Proxy(port, ssl.create_default_context(cafile=ca.file) if "ssl" in server else None)
         finally:
             process.terminate()
 
@@ -116,7 +116,7 @@ def test_nobody_outside_is_on_the_machine(proxy: Proxy, headers: dict[str, str])
     assert proxy.status("GET", "/health/ready", **headers) == 200
 
 
-def test_page_changes_things_and_another_site_does_not(proxy: Proxy) -> None:
+def test_page_may_write_and_another_site_may_not(proxy: Proxy) -> None:
     page = {"Origin": proxy.origin, "X-Requested-With": "warren", "Content-Type": "text/plain"}
     site = {"Origin": "http://evil.example", "Content-Type": "text/plain"}
     publish = "/api/exchanges/%2F/amq.default/publish"

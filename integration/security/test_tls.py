@@ -19,16 +19,16 @@ from pika.exceptions import ChannelClosedByBroker, ConnectionClosedByBroker, Pro
 
 from integration.clients.blocking import Client
 from integration.harness import HOST, Node, wait_for
-from integration.helpers.tls_cluster import ABOVE, ProtectedCluster
+from integration.helpers.tls_cluster import ABOVE, TlsCluster
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ProtectedCluster]:
-    with ProtectedCluster(tmp_path_factory.mktemp("tls")) as running:
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[TlsCluster]:
+    with TlsCluster(tmp_path_factory.mktemp("tls")) as running:
         yield running
 
 
-def ask(cluster: ProtectedCluster, node: Node, method: str, path: str, **body: str) -> Any:
+def ask(cluster: TlsCluster, node: Node, method: str, path: str, **body: str) -> Any:
     """Ask for something over HTTP with TLS."""
     login = base64.b64encode(b"guest:guest").decode()
     headers = {"Authorization": f"Basic {login}", "Content-Type": "application/json"}
@@ -38,12 +38,12 @@ def ask(cluster: ProtectedCluster, node: Node, method: str, path: str, **body: s
         return json.loads(answer.read() or "null")
 
 
-def put(cluster: ProtectedCluster, node: Node, path: str, **body: str) -> None:
+def put(cluster: TlsCluster, node: Node, path: str, **body: str) -> None:
     """Change something."""
     ask(cluster, node, "PUT", path, **body)
 
 
-def test_messages_go_from_pika_to_aio_pika(cluster: ProtectedCluster) -> None:
+def test_messages_go_from_pika_to_aio_pika(cluster: TlsCluster) -> None:
     """Through two nodes, and so through TLS between them; the largest takes many records."""
     bodies = [b"small", bytes(range(256)) * 8_000]
     with Client(cluster.parameters(cluster.nodes[0])) as connection:
@@ -63,8 +63,8 @@ def test_messages_go_from_pika_to_aio_pika(cluster: ProtectedCluster) -> None:
     assert asyncio.run(take()) == bodies
 
 
-def test_connection_is_seen_and_closed_from_another_node(cluster: ProtectedCluster) -> None:
-    """The client is told 320, as by RabbitMQ."""
+def test_connection_is_seen_and_closed_from_another_node(cluster: TlsCluster) -> None:
+    """The client gets 320, as from RabbitMQ."""
     node, other = cluster.nodes[:2]
     client = pika.Connection(cluster.parameters(node))
     (row,) = ask(cluster, other, "GET", "connections")
@@ -75,7 +75,7 @@ def test_connection_is_seen_and_closed_from_another_node(cluster: ProtectedClust
     assert closed.value.reply_code == 320
 
 
-def test_certificate_logs_its_user_in(cluster: ProtectedCluster) -> None:
+def test_certificate_logs_its_user_in(cluster: TlsCluster) -> None:
     """The user needs no password, and has the user's permissions and no more (RFC 4422, appendix A)."""
     node, other = cluster.nodes[:2]
     put(cluster, node, "users/alice", password_hash="", tags="")
@@ -87,14 +87,14 @@ def test_certificate_logs_its_user_in(cluster: ProtectedCluster) -> None:
             connection.channel().queue_declare("bob-1")
 
 
-def test_user_under_the_former_spelling_logs_in(cluster: ProtectedCluster, tmp_path: Path) -> None:
+def test_user_under_the_former_spelling_logs_in(cluster: TlsCluster, tmp_path: Path) -> None:
     """Warren 0.3 took the first of several common names, where RabbitMQ joins them."""
-    node, authority = cluster.nodes[0], cluster.authority.file
+    node, ca = cluster.nodes[0], cluster.ca.file
     put(cluster, node, "users/carol", password_hash="", tags="")
     put(cluster, node, "permissions/%2F/carol", configure="", write="", read="")
     script = (
         "openssl req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key -subj /CN=carol/CN=staff"
-        f" | openssl x509 -req -CA {authority} -CAkey {authority.with_suffix('.key')} -set_serial 1 -out pem"
+        f" | openssl x509 -req -CA {ca} -CAkey {ca.with_suffix('.key')} -set_serial 1 -out pem"
     )
     subprocess.run(["bash", "-c", script], cwd=tmp_path, check=True, capture_output=True)
     where = cluster.parameters(node, "carol")
@@ -103,7 +103,7 @@ def test_user_under_the_former_spelling_logs_in(cluster: ProtectedCluster, tmp_p
         connection.channel().queue_declare("q")
 
 
-def _can_log_in(cluster: ProtectedCluster, node: Node, user: str) -> bool:
+def _can_log_in(cluster: TlsCluster, node: Node, user: str) -> bool:
     try:
         Client(cluster.parameters(node, user)).close()
     except ProbableAuthenticationError:
@@ -111,7 +111,7 @@ def _can_log_in(cluster: ProtectedCluster, node: Node, user: str) -> bool:
     return True
 
 
-def test_certificate_of_nobody_is_refused(cluster: ProtectedCluster) -> None:
+def test_certificate_of_nobody_is_refused(cluster: TlsCluster) -> None:
     """A name that no user has, and no certificate at all. The log says which it was."""
     node = cluster.nodes[0]
     with pytest.raises(ProbableAuthenticationError):
@@ -124,13 +124,13 @@ def test_certificate_of_nobody_is_refused(cluster: ProtectedCluster) -> None:
         Client(bare)
 
 
-def test_client_that_does_not_trust_the_node_is_in_the_log(cluster: ProtectedCluster) -> None:
+def test_client_that_does_not_trust_the_node_is_in_the_log(cluster: TlsCluster) -> None:
     """The client does not trust the node, and says so. The log tells an operator."""
     node = cluster.nodes[0]
-    stranger = ssl.create_default_context()
+    untrusted = ssl.create_default_context()
     with (
         socket.create_connection((HOST, node.amqp + ABOVE)) as client,
         pytest.raises(ssl.SSLCertVerificationError),
     ):
-        stranger.wrap_socket(client, server_hostname=HOST)
+        untrusted.wrap_socket(client, server_hostname=HOST)
     assert wait_for(lambda: "it does not trust the authority of this node's certificate" in node.log(), 30)

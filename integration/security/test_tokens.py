@@ -24,7 +24,7 @@ from pika.exceptions import (
 
 from integration.docs.test_operations_pages import DOCS, RUN_S_MAX, commands
 from integration.harness import HOST, Cluster, Node, wait_for
-from integration.helpers.bystander import in_peace
+from integration.helpers.bystander import undisturbed_bystander
 from integration.helpers.raw_client import HEADER, Raw
 from node.net.tls.ca import CertificateAuthority
 from node.protocols.amqp091.wire.methods import ConnectionStartOk, method_frame
@@ -62,7 +62,7 @@ def connect(node: Node, token: str, vhost: str = "/") -> pika.BlockingConnection
 
 
 def refusal(connection: pika.BlockingConnection, queue: str) -> str:
-    """What the client is told if it declares a queue; "" if it may."""
+    """The error that the client gets if it declares a queue; "" if it may."""
     try:
         connection.channel().queue_declare(queue)
     except ChannelClosedByBroker as closed:
@@ -102,14 +102,14 @@ def test_connection_goes_on_with_the_next_token(node: Node, signer: Signer) -> N
 
 
 def test_flood_of_wrong_tokens_troubles_nobody(node: Node, signer: Signer) -> None:
-    """Made-up keys, a stranger's signature, and headers that are nested deeply. None of them is let in."""
-    stranger = Signer()
+    """Made-up keys, a signature by an unknown key, and headers that are nested deeply. None of them is let in."""
+    untrusted = Signer()
     nested = urlsafe_b64encode(b'{"a":' * 1000).decode().rstrip("=")
     tokens = [
-        stranger.token("rabbitmq.read:*/*", headers={"kid": f"made up {at}"}) for at in range(FLOOD // 3)
+        untrusted.token("rabbitmq.read:*/*", headers={"kid": f"made up {at}"}) for at in range(FLOOD // 3)
     ]
-    tokens += [stranger.token("rabbitmq.read:*/*"), f"{nested}.e30.c2ln"] * (FLOOD // 3)
-    with in_peace(node), ExitStack() as stack:
+    tokens += [untrusted.token("rabbitmq.read:*/*"), f"{nested}.e30.c2ln"] * (FLOOD // 3)
+    with undisturbed_bystander(node), ExitStack() as stack:
         clients = [stack.enter_context(Raw(node)) for _ in tokens]
         for client, token in zip(clients, tokens, strict=True):
             login = ConnectionStartOk({}, "PLAIN", f"\0guest\0{token}".encode(), "en_US")
@@ -155,12 +155,12 @@ def test_token_opens_the_http_api(node: Node, signer: Signer) -> None:
 
 def test_keys_come_from_the_address_of_the_server(tmp_path: Path, signer: Signer) -> None:
     """The first login fetches them, and the next one needs no server."""
-    authority = CertificateAuthority(tmp_path / "certs")
-    with Answers(authority, signer.key_set) as server:
+    ca = CertificateAuthority(tmp_path / "certs")
+    with Answers(ca, signer.key_set) as server:
         settings = {
             "oauth_resource_server_id": AUDIENCE,
             "oauth_keys_url": f"https://localhost:{server.server_port}/keys",
-            "oauth_authority_file": str(authority.file),
+            "oauth_authority_file": str(ca.file),
         }
         with Cluster(tmp_path / "cluster", 1, settings) as cluster:
             for _ in range(2):

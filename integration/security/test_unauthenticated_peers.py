@@ -41,8 +41,8 @@ HELLOS = [
 Way = Callable[[grpc.aio.Channel], Awaitable[object]]
 
 
-async def heard(call: grpc.aio.StreamStreamCall[bytes, bytes], *frames: bytes) -> bytes:
-    """All octets that a node gives to a caller: messages, headers, and the text of its status."""
+async def response_bytes(call: grpc.aio.StreamStreamCall[bytes, bytes], *frames: bytes) -> bytes:
+    """All bytes that a node gives to a caller: messages, headers, and the text of its status."""
     said: list[bytes] = []
     with contextlib.suppress(grpc.aio.AioRpcError, asyncio.InvalidStateError):
         for frame in frames:
@@ -54,35 +54,35 @@ async def heard(call: grpc.aio.StreamStreamCall[bytes, bytes], *frames: bytes) -
     return b"".join([*said, (await call.details() or "").encode()])
 
 
-def strange_calls() -> list[Way]:
+def unauthenticated_calls() -> list[Way]:
     """Ways to call without the secret."""
 
     async def bare(channel: grpc.aio.Channel) -> bytes:
-        return await heard(channel.stream_stream(PATH)(), *HELLOS)
+        return await response_bytes(channel.stream_stream(PATH)(), *HELLOS)
 
     async def guessed(channel: grpc.aio.Channel, secret: bytes) -> bytes:
         call = await proved_call(channel, node=2, target=1, lane=CONTROL, secret=secret)
-        return await heard(call, *HELLOS)
+        return await response_bytes(call, *HELLOS)
 
     async def echoed(channel: grpc.aio.Channel) -> bytes:
         given = await challenge(channel)
-        return await heard(call_with(channel, Claim(2, 1, CONTROL, given).encode(), given), *HELLOS)
+        return await response_bytes(call_with(channel, Claim(2, 1, CONTROL, given).encode(), given), *HELLOS)
 
     async def on_another_connection(channel: grpc.aio.Channel) -> bytes:
         given, claim = await challenge(channel), make_claim(2, 1, CONTROL)
-        return await heard(call_with(channel, claim, prove_call(b"", given, claim)), *HELLOS)
+        return await response_bytes(call_with(channel, claim, prove_call(b"", given, claim)), *HELLOS)
 
     async def unasked(channel: grpc.aio.Channel) -> bytes:
-        return await heard(call_with(channel, make_claim(2, 1, CONTROL), bytes(32)), *HELLOS)
+        return await response_bytes(call_with(channel, make_claim(2, 1, CONTROL), bytes(32)), *HELLOS)
 
     async def huge(channel: grpc.aio.Channel) -> bytes:
-        return await heard(call_with(channel, bytes(1 << 20), bytes(1 << 20)), *HELLOS)
+        return await response_bytes(call_with(channel, bytes(1 << 20), bytes(1 << 20)), *HELLOS)
 
     async def flood(channel: grpc.aio.Channel) -> bytes:
-        return await heard(channel.stream_stream(PATH)(), *[bytes(1 << 20)] * 64)
+        return await response_bytes(channel.stream_stream(PATH)(), *[bytes(1 << 20)] * 64)
 
     async def other_method(channel: grpc.aio.Channel) -> bytes:
-        return await heard(channel.stream_stream("/grpc.reflection.v1.ServerReflection/Info")(), b"")
+        return await response_bytes(channel.stream_stream("/grpc.reflection.v1.ServerReflection/Info")(), b"")
 
     return [
         bare,
@@ -97,7 +97,7 @@ def strange_calls() -> list[Way]:
     ]
 
 
-def strange_bytes() -> list[bytes]:
+def garbage_inputs() -> list[bytes]:
     """What is no call at all."""
     preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
     return [
@@ -109,26 +109,26 @@ def strange_bytes() -> list[bytes]:
     ]
 
 
-def test_a_stranger_gets_nothing_in_any_way(cluster: Cluster) -> None:
+def test_an_unauthenticated_peer_gets_nothing_in_any_way(cluster: Cluster) -> None:
     """Fourteen ways; meanwhile and afterwards the cluster serves, with the nodes that it had."""
     target = cluster.nodes[0]
     members = target.status()["members"]
 
     async def run() -> None:
-        for way in strange_calls():
+        for way in unauthenticated_calls():
             async with grpc.aio.insecure_channel(f"{HOST}:{target.cluster}") as channel:
                 said = await way(channel)
                 assert isinstance(said, bytes)
                 assert b"test" not in said and b"n1" not in said, way
 
     asyncio.run(run())
-    for data in strange_bytes():
+    for data in garbage_inputs():
         with (
-            socket.create_connection((HOST, target.cluster), timeout=10) as stranger,
+            socket.create_connection((HOST, target.cluster), timeout=10) as untrusted,
             contextlib.suppress(ConnectionError),
         ):
-            stranger.sendall(data)
-            while stranger.recv(4096):
+            untrusted.sendall(data)
+            while untrusted.recv(4096):
                 pass
     assert target.is_running
     assert target.status()["members"] == members
@@ -141,7 +141,7 @@ def test_a_stranger_gets_nothing_in_any_way(cluster: Cluster) -> None:
 
 
 class Impostor:
-    """Answers at the address of a node that is down, and passes what it hears on to the node that calls."""
+    """Answers at the address of a node that is down, and passes what it receives on to the node that calls."""
 
     def __init__(self, caller: Node) -> None:
         self.channel = grpc.aio.insecure_channel(f"{HOST}:{caller.cluster}")
@@ -162,7 +162,7 @@ class Impostor:
         reflected.hello.node, reflected.hello.target, reflected.hello.lane, _ = Claim._make(
             (int.from_bytes(claim[:4]), int.from_bytes(claim[4:8]), claim[8], b"")
         )
-        self.gained.append(await heard(call, reflected.SerializeToString()))
+        self.gained.append(await response_bytes(call, reflected.SerializeToString()))
         if isinstance(await context.read(), bytes):
             self.frames += 1
 
@@ -233,7 +233,7 @@ def test_a_node_without_the_secret_says_what_to_do(tmp_path: Path) -> None:
         cluster.restart(third)
 
 
-def test_a_peer_that_talks_nonsense_ends_no_node(cluster: Cluster) -> None:
+def test_peer_protocol_errors_crash_no_node(cluster: Cluster) -> None:
     """It knows the secret: its stream ends, a line says why, and the node goes on."""
     target = cluster.nodes[0]
     frames = {

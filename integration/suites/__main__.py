@@ -41,10 +41,10 @@ def main() -> int:
     return 1 if failed else 0
 
 
-def compare(stock: Results, ours: Results) -> int:
+def compare(reference: Results, ours: Results) -> int:
     """Print what passes on the first broker and not on the second; 1 where there is such a test."""
-    lost = [test for test, outcome in stock.items() if outcome == "passed" and ours.get(test) != "passed"]
-    print(f"first:  {_counts(stock)}\nsecond: {_counts(ours)}")
+    lost = [test for test, outcome in reference.items() if outcome == "passed" and ours.get(test) != "passed"]
+    print(f"first:  {_counts(reference)}\nsecond: {_counts(ours)}")
     print(f"pass on the first and not on the second: {len(lost)}")
     for test in lost:
         print(f"  {test}: {ours.get(test, 'not run')}")

@@ -153,7 +153,7 @@ def test_each_node_is_a_session_of_its_own(dev: Dev) -> None:
 def test_a_dead_node_stays_dead_until_it_is_asked_for(dev: Dev) -> None:
     victim = dev.pid("n2")
     os.kill(victim, signal.SIGKILL)
-    wait_until(lambda: "node n2 ended by signal 9" in dev.text(), "the end was not told")
+    wait_until(lambda: "node n2 ended by signal 9" in dev.text(), "the exit was not reported")
     result = run("dev", "--restart", "n2", "--data", dev.home)
     assert (result.returncode, result.stdout.split()[:2]) == (0, ["ready", "n2"])
     assert dev.pid("n2") != victim
@@ -166,7 +166,7 @@ def test_the_line_that_it_prints_starts_a_node_by_hand(dev: Dev) -> None:
         line.strip() for line in dev.text().splitlines() if "serve --config" in line and "/n3/" in line
     )
     os.kill(dev.pid("n3"), signal.SIGKILL)
-    wait_until(lambda: "node n3 ended" in dev.text(), "the end was not told")
+    wait_until(lambda: "node n3 ended" in dev.text(), "the exit was not reported")
     with subprocess.Popen(shlex.split(line), stderr=subprocess.DEVNULL) as node:
         try:
             wait_until(

@@ -214,7 +214,7 @@ def test_full_disk_at_the_start(small_disk: Path) -> None:
 
 
 def test_terminated_in_the_middle_of_traffic(tmp_path: Path) -> None:
-    """SIGTERM: clients are told with 320, the exit code is 0, and what was confirmed is there."""
+    """SIGTERM: clients are closed with 320, the exit code is 0, and what was confirmed is there."""
     with Cluster(tmp_path) as cluster:
         node = cluster.nodes[0]
         assert node.process is not None

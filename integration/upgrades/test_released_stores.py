@@ -29,7 +29,7 @@ def test_each_release_has_left_both_stores() -> None:
 
 
 @pytest.mark.parametrize("archive", ARCHIVES, ids=lambda archive: archive.name.removesuffix(".tar.xz"))
-def test_store_of_a_release_opens_whole(tmp_path: Path, archive: Path) -> None:
+def test_store_of_a_release_opens_intact(tmp_path: Path, archive: Path) -> None:
     """Messages with their properties and order, acks, dead letters, delays, arguments, exchanges and bindings."""
     cluster = Cluster(tmp_path, nodes=1, settings=SETTINGS)
     (node,) = cluster.nodes

@@ -123,7 +123,7 @@ INTEGERS = "whole numbers in JSON become"
 
 
 def explain(request: Request, rabbitmq: Answer, warren: Answer) -> str | None:
-    """The row that tells of this difference; None if there is none."""
+    """The row that documents this difference; None if there is none."""
     for rule, row in RULES:
         if rule(request, rabbitmq, warren):
             return row
@@ -131,5 +131,5 @@ def explain(request: Request, rabbitmq: Answer, warren: Answer) -> str | None:
 
 
 def explain_field(request: Request, mismatch: Mismatch) -> str | None:
-    """The row that tells of this difference in a body; None if there is none."""
+    """The row that documents this difference in a body; None if there is none."""
     return next((row for rule, row in FIELD_RULES if rule(request, mismatch)), None)

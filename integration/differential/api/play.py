@@ -1,10 +1,10 @@
-"""Sends the requests of a seed to both brokers, and looks where their answers part."""
+"""Sends the requests of a seed to both brokers, and compares the responses."""
 
 from collections import Counter
 from dataclasses import dataclass, field
 
 from integration.differential.api.known_deviations import explain, explain_field
-from integration.differential.api.requests import Drawing, Request
+from integration.differential.api.requests import Request, RequestGenerator
 from integration.differential.api.responses import Answer, Broker, clean, mismatches
 
 
@@ -14,7 +14,7 @@ class Played:
 
     Attributes:
         asked: requests that were sent.
-        known: differences that docs/reference/compatibility.md tells of, by their rows.
+        known: differences that docs/reference/compatibility.md documents, by their rows.
         difference: the first one of which it does not, with the requests that lead there.
     """
 
@@ -44,7 +44,7 @@ def _import_refusal(rabbitmq: Broker, warren: Broker) -> str:
 
 def play(seed: int, rabbitmq: Broker, warren: Broker) -> Played:
     """Send the requests until the brokers are in different states."""
-    drawing, played, sent = Drawing(seed), Played(), []
+    drawing, played, sent = RequestGenerator(seed), Played(), []
     is_valid = True  # RabbitMQ stores some values of a wrong type, and exports them
     for request in drawing.sequence():
         answers = rabbitmq.ask(request), warren.ask(request)

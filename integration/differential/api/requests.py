@@ -1,4 +1,4 @@
-"""Sequences of HTTP requests, drawn by chance from a seed: what administrators and their tools ask for.
+"""Sequences of HTTP requests, drawn at random from a seed: what administrators and their tools ask for.
 
 Few names are used, so that requests meet what earlier ones made. Some bodies are wrong.
 """
@@ -42,11 +42,11 @@ class Request(NamedTuple):
         return f"{self.user}: {self.method} /api/{self.path}{body}"
 
 
-class Drawing:
+class RequestGenerator:
     """Draws requests. Each sequence has names of its own."""
 
     def __init__(self, seed: int) -> None:
-        self._chance = chance = random.Random(seed)
+        self._rng = rng = random.Random(seed)
         self.vhosts = [f"v{seed}", f"v/{seed} b"]
         self.users = [f"u{seed}", f"w{seed}"]
         self._queues = ["q", "q 1", "a/b", "q%ä"]
@@ -56,16 +56,16 @@ class Drawing:
             *(self._queue, self._queue, self._exchange, self._binding, self._binding, self._unbind),
             *(self._publish, self._get, self._policy, self._policy, self._permission, self._permission),
             *(self._topic_permission, self._user, self._vhost, self._limit, self._parameter),
-            *(self._look, self._look, self._look, self._look),
+            *(self._read, self._read, self._read, self._read),
         )
         self._is_odd = seed % 2 == 0
-        self._caller = chance.choice((*self.users, "guest", "guest"))
+        self._caller = rng.choice((*self.users, "guest", "guest"))
 
     def sequence(self) -> list[Request]:
         """The requests. The first ones make what most of the others need."""
         made = [Request("PUT", f"vhosts/{part(vhost)}") for vhost in self.vhosts]
         made += [
-            Request("PUT", f"users/{user}", {"password": PASSWORD, "tags": self._chance.choice(TAGS)})
+            Request("PUT", f"users/{user}", {"password": PASSWORD, "tags": self._rng.choice(TAGS)})
             for user in self.users
         ]
         vhost = part(self.vhosts[0])
@@ -78,8 +78,8 @@ class Drawing:
             Request("PUT", f"exchanges/{vhost}/x", {"type": "topic"}),
         ]
         for _ in range(LENGTH):
-            request = self._chance.choice(self._kinds)()
-            user = self._caller if self._chance.random() < 0.5 else "guest"
+            request = self._rng.choice(self._kinds)()
+            user = self._caller if self._rng.random() < 0.5 else "guest"
             body = self._spoilt(request.body)
             is_spoilt = body != request.body
             made.append(request._replace(user=user, body=self._with_odd_values(body), is_spoilt=is_spoilt))
@@ -87,19 +87,19 @@ class Drawing:
 
     def _with_odd_values(self, body: Any) -> Any:
         """In every other sequence, odd values come where the caller may choose any value."""
-        if not self._is_odd or not isinstance(body, dict) or self._chance.random() < 0.5:
+        if not self._is_odd or not isinstance(body, dict) or self._rng.random() < 0.5:
             return body
-        odd = {self._chance.choice(("a", "", "ä")): self._chance.choice(ODD)}
+        odd = {self._rng.choice(("a", "", "ä")): self._rng.choice(ODD)}
         places = {"arguments": odd, "properties": {"headers": odd}}
         return {key: places.get(key, value) for key, value in body.items()}
 
     def _set_and_cleared(self) -> list[Request]:
         """Something is set, then cleared, and read after each step. It has a virtual host and a user of its own."""
         vhost, user = part(self.vhosts[1]), self.users[1]
-        odd, secret = self._chance.choice(ODD), {"password": PASSWORD}
+        odd, secret = self._rng.choice(ODD), {"password": PASSWORD}
         policy = {"pattern": "", "definition": {"max-length": 1}, "apply-to": "queues"}
         topic = {"exchange": "", "write": "", "read": ""}
-        path, bodies, shown = self._chance.choice((
+        path, bodies, shown = self._rng.choice((
             (f"vhosts/{vhost}", [{"description": "d", "tags": "a"}, {"description": "", "tags": ""}], "definitions"),
             (f"vhosts/{vhost}", [{"description": "d", "tags": ["a"]}, {}, {"tags": []}], f"definitions/{vhost}"),
             (f"users/{user}", [{"tags": "a", **secret}, {"tags": [], **secret}], "definitions"),
@@ -120,93 +120,93 @@ class Drawing:
 
     def _spoilt(self, body: Any) -> Any:
         """Now and then a body with a key too few, or with a wrong value."""
-        if not isinstance(body, dict) or not body or self._chance.random() > 0.1:
+        if not isinstance(body, dict) or not body or self._rng.random() > 0.1:
             return body
-        name = self._chance.choice(sorted(body))
+        name = self._rng.choice(sorted(body))
         rest = {key: value for key, value in body.items() if key != name}
-        return rest if self._chance.random() < 0.5 else {**rest, name: self._chance.choice(WRONG)}
+        return rest if self._rng.random() < 0.5 else {**rest, name: self._rng.choice(WRONG)}
 
     def _at(self, *parts: str) -> str:
-        vhost = self._chance.choice((self.vhosts[0], self.vhosts[0], self.vhosts[0], self.vhosts[1], "none"))
+        vhost = self._rng.choice((self.vhosts[0], self.vhosts[0], self.vhosts[0], self.vhosts[1], "none"))
         return "/".join([parts[0], part(vhost), *map(part, parts[1:])])
 
     def _either(self, path: str, body: Mapping[str, Any], *, deletes: float = 0.25) -> Request:
-        if self._chance.random() < deletes:
+        if self._rng.random() < deletes:
             return Request("DELETE", path)
         return Request("PUT", path, dict(body))
 
     def _queue(self) -> Request:
-        chance, name = self._chance, self._chance.choice(self._queues)
-        if chance.random() < 0.1:
+        rng, name = self._rng, self._rng.choice(self._queues)
+        if rng.random() < 0.1:
             return Request("DELETE", self._at("queues", name, "contents"))
-        if chance.random() < 0.2:
+        if rng.random() < 0.2:
             return Request(
-                "DELETE", f"{self._at('queues', name)}?{chance.choice(('if-empty', 'if-unused'))}=true"
+                "DELETE", f"{self._at('queues', name)}?{rng.choice(('if-empty', 'if-unused'))}=true"
             )
-        arguments = chance.choice(
+        arguments = rng.choice(
             ({}, {}, {"x-max-length": 3}, {"x-message-ttl": 60_000}, {"x-max-length": "3"})
         )
-        wanted = {"durable": chance.random() < 0.8, "auto_delete": False, "arguments": arguments}
+        wanted = {"durable": rng.random() < 0.8, "auto_delete": False, "arguments": arguments}
         return self._either(self._at("queues", name), wanted)
 
     def _exchange(self) -> Request:
-        chance = self._chance
-        kind = chance.choice(("direct", "topic", "fanout", "headers", "none"))
+        rng = self._rng
+        kind = rng.choice(("direct", "topic", "fanout", "headers", "none"))
         wanted = {
             "type": kind,
             "durable": True,
-            "internal": chance.random() < 0.2,
+            "internal": rng.random() < 0.2,
             "auto_delete": False,
             "arguments": {},
         }
-        return self._either(self._at("exchanges", chance.choice(self._exchanges)), wanted)
+        return self._either(self._at("exchanges", rng.choice(self._exchanges)), wanted)
 
     def _ends(self) -> str:
-        chance, source = self._chance, self._chance.choice(self._exchanges)
-        if chance.random() < 0.3:
-            return self._at("bindings", "e", source, "e", chance.choice(self._exchanges))
-        return self._at("bindings", "e", source, "q", chance.choice(self._queues))
+        rng, source = self._rng, self._rng.choice(self._exchanges)
+        if rng.random() < 0.3:
+            return self._at("bindings", "e", source, "e", rng.choice(self._exchanges))
+        return self._at("bindings", "e", source, "q", rng.choice(self._queues))
 
     def _binding(self) -> Request:
-        chance = self._chance
-        arguments = chance.choice(({}, {}, {}, {"a": 1}))
+        rng = self._rng
+        arguments = rng.choice(({}, {}, {}, {"a": 1}))
         return Request(
             "POST",
             self._ends(),
-            {"routing_key": chance.choice(("k", "a.#", "", "a b/c")), "arguments": arguments},
+            {"routing_key": rng.choice(("k", "a.#", "", "a b/c")), "arguments": arguments},
         )
 
     def _unbind(self) -> Request:
-        key = self._chance.choice(("k", "a.%23", "~", "a+b%2Fc", "none"))
-        return Request(self._chance.choice(("GET", "DELETE")), f"{self._ends()}/{part(key)}")
+        key = self._rng.choice(("k", "a.%23", "~", "a+b%2Fc", "none"))
+        return Request(self._rng.choice(("GET", "DELETE")), f"{self._ends()}/{part(key)}")
 
     def _publish(self) -> Request:
-        chance = self._chance
+        rng = self._rng
         body = {
-            "properties": chance.choice(
+            "properties": rng.choice(
                 ({}, {"delivery_mode": 2}, {"headers": {"h": 1}}, {"delivery_mode": "2"})
             ),
-            "routing_key": chance.choice((*self._queues, "k", "a.b")),
-            "payload": chance.choice(("hello", "aGVsbG8=", "")),
-            "payload_encoding": chance.choice(("string", "string", "base64", "none")),
+            "routing_key": rng.choice((*self._queues, "k", "a.b")),
+            "payload": rng.choice(("hello", "aGVsbG8=", "")),
+            "payload_encoding": rng.choice(("string", "string", "base64", "none")),
         }
         return Request(
-            "POST", self._at("exchanges", chance.choice((*self._exchanges, "amq.default")), "publish"), body
+            "POST", self._at("exchanges", rng.choice((*self._exchanges, "amq.default")), "publish"), body
         )
 
     def _get(self) -> Request:
         modes = ("ack_requeue_true", "ack_requeue_false", "reject_requeue_true", "reject_requeue_false")
         body = {
             "count": 3,
-            "ackmode": self._chance.choice(modes),
-            "encoding": self._chance.choice(("auto", "base64")),
+            "ackmode": self._rng.choice(modes),
+            "encoding": self._rng.choice(("auto", "base64")),
         }
-        return Request("POST", self._at("queues", self._chance.choice(self._queues), "get"), body)
+        return Request("POST", self._at("queues", self._rng.choice(self._queues), "get"), body)
 
     def _policy(self) -> Request:
-        chance = self._chance
-        kind = chance.choice(("policies", "policies", "operator-policies"))
-        definition = chance.choice(
+        rng = self._rng
+        kind = rng.choice(("policies", "policies", "operator-policies"))
+        definition = rng.choice(
             (
                 {"max-length": 2},
                 {"message-ttl": 60_000},
@@ -217,32 +217,32 @@ class Drawing:
             )
         )
         wanted = {
-            "pattern": chance.choice((*PATTERNS, "(")),
+            "pattern": rng.choice((*PATTERNS, "(")),
             "definition": definition,
-            "priority": chance.choice((0, 5)),
-            "apply-to": chance.choice(("all", "queues", "exchanges", "none")),
+            "priority": rng.choice((0, 5)),
+            "apply-to": rng.choice(("all", "queues", "exchanges", "none")),
         }
-        return self._either(self._at(kind, chance.choice(self._policies)), wanted)
+        return self._either(self._at(kind, rng.choice(self._policies)), wanted)
 
     def _permission(self) -> Request:
-        chance = self._chance
-        patterns = _permission(*[chance.choice(PATTERNS) for _ in range(3)])
-        return self._either(self._at("permissions", chance.choice((*self.users, "nobody"))), patterns)
+        rng = self._rng
+        patterns = _permission(*[rng.choice(PATTERNS) for _ in range(3)])
+        return self._either(self._at("permissions", rng.choice((*self.users, "nobody"))), patterns)
 
     def _topic_permission(self) -> Request:
-        chance = self._chance
+        rng = self._rng
         patterns = {
-            "exchange": chance.choice(self._exchanges),
+            "exchange": rng.choice(self._exchanges),
             "write": "^a",
-            "read": chance.choice(PATTERNS),
+            "read": rng.choice(PATTERNS),
         }
-        return self._either(self._at("topic-permissions", chance.choice(self.users)), patterns)
+        return self._either(self._at("topic-permissions", rng.choice(self.users)), patterns)
 
     def _user(self) -> Request:
-        chance = self._chance
-        secret = chance.choice(({"password": PASSWORD}, {"password_hash": ""}, {}))
+        rng = self._rng
+        secret = rng.choice(({"password": PASSWORD}, {"password_hash": ""}, {}))
         return self._either(
-            f"users/{chance.choice(self.users)}", {"tags": chance.choice(TAGS), **secret}, deletes=0.1
+            f"users/{rng.choice(self.users)}", {"tags": rng.choice(TAGS), **secret}, deletes=0.1
         )
 
     def _vhost(self) -> Request:
@@ -250,21 +250,21 @@ class Drawing:
         return self._either(f"vhosts/{part(self.vhosts[1])}", wanted)
 
     def _limit(self) -> Request:
-        chance = self._chance
-        value = {"value": chance.choice((0, 1, 50, -1))}
-        if chance.random() < 0.5:
-            name = chance.choice(("max-connections", "max-channels", "max-x"))
-            return self._either(f"user-limits/{chance.choice(self.users)}/{name}", value)
+        rng = self._rng
+        value = {"value": rng.choice((0, 1, 50, -1))}
+        if rng.random() < 0.5:
+            name = rng.choice(("max-connections", "max-channels", "max-x"))
+            return self._either(f"user-limits/{rng.choice(self.users)}/{name}", value)
         return self._either(
-            self._at("vhost-limits", chance.choice(("max-connections", "max-queues", "max-x"))), value
+            self._at("vhost-limits", rng.choice(("max-connections", "max-queues", "max-x"))), value
         )
 
     def _parameter(self) -> Request:
         name = f"global-parameters/of-{self.vhosts[0]}"
-        return self._either(name, {"value": self._chance.choice(({"a": 1}, "text", 5))})
+        return self._either(name, {"value": self._rng.choice(({"a": 1}, "text", 5))})
 
-    def _look(self) -> Request:
-        chance, user, queue = self._chance, self._chance.choice(self.users), self._chance.choice(self._queues)
+    def _read(self) -> Request:
+        rng, user, queue = self._rng, self._rng.choice(self.users), self._rng.choice(self._queues)
         paths = (
             *[
                 self._at(kind)
@@ -300,11 +300,11 @@ class Drawing:
                 "connections",
                 "channels",
             ],
-            f"{self._at('queues')}?page={chance.choice((1, 2, 0))}&page_size={chance.choice((1, 2, 600))}&name=q",
+            f"{self._at('queues')}?page={rng.choice((1, 2, 0))}&page_size={rng.choice((1, 2, 600))}&name=q",
             f"{self._at('exchanges')}?columns=name,type&sort=name&sort_reverse=true",
-            f"{self._at('exchanges')}?page=1&use_regex=true&name={chance.choice(('%5Ex', '('))}",
+            f"{self._at('exchanges')}?page=1&use_regex=true&name={rng.choice(('%5Ex', '('))}",
         )
-        return Request("GET", chance.choice(paths))
+        return Request("GET", rng.choice(paths))
 
 
 def _permission(configure: str, write: str, read: str) -> dict[str, str]:

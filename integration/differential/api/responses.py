@@ -7,7 +7,7 @@ from base64 import b64encode
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
-from integration.differential.api.requests import PASSWORD, Drawing, Request, part
+from integration.differential.api.requests import PASSWORD, Request, RequestGenerator, part
 
 SETTLED = {
     "name", "vhost", "durable", "auto_delete", "exclusive", "internal", "arguments", "source",
@@ -19,9 +19,9 @@ SETTLED = {
     "queues", "exchanges", "bindings", "policies", "parameters", "permissions", "topic_permissions",
     "users", "vhosts", "global_parameters", "type", "default_queue_type", "metadata", "limits",
 }  # fmt: skip
-"""Fields that say how things are set up. All others are statistics, or belong to the broker itself."""
+"""Configuration fields. All others are statistics, or belong to the broker itself."""
 ADDED = {"queues", "vhosts"}
-"""In definitions, these are lists of things. Only Warren tells them of users and virtual hosts as well."""
+"""In definitions, these are lists of entities. Only Warren reports them for users and virtual hosts as well."""
 
 IDENTITY = ("vhost", "name", "user", "exchange", "source", "destination", "routing_key", "properties_key")
 ABSENT = ...
@@ -68,7 +68,7 @@ class Broker:
     def ask(self, request: Request) -> Answer:
         """The answer, without what may differ."""
         status, location, body = self.ask_whole(request)
-        # A refusal is told by each broker in its own words.
+        # Each broker words its errors differently.
         return Answer(status, _HASH.sub("~", location), _settled(body) if status < 400 else None)
 
     def ask_whole(self, request: Request) -> Answer:
@@ -126,7 +126,7 @@ def _identity(item: Any) -> str:
 
 
 def _is_own(item: Any) -> bool:
-    """Whether each broker tells this in its own way: what is built in, and limits as parameters."""
+    """Whether each broker reports this in its own way: what is built in, and limits as parameters."""
     return isinstance(item, dict) and (item.get("name") in OWN or item.get("component") == "vhost-limits")
 
 
@@ -135,7 +135,7 @@ def _inner(key: str, value: Any) -> Any:
     return value if key in ("arguments", "definition", "properties", "value", "reason") else _settled(value)
 
 
-def clean(broker: Broker, drawing: Drawing) -> None:
+def clean(broker: Broker, drawing: RequestGenerator) -> None:
     """Delete what a sequence has made."""
     made = [
         f"{kind}{part(vhost)}" for vhost in drawing.vhosts for kind in ("vhosts/", "global-parameters/of-")

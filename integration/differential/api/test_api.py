@@ -1,4 +1,4 @@
-"""RabbitMQ and Warren answer the same HTTP requests in the same way, but for what compatibility.md tells."""
+"""RabbitMQ and Warren answer the same HTTP requests in the same way, but for what compatibility.md documents."""
 
 from pathlib import Path
 
@@ -8,7 +8,7 @@ from bench.rabbitmq import Missing
 from integration.differential.api.brokers import both_apis
 from integration.differential.api.cross_protocol import play_all
 from integration.differential.api.known_deviations import FIELD_RULES, INTEGERS, RULES
-from integration.differential.api.requests import Drawing
+from integration.differential.api.requests import RequestGenerator
 from integration.differential.api.responses import ABSENT, mismatches
 
 SEEDS = 10
@@ -34,7 +34,7 @@ def test_every_known_difference_is_a_row_of_the_deviations() -> None:
 
 
 def test_a_seed_gives_the_same_requests_again() -> None:
-    assert Drawing(7).sequence() == Drawing(7).sequence()
+    assert RequestGenerator(7).sequence() == RequestGenerator(7).sequence()
 
 
 def test_empty_is_not_absent_and_types_count() -> None:
