@@ -84,7 +84,7 @@ class Replied:
 
 @dataclass(slots=True)
 class Confirmed:
-    """The broker took (or refused) these messages; each number is told once, ascending."""
+    """The broker took (or refused) these messages; each number is reported once, ascending."""
 
     channel: int
     seqs: list[int]

@@ -16,7 +16,7 @@ _PROGRAM = (type, types.ModuleType, types.FunctionType, types.BuiltinFunctionTyp
 def nothing_left_of(*modules: str) -> Iterator[None]:
     """What these modules make in the block must be gone at its end, and so must all frames."""
     gc.disable()
-    gc.freeze()  # what was there before is not looked at
+    gc.freeze()  # what was there before is ignored
     try:
         yield
         left = Counter(
@@ -34,7 +34,7 @@ def held_by(*roots: object, beside: object = None) -> int:
     """How many references there are in all that can be reached from `roots`: each entry of a container is one.
 
     Args:
-        beside: is not looked into.
+        beside: is not traversed.
     """
     known = {id(beside)}
     count = 0

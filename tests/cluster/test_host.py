@@ -306,7 +306,9 @@ def test_change_of_members_is_not_put_off() -> None:
     for kind, data, is_put_off in ((EntryKind.MEMBERSHIP, change, False), (EntryKind.NOOP, b"", True)):
         committed = Entry(index, follower.raft.term, kind, follower.last_ts, data)
         outcome = GroupOutput()
-        follower._handle_ready(Ready(1, entries=[committed._replace(index=99)], committed=[committed]), outcome)
+        follower._handle_ready(
+            Ready(1, entries=[committed._replace(index=99)], committed=[committed]), outcome
+        )
         assert (outcome.goes_on, follower.applied == index) == (is_put_off, not is_put_off)
         index += 1
     assert 9 in follower.raft.configuration.learners

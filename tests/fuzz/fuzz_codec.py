@@ -54,7 +54,7 @@ SEEDS = (
 
 
 def fuzz_one(data: bytes) -> None:
-    """Check all claims on one input: two octets choose limits and cuts, the rest is the stream.
+    """Check all claims on one input: two bytes choose limits and cuts, the rest is the stream.
 
     Raises:
         AssertionError: a claim does not hold.

@@ -55,7 +55,7 @@ METHODS = (BasicNack(3), BasicGet(), ConfirmSelect(), ChannelCloseOk(), QueueDec
 SLOW_CHANNEL = 2
 """While it is open, or about to close, the session does not get to say goodbye."""
 TICK_MS = 5_000
-"""Half of the heartbeat's interval: a connection that is looked at less often than that takes itself for paused."""
+"""Half of the heartbeat's interval: a connection that is polled less often than that takes itself for paused."""
 CUT = b"<cut>"
 """Where an input holds these bytes, it is handed over in two pieces, and time passes."""
 

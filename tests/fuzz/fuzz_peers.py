@@ -1,9 +1,9 @@
 """Fuzz: nothing that a peer says ends a node.
 
 Whole nodes serve clients in a simulated cluster, and all that they say to each other travels as bytes. What node 2 says
-to node 1 is sometimes changed on the way: numbers, octets, the order of things, or something is said again. A node may
+to node 1 is sometimes changed on the way: numbers, bytes, the order of items, or a frame is repeated. A node may
 refuse it and end the link; whatever else it raises, then or later, is a fault. What the others make of a node that was
-lied to is looked at as well.
+lied to is checked as well.
 
 `python -m tests.fuzz.fuzz_peers -max_total_time=60` tries new seeds for a minute; `-seed=7` runs one again.
 `test_fuzz_peers.py` runs some of these each time.
@@ -38,7 +38,7 @@ TOPS = {FieldDescriptor.TYPE_UINT32: (1 << 32) - 1, FieldDescriptor.TYPE_ENUM: (
 """The largest values of the types that are smaller than a u64."""
 
 
-class Chance:
+class FrameMutator:
     """Changes frames, by a seed."""
 
     def __init__(self, rng: random.Random) -> None:
@@ -55,7 +55,7 @@ class Chance:
         if rng.random() < 0.1:
             raw = rng.choice(self._pool)
         if rng.random() < 0.1:
-            return self._octets(raw)
+            return self._bytes(raw)
         frame = pb.Frame.FromString(raw)
         for _ in range(rng.choice((1, 1, 1, 2, 5))):
             self._message(frame)
@@ -96,7 +96,7 @@ class Chance:
 
     def _value(self, value: Any, field: FieldDescriptor) -> Any:
         if isinstance(value, bytes):
-            return self._octets(value)
+            return self._bytes(value)
         if isinstance(value, str):
             return value + "x"
         if field.type == FieldDescriptor.TYPE_BOOL:
@@ -105,7 +105,7 @@ class Chance:
         near = value + self.rng.choice((-2, -1, 1, 2, 10))
         return min(max(0, self.rng.choice((near, near, *INTEGERS, *LARGE))), top)
 
-    def _octets(self, data: bytes) -> bytes:
+    def _bytes(self, data: bytes) -> bytes:
         rng = self.rng
         if not data or rng.random() < 0.1:
             return rng.randbytes(rng.randrange(40))
@@ -137,7 +137,7 @@ def _is_set(message: Message, field: FieldDescriptor) -> bool:
     return any(each.name == field.name for each, _ in message.ListFields())
 
 
-class Ear:
+class WireReceiver:
     """A node as the world drives it; what comes to it goes through bytes, and a peer that talks nonsense is cut off."""
 
     def __init__(self, cluster: "LyingCluster", node: int, core: NodeCore) -> None:
@@ -149,7 +149,7 @@ class Ear:
         return getattr(self._core, name)
 
     def receive(self, envelope: Envelope) -> None:
-        """Hear it, or what is said instead."""
+        """Receive the envelope, or its mutation."""
         cluster, sender = self._cluster, envelope.sender
         raw = to_bytes(envelope)
         is_lie = (sender, self._node) == (LIAR, VICTIM) and cluster.random_below.rng.random() < cluster.lies
@@ -177,7 +177,7 @@ class LyingCluster(SimCluster):
     """
 
     def __init__(self, seed: int, limits: Limits) -> None:
-        self.random_below = Chance(random.Random(seed))
+        self.random_below = FrameMutator(random.Random(seed))
         self.lies = 0.0
         self.counts: Counter[tuple[str, bool, str]] = Counter()
         super().__init__(seed, nodes=3, shards=1, limits=limits)
@@ -186,7 +186,7 @@ class LyingCluster(SimCluster):
         core = super()._start(world, sim)
         # A lie about the past is no fault of the node that believes it.
         core.frontend = core.frontend._frontend  # type: ignore[attr-defined]
-        return Ear(self, sim.id, core)  # type: ignore[return-value]  # it stands in for the core
+        return WireReceiver(self, sim.id, core)  # type: ignore[return-value]  # it stands in for the core
 
 
 class Client(SimClient):
@@ -210,7 +210,7 @@ class User:
         self._client: SimClient | None = None
 
     def act(self) -> None:
-        """The next thing that it does."""
+        """Take one step."""
         if self._client is None or not self._client.is_open:
             self._client, self._steps = Client(self._cluster, self._node), 0
             return

@@ -10,21 +10,21 @@ from tests.fuzz.fuzz_codec import SEEDS, fuzz_one
 
 
 def changed(stream: bytes, draw: random.Random) -> bytes:
-    """The stream with some octets changed, dropped, repeated, or runs of it moved."""
-    octets = bytearray(stream)
+    """The stream with some bytes changed, dropped, repeated, or runs of it moved."""
+    damaged = bytearray(stream)
     for _ in range(draw.randint(0, 6)):
-        at = draw.randrange(len(octets) + 1)
-        end = min(len(octets), at + draw.choice((1, 1, 2, 4, 20)))
+        at = draw.randrange(len(damaged) + 1)
+        end = min(len(damaged), at + draw.choice((1, 1, 2, 4, 20)))
         match draw.randrange(4):
             case 0:
-                octets[at:end] = draw.randbytes(end - at)
+                damaged[at:end] = draw.randbytes(end - at)
             case 1:
-                del octets[at:end]
+                del damaged[at:end]
             case 2:
-                octets[at:at] = octets[at:end]
+                damaged[at:at] = damaged[at:end]
             case _:
-                octets[at:end] = draw.choice((b"\x00", b"\xff", b"\xce", b"\x01")) * (end - at)
-    return bytes(octets)
+                damaged[at:end] = draw.choice((b"\x00", b"\xff", b"\xce", b"\x01")) * (end - at)
+    return bytes(damaged)
 
 
 @pytest.mark.parametrize("seed", range(8))

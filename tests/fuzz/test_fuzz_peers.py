@@ -9,7 +9,7 @@ from tests.fuzz.fuzz_peers import one_seed
 
 @pytest.mark.parametrize("seed", [5, 17])
 def test_no_node_ends_whatever_a_peer_says(seed: int) -> None:
-    """Many lies are found out, many are believed, and the nodes go on; sound nodes are hardly ever misunderstood."""
+    """Many lies are found out, many are believed, and the nodes go on; honest nodes are hardly ever misunderstood."""
     counts = one_seed(seed, said=200)
     lies = {
         what: sum(n for (each, is_lie, _), n in counts.items() if each == what and is_lie)
@@ -18,7 +18,7 @@ def test_no_node_ends_whatever_a_peer_says(seed: int) -> None:
     assert min(lies["taken"], lies["refused"], lies["malformed"]) > 0
 
 
-def test_without_its_edge_a_node_ends(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_without_peer_validation_a_node_crashes(monkeypatch: pytest.MonkeyPatch) -> None:
     """The fuzzer finds what was found in a running cluster: an unknown group. Nearly every seed comes upon it."""
 
     def group(self: PeerValidator, number: int, _term: int) -> Group:

@@ -7,7 +7,7 @@ import time
 from collections.abc import Iterable, Iterator
 
 from tests.sim.run import EVENTS, Report, Run
-from tests.sim.trace import LINES_KEPT, digest, told
+from tests.sim.trace import LINES_KEPT, digest, format_line
 
 Job = tuple[int, int, str, bool]
 """Seed, events, mode, whether to keep the whole trace."""
@@ -28,10 +28,10 @@ def reports(jobs: list[Job], processes: int) -> Iterator[Report]:
         yield from pool.imap(run_job, jobs, chunksize=4)
 
 
-def tell(report: Report, mode: str, *, whole: bool) -> None:
+def print_report(report: Report, mode: str, *, whole: bool) -> None:
     """Print the end of a trace, and how to see it again."""
     for line in report.trace if whole else report.trace[-LINES_KEPT:]:
-        print(told(line))
+        print(format_line(line))
     print(report.where, end="")
     if report.failure:
         print(f"seed {report.seed}: {report.failure}")
@@ -53,7 +53,7 @@ def main() -> int:
     parser.add_argument("--seed", type=int, help="one seed")
     parser.add_argument("--count", type=int, default=1, help="so many seeds, from --seed on")
     parser.add_argument("--seeds", help="seeds A-B")
-    parser.add_argument("--events", type=int, default=EVENTS, help="events before calm is restored")
+    parser.add_argument("--events", type=int, default=EVENTS, help="events before the faults stop")
     parser.add_argument("--mode", choices=("safety", "liveness", "both"), default="safety")
     parser.add_argument("--trace", action="store_true", help="print every event")
     parser.add_argument("--jobs", type=int, default=1, help="processes")
@@ -67,7 +67,7 @@ def main() -> int:
         failed, totals = [], Report(0, 0)
         for report in reports(jobs, args.jobs):
             if args.trace or report.failure:
-                tell(report, mode, whole=args.trace)
+                print_report(report, mode, whole=args.trace)
             if args.trace:
                 print(f"trace {digest(report.trace)}")
             if report.failure:

@@ -25,7 +25,7 @@ from tests.sim.world import SimNode, World
 
 
 class SimClient:
-    """A client connected to one node. `events` collects what the server said, unless `on_event` is told at once.
+    """A client connected to one node. `events` collects what the server said, unless `on_event` handles it at once.
 
     `on_gone` is called when the connection has ended, for whatever reason.
     """
@@ -124,7 +124,7 @@ class SimClient:
 
 
 class WatchedFrontend:
-    """A node's sessions; what its groups tell them must answer this process, not one before it."""
+    """A node's sessions; the effects they get must be for this process, not for an earlier one."""
 
     def __init__(self, core: NodeCore) -> None:
         self._core = core
@@ -134,7 +134,7 @@ class WatchedFrontend:
         return getattr(self._frontend, name)
 
     def on_effects(self, group: int, effects: Iterable[object]) -> None:
-        """Effects name tickets and consumers by numbers that the process has given out."""
+        """Effects name requests and consumers by numbers that the process has given out."""
         for effect in effects:
             number = getattr(effect, "request_id", getattr(effect, "consumer", 0))
             if number > self._core._ids:
@@ -180,8 +180,8 @@ class SimCluster:
             sim.disk.form(group, configuration, recovering=recovering, version=self._first_version)
 
     def resync(self, sim: SimNode) -> None:
-        """The node's store cannot be trusted: the node begins with an empty one, in doubt."""
-        self.world.note(f"n{sim.id}", "begins anew")
+        """The node's store cannot be trusted: the node begins with an empty one, as recovering."""
+        self.world.note(f"n{sim.id}", "resyncs")
         disk = Disk(max(sim.disk.mark, self.remembered(sim)) + 1_000)
         disk.forgotten = [*sim.disk.forgotten, sim.disk.durable]
         sim.disk = disk

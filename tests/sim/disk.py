@@ -1,7 +1,7 @@
 """A simulated disk: LogStore over dictionaries, with a durable image and writes that are not durable yet.
 
 `note` changes what is read at once, as the real store does. `sync` makes turns durable in order; `crash` keeps
-some prefix of what was under way, as an atomic commit may have happened just before the power went.
+some prefix of what was in flight, as an atomic commit may have happened just before the power went.
 """
 
 from collections.abc import Iterable, Iterator
@@ -104,7 +104,7 @@ class GroupImage:
                 self.rows[key] = value
 
     def holds(self, index: int, term: int) -> bool:
-        """Whether this entry is here, as itself or in the saved state."""
+        """Whether this entry is here, as itself or in the snapshot."""
         return self.snapshot.index >= index or (index <= self.last and self.log[index].term == term)
 
     def term(self, index: int) -> int:
@@ -205,7 +205,7 @@ class Disk:
         self.in_flight.append((turn, writes))
 
     def sync(self, turns: int | None = None) -> int:
-        """Make the oldest turns under way (all if None) durable; returns the newest durable turn, 0 if none was."""
+        """Make the oldest turns in flight (all if None) durable; returns the newest durable turn, 0 if none was."""
         newest = 0
         count = len(self.in_flight) if turns is None else turns
         for turn, writes in self.in_flight[:count]:
@@ -219,7 +219,7 @@ class Disk:
         return newest
 
     def crash(self, kept: int) -> None:
-        """The power goes: of the turns under way the oldest `kept` had made it."""
+        """The power goes: of the turns in flight the oldest `kept` had made it."""
         self.sync(kept)
         self.in_flight.clear()
         self.images = {group: image.copy() for group, image in self.durable.items()}

@@ -1,4 +1,4 @@
-"""Looks for the seed that notices a planted bug, for one mutant or, as `python -m tests.sim.hunt`, for all."""
+"""Searches for a seed that detects a planted bug: for one mutant or, as `python -m tests.sim.hunt`, for all."""
 
 import argparse
 import multiprocessing
@@ -42,7 +42,7 @@ STALE = ("AttributeError", "NameError", "TypeError")
 """What code that has changed under a mutant fails with: then nothing was noticed but the mutant itself."""
 
 
-class Found(NamedTuple):
+class HuntResult(NamedTuple):
     """How a mutant was found; `seed` 0: it was not."""
 
     name: str
@@ -82,15 +82,15 @@ RUNS = {
 }
 
 
-def _seeds(told: int) -> Iterator[int]:
-    if told:
-        yield told
-    yield from (seed for seed in range(1, SEEDS_MAX + 1) if seed != told)
+def _seeds(known_seed: int) -> Iterator[int]:
+    if known_seed:
+        yield known_seed
+    yield from (seed for seed in range(1, SEEDS_MAX + 1) if seed != known_seed)
 
 
-def hunt(where: str, number: int) -> Found:
+def hunt(where: str, number: int) -> HuntResult:
     """Plant one mutant and run seeds until one fails."""
-    mutant, told = MUTANTS[where][number]
+    mutant, known_seed = MUTANTS[where][number]
     run = RUNS[where]
     begun = time.monotonic()
     tried = 0
@@ -98,18 +98,20 @@ def hunt(where: str, number: int) -> Found:
         try:
             mutant(patch)
         except AttributeError as error:
-            return Found(mutant.__name__, where, 0, 0, f"stale: {error}", time.monotonic() - begun)
-        for seed in _seeds(told):
+            return HuntResult(mutant.__name__, where, 0, 0, f"stale: {error}", time.monotonic() - begun)
+        for seed in _seeds(known_seed):
             tried += 1
             failure = run(seed)
             if failure.startswith(STALE):
-                return Found(mutant.__name__, where, 0, tried, f"stale: {failure}", time.monotonic() - begun)
+                return HuntResult(
+                    mutant.__name__, where, 0, tried, f"stale: {failure}", time.monotonic() - begun
+                )
             if failure:
-                return Found(mutant.__name__, where, seed, tried, failure, time.monotonic() - begun)
-    return Found(mutant.__name__, where, 0, tried, "not found", time.monotonic() - begun)
+                return HuntResult(mutant.__name__, where, seed, tried, failure, time.monotonic() - begun)
+    return HuntResult(mutant.__name__, where, 0, tried, "not found", time.monotonic() - begun)
 
 
-def _hunt(job: tuple[str, int]) -> Found:
+def _hunt(job: tuple[str, int]) -> HuntResult:
     return hunt(*job)
 
 

@@ -1,4 +1,4 @@
-"""One run: a cluster, its clients, what goes wrong, and every check; then calm, in which all must come to rest."""
+"""One run: a cluster, clients, faults and every check; then the faults stop and the cluster must become quiescent."""
 
 import random
 import traceback
@@ -16,7 +16,16 @@ from tests.sim.checks.log_model import LogModel
 from tests.sim.checks.queues import QueueChecks, audit
 from tests.sim.checks.raft import RaftChecks
 from tests.sim.checks.takeovers import Takeovers
-from tests.sim.clients.actors import BURST_MAX, Actor, Consumer, Founder, Owner, Publisher, Purger, Replier
+from tests.sim.clients.actors import (
+    BURST_MAX,
+    Actor,
+    Consumer,
+    Owner,
+    Publisher,
+    Purger,
+    QueueCreator,
+    Replier,
+)
 from tests.sim.clients.declarer import Declarer
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.faults import disks as disk_faults
@@ -60,7 +69,7 @@ class Report:
 
 
 class Run:
-    """See the module. `execute` runs it to the end or to the first violation."""
+    """One simulation of a seed. `execute` runs it to the end or to the first violation."""
 
     def __init__(
         self, seed: int, events: int = EVENTS, mode: str = "safety", *, keep_trace: bool = False
@@ -81,7 +90,7 @@ class Run:
         self._shared_uids: dict[str, int] = {}  # of durable queues whose consumers may work side by side
         self.replies: dict[str, str] = {}  # exclusive queues in use, by owner
         self.actors: list[Actor] = []
-        self.watchers: dict[str, Watcher] = {}  # by queue: look at what its consumers are given
+        self.watchers: dict[str, Watcher] = {}  # by queue: called with each delivery
         self.features = chosen(self)
         self.clocks = Clocks(self)
         self.installs = 0
@@ -121,7 +130,7 @@ class Run:
     def _execute(self) -> None:
         self._watch()
         self._declare()
-        self._cast()
+        self._create_clients()
         self.faults = Faults(self)
         if self.mode == "liveness":
             self.world.run(steps=self.events // 2)
@@ -131,7 +140,7 @@ class Run:
             self._demand_service(topology)
         else:
             self.world.run(steps=self.events)
-        self._calm()
+        self._quiesce()
 
     @contextmanager
     def _step_of_its_own(self) -> Iterator[None]:
@@ -153,10 +162,10 @@ class Run:
         world.on_step.append(self._check_touched)
         world.on_send.append(self.raft_checks.sent)
         world.on_crash.append(self.raft_checks.crashed)
-        # Before the clients hear of a turn: what they are told of must be known to be committed.
+        # Runs before the clients see a turn: whatever they receive must be known to be committed.
         world.on_turn.insert(0, lambda sim, turn: self._check_node(sim))
         world.on_turn.insert(0, self._count_installs)
-        world.on_turn.insert(0, self._hear_replicas)
+        world.on_turn.insert(0, self._observe_replicas)
 
     def _is_taken_over(self, queue: str, message: Message) -> bool:
         uid = self._shared_uids.get(queue)
@@ -167,7 +176,7 @@ class Run:
     def _count_installs(self, _: SimNode, turn: object) -> None:
         self.installs += sum(1 for write in turn.writes if write.install is not None)  # type: ignore[attr-defined]
 
-    def _hear_replicas(self, sim: SimNode, turn: object) -> None:
+    def _observe_replicas(self, sim: SimNode, turn: object) -> None:
         """The replicas compare themselves; on disks that work they never differ."""
         for found in turn.divergences:  # type: ignore[attr-defined]
             raise Violation("replicas differ", f"n{sim.id} finds {found}")
@@ -223,8 +232,8 @@ class Run:
             )
 
         self._until(has_leaders, "leaders are elected")
-        founders = [Founder(self, name, arguments) for name, arguments in queues.items()]
-        self._until(lambda: all(founder.is_done for founder in founders), "the queues are declared")
+        creators = [QueueCreator(self, name, arguments) for name, arguments in queues.items()]
+        self._until(lambda: all(creator.is_done for creator in creators), "the queues are declared")
         cores = self.cluster.cores
         known = self.model.groups[0]
         self._until(lambda: all(c.host.groups[0].applied == known.commit for c in cores.values()), "all know")
@@ -241,7 +250,7 @@ class Run:
         # f0 is reached in two ways: a burst that takes both may not be sorted as a whole.
         return [*direct, ("", "f0", ("f0",)), ("fan", "", ("f0", "f1"))]
 
-    def _cast(self) -> None:
+    def _create_clients(self) -> None:
         routes, rng = self.routes(), self.rng
         self.history.may_lose["n0"] = None
         for number in range(rng.choice((1, 2, 3))):
@@ -305,7 +314,7 @@ class Run:
         self.actors.append(probe)
         self.world.run(until_ms=self.world.now_ms + 1_000)
         probe.stop()
-        is_low = self.cluster.cores[topology.node].host.shortage  # not if it has begun anew meanwhile
+        is_low = self.cluster.cores[topology.node].host.shortage  # not if it has resynced meanwhile
         if is_low and probe.confirms > BURST_MAX * probe.connections:
             raise Violation(
                 "not blocked", f"n{node} confirmed {probe.confirms} while n{topology.node} was low"
@@ -313,15 +322,15 @@ class Run:
 
     # -- the end ---------------------------------------------------------------------------------------
 
-    def _calm(self) -> None:
+    def _quiesce(self) -> None:
         with self._step_of_its_own():
             self.clocks.set_right()
             self.faults.stop()
         self.world.run(until_ms=self.world.now_ms + 300)
         for node in self.world.nodes:
-            # Doomed before calm came, and ended in it.
+            # Its crash was scheduled before the faults stopped, and came after.
             with self._step_of_its_own():
-                self.faults.mend(node)
+                self.faults.repair(node)
         self._check_exclusive_queues()
         with self._step_of_its_own():
             for actor in self.actors:
@@ -329,10 +338,10 @@ class Run:
         left = self._drain()
         self.history.check_lost()
         self.history.check_purges(left)
-        self.history.check_letters()
+        self.history.check_dead_letters()
         for feature in self.features:
             feature.check()
-        self._until(self._is_at_rest, "nothing is left of the clients")
+        self._until(self._is_quiescent, "nothing is left of the clients")
         for node, core in self.cluster.cores.items():
             for machine in core.queues.values():
                 audit(f"n{node}", machine)
@@ -412,7 +421,7 @@ class Run:
                 found[queue] = found.get(queue, 0) + 1
         return found
 
-    def _is_at_rest(self) -> bool:
+    def _is_quiescent(self) -> bool:
         """All replicas have applied the same, and hold nothing for clients that are gone."""
         cores = list(self.cluster.cores.values())
         for group in range(self.shards + 1):

@@ -1,4 +1,4 @@
-"""The simulator itself: a few seeds in each mode, the same story twice, old bugs, and bugs planted to be found."""
+"""The simulator itself: a few seeds in each mode, the same trace twice, old bugs, and bugs planted to be found."""
 
 import os
 import subprocess
@@ -39,20 +39,20 @@ def test_bugs_found_once_stay_away(seed: str, mode: str) -> None:
     assert not report.failure, f"{report.failure}\n{report.where}"
 
 
-def test_a_seed_always_tells_the_same_story() -> None:
+def test_a_seed_always_gives_the_same_trace() -> None:
     """Twice here, and once each under two orders of hashes."""
-    stories = {digest(Run(7, EVENTS, keep_trace=True).execute().trace) for _ in range(2)}
+    digests = {digest(Run(7, EVENTS, keep_trace=True).execute().trace) for _ in range(2)}
     command = (
         "from tests.sim.run import Run; from tests.sim.trace import digest;"
         f"print(digest(Run(7, {EVENTS}, keep_trace=True).execute().trace))"
     )
     for hash_seed in ("1", "2"):
         environment = {**os.environ, "PYTHONHASHSEED": hash_seed}
-        told = subprocess.run(
+        process = subprocess.run(
             [sys.executable, "-c", command], env=environment, capture_output=True, text=True, check=True
         )
-        stories.add(told.stdout.strip())
-    assert len(stories) == 1
+        digests.add(process.stdout.strip())
+    assert len(digests) == 1
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""The story of a run, one aligned line per event, told only where somebody wants to read it."""
+"""The trace of a run: one aligned line per event, formatted only on demand."""
 
 import hashlib
 from collections.abc import Iterable
@@ -22,21 +22,20 @@ Line = tuple[int, int, str, str, tuple[Any, ...]]
 """Step, virtual milliseconds, who, what, details."""
 
 
-def told(line: Line) -> str:
-    """Put an event into words."""
+def format_line(line: Line) -> str:
     step, at_ms, who, what, values = line
-    return f"{step:>7} {at_ms:>8} {who:<4} {what:<11} {' '.join(map(_word, values))}".rstrip()
+    return f"{step:>7} {at_ms:>8} {who:<4} {what:<11} {' '.join(map(_format_value, values))}".rstrip()
 
 
 def digest(trace: Iterable[Line]) -> str:
-    """A hash of the whole story."""
-    story = hashlib.sha256()
+    """A hash of the whole trace, to compare runs."""
+    hasher = hashlib.sha256()
     for line in trace:
-        story.update(told(line).encode() + b"\n")
-    return story.hexdigest()
+        hasher.update(format_line(line).encode() + b"\n")
+    return hasher.hexdigest()
 
 
-def _word(value: Any) -> str:
+def _format_value(value: Any) -> str:
     if isinstance(value, Envelope):
         return _envelope(value)
     if hasattr(value, "envelopes"):
@@ -71,22 +70,22 @@ def _envelope(envelope: Envelope) -> str:
     return " ".join([*parts, *map(_rare, envelope.rare)])
 
 
-def _rare(said: Rare) -> str:
-    match said:
+def _rare(message: Rare) -> str:
+    match message:
         case SnapshotOffer():
-            return f"g{said.group}:offer({said.meta.index})"
+            return f"g{message.group}:offer({message.meta.index})"
         case SnapshotAccept():
-            return f"g{said.group}:accept({said.index})"
+            return f"g{message.group}:accept({message.index})"
         case SnapshotPart():
-            return f"g{said.group}:part({said.index},{said.number})"
+            return f"g{message.group}:part({message.index},{message.number})"
         case SnapshotPartReply():
-            return f"g{said.group}:parted({said.number},{said.ok})"
+            return f"g{message.group}:parted({message.number},{message.ok})"
         case HealthReport():
-            return f"report({list(said.contacts)},{said.health.value})"
+            return f"report({list(message.contacts)},{message.health.value})"
         case ResyncVote():
-            return "agrees" if said.is_consent else "asks to begin anew"
+            return "agrees" if message.is_consent else "asks to resync"
         case _:
-            return f"g{said.group}:{type(said).__name__}({said.index})"
+            return f"g{message.group}:{type(message).__name__}({message.index})"
 
 
 def _message(message: rpc.RaftMessage) -> str:

@@ -1,4 +1,4 @@
-"""A cluster in one process: virtual time, a heap of actions, links and disks that fail as told.
+"""A cluster in one process: virtual time, a heap of actions, links and disks that fail on demand.
 
 Nothing here is a re-implementation: nodes are `node.core.NodeCore` (or anything with the same methods), disks
 implement the store's interface, links carry the real envelopes. The same seed gives the same run.
@@ -171,7 +171,7 @@ class World:
         return max(sim.boot + 1, self.now_ms)
 
     def crash(self, node: int, kept: int | None = None) -> None:
-        """The process ends; of the turns under way `kept` (drawn if None) had reached the disk."""
+        """The process ends; of the turns in flight `kept` (drawn if None) had reached the disk."""
         sim = self.nodes[node]
         if sim.process is None:
             return
@@ -329,7 +329,7 @@ class World:
         self.after(self.random.randint(*sim.sync_ms), sync)
 
     def synced(self, sim: SimNode, number: int) -> None:
-        """The turns up to `number` are durable, as far as the process is told."""
+        """The turns up to `number` are durable, as far as the process knows."""
         self.note(f"n{sim.id}", "synced", number)
         assert sim.process is not None
         sim.process.persisted(number)
@@ -405,4 +405,4 @@ def size_of(envelope: Envelope) -> int:
     size = sum(len(batch.data) for batch in envelope.batches)
     for _, message in envelope.messages:
         size += 32 + sum(len(entry.data) for entry in getattr(message, "entries", ()))
-    return size + sum(1000 for said in envelope.rare if isinstance(said, SnapshotPart))
+    return size + sum(1000 for rare in envelope.rare if isinstance(rare, SnapshotPart))

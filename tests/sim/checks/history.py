@@ -1,4 +1,4 @@
-"""What the clients asked for and were told, and whether the broker may have said so.
+"""What the clients sent and received, and whether a correct broker can have answered so.
 
 Every published body is unique: `<channel:number>`, channels being numbered over the whole run. A publish that
 was neither confirmed nor refused may or may not exist; one that was confirmed must never be lost.
@@ -25,8 +25,6 @@ def require(holds: bool, name: str, text: str) -> None:
 
 
 class History:
-    """See the module."""
-
     def __init__(self) -> None:
         self.targets: dict[Message, tuple[str, ...]] = {}  # queues that each message was sent to
         self.sizes: dict[Message, int] = {}
@@ -38,7 +36,7 @@ class History:
         self.is_purged: dict[str, bool] = {}  # a purge was asked for and not answered
         self.may_lose: dict[str, None] = {}  # queues whose consumers do not ack, or that are purged
         self.memory_queues: dict[str, None] = {}  # exclusive queues: they are in no log
-        self.letters_to: dict[str, str] = {}  # queues with dead letters: the queue that these go to
+        self.dead_letter_queues: dict[str, str] = {}  # queues with dead letters: the queue that these go to
         self.dead_letters_of: dict[str, str] = {}  # and back
         self.unordered: dict[str, None] = {}  # queues that hand out messages in an order of their own
         self.takes_back: dict[str, None] = {}  # queues that take messages from slow consumers: checked there
@@ -132,13 +130,13 @@ class History:
         """Every confirmed message was settled by a consumer, at the latest by those that drained the queues."""
         for message in self.confirmed:
             for queue in self.targets[message]:
-                places = (queue, self.letters_to.get(queue, queue))
+                places = (queue, self.dead_letter_queues.get(queue, queue))
                 if queue not in self.may_lose and not any((place, message) in self.acked for place in places):
                     raise Violation("lost", f"{message} of {queue} was confirmed and is nowhere")
 
-    def check_letters(self) -> None:
+    def check_dead_letters(self) -> None:
         """What a consumer has rejected for good became a dead letter, and nothing that it has acked did."""
-        for queue, letters in self.letters_to.items():
+        for queue, letters in self.dead_letter_queues.items():
             for home, message in self.settled:
                 if home != queue:
                     continue

@@ -1,7 +1,7 @@
 """What each group has agreed on, read from the nodes' logs as entries become committed.
 
 An independent reading: which batches of the origin streams count, which messages they hold. A node's replica
-must have come to the same, and a client may be told of nothing that is not here.
+must have come to the same, and a client may receive nothing that is not here.
 """
 
 import re
@@ -19,10 +19,10 @@ _HEADER = struct.Struct(">HQQ")
 _GONE = struct.Struct(">HQ")
 _COMMAND = struct.Struct(">BI")
 _ENQUEUE, _ENQUEUE_WITH = 13, 14
-_QUEUES = struct.Struct(">8x4xH")  # after ticket and count of messages
+_QUEUES = struct.Struct(">8x4xH")  # after request id and count of messages
 _OPTIONS = struct.Struct(
     ">BqqqQQQH"
-)  # priority, three times, of letters: queue, low, number; count of dedup ids
+)  # priority, three times, of dead letters: queue, low, number; count of dedup ids
 _LENGTH = struct.Struct(">I")
 _BODY = re.compile(rb"<(\d+):(\d+)>")
 
@@ -156,7 +156,7 @@ class LogModel:
         self._voters = {group: set(formed[group].snapshot.configuration.voters) for group in self.groups}
 
     def holders(self, group: int, index: int) -> list[int]:
-        """Nodes whose disk durably holds the committed entry at `index`, as itself or in a saved state."""
+        """Nodes whose disk durably holds the committed entry at `index`, as itself or in a snapshot."""
         term = self.groups[group].terms[index]
         found = []
         for node, sim in self.world.nodes.items():

@@ -75,7 +75,7 @@ class QueueChecks:
     def _bodies(self, sim: SimNode, group: Group) -> None:
         """Every live message can be read.
 
-        A saved state may name an entry that is dead by now. If the sender's row of it was damaged, no member has it any
+        A snapshot may name an entry that is dead by now. If the sender's row of it was damaged, no member has it any
         more. The replica that got this state applies the entries after it before it gives anything to anybody.
         """
         image = sim.disk.images[group.id]
@@ -92,7 +92,7 @@ def state_of(machine: Any) -> int:
 
 
 def audit(who: str, machine: QueueMachine) -> None:
-    """Count everything anew: each message is in one place, and every number is the sum of its parts."""
+    """Recount everything: each message is in one place, and every number is the sum of its parts."""
     references: dict[int, int] = {}
     for uid, queue in machine._queues.items():
         seen: set[tuple[int, int, int]] = set()
@@ -176,11 +176,11 @@ def _rules(who: str, queue: Queue) -> None:
     if [end for _, end in numbers] != [*[first for first, _ in numbers[1:]], queue.outbox.next_number][
         : len(numbers)
     ]:
-        raise Violation("letters", f"{who}: {numbers}, next {queue.outbox.next_number}")
+        raise Violation("dead letters", f"{who}: {numbers}, next {queue.outbox.next_number}")
 
 
 def _service(who: str, queue: Queue) -> None:
-    """Nobody is served while the queue is paused, and otherwise everybody who has room."""
+    """Nobody is served while the queue is paused, and otherwise every consumer with credit."""
     if queue.consumers.pause is not None and (
         queue.consumers.with_credit or queue.consumers.with_read_ahead_credit
     ):

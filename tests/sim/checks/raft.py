@@ -1,6 +1,6 @@
 """What must hold of consensus after every event, judged with full sight of all nodes and disks.
 
-Only nodes that an event touched are looked at, and of those only the groups in which something moved.
+Only nodes that an event touched are checked, and of those only the groups in which something moved.
 """
 
 from typing import Any
@@ -29,9 +29,7 @@ class RaftChecks:
             tuple[int, int, int], tuple[Entry, int]
         ] = {}  # (group, index, term): it, term before
         self._marks: dict[tuple[int, int], Mark] = {}  # (node, group): what was seen last
-        self._tails: dict[
-            tuple[int, int], tuple[int, int]
-        ] = {}  # (node, group): last (index, term) looked at
+        self._tails: dict[tuple[int, int], tuple[int, int]] = {}  # (node, group): last (index, term) checked
         self._terms: dict[tuple[int, int], int] = {}  # (node, group): highest durable term
         self._term_votes: dict[tuple[int, int], tuple[int, int]] = {}
 
@@ -55,7 +53,7 @@ class RaftChecks:
             del self._votes[key]
 
     def sent(self, sim: SimNode, envelope: Envelope) -> None:
-        """A vote must be the only one of its term, and on the disk before anybody hears of it (Raft 5.2)."""
+        """A vote must be the only one of its term, and on the disk before it is sent (Raft 5.2)."""
         for group, message in envelope.messages:
             if isinstance(message, VoteReply):
                 if message.granted and not message.pre:

@@ -11,8 +11,6 @@ from tests.sim.checks.log_model import Place
 
 
 class Takeovers:
-    """See the module."""
-
     def __init__(self) -> None:
         self._holders: dict[
             tuple[int, Place], set[tuple[int, int]]

@@ -1,6 +1,6 @@
-"""Clients that use the broker, each in its own way, over AMQP bytes; connections that break are made anew.
+"""Clients that use the broker, each in its own way, over AMQP bytes; they reconnect when a connection breaks.
 
-An actor acts every few virtual milliseconds, and at once on what the server says. All that it does and hears
+An actor acts every few virtual milliseconds, and at once on what the server says. All that it sends and receives
 goes into the history.
 """
 
@@ -58,7 +58,7 @@ class Actor:
         if self.client is not None:
             self.client.drop()
 
-    def say(self) -> None:
+    def flush(self) -> None:
         """Send what was asked of the client."""
         if self.client is not None:
             self.client.flush()
@@ -70,7 +70,7 @@ class Actor:
             self._connect()
         elif self.is_open:
             self.act()
-            self.say()
+            self.flush()
         self.run.world.after(self.rng.randint(1, 2 * self.pace_ms), self._act)
 
     def _connect(self) -> None:
@@ -94,7 +94,7 @@ class Actor:
             case ConnectionReady():
                 self.amqp.open_channel(CHANNEL)
             case ConnectionGone():
-                self.run.world.note("-", "told to go", self.name, event.reply_code)
+                self.run.world.note("-", "closed by the broker", self.name, event.reply_code)
                 if self.client is not None:
                     self.client.drop()
             case ChannelGone():
@@ -109,8 +109,8 @@ class Actor:
                 self.is_open = False
                 self.amqp.open_channel(CHANNEL)
             case _:
-                self.hear(event)
-        self.say()
+                self.handle(event)
+        self.flush()
 
     def begin(self) -> None:
         """The channel is open."""
@@ -118,7 +118,7 @@ class Actor:
     def act(self) -> None:
         """It is time to do something; the channel is open."""
 
-    def hear(self, event: ClientEvent) -> None:
+    def handle(self, event: ClientEvent) -> None:
         """The server said something."""
 
     def channel_gone(self, event: ChannelGone) -> None:
@@ -129,7 +129,7 @@ class Actor:
         """The connection or the channel has ended: nothing that was asked will be answered."""
 
 
-class Founder(Actor):
+class QueueCreator(Actor):
     """Declares a durable queue, and binds it to the exchange `fan` if its name begins with an f."""
 
     def __init__(self, run: "Run", queue: str, arguments: Table | None = None) -> None:
@@ -141,7 +141,7 @@ class Founder(Actor):
         self.amqp.declare_exchange(CHANNEL, "fan", "fanout", durable=True)
         self.amqp.declare(CHANNEL, self.queue, self.arguments, durable=True)
 
-    def hear(self, event: ClientEvent) -> None:
+    def handle(self, event: ClientEvent) -> None:
         if not isinstance(event, Replied):
             return
         if isinstance(event.method, methods.QueueDeclareOk) and self.queue[0] == "f":
@@ -195,7 +195,7 @@ class Publisher(Actor):
     def confirmed(self, message: Message) -> None:
         """The broker has one more message."""
 
-    def hear(self, event: ClientEvent) -> None:
+    def handle(self, event: ClientEvent) -> None:
         match event:
             case Confirmed(ok=True):
                 for seq in event.seqs:
@@ -327,7 +327,7 @@ class Consumer(Actor):
         self.run.history.acked[self.queue, message] = None
         self.unsynced.append(message)
 
-    def hear(self, event: ClientEvent) -> None:
+    def handle(self, event: ClientEvent) -> None:
         match event:
             case Received(method=methods.BasicDeliver() | methods.BasicGetOk()):
                 assert self.client is not None
@@ -427,13 +427,13 @@ class Purger(Publisher):
             self.is_asking = True
             self.amqp.purge(CHANNEL, self.queue)
 
-    def hear(self, event: ClientEvent) -> None:
+    def handle(self, event: ClientEvent) -> None:
         if isinstance(event, Replied) and isinstance(event.method, methods.QueuePurgeOk):
             self.is_asking = False
             purges = self.run.history.purges
             purges[self.queue] = purges.get(self.queue, 0) + event.method.message_count
         else:
-            super().hear(event)
+            super().handle(event)
 
     def gone(self) -> None:
         super().gone()
@@ -461,20 +461,20 @@ class Owner(Consumer):
         if self.rng.random() < 0.01 and self.client is not None:
             self.client.drop()
 
-    def hear(self, event: ClientEvent) -> None:
+    def handle(self, event: ClientEvent) -> None:
         if isinstance(event, Replied) and isinstance(event.method, methods.QueueDeclareOk):
             assert self.client is not None
             self.lives.append((self.queue, self.client))
             self.run.replies[self.name] = queue = self.queue
             self.run.world.after(300 if self.is_small else 0, lambda: self._consume_own(queue))
         else:
-            super().hear(event)
+            super().handle(event)
 
     def _consume_own(self, queue: str) -> None:
         if self.is_open and self.queue == queue:
             self.number = self.run.new_number()
             self.consume()
-            self.say()
+            self.flush()
 
     def gone(self) -> None:
         super().gone()
@@ -492,7 +492,7 @@ class Replier(Publisher):
         if self.routes:
             super().act()
 
-    def hear(self, event: ClientEvent) -> None:
+    def handle(self, event: ClientEvent) -> None:
         # The queue may have ended with its owner: then the message comes back or is dropped.
         if not isinstance(event, Received):
-            super().hear(event)
+            super().handle(event)

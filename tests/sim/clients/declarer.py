@@ -1,4 +1,4 @@
-"""A client that declares, binds and deletes, and looks from another node whether it is so."""
+"""A client that declares, binds and deletes, and verifies each change from another node."""
 
 from typing import TYPE_CHECKING
 
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 QUEUES = 3
 
 
-class Witness(Actor):
+class PassiveDeclarer(Actor):
     """Asks passively, on some node, whether a queue exists."""
 
     def __init__(self, run: "Run", name: str) -> None:
@@ -20,13 +20,13 @@ class Witness(Actor):
         self.asked = ""
         self.expected: bool | None = None
 
-    def ask(self, queue: str, *, expected: bool) -> None:
-        """Look for a queue; nothing else changes it meanwhile."""
+    def check_queue(self, queue: str, *, expected: bool) -> None:
+        """Declare a queue passively; nothing else changes it meanwhile."""
         self.asked, self.expected = queue, expected
         self.amqp.declare(CHANNEL, queue, passive=True)
-        self.say()
+        self.flush()
 
-    def hear(self, event: ClientEvent) -> None:
+    def handle(self, event: ClientEvent) -> None:
         if isinstance(event, Replied) and isinstance(event.method, methods.QueueDeclareOk):
             self._judge(exists=True)
 
@@ -45,11 +45,11 @@ class Witness(Actor):
 
 
 class Declarer(Actor):
-    """Changes a few queues of its own, one request at a time, and has a witness look."""
+    """Changes a few queues of its own, one request at a time, and has a `PassiveDeclarer` verify each."""
 
     def __init__(self, run: "Run", name: str) -> None:
         super().__init__(run, name)
-        self.witness = Witness(run, f"{name}-witness")
+        self.witness = PassiveDeclarer(run, f"{name}-witness")
         self.known: dict[str, bool] = {f"t{run.new_number()}": False for _ in range(QUEUES)}
         self.doing: tuple[str, str] | None = None
 
@@ -59,7 +59,7 @@ class Declarer(Actor):
         queue = self.rng.choice(list(self.known))
         exists = self.known[queue]
         if self.witness.is_open and self.rng.random() < 0.5:
-            self.witness.ask(queue, expected=exists)
+            self.witness.check_queue(queue, expected=exists)
         elif exists and self.rng.random() < 0.4:
             self.doing = ("bind", queue)
             self.amqp.bind(CHANNEL, queue, "amq.topic", self.rng.choice(("a.*", "#.b", "c")))
@@ -70,7 +70,7 @@ class Declarer(Actor):
             self.doing = ("delete", queue)
             self.amqp.delete(CHANNEL, queue)
 
-    def hear(self, event: ClientEvent) -> None:
+    def handle(self, event: ClientEvent) -> None:
         if self.doing is None or not isinstance(event, Replied):
             return
         what, queue = self.doing

@@ -1,7 +1,7 @@
-"""Clients that ask for anything in any order, on many channels at once and without waiting for answers.
+"""Clients that send random requests in random order, on many channels at once and without waiting for answers.
 
 They use exclusive, auto-delete and server-named queues and a busy fanout. The broker may refuse what a client asks for.
-It must answer every client, tell none of a fault of its own (541), and keep nothing when all clients have gone.
+It must answer every client, close none with INTERNAL_ERROR (541), and keep nothing when all clients have gone.
 """
 
 import random
@@ -40,8 +40,8 @@ FAULTS_OF_CLIENTS = (503, 504, 530, 540)
 SETTLED_MS = 4_000
 
 
-class Stranger:
-    """One such client; it connects again when it was told to go."""
+class RandomClient:
+    """Sends random requests, and reconnects when the broker closes it."""
 
     def __init__(self, cluster: SimCluster, name: str, node: int, rng: random.Random) -> None:
         self._cluster = cluster
@@ -57,9 +57,9 @@ class Stranger:
         self._addresses: list[str] = []  # to reply to
         self._tags: dict[int, list[int]] = {}  # delivered, by channel
         self._consumers: dict[int, list[str]] = {}  # ever started, by channel
-        self.client = SimClient(self._cluster, self._node, self._hear)
+        self.client = SimClient(self._cluster, self._node, self._on_event)
 
-    def _hear(self, event: ClientEvent) -> None:
+    def _on_event(self, event: ClientEvent) -> None:
         amqp = self.client.amqp
         match event:
             case ConnectionReady():
@@ -67,7 +67,7 @@ class Stranger:
                     amqp.open_channel(channel)
             case ConnectionGone(code, text):
                 if code not in (0, *FAULTS_OF_CLIENTS):
-                    raise Violation("told to go", f"{self._name}: {code} {text}")
+                    raise Violation("closed by the broker", f"{self._name}: {code} {text}")
                 self.client.drop()
             case ChannelGone(channel):
                 self._open.pop(channel, None)
@@ -89,13 +89,13 @@ class Stranger:
                     self._addresses.append(properties.reply_to)
 
     def act(self) -> None:
-        """Ask for a few things in one piece."""
+        """Send a few requests in one write."""
         if not self.client.is_open:
             self._connect()
         for _ in range(self._rng.choice((1, 3, 12))):
             if self._open:
                 channel = self._rng.choice(list(self._open))
-                self._rng.choice(ORDERS)(self, channel)
+                self._rng.choice(OPERATIONS)(self, channel)
         chance = self._rng.random()
         if chance < 0.1 and self._open:
             self.close(self._rng.choice(list(self._open)))
@@ -109,7 +109,7 @@ class Stranger:
         """Whether all that it asked for on any channel has an answer, and all that it asks from here on."""
         world = self._cluster.world
         world.run(until_ms=world.now_ms + SETTLED_MS)
-        if not self.client.is_open:  # told to go for something that it did last
+        if not self.client.is_open:  # closed by the broker for something that it did last
             self._connect()
             world.run(until_ms=world.now_ms + SETTLED_MS)
         before = len(self._open)
@@ -162,7 +162,7 @@ class Stranger:
         self._send(channel, m.BasicConsume(queue=queue, consumer_tag=tags[-1], no_ack=rng.random() < 0.5))
 
     def leave(self, channel: int) -> None:
-        """Stop what was started last, or delete the queue, with messages for it under way."""
+        """Stop what was started last, or delete the queue, with messages for it in flight."""
         self.client.amqp.publish(channel, EXCHANGE, "", b"late")
         tags = self._consumers[channel]
         if tags:
@@ -228,20 +228,20 @@ class Stranger:
             self._send(channel, rng.choice((m.TxCommit(), m.TxRollback())))
 
 
-ORDERS: tuple[Callable[[Stranger, int], Any], ...] = (
-    *(Stranger.declare,) * 2,
-    Stranger.consume,
-    *(Stranger.leave,) * 2,
-    *(Stranger.publish,) * 4,
-    *(Stranger.settle,) * 3,
-    *(Stranger.ask,) * 2,
-    Stranger.request,
-    Stranger.confirm,
+OPERATIONS: tuple[Callable[[RandomClient, int], Any], ...] = (
+    *(RandomClient.declare,) * 2,
+    RandomClient.consume,
+    *(RandomClient.leave,) * 2,
+    *(RandomClient.publish,) * 4,
+    *(RandomClient.settle,) * 3,
+    *(RandomClient.ask,) * 2,
+    RandomClient.request,
+    RandomClient.confirm,
 )
 
 
 def play(seed: int, *, nodes: int = 1, acts: int = 150) -> None:
-    """Let three strangers act, then see that each is answered, and that nothing is left when they have gone.
+    """Let three clients act, then see that each is answered, and that nothing is left when they have gone.
 
     Raises:
         Violation: it is not so.
@@ -250,20 +250,20 @@ def play(seed: int, *, nodes: int = 1, acts: int = 150) -> None:
     cluster = SimCluster(seed, nodes=nodes, shards=2)
     world = cluster.world
     world.run(until_ms=world.now_ms + 3_000)
-    strangers = [Stranger(cluster, name, rng.randint(1, nodes), rng) for name in "abc"]
+    random_clients = [RandomClient(cluster, name, rng.randint(1, nodes), rng) for name in "abc"]
     world.run(until_ms=world.now_ms + 50)
     for _ in range(acts):
-        rng.choice(strangers).act()
+        rng.choice(random_clients).act()
         if rng.random() < 0.1:
-            client = rng.choice(strangers).client
+            client = rng.choice(random_clients).client
             client.set_writable(is_writable=not client.is_writable)
         world.run(until_ms=world.now_ms + rng.choice((0, 0, 1, 3, 20)))
-    for stranger in strangers:
-        stranger.client.set_writable(is_writable=True)
-        if not stranger.is_answered():
-            raise Violation("no answer", f"to client {stranger._name}")
-    for stranger in strangers:
-        stranger.client.drop()
+    for random_client in random_clients:
+        random_client.client.set_writable(is_writable=True)
+        if not random_client.is_answered():
+            raise Violation("no answer", f"to client {random_client._name}")
+    for random_client in random_clients:
+        random_client.client.drop()
     world.run(until_ms=world.now_ms + SETTLED_MS)
     for node, core in cluster.cores.items():
         machines = core.queues.values()
@@ -273,7 +273,7 @@ def play(seed: int, *, nodes: int = 1, acts: int = 150) -> None:
             "consumers": [key for machine in machines for key in machine._engine.consumers.by_key],
             "exclusive queues": list(core.queues[core.host.transient.id].queue_uids()),
             "their entries": list(core.host.transient.entries),
-            "tickets": core.frontend.open_requests,
+            "open requests": core.frontend.open_requests,
             "bytes": core.frontend.pending_bytes,
         }
         for what, value in left.items():

@@ -40,7 +40,8 @@ class Clocks:
     def check(self, group: int, ts: int) -> None:
         """An entry with this time is known to be committed: no clock but the wrong one can have gone so far.
 
-        Clocks agree if they are a second apart, and a node believes a step of another second until it hears others.
+        Clocks agree if they are a second apart, and a node believes a step of another second until it sees other
+        clocks.
         """
         ahead_ms = ts - self._run.world.now_ms
         if ahead_ms > 2 * CLOSE_MS and not self.are_all_wrong:

@@ -35,7 +35,9 @@ class DiskFaults:
         self._run, self._world, self._counts = run, run.world, counts
         self._chance = random.Random(f"disks {run.seed}")
         self._is_stopped = False
-        self._founding = BootstrapRecord(CLUSTER, tuple(f"first {node}" for node in self._world.nodes))
+        self._bootstrap_record = BootstrapRecord(
+            CLUSTER, tuple(f"first {node}" for node in self._world.nodes)
+        )
         self._quarantined: dict[int, Disk] = {}
         self._was_full: dict[int, bool] = {}  # at each node's last turn
         if run.seed % EVERY == 2:
@@ -106,28 +108,33 @@ class DiskFaults:
         if len(sims) > 1 and self._chance.random() < 0.5:
             self._quarantine_all_but(self._chance.choice(sims))
         else:
-            self._meet_without_stores()
+            self._discover_without_stores()
             self._start_all()
 
-    def _meet_without_stores(self) -> None:
+    def _discover_without_stores(self) -> None:
         """Each node remembers its cluster, or only that it had one, or nothing. One at least has its old store."""
         pasts = {node: self._chance.choice((CLUSTER, "", None)) for node in self._world.nodes}
         pasts[self._chance.choice(list(pasts))] = self._chance.choice((CLUSTER, ""))
-        told = {
+        replies = {
             node: DiscoveryReply(bootstrap.offered_store(f"empty {node}", past), None)
             for node, past in pasts.items()
         }
         for node, past in pasts.items():
-            others = {other: standing for other, standing in told.items() if other != node}
+            others = {other: reply for other, reply in replies.items() if other != node}
             if bootstrap.decide(node, f"empty {node}", others, lambda: "second", past) is not None:
-                raise Violation("second cluster", f"n{node} founds one; the nodes were members of {pasts}")
+                raise Violation(
+                    "second cluster", f"n{node} bootstraps one; the nodes were members of {pasts}"
+                )
 
     def _quarantine_all_but(self, whole: SimNode) -> None:
         """The others join the node that is left, which is no majority and cannot give them everything back."""
-        told = {whole.id: DiscoveryReply("", self._founding)}
+        replies = {whole.id: DiscoveryReply("", self._bootstrap_record)}
         for sim in self._world.nodes.values():
             if sim is not whole:
-                assert bootstrap.decide(sim.id, "empty", told, lambda: "second", CLUSTER) == self._founding
+                assert (
+                    bootstrap.decide(sim.id, "empty", replies, lambda: "second", CLUSTER)
+                    == self._bootstrap_record
+                )
                 self._quarantined[sim.id] = sim.disk
                 self._run.cluster.resync(sim)
                 self._run.raft_checks.forgot(sim)
@@ -146,7 +153,7 @@ class DiskFaults:
             recovering = sum(
                 group.raft.recovering for group in self._run.cluster.cores[node].host.groups.values()
             )
-            if bootstrap.is_replaced(CLUSTER, self._founding, recovering):
+            if bootstrap.is_replaced(CLUSTER, self._bootstrap_record, recovering):
                 raise Violation("quarantined store deleted", f"n{node} has not got its data back")
         self._crash_all()
         for node, disk in self._quarantined.items():

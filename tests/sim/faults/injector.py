@@ -33,9 +33,9 @@ class Faults:
             self._plan()
 
     def _plan(self) -> None:
-        self.world.after(self.rng.randint(1, 2 * self.run.limits.fault_ms), self._strike)
+        self.world.after(self.rng.randint(1, 2 * self.run.limits.fault_ms), self._inject)
 
-    def _strike(self) -> None:
+    def _inject(self) -> None:
         if self.stopped:
             return
         kind = self.rng.choices(self._kinds, self._weights)[0]
@@ -168,9 +168,9 @@ class Faults:
         if other:
             self.world.note(f"n{node}", "link", f"n{other}", rules)
             self.world.rules[(node, other)] = rules
-            self._later((100, 500, 3_000), lambda: self._mend(node, other))
+            self._later((100, 500, 3_000), lambda: self._restore_link(node, other))
 
-    def _mend(self, node: int, other: int) -> None:
+    def _restore_link(self, node: int, other: int) -> None:
         self.world.rules[(node, other)] = LinkRules()
         self.world.break_link(node, other)
 
@@ -203,7 +203,7 @@ class Faults:
             self.world.cut(a, b)
             if is_refused:
                 self.world.refuse(a, b)
-            self._later((400, 3_000, 8_000), lambda a=a, b=b: self._mend(a, b))
+            self._later((400, 3_000, 8_000), lambda a=a, b=b: self._restore_link(a, b))
 
     def refuse_link(self, node: int) -> None:
         self.cut_link(node, is_refused=True)
@@ -281,7 +281,7 @@ class Faults:
         world = self.world
         world.heal()
         for sim in world.nodes.values():
-            self.mend(sim.id)
+            self.repair(sim.id)
         for client in list(self.run.cluster.clients.values()):
             client.set_writable(is_writable=True)
         for node in world.nodes:
@@ -289,7 +289,7 @@ class Faults:
                 if node < other:
                     world.break_link(node, other)
 
-    def mend(self, node: int) -> None:
+    def repair(self, node: int) -> None:
         """A node works again."""
         sim = self.world.nodes[node]
         sim.sync_ms, sim.sync_fails, sim.doom = (0, 5), False, None

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 from tests.sim.features.base import Feature
 from tests.sim.features.dedup import Dedup
 from tests.sim.features.delays import Delays
-from tests.sim.features.lengths import Dropping, Refusing
-from tests.sim.features.message_ops import Picking
-from tests.sim.features.online import Online
+from tests.sim.features.lengths import DropHead, RejectPublish
+from tests.sim.features.message_ops import MessageOps
+from tests.sim.features.online import ArgumentChanges
 from tests.sim.features.pausing import Pausing
 from tests.sim.features.priorities import Priorities
 from tests.sim.features.replies import Replies
@@ -26,8 +26,8 @@ if TYPE_CHECKING:
 
 FEATURES: tuple[type[Feature], ...] = (
     TimeToLive,
-    Dropping,
-    Refusing,
+    DropHead,
+    RejectPublish,
     Priorities,
     SingleActive,
     Retries,
@@ -43,7 +43,7 @@ FEATURES_EVERY = 2
 """Every so many seeds have features; the others have the time for more of everything else."""
 ONLINE_EVERY = 16
 """Of every so many seeds one has a queue whose arguments change, and no other feature. Another one has a queue of which
-somebody picks messages."""
+messages are deleted or moved."""
 PAUSING_EVERY = 32
 """Of every so many seeds one has a queue that is paused, and no other feature."""
 
@@ -52,9 +52,9 @@ def chosen(run: "Run") -> list[Feature]:
     """Those that a run has, with what each has drawn for its queue."""
     rng = random.Random(f"features of {run.seed}")
     if run.seed % ONLINE_EVERY == ONLINE_EVERY - 3:
-        return [Online(run, rng)]
+        return [ArgumentChanges(run, rng)]
     if run.seed % ONLINE_EVERY == ONLINE_EVERY - 5:
-        return [Picking(run, rng)]
+        return [MessageOps(run, rng)]
     if run.seed % PAUSING_EVERY == PAUSING_EVERY - 9:
         return [Pausing(run, rng)]
     if run.seed % FEATURES_EVERY:

@@ -23,7 +23,7 @@ def properties_of(event: Received) -> BasicProperties:
 
 
 class Feature:
-    """One queue, and whoever uses it. Subclasses say how, and look at each delivery.
+    """One queue, and whoever uses it. Subclasses say how, and check each delivery.
 
     Attributes:
         name: of the queue.
@@ -42,7 +42,7 @@ class Feature:
         return {}
 
     @property
-    def letters(self) -> str:
+    def dead_letter_queue(self) -> str:
         """The queue that its dead letters go to."""
         return f"{self.name}-dead"
 
@@ -51,18 +51,18 @@ class Feature:
         arguments = self.arguments()
         if not self.reasons:
             return {self.name: arguments}
-        self.run.history.letters_to[self.name] = self.letters
-        self.run.history.dead_letters_of[self.letters] = self.name
-        arguments |= {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": self.letters}
-        return {self.name: arguments, self.letters: {}}
+        self.run.history.dead_letter_queues[self.name] = self.dead_letter_queue
+        self.run.history.dead_letters_of[self.dead_letter_queue] = self.name
+        arguments |= {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": self.dead_letter_queue}
+        return {self.name: arguments, self.dead_letter_queue: {}}
 
     def cast(self) -> list[Actor]:
         """Those who use it."""
         self.run.watchers[self.name] = self.delivered
         found = self.clients()
         if self.reasons:
-            self.run.watchers[self.letters] = self.buried
-            found.append(Consumer(self.run, f"mourner-{self.name}", self.letters))
+            self.run.watchers[self.dead_letter_queue] = self.on_dead_letter
+            found.append(Consumer(self.run, f"mourner-{self.name}", self.dead_letter_queue))
         return found
 
     def clients(self) -> list[Actor]:
@@ -81,15 +81,15 @@ class Feature:
     def delivered(self, consumer: Consumer, message: Message, event: Received) -> None:
         """A message of the queue came to a client."""
 
-    def buried(self, _: Consumer, message: Message, event: Received) -> None:
+    def on_dead_letter(self, _: Consumer, message: Message, event: Received) -> None:
         """A dead letter of the queue came to a client."""
         headers: Any = properties_of(event).headers or {}
         deaths = headers.get("x-death")
         if not deaths or len(deaths) != 1:
             self.run.violate("x-death", f"{message} of {self.name}: {deaths}")
         death = deaths[0]
-        told = (death["queue"], death["count"], death["exchange"], death["routing-keys"])
-        if told != (self.name, 1, "", [self.name]):
+        actual = (death["queue"], death["count"], death["exchange"], death["routing-keys"])
+        if actual != (self.name, 1, "", [self.name]):
             self.run.violate("x-death", f"{message} of {self.name}: {death}")
         if headers["x-first-death-queue"] != self.name or headers["x-last-death-reason"] != death["reason"]:
             self.run.violate("x-death", f"{message} of {self.name}: {headers}")
@@ -108,7 +108,9 @@ class FeaturePublisher(Publisher):
     """Publishes to the queue of a feature, which says with what properties."""
 
     def __init__(self, feature: Any, name: str = "") -> None:
-        """Args: feature: has `properties(message)`, and is told with `published` and `confirmed`, where it has them."""
+        """Args: feature: has `properties(message)`, and is notified through `published` and `confirmed`, where it has
+        them.
+        """
         queue = feature.name
         super().__init__(feature.run, name or f"publisher-{queue}", [("", queue, (queue,))])
         self.feature = feature

@@ -12,15 +12,18 @@ class Dedup(Plain):
     name = "dedup"
 
     def clients(self) -> list[Actor]:
-        return [Insistent(self), *[Consumer(self.run, "consumer-dedup", self.name) for _ in range(2)]]
+        return [
+            RepublishingPublisher(self),
+            *[Consumer(self.run, "consumer-dedup", self.name) for _ in range(2)],
+        ]
 
     def properties(self, message: Message) -> BasicProperties:
         channel, number = message
         return BasicProperties(headers={"x-dedup-id": f"{channel}-{number}"})
 
 
-class Insistent(FeaturePublisher):
-    """Forgets nothing when a connection ends."""
+class RepublishingPublisher(FeaturePublisher):
+    """Republishes its unconfirmed messages after a reconnect."""
 
     def __init__(self, feature: Dedup) -> None:
         super().__init__(feature)

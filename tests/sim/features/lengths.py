@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from tests.sim.run import Run
 
 
-class Dropping(Plain):
+class DropHead(Plain):
     """x-max-length with drop-head: a message is dropped only when as many newer ones have come."""
 
     name = "length"
@@ -54,21 +54,21 @@ class Dropping(Plain):
 class Watcher(Actor):
     """Asks how many messages are ready."""
 
-    def __init__(self, feature: Dropping) -> None:
+    def __init__(self, feature: DropHead) -> None:
         super().__init__(feature.run, f"watcher-{feature.name}")
         self.feature = feature
 
     def act(self) -> None:
         self.amqp.declare(CHANNEL, self.feature.name, passive=True)
 
-    def hear(self, event: ClientEvent) -> None:
+    def handle(self, event: ClientEvent) -> None:
         if isinstance(event, Replied) and isinstance(event.method, methods.QueueDeclareOk):
             count, limit = event.method.message_count, self.feature.length_max
             if count > limit:
                 self.run.violate("limit exceeded", f"{count} ready in {self.feature.name}, not {limit}")
 
 
-class Refusing(Plain):
+class RejectPublish(Plain):
     """x-overflow: what was acknowledged is there, what was refused is not, or is a dead letter."""
 
     name = "refuse"
@@ -94,6 +94,6 @@ class Refusing(Plain):
             for message in history.refused:
                 if (
                     history.targets[message] == (self.name,)
-                    and (self.letters, message) not in history.delivered
+                    and (self.dead_letter_queue, message) not in history.delivered
                 ):
                     self.run.violate("lost dead letter", f"{message} was refused by {self.name}")

@@ -19,11 +19,11 @@ from tests.sim.features.base import FeaturePublisher, Plain
 if TYPE_CHECKING:
     from tests.sim.run import Run
 
-PICKED_MAX = 4
+RANGE_MESSAGES_MAX = 4
 DELAYS_MS = (0, 20, 300)
 
 
-class Picking(Plain):
+class MessageOps(Plain):
     """A queue whose messages are also moved to the queue of its dead letters."""
 
     name = "picked"
@@ -31,9 +31,9 @@ class Picking(Plain):
 
     def __init__(self, run: "Run", rng: random.Random) -> None:
         super().__init__(run, rng)
-        self.deeds = [MessageAction.DELETE, MessageAction.MOVE]
+        self.actions = [MessageAction.DELETE, MessageAction.MOVE]
         if rng.random() < 0.5:
-            self.deeds.append(MessageAction.DELAY)
+            self.actions.append(MessageAction.DELAY)
             run.history.unordered[self.name] = None
 
     def clients(self) -> list[Actor]:
@@ -43,14 +43,14 @@ class Picking(Plain):
             Consumer(self.run, "consumer-picked", self.name),
         ]
 
-    def buried(self, _: Consumer, message: Message, event: Received) -> None:
-        """What was moved tells of no death."""
+    def on_dead_letter(self, _: Consumer, message: Message, event: Received) -> None:
+        """A moved message has no x-death header."""
 
 
 class Operator(Actor):
-    """Looks into the queue on any node, and picks some messages of what it sees."""
+    """Browses the queue on any node, and deletes, moves or delays some of the messages."""
 
-    def __init__(self, feature: Picking) -> None:
+    def __init__(self, feature: MessageOps) -> None:
         super().__init__(feature.run, "operator")
         self.feature = feature
 
@@ -58,14 +58,14 @@ class Operator(Actor):
         assert self.client is not None
         core = self.run.cluster.cores[self.client.node]
         group = GroupId(self.run.groups[self.feature.name])
-        target = core.metadata.topology.queue("/", self.feature.letters)
+        target = core.metadata.topology.queue("/", self.feature.dead_letter_queue)
         record = core.metadata.topology.queue("/", self.feature.name)
         if self.run.world.nodes[self.client.node].paused or record is None or target is None:
             return
         if not core.has_version(group, Behaviour.RELEASE_0_3):
             return
-        deed, state = (
-            self.rng.choice(self.feature.deeds),
+        action, state = (
+            self.rng.choice(self.feature.actions),
             self.rng.choice((MessageState.READY, MessageState.DELAYED)),
         )
         steps = core.shards[group].browse(record.uid, state, START)
@@ -74,46 +74,48 @@ class Operator(Actor):
             return
         seen = self.rng.choice(runs)
         first = self.rng.randrange(seen.messages)
-        count = min(seen.messages - first, self.rng.randint(1, PICKED_MAX))
-        pick = MessageRange(
+        count = min(seen.messages - first, self.rng.randint(1, RANGE_MESSAGES_MAX))
+        message_range = MessageRange(
             *cursor_after(seen, first)[3:], count, seen.position[0] if state == MessageState.DELAYED else 0
         )
         value = {
             MessageAction.MOVE: target.uid,
             MessageAction.DELAY: core.host.log_time(group) + self.rng.choice(DELAYS_MS),
         }
-        deleted = self._read(core, group, pick) if deed == MessageAction.DELETE else []
+        deleted = self._read(core, group, message_range) if action == MessageAction.DELETE else []
         if deleted is None:
             return
         for message in deleted:
             self.run.history.acked[self.feature.name, message] = None
-        self.run.world.note(f"n{core.node_id}", deed.name.lower(), *pick)
+        self.run.world.note(f"n{core.node_id}", action.name.lower(), *message_range)
         core.frontend.submit_request(
-            Awaiting(self, deleted),
+            PendingOperation(self, deleted),
             group,
-            lambda request_id: commands.message_op(request_id, record.uid, deed, value.get(deed, 0), [pick]),
+            lambda request_id: commands.message_op(
+                request_id, record.uid, action, value.get(action, 0), [message_range]
+            ),
         )
         self.run.world.wake(self.run.world.nodes[core.node_id])
 
     @staticmethod
-    def _read(core: NodeCore, group: GroupId, pick: MessageRange) -> list[Message] | None:
+    def _read(core: NodeCore, group: GroupId, message_range: MessageRange) -> list[Message] | None:
         """Which messages these are. None: this node cannot read them now."""
         try:
-            data = core.host.repair.entry(group, pick.index).data
+            data = core.host.repair.entry(group, message_range.index).data
         except Exception:  # the row is damaged, or the last message has gone
             return None
-        start, _ = commands.enqueue_layout(data, pick.command_offset)
-        offset = codec.skip(data, start, pick.first_record)
+        start, _ = commands.enqueue_layout(data, message_range.command_offset)
+        offset = codec.skip(data, start, message_range.first_record)
         found = []
-        for _ in range(pick.messages):
+        for _ in range(message_range.messages):
             record, offset = read_record(data, offset)
             channel, _, number = record.body[1:].partition(b">")[0].partition(b":")
             found.append((int(channel), int(number)))
         return found
 
 
-class Awaiting:
-    """Waits for the answer to a pick. Args: deleted: the messages, if that is what happens to them."""
+class PendingOperation:
+    """Waits for the result of a message operation. Args: deleted: the messages, if it deletes them."""
 
     session = None
 

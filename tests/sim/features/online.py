@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from tests.sim.run import Run
 
 Command = Callable[[int], tuple[bytes, ...]]
-"""Makes a command with the ticket that it is given."""
+"""Makes a command with the request id that it is given."""
 VALUES: dict[str, tuple[int | None, ...]] = {
     "x-max-length": (None, 0, 5, 30),
     "x-max-length-bytes": (None, 100, 5_000),
@@ -33,7 +33,7 @@ VALUES: dict[str, tuple[int | None, ...]] = {
 }
 
 
-class Online(Plain):
+class ArgumentChanges(Plain):
     """A queue whose limits come and go."""
 
     name = "online"
@@ -48,7 +48,7 @@ class Online(Plain):
         return [FeaturePublisher(self), Administrator(self), *handlers]
 
     def check(self) -> None:
-        """Whoever made the last change may have died: the leader has told the queue's group."""
+        """Whoever made the last change may have died: the leader has reconciled the queue's group."""
 
         def is_followed() -> bool:
             cores = self.run.cluster.cores.values()
@@ -65,9 +65,9 @@ class Online(Plain):
 
 
 class Administrator(Actor):
-    """Changes one argument at a time, through the node that it is connected to, and looks at what is there."""
+    """Changes one argument at a time, through the node that it is connected to, and checks the queue."""
 
-    def __init__(self, feature: Online) -> None:
+    def __init__(self, feature: ArgumentChanges) -> None:
         super().__init__(feature.run, "administrator")
         self.feature = feature
 
@@ -81,16 +81,16 @@ class Administrator(Actor):
             value = self.rng.choice(VALUES[argument])
             is_policy = self.rng.random() < 0.5
             self.run.world.note(f"n{core.node_id}", "changes", argument, value, "by policy" * is_policy)
-            Asked(self, core, METADATA_GROUP).ask(
-                self.govern(argument, value)
+            PendingChange(self, core, METADATA_GROUP).ask(
+                self.set_policy(argument, value)
                 if is_policy
                 else lambda request_id: changes.change_queue(
                     request_id, "/", self.feature.name, {argument: value}
                 )
             )
-        self.look(core)
+        self.check_queue(core)
 
-    def govern(self, argument: str, value: int | None) -> Command:
+    def set_policy(self, argument: str, value: int | None) -> Command:
         """Set one of two policies. Without a value, it is for other queues from now on."""
         name, priority = self.rng.choice("pq"), self.rng.choice((0, 1))
         pattern = f"^{self.feature.name}$" if value is not None else "^none$"
@@ -99,7 +99,7 @@ class Administrator(Actor):
             request_id, "/", name, pattern=pattern, definition=definition, priority=priority
         )
 
-    def look(self, core: NodeCore) -> None:
+    def check_queue(self, core: NodeCore) -> None:
         """Each message has the traits that its entry and the present settings give it."""
         record = core.metadata.topology.queue("/", self.feature.name)
         queue = core.shards[GroupId(record.group)]._queues.get(record.uid) if record is not None else None
@@ -118,7 +118,7 @@ class Administrator(Actor):
                 self.run.violate("not reviewed", f"n{core.node_id} {run}, by its entry {judged}")
 
 
-class Asked:
+class PendingChange:
     """Waits for a group, and then has the queue's own group follow."""
 
     session = None
@@ -127,7 +127,7 @@ class Asked:
         self.actor, self.core, self.group = actor, core, group
 
     def ask(self, command: Command) -> None:
-        """Submit a command. Args: command: makes it with its ticket."""
+        """Submit a command. Args: command: makes it with its request id."""
         self.core.frontend.submit_request(self, self.group, command)
         self.actor.run.world.wake(self.actor.run.world.nodes[self.core.node_id])
 
@@ -138,7 +138,7 @@ class Asked:
             self.actor.feature.changed += 1
             record = self.core.metadata.topology.queue("/", self.actor.feature.name)
             if record is not None and self.actor.rng.random() < 0.8:  # else who asked has died in between
-                Asked(self.actor, self.core, record.group).ask(
+                PendingChange(self.actor, self.core, record.group).ask(
                     lambda request_id: arguments_command(self.core.metadata, record.uid, request_id)
                 )
 

@@ -46,7 +46,7 @@ class Pauser(Actor):
             return
         self.run.world.note(f"n{core.node_id}", "pauses" if is_paused else "continues", record.name)
         core.frontend.submit_request(
-            Heedless(),
+            IgnoredReply(),
             record.group,
             lambda request_id: pause_queue(request_id, record.uid, is_paused=is_paused, by="pauser"),
         )
@@ -57,7 +57,7 @@ class Pauser(Actor):
         self._end_pause()
 
     def _end_pause(self) -> None:
-        """A pause that was asked for earlier may still come. So look again later."""
+        """A pause that was asked for earlier may still come. So check again later."""
         for core in self.run.cluster.cores.values():
             record = core.metadata.topology.queue("/", self.feature.name)
             if record is not None and core.shards[GroupId(record.group)].pause(record.uid) is not None:
@@ -66,7 +66,7 @@ class Pauser(Actor):
         self.run.world.after(POLL_MS, self._end_pause)
 
 
-class Heedless:
+class IgnoredReply:
     """Does not wait for the answer."""
 
     session = None

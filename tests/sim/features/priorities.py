@@ -85,9 +85,9 @@ class Handler(Consumer):
         if not self.is_getting:  # it would not see the answer if it closed its channel
             super().act()
 
-    def hear(self, event: ClientEvent) -> None:
+    def handle(self, event: ClientEvent) -> None:
         """It goes on at once, so that it is given much, and asks again for what it has just given back."""
-        super().hear(event)
+        super().handle(event)
         if self.is_getting or self.is_recovering or not self.is_open:
             return
         if isinstance(event, Received) and self.held and self.rng.random() < GIVES_BACK:

@@ -11,13 +11,17 @@ REPLIES = "amq.rabbitmq.reply-to"
 
 
 class Replies(Feature):
-    """Two who ask, and one who answers."""
+    """Direct reply-to: two requesters and one responder."""
 
     name = "asks"
 
     def clients(self) -> list[Actor]:
         self.answers: dict[Message, int] = {}  # sent and not received
-        return [Asker(self, "asker1"), Asker(self, "asker2"), Consumer(self.run, "server-asks", self.name)]
+        return [
+            Requester(self, "asker1"),
+            Requester(self, "asker2"),
+            Consumer(self.run, "server-asks", self.name),
+        ]
 
     def delivered(self, consumer: Consumer, message: Message, event: Received) -> None:
         address = properties_of(event).reply_to
@@ -27,8 +31,8 @@ class Replies(Feature):
         consumer.amqp.publish(CHANNEL, "", address, b"%d:%d" % message)
 
 
-class Asker(Actor):
-    """Asks, and counts the answers. Like a publisher, it has only some questions under way."""
+class Requester(Actor):
+    """Sends requests and counts the replies. Like a publisher, it has only a few in flight."""
 
     def __init__(self, feature: Replies, name: str) -> None:
         super().__init__(feature.run, name)
@@ -51,7 +55,7 @@ class Asker(Actor):
         body = self.run.history.publish(message, (self.feature.name,), self.rng.choice(BODY_BYTES))
         self.amqp.publish(CHANNEL, "", self.feature.name, body, BasicProperties(reply_to=REPLIES))
 
-    def hear(self, event: ClientEvent) -> None:
+    def handle(self, event: ClientEvent) -> None:
         if isinstance(event, Confirmed):
             self.unconfirmed -= len(event.seqs)
         elif isinstance(event, Received) and isinstance(event.method, methods.BasicDeliver):

@@ -37,7 +37,7 @@ class Retries(Plain):
     def clients(self) -> list[Actor]:
         return [
             FeaturePublisher(self),
-            *[Returner(self.run, f"consumer{number}-retry", self.name) for number in "12"],
+            *[RequeueingConsumer(self.run, f"consumer{number}-retry", self.name) for number in "12"],
         ]
 
     def delivered(self, consumer: Consumer, message: Message, event: Received) -> None:
@@ -46,14 +46,14 @@ class Retries(Plain):
         known = self.run.history.returns.get((self.name, message), 0)
         if count > self.limit:
             self.run.violate("delivery limit", f"{message} failed {count} times, not {self.limit}")
-        # A node that hears nothing hands out what was taken from its consumer, until it learns of that.
+        # An isolated node hands out what was taken from its consumer, until it learns of that.
         if count < known and self.run.is_current(consumer.client, consumer.group):
             self.run.violate("delivery count", f"{message} failed {known} times, says {count}")
         if count and not event.method.redelivered:
             self.run.violate("delivery count", f"{message} is new and failed {count} times")
 
 
-class Returner(Consumer):
+class RequeueingConsumer(Consumer):
     """Returns most messages, so that many come to the limit."""
 
     def _settle_some(self) -> None:

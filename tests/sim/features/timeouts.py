@@ -31,10 +31,10 @@ class Timeouts(Plain):
         return {"x-consumer-timeout": self.timeout_ms}
 
     def clients(self) -> list[Actor]:
-        return [FeaturePublisher(self), *[Sloth(self, f"consumer{number}-slow") for number in "12"]]
+        return [FeaturePublisher(self), *[SlowConsumer(self, f"consumer{number}-slow") for number in "12"]]
 
     def delivered(self, consumer: Consumer, message: Message, event: Received) -> None:
-        if not isinstance(consumer, Sloth):
+        if not isinstance(consumer, SlowConsumer):
             return
         # Of its consumer of that tag: one that it has cancelled is served until the broker knows.
         since_ts = consumer.since_ts[event.method.consumer_tag]
@@ -48,13 +48,12 @@ class Timeouts(Plain):
                 consumer.late[event.method.consumer_tag] = message
 
 
-class Sloth(Consumer):
+class SlowConsumer(Consumer):
     """Holds messages for too long now and then.
 
     An ack counts unless the broker has taken the message before, of which a client is told too late, or, once it has
-    cancelled its consumer, never. So what it settled with a consumer is in doubt when the consumer ends with the answer
-    to `sync` outstanding, except where the time of the group shows that nothing can have been taken by then. What is in
-    doubt may come again, and need not. All else is exact: what it holds of a consumer that has ended it does not
+    cancelled its consumer, never. So what it settled with a consumer is uncertain when the consumer ends with the answer
+    to `sync` outstanding, except where the time of the group shows that nothing can have been taken by then. What is uncertain may come again, and need not. All else is exact: what it holds of a consumer that has ended it does not
     settle, and that must come again.
     """
 
@@ -63,7 +62,7 @@ class Sloth(Consumer):
         self.feature = feature
         self.since_ts: dict[str, int] = {}  # by consumer tag: when it was asked for
         self.given_ts: dict[Message, int] = {}  # not earlier, by the time of the group
-        self.doubts: dict[Message, int] = {}  # settled and not known to be applied: when it may be taken
+        self.uncertain: dict[Message, int] = {}  # settled and not known to be applied: when it may be taken
         self.left: dict[int, Message] = {}  # by delivery tag: of a consumer that has ended
         self.late: dict[str, Message] = {}  # by tag of a consumer that must be cancelled: why
         self.late_syncing: dict[str, Message] = {}  # those at the time of the last `sync`
@@ -96,7 +95,7 @@ class Sloth(Consumer):
         self.late.clear()
         deadline = self.deadline()
         for message in (*self.unsynced, *(self.syncing or ()), *self.returns, *self.returns_syncing):
-            self.doubts.setdefault(message, deadline)
+            self.uncertain.setdefault(message, deadline)
 
     def _settle_some(self) -> None:
         super()._settle_some()
@@ -124,7 +123,7 @@ class Sloth(Consumer):
             self.run.violate("late and not cancelled", f"{self.name}, {tag}: {self.late[tag]}")
         now = self.feature.model.ts
         settled = [*(self.syncing or ()), *self.returns_syncing]
-        taken = [message for message in settled if self.doubts.pop(message, now + 1) <= now]
+        taken = [message for message in settled if self.uncertain.pop(message, now + 1) <= now]
         self.syncing = [message for message in self.syncing or () if message not in taken]
         for message in self.syncing:
             self.feature.settled_ts.setdefault(message, now)
@@ -134,7 +133,7 @@ class Sloth(Consumer):
 
     def gone(self) -> None:
         super().gone()
-        for kept in (self.doubts, self.left, self.late, self.late_syncing):
+        for kept in (self.uncertain, self.left, self.late, self.late_syncing):
             kept.clear()
 
 
@@ -151,7 +150,7 @@ class Expiring(Feature):
 
 
 class User(Actor):
-    """Declares a queue, and looks later whether it is there."""
+    """Declares a queue, and checks later whether it exists."""
 
     def __init__(self, run: "Run") -> None:
         super().__init__(run, "user-brief")
@@ -172,7 +171,7 @@ class User(Actor):
         else:
             self.amqp.declare(CHANNEL, self.queue, passive=True)
 
-    def hear(self, event: ClientEvent) -> None:
+    def handle(self, event: ClientEvent) -> None:
         if isinstance(event, Replied) and isinstance(event.method, methods.QueueDeclareOk):
             self.is_known, self.is_asking = True, False
 

@@ -107,7 +107,7 @@ class Committer(Publisher):
         else:
             self.amqp.send(CHANNEL, methods.TxCommit())
 
-    def hear(self, event: ClientEvent) -> None:
+    def handle(self, event: ClientEvent) -> None:
         match event:
             case Replied(method=methods.TxCommitOk()):
                 for message in self.open or ():
@@ -166,7 +166,7 @@ class Mover(Actor):
         history.acked |= dict.fromkeys((queue, message) for message in taken)
         self.feature.moves.append(self.open)
 
-    def hear(self, event: ClientEvent) -> None:
+    def handle(self, event: ClientEvent) -> None:
         match event:
             case Received(method=methods.BasicDeliver()):
                 assert self.client is not None

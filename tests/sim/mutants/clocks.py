@@ -1,4 +1,4 @@
-"""Planted bugs in how time is told; see `tests.sim.mutants.general`."""
+"""Planted bugs in cluster time; see `tests.sim.mutants.general`."""
 
 from typing import Any
 
@@ -11,7 +11,7 @@ Patch = pytest.MonkeyPatch
 
 
 def leaders_go_by_their_own_clock(patch: Patch) -> None:
-    """What other clocks say is not looked at."""
+    """What other clocks say is ignored."""
     patch.setattr(Clock, "observe", lambda clock, node, clock_ms: None)
 
 
@@ -46,7 +46,7 @@ def a_lead_is_measured_between_entries_only(patch: Patch) -> None:
 
 
 def what_is_due_goes_by_the_clock_of_the_node(patch: Patch) -> None:
-    """The log says that it is time, and nobody looks there."""
+    """The log says that it is time, and nobody checks it."""
     patch.setattr(Host, "log_time", lambda host, group: host.now_ms)
 
 

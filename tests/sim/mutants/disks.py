@@ -37,8 +37,8 @@ def empty_disk_is_taken_for_a_new_one(patch: Patch) -> None:
     patch.setattr(Disk, "form", form)
 
 
-def doubt_ends_with_a_batch_of_an_earlier_process(patch: Patch) -> None:
-    """Any batch of the node's own stream ends the doubt, also one that was proposed before the disk was lost."""
+def recovery_ends_with_a_batch_of_an_earlier_process(patch: Patch) -> None:
+    """Any batch of the node's own stream ends the recovery, also one that was proposed before the disk was lost."""
 
     original = Raft.ready
 
@@ -81,8 +81,8 @@ def damaged_entry_is_not_applied(patch: Patch) -> None:
     patch.setattr(RaftLog, "take_committed", take_committed)
 
 
-def former_member_founds_again(patch: Patch) -> None:
-    """A node with an empty store offers it for a founding, whatever it has been."""
+def former_member_bootstraps_again(patch: Patch) -> None:
+    """A node with an empty store offers it for a bootstrap, whatever it has been."""
     patch.setattr(bootstrap, "offered_store", lambda store, member_of: store)
 
 
@@ -99,7 +99,7 @@ def full_disk_takes_any_snapshot(patch: Patch) -> None:
 
 
 def full_disk_acknowledges_what_it_declines(patch: Patch) -> None:
-    """To have peace, a member without space tells its leader that it has the entries."""
+    """A member without space acknowledges entries that it has not stored."""
     original = CatchUpThrottle.step
 
     def step(throttle: Any, message: Any) -> Any:
@@ -113,12 +113,12 @@ def full_disk_acknowledges_what_it_declines(patch: Patch) -> None:
 MUTANTS: list[tuple[Mutant, int]] = [
     (older_disk_goes_unnoticed, 1049),
     (empty_disk_is_taken_for_a_new_one, 7),
-    (doubt_ends_with_a_batch_of_an_earlier_process, 7),
+    (recovery_ends_with_a_batch_of_an_earlier_process, 7),
     (damaged_message_is_passed_over, 4),
     (damaged_entry_is_not_applied, 4),
-    (former_member_founds_again, 5),
+    (former_member_bootstraps_again, 5),
     (quarantined_store_goes_at_once, 5),
     (full_disk_takes_any_snapshot, 80),
     (full_disk_acknowledges_what_it_declines, 26),
 ]
-"""The mutants, each with a seed that told once."""
+"""The mutants, each with a seed that once detected it."""

@@ -1,7 +1,7 @@
 """Planted bugs that let one replica drift away from the others; see `tests.sim.mutants.general`.
 
 The simulator itself compares all replicas after each entry and would find these at once. Here it is made blind to
-that, so that only the broker's own comparison of states can tell.
+that, so that only the broker's own consistency check can detect it.
 """
 
 from collections.abc import Callable

@@ -88,7 +88,7 @@ def boot_epoch_is_reused(patch: Patch) -> None:
 
 
 def messages_for_an_earlier_process_are_read(patch: Patch) -> None:
-    """Nobody looks at the boot epochs of an envelope, and votes are forgotten in a restart."""
+    """The boot epochs of an envelope are ignored, and votes are forgotten in a restart."""
     original = Host.receive
 
     def receive(host: Any, envelope: Any) -> None:
@@ -100,7 +100,7 @@ def messages_for_an_earlier_process_are_read(patch: Patch) -> None:
 
 
 def vote_is_forgotten_at_restart(patch: Patch) -> None:
-    """The stored vote is not looked at."""
+    """The stored vote is ignored."""
     after(patch, core.Raft, "__init__", lambda raft, *_: setattr(raft, "voted_for", 0))
 
 
@@ -151,7 +151,7 @@ def new_leaders_append_nothing(patch: Patch) -> None:
 
 
 def older_snapshot_is_installed(patch: Patch) -> None:
-    """A saved state replaces the log whatever the log has."""
+    """A snapshot replaces the log whatever the log has."""
 
     def step(raft: Any, message: Any) -> None:
         raft.on_leader_message(message.source)
@@ -166,7 +166,7 @@ def older_snapshot_is_installed(patch: Patch) -> None:
     patch.setitem(follower.STEPS, InstallSnapshot, step)
 
 
-# -- saved states -------------------------------------------------------------------------------------------
+# -- snapshots -------------------------------------------------------------------------------------------
 
 
 def checkpoint_lacks_the_streams(patch: Patch) -> None:
@@ -289,7 +289,7 @@ def only_the_oldest_batch_is_sent_again(patch: Patch) -> None:
 
 
 def effects_run_on_replay(patch: Patch) -> None:
-    """What an earlier process of this node was told is told again to this one's clients."""
+    """Effects for an earlier process of this node are replayed to this one's clients."""
     patch.setattr(Group, "publish_effects", lambda group, effects, outcome: outcome.effects.extend(effects))
 
 
@@ -300,8 +300,8 @@ def gone_streams_stay(patch: Patch) -> None:
         patch.setattr(machine, "origin_gone", lambda _machine, _meta: [])
 
 
-def memory_batches_are_not_sent_again(patch: Patch) -> None:
-    """What was under way to another node's memory when the link lost it is never missed."""
+def transient_batches_are_not_resent(patch: Patch) -> None:
+    """What was in flight to another node's transient group when the link lost it is never missed."""
     patch.setattr(TransientLink, "resend", lambda link, now_ms: [])
 
 
@@ -322,7 +322,7 @@ def consumers_stand_in_no_order(patch: Patch) -> None:
     patch.setattr(engine, "assign", assign)
 
 
-def apply_looks_at_the_clock(patch: Patch) -> None:
+def apply_reads_the_clock(patch: Patch) -> None:
     """Whether a returned message counts as failed depends on the time at which a replica applies."""
     original = Queue.requeue
 
@@ -456,9 +456,9 @@ MUTANTS: list[tuple[Mutant, int]] = [
     (only_the_oldest_batch_is_sent_again, 2),
     (effects_run_on_replay, 1),
     (gone_streams_stay, 1),
-    (memory_batches_are_not_sent_again, 10),
+    (transient_batches_are_not_resent, 10),
     (consumers_stand_in_no_order, 1),
-    (apply_looks_at_the_clock, 2),
+    (apply_reads_the_clock, 2),
     (unknown_commands_are_passed_over, 4),
     (returned_messages_go_to_the_end, 1),
     (windows_are_passed_by_one, 3),
@@ -469,4 +469,4 @@ MUTANTS: list[tuple[Mutant, int]] = [
     (cancel_forgets_who_waits, 30),
     (connections_open_at_once, 186),
 ]
-"""Each with a seed that told once: tried first, so that a test of it is quick. 0: look from seed 1 on."""
+"""Each with a seed that once detected it: tried first, so that a test of it is quick. 0: search from seed 1 on."""

@@ -35,7 +35,7 @@ def a_node_that_is_cut_off_keeps_its_clients(patch: Patch) -> None:
     patch.setattr(Frontend, "set_cut_off", lambda frontend, is_cut_off: None)
 
 
-def a_shortage_is_kept_secret(patch: Patch) -> None:
+def a_resource_alarm_is_not_broadcast(patch: Patch) -> None:
     """Publishers of other nodes fill the disk of a node that is low on it."""
     patch.setattr(FailureDetector, "shortages", lambda links: {})
 
@@ -45,5 +45,5 @@ LIVENESS_MUTANTS = [
     (a_lease_never_lapses, 3),
     (a_leader_stays_at_a_broken_link, 11),
     (a_node_that_is_cut_off_keeps_its_clients, 4),
-    (a_shortage_is_kept_secret, 2),
+    (a_resource_alarm_is_not_broadcast, 2),
 ]

@@ -45,30 +45,33 @@ def _with_settings(patch: Patch, name: str, **changes: Any) -> None:
     patch.setattr(Queue, name, mutated)
 
 
-def letters_of_another_leader_are_dropped(patch: Patch) -> None:
-    """A new leader takes the letters that it finds for forwarded."""
+def dead_letters_of_another_leader_are_dropped(patch: Patch) -> None:
+    """A new leader takes the dead letters that it finds for forwarded."""
     original = DeadLetterForwarders.forward
     terms: dict[Any, int] = {}
     nodes: dict[Any, Any] = {}
     after(
-        patch, DeadLetterForwarders, "__init__", lambda outlets, shared: nodes.update({outlets: shared.node})
+        patch,
+        DeadLetterForwarders,
+        "__init__",
+        lambda forwarders, shared: nodes.update({forwarders: shared.node}),
     )
 
-    def forward(outlets: Any, group: int, letters: dict[int, Any]) -> None:
-        node = nodes[outlets]
+    def forward(forwarders: Any, group: int, dead_letters: dict[int, Any]) -> None:
+        node = nodes[forwarders]
         term = node.host.groups[group].raft.term if group in node.host.groups else 0
-        if terms.get((outlets, group)) != term:
-            terms[outlets, group] = term
-            for uid in letters:
-                first, letter = list(letters[uid])[-1]
+        if terms.get((forwarders, group)) != term:
+            terms[forwarders, group] = term
+            for uid in dead_letters:
+                first, letter = list(dead_letters[uid])[-1]
                 node.submit(group, commands.dead_letters_done(uid, first + letter.run[3] - 1))
-        original(outlets, group, letters)
+        original(forwarders, group, dead_letters)
 
     patch.setattr(DeadLetterForwarders, "forward", forward)
 
 
-def letters_count_as_often_as_they_come(patch: Patch) -> None:
-    """Nobody remembers which letters have come: what a new leader sends again is there twice."""
+def dead_letters_are_not_deduplicated(patch: Patch) -> None:
+    """Nobody remembers which dead letters have come: what a new leader sends again is there twice."""
     patch.setattr(DeadLetterSource, "accept", lambda source, low, first, count: [(first, first + count - 1)])
 
 
@@ -97,13 +100,13 @@ def the_newest_is_dropped(patch: Patch) -> None:
 
 
 def refused_messages_are_confirmed(patch: Patch) -> None:
-    """That a full queue has refused something is not looked at."""
+    """That a full queue has refused something is ignored."""
     original = RefusableReceipt.answered
     patch.setattr(RefusableReceipt, "answered", lambda receipt, _: original(receipt, None))
 
 
 def expired_messages_are_delivered(patch: Patch) -> None:
-    """What has expired is looked for half a second late."""
+    """Expiry is checked half a second late."""
     _expire_by_another_clock(patch, -500)
 
 
@@ -113,12 +116,12 @@ def messages_expire_early(patch: Patch) -> None:
 
 
 def _expire_by_another_clock(patch: Patch, ahead_ms: int) -> None:
-    """Dead letters still tell the right time: that of the entry."""
-    expire, bury = Queue.expire, Queue.dead_letter
+    """Dead letters still have the right time: that of the entry."""
+    expire, dead_letter = Queue.expire, Queue.dead_letter
     patch.setattr(Queue, "expire", lambda queue, now, **state: expire(queue, now + ahead_ms, **state))
 
     def mutated(queue: Any, runs: Any, reason: DeathReason, now: int) -> None:
-        bury(queue, runs, reason, now - ahead_ms if reason is DeathReason.EXPIRED else now)
+        dead_letter(queue, runs, reason, now - ahead_ms if reason is DeathReason.EXPIRED else now)
 
     patch.setattr(Queue, "dead_letter", mutated)
 
@@ -148,7 +151,7 @@ def a_new_consumer_takes_over(patch: Patch) -> None:
 
 
 def delays_are_over_twice(patch: Patch) -> None:
-    """What was released is not deleted from the saved state: after a restart it waits again."""
+    """What was released is not deleted from the snapshot: after a restart it waits again."""
     original = QueueMachine.checkpoint
 
     def checkpoint(machine: Any, *, full: bool) -> list[Any]:
@@ -173,7 +176,7 @@ def dedup_ids_are_forgotten_at_restore(patch: Patch) -> None:
     patch.setattr(DedupWindow, "read_chunk", lambda window, number, value: None)
 
 
-def dedup_ids_are_not_looked_at(patch: Patch) -> None:
+def dedup_ids_are_ignored(patch: Patch) -> None:
     """What is sent again is there twice."""
     original = publishing.admit
 
@@ -183,7 +186,7 @@ def dedup_ids_are_not_looked_at(patch: Patch) -> None:
     patch.setattr(publishing, "admit", admit)
 
 
-def what_returns_has_no_priority(patch: Patch) -> None:
+def requeued_messages_lose_their_priority(patch: Patch) -> None:
     """Messages that come back wait behind all others."""
     original = lane.attempted
 
@@ -194,7 +197,7 @@ def what_returns_has_no_priority(patch: Patch) -> None:
     patch.setattr(lane, "attempted", attempted)
 
 
-def lanes_stand_upside_down(patch: Patch) -> None:
+def lanes_are_in_reverse_order(patch: Patch) -> None:
     """The lowest priority goes first."""
     original = Queue.top
 
@@ -298,8 +301,8 @@ def settlements_do_not_wait_for_the_commit(patch: Patch) -> None:
     patch.setattr(amqp_session, "settle", settle_at_once)
 
 
-def changes_are_not_brought(patch: Patch) -> None:
-    """A queue's group hears of other arguments only from the node that changed them."""
+def argument_changes_are_not_reconciled(patch: Patch) -> None:
+    """A queue's group learns of changed arguments only from the node that changed them."""
     patch.setattr(QueueMachine, "arguments_of", lambda *_: None)
 
 
@@ -314,7 +317,7 @@ def messages_keep_their_time_to_live(patch: Patch) -> None:
     patch.setattr(reconfigure, "change", change)
 
 
-def picked_messages_stay(patch: Patch) -> None:
+def message_operations_leave_the_messages(patch: Patch) -> None:
     """What is moved or deleted is still in its queue, too."""
     original = message_ops.split
     patch.setattr(message_ops, "split", lambda run, records: ([run], original(run, records)[1]))
@@ -338,8 +341,8 @@ def consumers_stay_paused(patch: Patch) -> None:
 
 
 MUTANTS: list[tuple[Any, int]] = [
-    (letters_of_another_leader_are_dropped, 4),
-    (letters_count_as_often_as_they_come, 36),
+    (dead_letters_of_another_leader_are_dropped, 4),
+    (dead_letters_are_not_deduplicated, 36),
     (a_queue_keeps_one_too_many, 4),
     (a_full_queue_takes_one_more, 18),
     (the_newest_is_dropped, 26),
@@ -351,9 +354,9 @@ MUTANTS: list[tuple[Any, int]] = [
     (delays_are_over_twice, 42),
     (delays_are_over_early, 8),
     (dedup_ids_are_forgotten_at_restore, 20),
-    (dedup_ids_are_not_looked_at, 24),
-    (what_returns_has_no_priority, 34),
-    (lanes_stand_upside_down, 12),
+    (dedup_ids_are_ignored, 24),
+    (requeued_messages_lose_their_priority, 34),
+    (lanes_are_in_reverse_order, 12),
     (failures_are_not_counted, 20),
     (one_more_failure_is_allowed, 48),
     (timers_are_forgotten_at_restore, 14),
@@ -361,9 +364,9 @@ MUTANTS: list[tuple[Any, int]] = [
     (what_times_out_is_lost, 12),
     (commits_come_in_pieces, 10),
     (settlements_do_not_wait_for_the_commit, 22),
-    (changes_are_not_brought, 13),
+    (argument_changes_are_not_reconciled, 13),
     (messages_keep_their_time_to_live, 29),
-    (picked_messages_stay, 27),
+    (message_operations_leave_the_messages, 27),
     (moved_messages_are_forgotten, 75),
     (consumers_stay_paused, 23),
 ]

@@ -1,4 +1,4 @@
-"""Planted bugs of messages that lie ahead of consumers, and of acks that are told together."""
+"""Planted bugs in read-ahead and in the batching of acks."""
 
 from copy import deepcopy
 from typing import Any
@@ -20,10 +20,10 @@ def what_was_never_sent_is_settled(patch: Patch) -> None:
     patch.setattr(commands, "unsent", commands.settle)
 
 
-def what_is_given_back_is_sent_all_the_same(patch: Patch) -> None:
+def returned_read_ahead_is_still_delivered(patch: Patch) -> None:
     """A node keeps what it has given back, and sends it with the next ack."""
     original = ReadAheadBuffer.keep
-    patch.setattr(ReadAheadBuffer, "keep", lambda stock, count_max: original(deepcopy(stock), count_max))
+    patch.setattr(ReadAheadBuffer, "keep", lambda buffer, count_max: original(deepcopy(buffer), count_max))
 
 
 def a_rewind_takes_back_what_was_sent(patch: Patch) -> None:
@@ -32,7 +32,7 @@ def a_rewind_takes_back_what_was_sent(patch: Patch) -> None:
     patch.setattr(commands, "rewind", lambda consumer, first_id: original(consumer, first_id - 1))
 
 
-def what_comes_back_stands_at_the_end(patch: Patch) -> None:
+def returned_read_ahead_goes_to_the_tail(patch: Patch) -> None:
     """A message that was never sent goes behind those that came after it."""
 
     def undo(queue: Any, runs: Any, _now: int, *, is_marked: bool) -> None:
@@ -55,20 +55,20 @@ def basic_get_takes_a_message_twice(patch: Patch) -> None:
     patch.setattr(Getter, "take", take)
 
 
-def a_stock_sends_its_newest_first(patch: Patch) -> None:
+def read_ahead_buffer_sends_its_newest_first(patch: Patch) -> None:
     """The messages of one assignment change places. Their delivery ids stay in order."""
     original = ReadAheadBuffer.add
 
-    def add(stock: ReadAheadBuffer, slices: Any) -> None:
+    def add(buffer: ReadAheadBuffer, slices: Any) -> None:
         first_id = slices[0].first_id
         for piece in reversed(slices):
-            original(stock, [piece._replace(first_id=first_id)])
+            original(buffer, [piece._replace(first_id=first_id)])
             first_id += piece.count
 
     patch.setattr(ReadAheadBuffer, "add", add)
 
 
-def only_one_consumer_is_heard(patch: Patch) -> None:
+def only_one_consumers_acks_are_submitted(patch: Patch) -> None:
     """Of the acks that wait for each other, those of all consumers but one are forgotten."""
     original = AckBatcher.take
     patch.setattr(AckBatcher, "take", lambda settling, group: original(settling, group)[:1])
@@ -76,11 +76,11 @@ def only_one_consumer_is_heard(patch: Patch) -> None:
 
 MUTANTS = [
     (what_was_never_sent_is_settled, 3),
-    (what_is_given_back_is_sent_all_the_same, 6),
+    (returned_read_ahead_is_still_delivered, 6),
     (a_rewind_takes_back_what_was_sent, 1),
-    (what_comes_back_stands_at_the_end, 6),
+    (returned_read_ahead_goes_to_the_tail, 6),
     (basic_get_takes_a_message_twice, 5),
-    (a_stock_sends_its_newest_first, 1),
-    (only_one_consumer_is_heard, 1),
+    (read_ahead_buffer_sends_its_newest_first, 1),
+    (only_one_consumers_acks_are_submitted, 1),
 ]
 """Each with a seed that notices it."""

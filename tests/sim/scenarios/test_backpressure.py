@@ -1,4 +1,4 @@
-"""A publisher at full speed makes way on whole nodes: its consumers stay busy, and the queue stays short."""
+"""A publisher at full speed gets back-pressure on whole nodes: its consumers stay busy, and the queue stays short."""
 
 from collections import deque
 
@@ -44,12 +44,12 @@ class Publisher:
     def __init__(self, client: SimClient) -> None:
         self.client = client
         self.count = 0
-        client.on_event = self._hear
+        client.on_event = self._on_event
         client.amqp.confirm_select(1, no_wait=True)
         self._publish(WINDOW)
         client.flush()
 
-    def _hear(self, event: ClientEvent) -> None:
+    def _on_event(self, event: ClientEvent) -> None:
         assert isinstance(event, Confirmed) and event.ok
         self._publish(len(event.seqs))
 
@@ -66,13 +66,13 @@ class Worker:
         self.client = client
         self.count = 0
         self._tags: deque[int] = deque()
-        client.on_event = self._hear
+        client.on_event = self._on_event
         client.amqp.qos(1, 2)
         client.amqp.consume(1, "q")
         client.flush()
         self._work()
 
-    def _hear(self, event: ClientEvent) -> None:
+    def _on_event(self, event: ClientEvent) -> None:
         if isinstance(event, Received):
             self._tags.append(event.method.delivery_tag)  # type: ignore[union-attr]  # nothing is returned
 
@@ -115,7 +115,7 @@ def test_workers_stay_busy_while_the_publisher_waits_for_them(
     assert waiting_ms < consumer_lag.TARGET_DELAY_MS_MAX
 
 
-def test_node_may_be_a_spare_member_again_when_its_publisher_has_gone() -> None:
+def test_node_becomes_a_lazy_follower_again_when_its_publisher_has_gone() -> None:
     cluster, publisher, _ = _working(2, [1], 2)
     machines = cluster.cores[2].queues.values()
     assert any(machine.serves() for machine in machines)

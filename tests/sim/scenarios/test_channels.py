@@ -60,7 +60,7 @@ def test_commit_is_answered_though_a_leader_goes_and_is_done_once(seed: int) -> 
 
 
 def _address(cluster: SimCluster, client: SimClient) -> str:
-    """What a server on the last node is told as `reply-to` of a request."""
+    """What a server on the last node receives as `reply-to` of a request."""
     server = _opened(cluster, 3)
     server.amqp.declare(1, "requests")
     step(cluster, server)

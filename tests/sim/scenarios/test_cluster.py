@@ -58,7 +58,7 @@ def test_publish_on_one_node_consume_on_another(producer: int, consumer: int) ->
 
 
 def test_node_without_clients_knows_a_new_queue_when_the_first_one_comes() -> None:
-    """It hears of the declaration with a heartbeat; who opens a connection there before that waits for it."""
+    """It learns of the declaration with a heartbeat; who opens a connection there before that waits for it."""
     cluster = ready_cluster()
     leader = next(n for n, core in cluster.cores.items() if core.host.groups[METADATA_GROUP].leads)
     others = [node for node in cluster.cores if node != leader]
@@ -71,7 +71,7 @@ def test_node_without_clients_knows_a_new_queue_when_the_first_one_comes() -> No
     while not (isinstance(one.events[-1], Replied) and "Declare" in type(one.events[-1].method).__name__):
         cluster.world.run(until_ms=cluster.world.now_ms + 1)
     knows = [cluster.cores[node].metadata.topology.queue("/", "q") is not None for node in others]
-    assert not all(knows), "each node was told at once"
+    assert not all(knows), "every node knew it at once"
     behind = others[knows.index(False)]
     other = SimClient(cluster, behind)
     while not other.events:

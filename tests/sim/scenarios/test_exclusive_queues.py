@@ -26,7 +26,7 @@ def lone_client() -> tuple[SimCluster, SimClient]:
         (m.QueueDelete(queue="mine"), m.QueueDeleteOk(0)),
     ],
 )
-def test_exclusive_queue_ends_in_order_when_its_client_leaves_with_messages_under_way(
+def test_exclusive_queue_ends_in_order_when_its_client_leaves_with_messages_in_flight(
     leave: m.Method, answer: m.Method
 ) -> None:
     """Messages and the end of their queue come to the queue in one batch; the client gets both, in that order."""

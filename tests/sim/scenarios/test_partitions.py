@@ -44,8 +44,8 @@ def publish(cluster: SimCluster, client: SimClient, queue: str, count: int = 1, 
     for _ in range(count):
         client.amqp.publish(1, "", queue, b"x")
     step(cluster, client, ms)
-    told = sorted((seq, e.ok) for e in client.events if isinstance(e, Confirmed) for seq in e.seqs)
-    return [ok for _, ok in told]
+    confirms = sorted((seq, e.ok) for e in client.events if isinstance(e, Confirmed) for seq in e.seqs)
+    return [ok for _, ok in confirms]
 
 
 def declare(cluster: SimCluster, client: SimClient, queue: str, arguments=None, **flags) -> None:
@@ -61,7 +61,7 @@ def alarms(cluster: SimCluster, node: int) -> list[str]:
     return [alarm.name for alarm in status_of(cluster, node, {}).alarms()]
 
 
-def farewell(client: SimClient) -> list[tuple[int, str]]:
+def close_reason(client: SimClient) -> list[tuple[int, str]]:
     return [(e.reply_code, e.reply_text) for e in client.events if isinstance(e, ConnectionGone)]
 
 
@@ -80,9 +80,9 @@ def test_node_that_is_cut_off_sends_its_clients_away_and_comes_back(way):
         if way != "out":
             cluster.world.cut(other, 1)
     assert publish(cluster, client, "q", ms=3_500) == []
-    assert farewell(client) == [], "a short break costs no connection"
+    assert close_reason(client) == [], "a short break costs no connection"
     wait(cluster, 2_000)
-    assert farewell(client) == [(320, f"CONNECTION_FORCED - {CUT_OFF}")]
+    assert close_reason(client) == [(320, f"CONNECTION_FORCED - {CUT_OFF}")]
     assert status_of(cluster, 1, {}).unready_reason() == "has no majority: it does not reach n2, n3"
     assert alarms(cluster, 1) == ["no_majority"]
     assert [status_of(cluster, node, {}).unready_reason() for node in (2, 3)] == [None, None]
@@ -169,7 +169,7 @@ def test_end_of_a_broken_link_that_leads_for_a_moment_ends_no_session_of_the_oth
     cluster.cores[3].host.balancer.transfer_leadership()
     wait(cluster, 6_000)
     assert leaders(cluster) == {3}
-    assert [farewell(client) for client in clients] == [[], []]
+    assert [close_reason(client) for client in clients] == [[], []]
 
 
 def test_node_that_dies_in_silence_is_no_partition():
@@ -187,7 +187,7 @@ def test_node_that_reaches_a_majority_but_no_voter_of_a_shard_sends_its_clients_
     client = client_of(cluster, 1)
     cut(cluster, (1, 2), (1, 3), (1, 4))
     wait(cluster, 12_000)
-    assert [code for code, _ in farewell(client)] == [320]
+    assert [code for code, _ in close_reason(client)] == [320]
     cut_off = [n for n, core in cluster.cores.items() if core.host.availability.readiness.is_cut_off]
     assert cut_off == [1]
 
@@ -354,7 +354,7 @@ def test_returning_node_does_not_deliver_what_others_have_delivered(away, takes)
     world.resume(3)
     wait(cluster, 3_000)
     assert flags(slow) == []
-    assert [code for code, _ in farewell(slow)] == [320]
+    assert [code for code, _ in close_reason(slow)] == [320]
 
 
 def test_ack_that_is_read_first_after_a_pause_lets_no_message_ahead_go_out():
@@ -379,4 +379,4 @@ def test_ack_that_is_read_first_after_a_pause_lets_no_message_ahead_go_out():
     world.resume(3)
     wait(cluster, 3_000)
     assert len(flags(slow)) == count
-    assert [code for code, _ in farewell(slow)] == [320]
+    assert [code for code, _ in close_reason(slow)] == [320]
