@@ -52,9 +52,10 @@ class SlowConsumer(Consumer):
     """Holds messages for too long now and then.
 
     An ack counts unless the broker has taken the message before, of which a client is told too late, or, once it has
-    cancelled its consumer, never. So what it settled with a consumer is uncertain when the consumer ends with the answer
-    to `sync` outstanding, except where the time of the group shows that nothing can have been taken by then. What is uncertain may come again, and need not. All else is exact: what it holds of a consumer that has ended it does not
-    settle, and that must come again.
+    cancelled its consumer, never. So what it settled with a consumer is uncertain when the consumer ends with the
+    answer to `sync` outstanding, except where the time of the group shows that nothing can have been taken by then.
+    What is uncertain may come again, and need not. All else is exact: what it holds of a consumer that has ended it
+    does not settle, and that must come again.
     """
 
     def __init__(self, feature: Timeouts, name: str) -> None:
