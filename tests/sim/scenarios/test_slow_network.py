@@ -36,14 +36,14 @@ def test_worker_stays_busy_behind_a_slow_network(work_at: int, round_trip_ms: in
 
 def test_read_ahead_is_used_up_before_it_is_stale_after_a_long_round_trip() -> None:
     """A round can take many seconds, for example while the group has no leader."""
-    count = read_ahead.AckRate(0).ahead(500, 500 * JOB_MS, round_ms=10_000)
+    count = read_ahead.AckRate(0).target_depth(500, 500 * JOB_MS, round_ms=10_000)
     assert read_ahead.READ_AHEAD_MS_MAX <= count * JOB_MS < read_ahead.AGE_MS_MAX
 
 
 def test_read_ahead_shrinks_when_the_network_is_fast_again() -> None:
     cluster, worker = _working(2, 40)
     (consumer,) = cluster.cores[2].frontend._context.consumers.by_id.values()
-    usual_count = read_ahead.READ_AHEAD_MS_MIN // JOB_MS + 2 * read_ahead.SPARE
+    usual_count = read_ahead.READ_AHEAD_MS_MIN // JOB_MS + 2 * read_ahead.EXTRA_COUNT
     assert consumer._depth > usual_count
     set_delay(cluster, 1)
     assert _busy_ms(cluster, worker) == MEASURED_MS
