@@ -1,4 +1,4 @@
-"""The checksum of all that the store keeps: 32 bits of XXH3, several times cheaper than CRC-32 (ADR 18)."""
+"""The checksum of everything in the store: 32 bits of XXH3, several times cheaper than CRC-32 (ADR 18)."""
 
 import zlib
 
@@ -18,7 +18,7 @@ def checksum(*parts: Buffer) -> int:
 
 
 def matches(value: int, *parts: Buffer) -> bool:
-    """Whether a stored checksum is that of the parts. Rows of format 4 and below have a CRC-32, which counts, too."""
+    """Verify a stored checksum. Rows of format 4 and below have a CRC-32, which is accepted too."""
     return value == checksum(*parts) or value == _crc32(*parts)
 
 

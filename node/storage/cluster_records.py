@@ -1,40 +1,39 @@
-"""What a store knows about its cluster, and about the stores of the other nodes."""
+"""Rows of the meta table about the cluster: its bootstrap record, and the high-water marks of the peers' stores."""
 
 from collections.abc import Mapping
 
 from cluster.membership.bootstrap import BootstrapRecord
 from node.storage.environment import Environment
 
-_FOUNDING = b"founding"
-_MARKS = b"marks"
+_BOOTSTRAP_KEY = b"founding"
+_MARKS_KEY = b"marks"
 
 
 class ClusterRecords:
-    """Writes are durable on return. They are few: at the start, at the end, and now and then on a thread."""
+    """Writes are synchronous and durable on return. They are rare: at start, at stop, and periodically on a thread."""
 
     def __init__(self, environment: Environment) -> None:
-        """Read the founding. Raises DamagedStore."""
+        """Raises DamagedStore."""
         self._meta = environment.meta
         self.bootstrap_record: BootstrapRecord | None = None
-        noted = self._meta.get(_FOUNDING)
-        if noted is not None:
-            cluster, *stores = noted.split("\n")
+        stored = self._meta.get(_BOOTSTRAP_KEY)
+        if stored is not None:
+            cluster, *stores = stored.split("\n")
             self.bootstrap_record = BootstrapRecord(cluster, tuple(stores))
         elif environment.groups():
-            # This store is of a version that did not note the founding. All members then have such stores, and find the
-            # same here.
+            # Written by a release without bootstrap records. So are all members' stores, and all derive this record.
             self.bootstrap_record = BootstrapRecord(self._meta.need(b"cluster"), ())
 
-    def set_bootstrap_record(self, founding: BootstrapRecord) -> None:
+    def set_bootstrap_record(self, record: BootstrapRecord) -> None:
         """This store belongs to the cluster from now on."""
-        self._meta.put({_FOUNDING: "\n".join((founding.cluster, *founding.stores))})
-        self.bootstrap_record = founding
+        self._meta.put({_BOOTSTRAP_KEY: "\n".join((record.cluster, *record.stores))})
+        self.bootstrap_record = record
 
     def marks(self) -> dict[int, int]:
-        """The highest mark of each other node's store that this node remembers. Raises DamagedStore."""
-        noted = (self._meta.get(_MARKS) or "").split()
-        return {int(node): int(mark) for node, _, mark in (each.partition(":") for each in noted)}
+        """The last high-water mark seen of each peer's store, by node id. Raises DamagedStore."""
+        stored = (self._meta.get(_MARKS_KEY) or "").split()
+        return {int(node): int(mark) for node, _, mark in (each.partition(":") for each in stored)}
 
     def remember(self, marks: Mapping[int, int]) -> None:
-        """Remember the marks of the other nodes' stores."""
-        self._meta.put({_MARKS: " ".join(f"{node}:{mark}" for node, mark in marks.items())})
+        """Persist the high-water marks of the peers' stores."""
+        self._meta.put({_MARKS_KEY: " ".join(f"{node}:{mark}" for node, mark in marks.items())})

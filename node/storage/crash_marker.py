@@ -1,8 +1,8 @@
-"""Remembers that a process ended by a signal while it used its store.
+"""Records that a process crashed while it used its store.
 
-LMDB does not check its pages. So a damaged page can end the process by SIGSEGV or SIGBUS, before anybody can say why.
-Python then writes the line of code that was running into a file of the data directory, and the next start reads this
-file. Only lines of this package count. Nothing is written if somebody ends the process from outside, even by SIGKILL.
+LMDB does not check its pages, so a damaged page can kill the process by SIGSEGV or SIGBUS before anything is logged.
+`faulthandler` then writes the traceback into the data directory, and the next start reads it. Only crashes inside
+this package count. A signal from outside, even SIGKILL, writes nothing.
 """
 
 import faulthandler
@@ -23,36 +23,32 @@ _FAULT = re.compile(r'Fatal Python error: (.+)\n\n.+\n  File "(.+)", line (\d+)'
 class CrashMarker:
     """The file `faults` of a data directory, while the directory is open.
 
-    Args:
-        path: the directory.
-
     Raises:
-        DamagedStore: the store has ended its process twice since it was last closed in good order.
+        DamagedStore: the store has crashed its process twice since its last clean close.
     """
 
     def __init__(self, path: Path) -> None:
         self._path = path / FAULTS
         text = self._path.read_text(errors="replace") if self._path.exists() else ""
-        here = Path(__file__).parent
-        found = [fault for fault in _FAULT.findall(text) if Path(fault[1]).parent == here]
-        if found:
-            signal, file, line = found[-1]
+        package = Path(__file__).parent
+        crashes = [fault for fault in _FAULT.findall(text) if Path(fault[1]).parent == package]
+        if crashes:
+            signal, file, line = crashes[-1]
             what = f"the process that used it ended by a signal ({signal} in {Path(file).name}, line {line})"
-            if len(found) >= FAULTS_MAX:
-                raise damaged(path, f"{what}, {len(found)} times")
+            if len(crashes) >= FAULTS_MAX:
+                raise damaged(path, f"{what}, {len(crashes)} times")
             _logger.warning("data directory %s may be damaged: %s", path, what)
         self._file = self._path.open("a")
-        self._is_ours = not faulthandler.is_enabled()
-        if self._is_ours:
+        self._owns_handler = not faulthandler.is_enabled()
+        if self._owns_handler:
             faulthandler.enable(self._file, all_threads=False)
 
     def clear(self) -> None:
-        """Forget earlier faults, because this process used the store without harm."""
+        """Drop earlier crashes, because this process used the store without harm."""
         self._file.truncate(0)
 
     def close(self) -> None:
-        """Stop watching for faults."""
-        if self._is_ours:
+        if self._owns_handler:
             faulthandler.disable()
         self._file.close()
         if not self._path.stat().st_size:

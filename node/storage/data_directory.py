@@ -1,8 +1,8 @@
-"""What a node claims before it serves: its data directory, with one clear line where it cannot.
+"""Locks a node's data directory and checks its identity, or fails with one clear line.
 
-The directory holds `warren.lock` (locked while a process uses it), `warren.pid` and `identity.json`, which
-says to which node of which cluster the data belongs. That file outlives the store: by it a node knows that it has been
-a member. A directory that has an identity can be claimed on a full disk. A shell; it knows neither AMQP nor Raft.
+The directory holds `warren.lock` (locked while a process uses it), `warren.pid` and `identity.json`, which names the
+node and cluster that own the data. That file outlives the store: it proves that the node has been a member. A
+directory that has an identity can be claimed on a full disk.
 """
 
 import contextlib
@@ -33,10 +33,11 @@ class StartupError(Exception):
 
 @dataclass(slots=True, frozen=True)
 class DirectoryIdentity:
-    """Whose data a directory holds. Fixed when the cluster is founded.
+    """Whose data a directory holds. Fixed at the cluster's bootstrap.
 
     Args:
-        cluster_id: drawn at the founding. Empty until the node has found its cluster, and in files of older releases.
+        cluster_id: random, from the bootstrap. Empty until the node has joined its cluster, and in files of older
+            releases.
     """
 
     cluster_name: str
@@ -49,14 +50,13 @@ class DirectoryIdentity:
 
     @classmethod
     def of(cls, config: Config) -> Self:
-        """Name the node that the settings describe."""
         names = [peer.name for peer in config.members]
         return cls(config.cluster_name, config.name, names, config.shards, config.replicas)
 
 
 @dataclass(slots=True, frozen=True)
 class DirectoryHistory:
-    """What a data directory says of its node, beside the store.
+    """What the data directory knows about its node's past, apart from the store.
 
     Args:
         member_of: see `cluster.membership.bootstrap.decide`.
@@ -70,10 +70,9 @@ class DirectoryHistory:
 
 
 class DataDirectory:
-    """A data directory that this process owns. Keep it until the store is closed."""
+    """A data directory that this process owns. Get it from `claim`; close it after the store."""
 
     def __init__(self, path: Path, lock: int, identity: DirectoryIdentity) -> None:
-        """Hold an open lock; use `claim`."""
         self.path = path
         self.identity = identity
         self._lock = lock
@@ -87,7 +86,7 @@ class DataDirectory:
         """From now on the directory belongs to this node of this cluster.
 
         Raises:
-            StartupError: the disk refuses. If it is only full, an older file will do until the next start.
+            StartupError: the write failed. If the disk is only full, an older file will do until the next start.
         """
         self.identity = replace(self.identity, cluster_id=cluster_id)
         try:
@@ -97,7 +96,7 @@ class DataDirectory:
                 raise StartupError(f"data directory {self.path}: {describe(error)}") from error
 
     def close(self) -> None:
-        """Give the directory back: the pid file goes, the data stays."""
+        """Release the lock and remove the pid file."""
         (self.path / "warren.pid").unlink(missing_ok=True)
         os.close(self._lock)
 
@@ -111,7 +110,7 @@ def claim(config: Config) -> DataDirectory:
     path = config.data
     lock = lock_directory(path)
     try:
-        identity = _checked(path, DirectoryIdentity.of(config))
+        identity = _verify_identity(path, DirectoryIdentity.of(config))
         write_pid(path, is_needed=not (path / IDENTITY).exists())
         _check_disk(path, config.disk_free_bytes_min)
     except OSError as error:
@@ -162,7 +161,7 @@ def _check_disk(path: Path, free_bytes_min: int) -> None:
     size_bytes = disk.f_blocks * disk.f_frsize
     if free_bytes_min > size_bytes:
         logger.warning(
-            "disk_free_bytes_min is %d MiB, but the whole disk of %s has %d MiB: "
+            "disk_free_bytes_min is %d MiB, but the entire disk of %s has %d MiB: "
             "set it lower, otherwise publishers wait for ever",
             free_bytes_min >> 20,
             path,
@@ -170,46 +169,46 @@ def _check_disk(path: Path, free_bytes_min: int) -> None:
         )
 
 
-def _checked(path: Path, wanted: DirectoryIdentity) -> DirectoryIdentity:
-    """The wanted identity, compared with the stored one, and with the members that the cluster really has."""
+def _verify_identity(path: Path, expected: DirectoryIdentity) -> DirectoryIdentity:
+    """Verify the configured identity against the stored one. Returns it with the cluster's real members."""
     stored = _stored_identity(path)
     if stored is None:
-        return wanted
-    if (stored.cluster_name, stored.name) != (wanted.cluster_name, wanted.name):
+        return expected
+    if (stored.cluster_name, stored.name) != (expected.cluster_name, expected.name):
         raise StartupError(
             f"data directory {path} belongs to node {stored.name!r} of cluster {stored.cluster_name!r}, "
-            f"not to node {wanted.name!r} of cluster {wanted.cluster_name!r}: "
+            f"not to node {expected.name!r} of cluster {expected.cluster_name!r}: "
             "correct the setting data, name or cluster_name"
         )
-    if set(stored.nodes) < set(wanted.nodes):
-        # A cluster whose configuration names more nodes goes on with those that it has: its data must not be missing.
-        wanted = replace(wanted, nodes=stored.nodes)
-    wanted = replace(wanted, cluster_id=stored.cluster_id)
-    for key, value in asdict(wanted).items():
+    if set(stored.nodes) < set(expected.nodes):
+        # A cluster whose configuration names more nodes continues with those that it has: its data must not be missing.
+        expected = replace(expected, nodes=stored.nodes)
+    expected = replace(expected, cluster_id=stored.cluster_id)
+    for key, value in asdict(expected).items():
         if getattr(stored, key) != value:
             raise StartupError(
-                f"data directory {path} was made with {key} = {getattr(stored, key)}, "
+                f"data directory {path} was created with {key} = {getattr(stored, key)}, "
                 f"but the configuration says {value}: set it back, because {key} cannot change"
             )
-    return wanted
+    return expected
 
 
 def _stored_identity(path: Path) -> DirectoryIdentity | None:
-    """What the directory says of itself; None if it is new, or if that file is damaged: the store knows it too."""
+    """None if the directory is new, or if the file is damaged: the store has the identity too."""
     file = path / IDENTITY
     if file.exists():
         with contextlib.suppress(ValueError, TypeError, KeyError):
-            return _parsed(file)
+            return _read_identity(file)
     own = ("warren.", "lost+found", ".", "store", IDENTITY)
-    strangers = [entry for entry in sorted(os.listdir(path)) if not entry.startswith(own)]
-    if strangers:
+    foreign_files = [entry for entry in sorted(os.listdir(path)) if not entry.startswith(own)]
+    if foreign_files:
         raise StartupError(
-            f"data directory {path} holds other files ({strangers[0]}): choose an empty directory"
+            f"data directory {path} holds other files ({foreign_files[0]}): choose an empty directory"
         )
     return None
 
 
-def _parsed(file: Path) -> DirectoryIdentity:
+def _read_identity(file: Path) -> DirectoryIdentity:
     """Read an identity. A later release may add fields within a format."""
     stored = json.loads(file.read_bytes())
     if stored["format"] != FORMAT:
@@ -232,21 +231,20 @@ def has_data(path: Path) -> bool:
 
 
 def stored_cluster_id(path: Path) -> str:
-    """Identity of the cluster to which a data directory belongs; empty if the directory does not say it."""
+    """Identity of the cluster to which a data directory belongs; empty if it is not recorded."""
     with contextlib.suppress(OSError, ValueError, TypeError, KeyError):
-        return _parsed(path / IDENTITY).cluster_id
+        return _read_identity(path / IDENTITY).cluster_id
     return ""
 
 
 def read_pid(path: Path) -> int | None:
-    """Read the process id in `warren.pid`, or None."""
     with contextlib.suppress(OSError, ValueError):
         return int((path / "warren.pid").read_text())
     return None
 
 
 def is_running(path: Path) -> bool:
-    """Tell whether a process holds the data directory."""
+    """Whether a process holds the lock of the data directory."""
     try:
         lock = os.open(path / "warren.lock", os.O_RDWR | os.O_CLOEXEC)
     except OSError:
@@ -261,7 +259,7 @@ def is_running(path: Path) -> bool:
 
 
 def write_file(file: Path, text: str, *, mode: int = 0o666) -> None:
-    """Replace a small file by `text`, wholly or not at all, and make it durable.
+    """Replace a small file by `text`, atomically and durably.
 
     A file that has this text already is left alone, so that this needs no free space.
 
@@ -269,19 +267,19 @@ def write_file(file: Path, text: str, *, mode: int = 0o666) -> None:
     """
     if file.is_file() and file.read_bytes() == text.encode():
         return
-    spare = file.with_name(f"{file.name}.new")
-    spare.unlink(missing_ok=True)  # one that is left over has the mode of its time
-    made = os.open(spare, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, mode)
-    with open(made, "w", encoding="utf-8") as stream:
+    temporary = file.with_name(f"{file.name}.new")
+    temporary.unlink(missing_ok=True)  # a leftover would keep its old mode
+    fd = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, mode)
+    with open(fd, "w", encoding="utf-8") as stream:
         stream.write(text)
         stream.flush()
         os.fsync(stream.fileno())
-    spare.replace(file)
+    temporary.replace(file)
     sync_directory(file.parent)
 
 
 def describe(error: OSError) -> str:
-    """Say in a user's words what went wrong."""
+    """The error in a user's words."""
     words = {
         errno.EADDRINUSE: "the port is in use",
         errno.EADDRNOTAVAIL: "this machine has no such address",

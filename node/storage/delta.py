@@ -1,7 +1,7 @@
-"""What LMDB lacks, merged: the state after a segment of the journal, and not each step to it.
+"""The net effect of each WAL segment that is not flushed yet: the state after it, and not each step to it.
 
-Only the last hard state, the last position and the last version of each row of the saved state count. Entries that were
-trimmed meanwhile are not written at all. There is no IO here: an entry is only a spot in the journal.
+Only the last hard state, the last position and the last version of each snapshot row count. Entries that were
+trimmed meanwhile are never written to LMDB. There is no IO here: an entry is only its location in the journal.
 """
 
 from collections import deque
@@ -18,15 +18,15 @@ class GroupDelta:
     """Changes of one group. The order of the fields is the order of the changes.
 
     Args:
-        cut: log rows from this index on are deleted.
-        replaces_rows: all rows of the saved state are deleted first.
+        truncate_from: log rows from this index on are deleted.
+        replaces_rows: all rows of the snapshot are deleted first.
         entries: new log rows, by index. There may be gaps where entries were trimmed.
         trims: rows to delete from the log and from beside it, if they are there.
-        left_out: trimmed rows that never came into the log in LMDB. They may still have to be deleted beside it.
+        skipped: trimmed rows that never came into the log in LMDB. They may still have to be deleted beside it.
         live_rows: entries to keep beside the log.
     """
 
-    cut: int | None = None
+    truncate_from: int | None = None
     replaces_rows: bool = False
     entries: dict[int, RowLocation] = field(default_factory=dict)
     hard_state: HardState | None = None
@@ -34,7 +34,7 @@ class GroupDelta:
     rows: dict[bytes, bytes | None] = field(default_factory=dict)
     compacted: tuple[int, int] | None = None  # index, term
     trims: list[int] = field(default_factory=list)
-    left_out: list[int] = field(default_factory=list)
+    skipped: list[int] = field(default_factory=list)
     live_rows: dict[int, RowLocation] = field(default_factory=dict)
 
     def add(self, journaled: Journaled) -> None:
@@ -43,9 +43,9 @@ class GroupDelta:
         if write.install is not None:
             self._install(write, write.install)
         if write.truncate_from is not None:
-            self._cut(write.truncate_from)
-        for spot in journaled.entries:
-            self.entries[spot.index] = spot
+            self._truncate(write.truncate_from)
+        for location in journaled.entries:
+            self.entries[location.index] = location
         if write.hard_state is not None:
             self.hard_state = write.hard_state
         if write.checkpoint is not None:
@@ -53,10 +53,10 @@ class GroupDelta:
             self.rows.update(write.checkpoint_rows)
         if write.compact_to is not None:
             self.compacted = write.compact_to, write.compact_term
-        for spot in journaled.live_rows:
-            self.live_rows[spot.index] = spot
+        for location in journaled.live_rows:
+            self.live_rows[location.index] = location
 
-    def leave_out(self, trims: Iterable[int]) -> set[int]:
+    def skip_trimmed(self, trims: Iterable[int]) -> set[int]:
         """Drop entries that a later write trims. Returns those that were to come into the log."""
         for index in trims:
             self.live_rows.pop(index, None)
@@ -64,13 +64,13 @@ class GroupDelta:
 
     def _install(self, write: GroupWrite, meta: SnapshotMeta) -> None:
         # Applied rows stay. They are the same on all members, so the live ones among them were not sent again.
-        self._cut(min(write.install_applied, meta.index) + 1)
+        self._truncate(min(write.install_applied, meta.index) + 1)
         self.replaces_rows, self.rows = True, dict(write.install_rows)
         self.snapshot = meta
         self.compacted = meta.index, meta.term
 
-    def _cut(self, start: int) -> None:
-        self.cut = start if self.cut is None else min(self.cut, start)
+    def _truncate(self, start: int) -> None:
+        self.truncate_from = start if self.truncate_from is None else min(self.truncate_from, start)
         for index in [index for index in self.entries if index >= start]:
             del self.entries[index]
 
@@ -80,7 +80,6 @@ class Delta:
     """Changes in one segment of the journal.
 
     Args:
-        segment: which segment.
         sequence: sequence of the last record in the segment.
         writes: how many writes of groups are in the segment.
         groups: changes by group.
@@ -93,7 +92,7 @@ class Delta:
 
 
 class UnflushedDeltas:
-    """Deltas of the segments that LMDB lacks, oldest first."""
+    """One delta for each segment that is not flushed yet, oldest first."""
 
     def __init__(self) -> None:
         self._deltas: deque[Delta] = deque()
@@ -126,11 +125,11 @@ class UnflushedDeltas:
         return self._deltas.popleft()
 
     def put_back(self, delta: Delta) -> None:
-        """The delta that was taken last could not be folded yet. Later trims make it smaller again."""
+        """The delta that was taken last could not be flushed yet. Later trims make it smaller again."""
         for later in self._deltas:
             for group, changes in later.groups.items():
                 if group in delta.groups:
-                    delta.groups[group].leave_out(changes.trims)
+                    delta.groups[group].skip_trimmed(changes.trims)
         self._deltas.appendleft(delta)
 
     def trims(self) -> list[tuple[int, int]]:
@@ -143,10 +142,10 @@ class UnflushedDeltas:
         ]
 
     def _trim(self, newest: GroupDelta, group: int, trims: Sequence[int]) -> None:
-        left_out: set[int] = set()
+        skipped: set[int] = set()
         for delta in self._deltas:
             if group in delta.groups:
-                left_out |= delta.groups[group].leave_out(trims)
-        # LMDB may have an older row with this index. A cut that is not folded yet deletes that row.
-        newest.left_out += sorted(left_out)
-        newest.trims += [index for index in trims if index not in left_out]
+                skipped |= delta.groups[group].skip_trimmed(trims)
+        # LMDB may have an older row with this index. A truncation that is not flushed yet deletes that row.
+        newest.skipped += sorted(skipped)
+        newest.trims += [index for index in trims if index not in skipped]

@@ -1,4 +1,4 @@
-"""Carries the content of the journal into LMDB: at the start, and on the folder's thread, but never in the loop."""
+"""Writes deltas of the WAL into LMDB: during recovery, and on the flusher's thread, but never on the event loop."""
 
 from collections import deque
 from collections.abc import Callable, Iterable
@@ -14,7 +14,7 @@ TRIMS_MAX = 512
 """Rows deleted in one transaction; the others wait for the next one. LMDB lists the pages that a transaction has freed.
 It becomes slow when such a list needs thousands of contiguous pages."""
 TRANSACTION_BYTES_MAX = 1 << 20
-"""LMDB flushes a transaction at its end, and meanwhile an append to the journal waits at the disk. With 8 MiB it waited
+"""LMDB syncs a transaction at its end, and meanwhile an append to the journal waits at the disk. With 8 MiB it waited
 5 to 7 ms, on a disk that writes 1 GiB a second."""
 
 
@@ -32,21 +32,21 @@ class FlushTarget(Protocol):
         """Handle of the log table of a group."""
 
     def put_flushing(self, txn: Any) -> None:
-        """Note in a transaction that LMDB then has a part of the records after the last folded one."""
+        """Record in a transaction that a flush is incomplete."""
 
     def put_flushed(self, txn: Any, sequence: int) -> None:
-        """Note in a transaction that LMDB then has all records of the journal up to this one."""
+        """Record in a transaction that the WAL is flushed up to this sequence."""
 
 
 class DeltaWriter:
-    """Makes rows of the parts of a delta, and remembers the trims that are still to be done."""
+    """Turns deltas into LMDB rows, and queues the trims that exceed one transaction's share."""
 
     def __init__(self, environment: FlushTarget, read: Callable[[RowLocation], Buffer]) -> None:
-        """Args: read: returns the row at a spot of the journal."""
+        """Args: read: returns the row at a location of the journal."""
         self._environment = environment
         self._txn: Any = None
         self._bytes = 0  # bytes in the transaction
-        self._is_anew = False  # LMDB has a part of the delta already
+        self._is_retry = False  # LMDB has a part of the delta already
         self._read = read
         self._tables = environment.tables
         # (whether the row is beside the log, group, index).
@@ -54,23 +54,22 @@ class DeltaWriter:
 
     @property
     def has_trims(self) -> bool:
-        """Whether rows still wait to be deleted."""
         return bool(self._trims)
 
-    def flush_all(self, unfolded: UnflushedDeltas) -> None:
-        """Carry all deltas into LMDB, and do all trims."""
-        self.trim_ahead(unfolded.trims())
-        while unfolded or self.has_trims:
-            self.flush(unfolded.take() if unfolded else None)
+    def flush_all(self, unflushed: UnflushedDeltas) -> None:
+        """Flush all deltas into LMDB, and do all trims."""
+        self.trim_early(unflushed.trims())
+        while unflushed or self.has_trims:
+            self.flush(unflushed.take() if unflushed else None)
 
-    def trim_ahead(self, trims: Iterable[tuple[int, int]]) -> None:
+    def trim_early(self, trims: Iterable[tuple[int, int]]) -> None:
         """Delete rows, by (group, index), before the deltas that trim them: earlier deltas may need their space.
 
         The records of these trims are durable, so no start needs the rows any more.
         """
-        ahead = ((live, group, index) for group, index in trims for live in (False, True))
+        early = ((live, group, index) for group, index in trims for live in (False, True))
         self._trims = deque(
-            dict.fromkeys((*self._trims, *ahead))
+            dict.fromkeys((*self._trims, *early))
         )  # an attempt that failed has left the same ones
         if not self._trims:
             return
@@ -81,21 +80,21 @@ class DeltaWriter:
             self._environment.put_flushing(txn)
 
     def flush(self, delta: Delta | None) -> None:
-        """Carry a delta into LMDB, if there is one, and do a limited number of trims.
+        """Flush a delta into LMDB, if there is one, and do a limited number of trims.
 
-        The delta takes several small transactions. The last one notes the delta's sequence. If the process ends before
-        that, the journal still has everything, and the next start carries all of it again, over the rows that are there
-        already. If the process ends before a trim is done, the group finds the row again when it starts.
+        The delta takes several small transactions. The last one records the delta's sequence. If the process ends
+        before that, the journal still has everything, and recovery flushes all of it again, over the rows that are
+        there already. If the process ends before a trim is done, the group finds the row again when it starts.
 
-        After an error the same delta may be carried again.
+        After an error the same delta may be flushed again.
         """
-        self._is_anew, self._bytes = self._environment.is_flushing, 0
+        self._is_retry, self._bytes = self._environment.is_flushing, 0
         waiting = len(self._trims)
         self._txn = self._environment.lmdb.begin(write=True)
         try:
             if delta is not None:
                 for group, changes in delta.groups.items():
-                    self._carry_group(group, changes)
+                    self._write_group(group, changes)
                 self._environment.put_flushed(self._txn, delta.sequence)
             for live, group, index in islice(self._trims, TRIMS_MAX):
                 table = self._tables[b"live"] if live else self._environment.log(group)
@@ -109,8 +108,8 @@ class DeltaWriter:
         for _ in range(min(TRIMS_MAX, len(self._trims))):
             self._trims.popleft()
 
-    def _weigh(self, size: int) -> None:
-        """Count bytes that were put into the transaction. If there are enough, end it and begin the next one."""
+    def _count_bytes(self, size: int) -> None:
+        """Count bytes that were put. At `TRANSACTION_BYTES_MAX`, commit and begin the next transaction."""
         self._bytes += size
         if self._bytes >= TRANSACTION_BYTES_MAX:
             self._environment.put_flushing(self._txn)
@@ -118,17 +117,17 @@ class DeltaWriter:
             self._txn = self._environment.lmdb.begin(write=True)
             self._bytes = 0
 
-    def _carry_group(self, group: int, changes: GroupDelta) -> None:
+    def _write_group(self, group: int, changes: GroupDelta) -> None:
         log = self._environment.log(group)
-        if changes.cut is not None:
-            _delete_from(self._txn, log, changes.cut)
-        if self._is_anew and changes.entries:
+        if changes.truncate_from is not None:
+            _delete_from(self._txn, log, changes.truncate_from)
+        if self._is_retry and changes.entries:
             _delete_from(self._txn, log, min(changes.entries))
         if changes.replaces_rows:
             self._delete_rows(group)
-        for index, spot in changes.entries.items():
-            _put_log_entry(self._txn, log, group, index, self._read(spot))
-            self._weigh(spot.length)
+        for index, location in changes.entries.items():
+            _put_log_entry(self._txn, log, group, index, self._read(location))
+            self._count_bytes(location.length)
         if changes.hard_state is not None:
             self._put_group(group, schema.HARD, schema.encode_hard_state(group, changes.hard_state))
         if changes.snapshot is not None:
@@ -137,15 +136,15 @@ class DeltaWriter:
             self._delete_row(group, key)
             if value is not None:
                 self._put_row(group, key, value)
-                self._weigh(len(value))
+                self._count_bytes(len(value))
         if changes.compacted is not None:
             self._put_group(group, schema.COMPACTED, schema.encode_compacted(group, *changes.compacted))
         self._trims.extend((False, group, index) for index in changes.trims)
         if self._txn.stat(self._tables[b"live"])["entries"]:
-            self._trims.extend((True, group, index) for index in (*changes.trims, *changes.left_out))
-        for index, spot in changes.live_rows.items():
-            self._put_live_entry(group, index, self._read(spot))
-            self._weigh(spot.length)
+            self._trims.extend((True, group, index) for index in (*changes.trims, *changes.skipped))
+        for index, location in changes.live_rows.items():
+            self._put_live_entry(group, index, self._read(location))
+            self._count_bytes(location.length)
 
     def _put_group(self, group: int, kind: int, row: bytes) -> None:
         self._txn.put(schema.group_key(group, kind), row, db=self._tables[b"groups"])
@@ -157,7 +156,7 @@ class DeltaWriter:
             self._txn.put(schema.live_key(group, index, number), piece, db=live)
 
     def _delete_entry(self, table: Any, group: int, index: int, *, live: bool) -> None:
-        # Piece by piece until there is none, because a damaged row may tell a wrong length.
+        # Piece by piece until there is none, because a damaged row may have a wrong length.
         piece = 0
         while self._txn.delete(
             schema.live_key(group, index, piece) if live else schema.log_key(index, piece), db=table
@@ -181,9 +180,9 @@ class DeltaWriter:
         prefix = schema.group_prefix(group)
         for name in (b"rows", b"row_pieces"):
             with self._txn.cursor(self._tables[name]) as cursor:
-                found = cursor.set_range(prefix)
-                while found and cursor.key().startswith(prefix):
-                    found = cursor.delete()
+                more = cursor.set_range(prefix)
+                while more and cursor.key().startswith(prefix):
+                    more = cursor.delete()
 
 
 def _put_log_entry(txn: Any, log: Any, group: int, index: int, row: Buffer) -> None:
@@ -196,6 +195,6 @@ def _put_log_entry(txn: Any, log: Any, group: int, index: int, row: Buffer) -> N
 
 def _delete_from(txn: Any, log: Any, index: int) -> None:
     with txn.cursor(log) as cursor:
-        found = cursor.set_range(schema.log_key(index))
-        while found:
-            found = cursor.delete()
+        more = cursor.set_range(schema.log_key(index))
+        while more:
+            more = cursor.delete()

@@ -1,7 +1,7 @@
 """How much more a store can take, and the reserve that keeps it working when its disk is full (ADR 47).
 
 The reserve is disk space that is allocated behind the end of LMDB's file. LMDB grows into it, and no other program can
-take it. The files of the journal are allocated, too. So on a disk without a free byte a node can still start, carry its
+take it. The files of the journal are allocated, too. So on a disk without a free byte a node can still start, flush its
 journal into LMDB, and store acks and purges.
 """
 
@@ -15,7 +15,7 @@ from node.storage.errors import DiskFull
 from node.storage.journal.journal import SEGMENTS
 
 RESERVE_SEGMENTS = SEGMENTS + 6
-"""Size of the reserve, 128 MiB: the whole journal, and what is written until somebody has made space."""
+"""Size of the reserve, 128 MiB: the whole journal, and what is written until space is freed."""
 LEFT_BYTES = 4 << 20
 """The reserve leaves this much of the disk to small files and to the log."""
 SMALL_FILES_BYTES = 1 << 20
@@ -38,7 +38,7 @@ class DiskSpace:
 
     Attributes:
         low_bytes: with less free space, publishers must wait, whatever the configuration allows.
-        stalled: the writers that wait for space, because the disk has refused them.
+        stalled: the writers that wait for space, because the disk is full.
     """
 
     def __init__(
@@ -54,7 +54,7 @@ class DiskSpace:
         self._lmdb = environment
         self._reserve_bytes = RESERVE_SEGMENTS * segment_bytes
         self._used_bytes = used_bytes
-        self._unfolded_bytes = unflushed_bytes
+        self._unflushed_bytes = unflushed_bytes
         self._capacity_bytes = 0  # what LMDB could take at the last `refresh`
         self.low_bytes = 0
         self.stalled: set[str] = set()
@@ -63,7 +63,7 @@ class DiskSpace:
     @property
     def free_bytes(self) -> int:
         """Bytes that the store can still take. LMDB will need space for what only the journal has."""
-        return 0 if self.stalled else max(0, self._capacity_bytes - self._unfolded_bytes())
+        return 0 if self.stalled else max(0, self._capacity_bytes - self._unflushed_bytes())
 
     @property
     def is_full(self) -> bool:
@@ -83,10 +83,10 @@ class DiskSpace:
         largest = min(map_bytes, max(0, disk.f_blocks * disk.f_frsize - journal_bytes))
         self.low_bytes = min(self._reserve_bytes, largest // 4)
 
-    def _allocate(self, end: int, wanted: int) -> None:
-        """Allocate up to `wanted` bytes behind `end`. A file system that cannot do that has no reserve."""
+    def _allocate(self, end: int, target_bytes: int) -> None:
+        """Allocate up to `target_bytes` bytes behind `end`. A file system that cannot do that has no reserve."""
         held = max(0, self._allocated_bytes() - end)
-        length = min(wanted, held + _available_bytes(self._file) - LEFT_BYTES)
+        length = min(target_bytes, held + _available_bytes(self._file) - LEFT_BYTES)
         if length - held > self._reserve_bytes // 64:
             fd = os.open(self._file, os.O_WRONLY | os.O_CLOEXEC)
             _fallocate(fd, _KEEP_SIZE, end, length)  # what it has achieved is measured afterwards
@@ -113,7 +113,7 @@ def check_space_to_open(path: Path, segment_bytes: int) -> None:
 
 
 def release_reserve(path: Path) -> None:
-    """Give the reserve of a store that nobody has open back to the disk. Raises OSError."""
+    """Free the reserve of a store that is not open. Raises OSError."""
     file = path / "data.mdb"
     os.truncate(file, file.stat().st_size)
 

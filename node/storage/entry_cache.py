@@ -1,7 +1,6 @@
-"""Entries in memory, bounded in bytes. The oldest leave first, but no entry leaves before it is durable.
+"""A FIFO cache of log entries, bounded in bytes. Invariant: no entry is evicted before its write is durable.
 
-A message that is consumed soon after it was published is read from here, and never from the disk. An entry comes with
-the number of the write that has it. It may leave once this write is durable.
+A message that is consumed soon after it was published is read from here, and never from the disk.
 """
 
 from collections import deque
@@ -39,15 +38,14 @@ class EntryCache:
             self._evict()
 
     def get(self, group: int, index: int) -> Entry | None:
-        """The entry, if it is here."""
-        found = self._entries.get((group, index))
-        return None if found is None else found[1]
+        cached = self._entries.get((group, index))
+        return None if cached is None else cached[1]
 
     def drop(self, group: int, index: int) -> None:
-        """Forget an entry: it was overwritten, or nobody needs it any more."""
-        found = self._entries.pop((group, index), None)
-        if found is not None:
-            self.bytes -= len(found[1].data)
+        """Remove an entry that was overwritten or trimmed."""
+        cached = self._entries.pop((group, index), None)
+        if cached is not None:
+            self.bytes -= len(cached[1].data)
 
     def settle(self, write: int) -> None:
         """All writes up to this one are durable."""
@@ -64,8 +62,8 @@ class EntryCache:
                 return
             order.popleft()
             self.bytes -= ENTRY_OVERHEAD_BYTES
-            found = entries.get(key)
+            cached = entries.get(key)
             # A later write may have put the same index here again. It has its own place in the order.
-            if found is not None and found[0] == write:
+            if cached is not None and cached[0] == write:
                 del entries[key]
-                self.bytes -= len(found[1].data)
+                self.bytes -= len(cached[1].data)

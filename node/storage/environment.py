@@ -1,5 +1,4 @@
-"""A node's data directory: an LMDB environment with a journal before it. This module opens, locks and identifies the
-directory, and knows its tables and its size.
+"""Opens, locks and identifies a store: an LMDB environment and its WAL, the journal.
 
 No other package than `node.storage` uses LMDB. Reads are short transactions on any thread. Writes go through
 `writer.py` and `flusher.py`, except for new groups and for some rows of the meta table.
@@ -72,11 +71,11 @@ class Environment:
         self.boot = 0
         now_ms = int(time.time() * 1000) if now_ms is None else now_ms
         with ExitStack() as opened:
-            opened.callback(os.close, _locked(self.path))
+            opened.callback(os.close, _lock(self.path))
             try:
                 check_space_to_open(self.path, segment_bytes)
-                self._faults = CrashMarker(self.path)
-                opened.callback(self._faults.close)
+                self._crash_marker = CrashMarker(self.path)
+                opened.callback(self._crash_marker.close)
                 self.lmdb, file_bytes = integrity.opened(self.path, sync=sync, map_bytes=map_bytes)
                 opened.callback(self.lmdb.close)
                 self.meta = MetaTable(self.path, self.lmdb)
@@ -96,9 +95,9 @@ class Environment:
             self._opened: ExitStack | None = opened.pop_all()
 
     def close(self) -> None:
-        """Close the file and give up the directory. No transaction may be open."""
+        """Close the files and release the lock. No transaction may be open."""
         if self._opened is not None:
-            self._faults.clear()
+            self._crash_marker.clear()
             self._opened.close()
             self._opened = None
 
@@ -107,18 +106,17 @@ class Environment:
 
         LMDB must have all records.
         """
-        assert not self.journal.unflushed_bytes and self._progress.folded == self.mark
+        assert not self.journal.unflushed_bytes and self._progress.flushed == self.mark
         self.meta.put({b"journal": ""})
         self.close()
 
     @property
     def is_open(self) -> bool:
-        """False after `close`."""
         return self._opened is not None
 
     @property
     def mark(self) -> int:
-        """Sequence of the journal's last durable record, from the moment when a `LmdbStore` has read the journal.
+        """High-water mark: sequence of the journal's last durable record. Valid once a `LmdbStore` has replayed it.
 
         It never falls. If a store has a lower mark than it once had, it has lost something that it acknowledged.
         """
@@ -144,7 +142,7 @@ class Environment:
 
     @contextmanager
     def reading(self) -> Iterator[Any]:
-        """A transaction that reads. It returns views, which are valid until its end.
+        """A read transaction. It returns views, which are valid until its end.
 
         Raises:
             DamagedStore: a page or the form of a key has changed.
@@ -173,13 +171,13 @@ class Environment:
         return self.meta.get(b"unsynced") is None
 
     def begin_above(self, boot: int) -> None:
-        """Raise the boot epoch of this process above one that another node remembers."""
+        """Raise the boot epoch of this process above one that a peer has seen."""
         if boot >= self.boot:
             self.boot = boot + 1
             self.meta.put({b"boot": str(self.boot)})
 
     def put_flushed(self, txn: Any, sequence: int) -> None:
-        """Note in a transaction that LMDB then has all records of the journal up to this one."""
+        """Record in a transaction that the WAL is flushed up to this sequence."""
         pages = int(self.lmdb.info()["last_pgno"]) + 1
         file_bytes = (self.path / "data.mdb").stat().st_size
         self._put_progress(
@@ -187,12 +185,12 @@ class Environment:
         )
 
     def put_flushing(self, txn: Any) -> None:
-        """Note in a transaction that LMDB then has a part of the records after the last folded one."""
+        """Record in a transaction that a flush is incomplete."""
         self._put_progress(txn, self._progress._replace(is_flushing=1))
 
     @property
     def is_flushing(self) -> bool:
-        """Whether LMDB has only a part of a delta: a fold is under way, has failed, or ended with its process."""
+        """Whether LMDB has only a part of a delta: a flush is running, has failed, or ended with its process."""
         return bool(self._progress.is_flushing)
 
     @property
@@ -220,24 +218,24 @@ class Environment:
         return self.space.free_bytes
 
     def _identify(self, cluster: str, node: str) -> None:
-        """Check whose directory this is. A new one becomes this node's."""
+        """Verify format, cluster and node. A new directory becomes this node's."""
         stored_format = self.meta.format()
         if stored_format is None:
             if (self.path / "journal.0").exists():
                 raise damaged(self.path, "it has a journal, but no format")
             for name in SHARED_TABLES:
                 self.lmdb.open_db(name)
-            whose = {b"cluster": cluster, b"node": node, b"uuid": str(uuid.uuid4())}
+            owner = {b"cluster": cluster, b"node": node, b"uuid": str(uuid.uuid4())}
             start = {b"boot": "0", b"groups": "0", b"journal": ""}
-            self.meta.put({b"format": str(FORMAT), **whose, **start})
+            self.meta.put({b"format": str(FORMAT), **owner, **start})
         elif stored_format in OLDER_FORMATS:
             migrate(self.path, self.lmdb, self.meta, str(FORMAT))
         elif stored_format != str(FORMAT):
             raise unknown_version(self.path, f"format {stored_format}, this program knows {FORMAT}")
-        for what, wanted in ((b"cluster", cluster), (b"node", node)):
-            if (found := self.meta.need(what)) != wanted:
+        for what, expected in ((b"cluster", cluster), (b"node", node)):
+            if (stored := self.meta.need(what)) != expected:
                 raise StoreError(
-                    f"data directory {self.path} belongs to {what.decode()} {found!r}, not {wanted!r}"
+                    f"data directory {self.path} belongs to {what.decode()} {stored!r}, not {expected!r}"
                 )
 
     def _load(self, file_bytes: int, now_ms: int) -> None:
@@ -271,12 +269,12 @@ class Environment:
             raise damaged(self.path, f"table {name.decode()} is missing") from error
 
     def _open_journal(self, segment_bytes: int) -> Journal:
-        folded, promised = self._progress[:2]
+        flushed, promised = self._progress[:2]
         is_new = not self.meta.need(b"journal")
         journal = Journal(
             self.path,
             seed=self.uuid.encode(),
-            folded=folded,
+            flushed=flushed,
             promised=promised,
             is_new=is_new,
             sync=self.sync,
@@ -291,7 +289,7 @@ def _pages(stat: Mapping[str, int]) -> int:
     return (stat["branch_pages"] + stat["leaf_pages"] + stat["overflow_pages"]) * stat["psize"]
 
 
-def _locked(path: Path) -> int:
+def _lock(path: Path) -> int:
     """Lock the directory. Returns the descriptor of its lock file, which the kernel unlocks when the process ends."""
     try:
         path.mkdir(parents=True, exist_ok=True)

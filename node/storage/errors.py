@@ -17,7 +17,7 @@ class StoreError(Exception):
 
 
 class UnknownVersion(StoreError):
-    """A file is of a version that this program cannot read. The data may well be whole, and are left alone."""
+    """A file is of a version that this program cannot read. The data may well be intact, and are left alone."""
 
 
 class DiskFull(StoreError):
@@ -27,7 +27,7 @@ class DiskFull(StoreError):
 class DamagedStore(StoreError):
     """The store may lack something that it acknowledged, or cannot be read.
 
-    It must not vote as if it were whole: `quarantine` moves it out of the way, and the other nodes have what it held.
+    It must not vote as if it were intact: `quarantine` moves it out of the way, and the other nodes have what it held.
     """
 
 
@@ -39,7 +39,7 @@ class CorruptRow(DamagedStore, DamagedRow):
 
     Args:
         group: the group whose row it is.
-        index: log index of the entry. None: it is a row of the saved state.
+        index: log index of the entry. None: it is a row of the snapshot.
         what: what kind of row was read, in words.
     """
 
@@ -51,12 +51,10 @@ class CorruptRow(DamagedStore, DamagedRow):
 
 
 def damaged(path: Path, what: str) -> DamagedStore:
-    """Args: what: the damage that was found."""
     return DamagedStore(f"data directory {path} is damaged: {what}")
 
 
 def unknown_version(path: Path, what: str) -> UnknownVersion:
-    """Args: what: the version that was found."""
     return UnknownVersion(f"data directory {path} has {what}: run the release of Warren that wrote it")
 
 
@@ -69,7 +67,7 @@ def lacks_space(error: Exception) -> bool:
 
 
 def described(error: Exception, path: Path) -> StoreError:
-    """Describe in one line what failed while the data directory was read or written."""
+    """Convert any error of a read or write into a `StoreError` of one line."""
     if isinstance(error, StoreError):
         return error
     if isinstance(error, DAMAGE):

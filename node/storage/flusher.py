@@ -1,8 +1,8 @@
-"""Carries the journal into LMDB: at the start all of it, and later, on a thread, its oldest segments.
+"""Flushes the WAL (the journal) into LMDB: all of it during recovery, and later its oldest segments, on a thread.
 
-A segment is folded as late as possible. By then most messages in it were consumed and trimmed, and never get into LMDB.
-So LMDB alone has an older state, and may lack rows that this state needs, because later records trim them. Only LMDB
-and the journal together are the node's state.
+A segment is flushed as late as possible. By then most messages in it were consumed and trimmed, and never reach
+LMDB. So LMDB alone has an older state, and may lack rows that this state needs, because later records trim them.
+Only LMDB and the journal together are the node's state.
 """
 
 import threading
@@ -16,27 +16,27 @@ from node.storage.journal.journal import SEGMENTS
 from node.storage.journal.record import Journaled
 
 UNFLUSHED_MAX = SEGMENTS - 2
-"""Segments that may wait, with the one being written. Of the two others, one is being folded or released, and one is
-free. So the writer waits for the folder only if LMDB is slower than the input."""
-AGAIN_S = 1.0
-"""Between two attempts of a write for which the disk had no space."""
+"""Segments that may wait, with the one being written. Of the two others, one is being flushed or released, and one is
+free. So the writer waits for the flusher only if LMDB is slower than the input."""
+RETRY_S = 1.0
+"""Retry interval of a write for which the disk had no space."""
 
 
 def recover(environment: Environment) -> None:
-    """Carry the whole journal into LMDB, durably, and begin an empty one. This must come before any log is read.
+    """Replay the WAL into LMDB, durably, and begin an empty one. This must come before any log is read.
 
     Raises:
         StoreError: the store is damaged, or the disk is full.
     """
     journal = environment.journal
-    unfolded = UnflushedDeltas()
+    unflushed = UnflushedDeltas()
     last = journal.sequence
     for sequence, segment, writes in journal.records():
-        unfolded.add(segment, sequence, writes)
+        unflushed.add(segment, sequence, writes)
         last = sequence
     try:
-        DeltaWriter(environment, journal.read).flush_all(unfolded)
-        # Each start leaves out one number. A torn record may have had this number, and must never count.
+        DeltaWriter(environment, journal.read).flush_all(unflushed)
+        # Each start skips one sequence. A torn record may have had it, and must never count.
         with environment.lmdb.begin(write=True) as txn:
             environment.put_flushed(txn, last + 1)
     except Exception as error:
@@ -46,7 +46,7 @@ def recover(environment: Environment) -> None:
 
 
 def skip_sequence(environment: Environment, mark: int) -> None:
-    """Number the next records above a mark that another node remembers. Call this on a new journal only.
+    """Number the next records above a high-water mark that a peer has seen. Call this on a new journal only.
 
     Sectors that earlier records have stamped would look damaged after a long jump (node/storage/journal/blocks.py).
     """
@@ -57,112 +57,114 @@ def skip_sequence(environment: Environment, mark: int) -> None:
 
 
 class Flusher:
-    """The thread that folds. If LMDB has no space, it waits for some: the journal keeps what LMDB lacks.
+    """The thread that flushes. If LMDB has no space, it waits for some: the journal keeps what LMDB lacks.
 
     Args:
-        environment: its journal is folded. The journal must be empty now.
-        on_folded: called on the thread when a delta is durable in LMDB.
-        on_failure: called on the thread. Nothing is folded after that.
+        environment: its journal is flushed. The journal must be empty now.
+        on_flushed: called on the thread when a delta is durable in LMDB.
+        on_failure: called on the thread. Nothing is flushed after that.
     """
 
     def __init__(
         self,
         environment: Environment,
-        on_folded: Callable[[Delta], object],
+        on_flushed: Callable[[Delta], object],
         on_failure: Callable[[Exception], object],
     ) -> None:
-        self._carrier = DeltaWriter(environment, environment.journal.read)
+        self._delta_writer = DeltaWriter(environment, environment.journal.read)
         self._journal = environment.journal
         self._space = environment.space
-        self._on_folded = on_folded
+        self._on_flushed = on_flushed
         self._on_failure = on_failure
-        self._unfolded = UnflushedDeltas()
+        self._unflushed = UnflushedDeltas()
         self._due_until = 0  # sequence of the last record that must not wait
         self._wake = threading.Condition()
-        self._is_ending = False
-        self._is_abandoned = False
-        self._thread = threading.Thread(target=self._run, name="store-folder", daemon=True)
+        self._is_closing = False
+        self._is_aborted = False
+        self._thread = threading.Thread(target=self._run, name="store-flusher", daemon=True)
         self._thread.start()
 
     def add(self, segment: int, sequence: int, writes: Iterable[Journaled]) -> None:
         """Add a record that was appended."""
         with self._wake:
-            self._unfolded.add(segment, sequence, writes)
-            if len(self._unfolded) > UNFLUSHED_MAX:
+            self._unflushed.add(segment, sequence, writes)
+            if len(self._unflushed) > UNFLUSHED_MAX:
                 self._wake.notify()
 
     def flush_until(self, sequence: int) -> None:
-        """Do not put off the records up to this one. The segment of the last one must be closed."""
+        """Flush the records up to this one now. The segment of the last one must be closed."""
         with self._wake:
             self._due_until = sequence
             self._wake.notify()
 
     def close(self) -> None:
-        """Fold all that was added, as far as the disk has space, then end the thread."""
+        """Flush all that was added, as far as the disk has space, then end the thread."""
         with self._wake:
-            self._is_ending = True
+            self._is_closing = True
             self._wake.notify()
         self._thread.join()
 
     def abandon(self) -> None:
-        """Something failed: fold nothing more. This may be called on any thread, and `close` may follow."""
+        """Something failed: flush nothing more. This may be called on any thread, and `close` may follow."""
         with self._wake:
-            self._is_abandoned = True
+            self._is_aborted = True
             self._wake.notify()
 
     def _run(self) -> None:
         try:
-            while not self._is_abandoned:
+            while not self._is_aborted:
                 delta = self._take()
-                if delta is None and not self._carrier.has_trims:
-                    if self._is_ending:
+                if delta is None and not self._delta_writer.has_trims:
+                    if self._is_closing:
                         return
-                elif self._fold(delta) and delta is not None:
+                elif self._flush(delta) and delta is not None:
                     self._journal.drop_pages(delta.segment)
-                    self._on_folded(delta)
+                    self._on_flushed(delta)
         except Exception as error:  # noqa: BLE001 - task root: whatever failed, nothing may be promised any more
             self._on_failure(error)
 
-    def _fold(self, delta: Delta | None) -> bool:
+    def _flush(self, delta: Delta | None) -> bool:
         """False: LMDB had no space, and the delta waits again."""
         try:
-            self._carrier.flush(delta)
+            self._delta_writer.flush(delta)
         except Exception as error:
             if not lacks_space(error):
                 raise
             self._make_space(delta)
             return False
         self._space.refresh()
-        self._space.stalled.discard("folder")
+        self._space.stalled.discard("flusher")
         return True
 
     def _make_space(self, delta: Delta | None) -> None:
-        """Wait a moment, and then delete what later records have trimmed. A folder that is to end gives up."""
-        self._space.stalled.add("folder")
+        """Wait a moment, and then delete what later records have trimmed. A closing flusher gives up."""
+        self._space.stalled.add("flusher")
         with self._wake:
             if delta is not None:
-                self._unfolded.put_back(delta)
-            if self._wake.wait_for(lambda: self._is_ending or self._is_abandoned, AGAIN_S):
-                self._is_abandoned = True
+                self._unflushed.put_back(delta)
+            if self._wake.wait_for(lambda: self._is_closing or self._is_aborted, RETRY_S):
+                self._is_aborted = True
                 return
-            trims = self._unfolded.trims()
+            trims = self._unflushed.trims()
         try:
-            self._carrier.trim_ahead(trims)
+            self._delta_writer.trim_early(trims)
         except Exception as error:
             if not lacks_space(error):
                 raise
         else:
             if delta is None:  # only trims had failed, and they are done now
-                self._space.stalled.discard("folder")
+                self._space.stalled.discard("flusher")
 
     def _take(self) -> Delta | None:
         """The next delta. None if only trims are left to do, or if nothing is left at the end."""
         with self._wake:
-            while not (self._is_due() or self._carrier.has_trims or self._is_ending or self._is_abandoned):
+            while not (
+                self._is_due() or self._delta_writer.has_trims or self._is_closing or self._is_aborted
+            ):
                 self._wake.wait()
-            return self._unfolded.take() if self._is_due() and not self._is_abandoned else None
+            return self._unflushed.take() if self._is_due() and not self._is_aborted else None
 
     def _is_due(self) -> bool:
-        return len(self._unfolded) > (0 if self._is_ending else UNFLUSHED_MAX) or self._unfolded.has_until(
+        return len(self._unflushed) > (0 if self._is_closing else UNFLUSHED_MAX) or self._unflushed.has_until(
             self._due_until
         )

@@ -1,8 +1,8 @@
-"""The log of one group as its Raft core reads it: the content of LMDB, and over it the writes that LMDB lacks.
+"""The log of one group as its Raft core reads it: LMDB, with an overlay of the writes that are not flushed yet.
 
-Positions and terms are in memory. Entries come from the cache, from the journal or from LMDB. A write gets a number
-when it is noted. It is settled when it is durable in the journal, and folded when LMDB has it. Until it is folded, this
-module shows its effect. Once it is settled, only the spots of its entries stay in memory.
+Positions and terms are in memory. Entries come from the cache, from the journal or from LMDB. A write is numbered
+when it is noted, settled when it is durable in the journal, and flushed when LMDB has it. The overlay shows its
+effect until it is flushed. Once it is settled, only the locations of its entries stay in memory.
 """
 
 import heapq
@@ -25,8 +25,8 @@ from node.storage.lmdb import schema
 
 RowKey = TypeVar("RowKey")
 Value = TypeVar("Value")
-Fresh = dict[int, tuple[int, Entry | RowLocation]]
-"""Entries that LMDB lacks, by index: the number of the write, and the entry, or its spot once it is durable."""
+Overlay = dict[int, tuple[int, Entry | RowLocation]]
+"""Entries that LMDB lacks, by index: the number of the write, and the entry, or its location once it is durable."""
 
 
 class GroupLog:
@@ -34,7 +34,6 @@ class GroupLog:
 
     Args:
         environment: data directory in which the group was formed.
-        group: which group.
         cache: recent entries of all groups.
         warm: entries of all groups that were lately read back from the disk.
     """
@@ -54,10 +53,10 @@ class GroupLog:
         self._last = 0
         # (write, first index whose rows in LMDB no longer count).
         self._hidden: deque[tuple[int, int]] = deque()
-        self._installing = 0  # the write that replaces all rows of the saved state; 0: none is under way
+        self._installing = 0  # the write that replaces all rows of the snapshot; 0: none is pending
         self._rows: dict[bytes, tuple[int, bytes | None]] = {}
-        self._fresh: Fresh = {}
-        self._live: Fresh = {}  # the same for rows beside the log
+        self._unflushed: Overlay = {}
+        self._live: Overlay = {}  # the same for rows beside the log
         self._load()
 
     # -- LogView ---------------------------------------------------------------------------------------
@@ -93,7 +92,7 @@ class GroupLog:
             raise Compacted(lo)
         if hi > self._last + 1:
             raise Unavailable(hi - 1)
-        found: list[Entry] = []
+        entries: list[Entry] = []
         size = 0
         for index in range(lo, hi):
             entry = self._cache.get(self._group, index) or self._warm.get(self._group, index)
@@ -102,16 +101,16 @@ class GroupLog:
                 if entry is None or entry.term != self.term(index):
                     raise CorruptRow(self._group, index, "log row")
             size += len(entry.data)
-            if found and size > bytes_max:
+            if entries and size > bytes_max:
                 break
-            found.append(entry)
-        return found
+            entries.append(entry)
+        return entries
 
     def snapshot_meta(self) -> SnapshotMeta:
         """The newest durable snapshot."""
         return self._snapshot
 
-    # -- rows above and below the snapshot, and the saved state ------------------------------------------
+    # -- rows above and below the snapshot, and the snapshot ------------------------------------------
 
     def entry(self, index: int) -> Entry:
         """The entry whose row is stored under this index. Raises KeyError, CorruptRow."""
@@ -119,7 +118,7 @@ class GroupLog:
         entry = self._cache.get(group, index) or self._warm.get(group, index)
         if entry is not None:
             return entry
-        entry = self._read_fresh(self._live, index) or self._read_log(index) or self._read_live(index)
+        entry = self._read_overlay(self._live, index) or self._read_log(index) or self._read_live(index)
         if entry is None:
             raise KeyError(f"group {group} index {index}: no row")
         self._warm.put(group, entry, 0)
@@ -131,12 +130,12 @@ class GroupLog:
         entry = self._cache.get(group, index) or self._warm.get(group, index)
         if entry is not None:
             return entry.ts
-        for table in (self._live, self._fresh):
+        for table in (self._live, self._unflushed):
             if index in table:
-                found = table[index][1]
-                if isinstance(found, Entry):
-                    return found.ts
-                head = self._environment.journal.read(found._replace(length=schema.ENTRY_HEAD_BYTES))
+                item = table[index][1]
+                if isinstance(item, Entry):
+                    return item.ts
+                head = self._environment.journal.read(item._replace(length=schema.ENTRY_HEAD_BYTES))
                 return schema.entry_time(group, index, head)
         is_in_log = all(index < start for _, start in self._hidden)
         with self._environment.reading() as txn:
@@ -149,17 +148,17 @@ class GroupLog:
 
     def raw(self, index: int) -> bytes:
         """The bytes that are stored for an entry, not checked; empty if there are none."""
-        for table in (self._live, self._fresh):
-            if index in table and isinstance(spot := table[index][1], RowLocation):
-                return bytes(self._environment.journal.read(spot))
+        for table in (self._live, self._unflushed):
+            if index in table and isinstance(location := table[index][1], RowLocation):
+                return bytes(self._environment.journal.read(location))
         live = self._environment.tables[b"live"]
         with self._environment.reading() as txn:
             pieces = [*_pieces(txn, self._log, partial(schema.log_key, index))]
             return b"".join(pieces or _pieces(txn, live, partial(schema.live_key, self._group, index)))
 
     def stored_below(self, index: int) -> Iterator[int]:
-        """Indexes of all rows at or below `index`, ascending. Rows whose trim is under way are among them."""
-        fresh = sorted(stored for stored in {*self._live, *self._fresh} if stored <= index)
+        """Indexes of all rows at or below `index`, ascending. Rows whose trim is pending are among them."""
+        unflushed = sorted(stored for stored in {*self._live, *self._unflushed} if stored <= index)
         in_log, beside = array("Q"), array("Q")  # there may be millions
         hidden = min((start for _, start in self._hidden), default=index + 1)
         with self._environment.reading() as txn:
@@ -179,17 +178,17 @@ class GroupLog:
                     if piece == 0:
                         beside.append(stored)
                     more = cursor.next()
-        return (stored for stored, _ in groupby(heapq.merge(in_log, beside, fresh)))
+        return (stored for stored, _ in groupby(heapq.merge(in_log, beside, unflushed)))
 
     def rows(self) -> Iterator[tuple[bytes, bytes]]:
-        """The saved state in key order, as of this call. Raises CorruptRow."""
-        found = {} if self._installing else dict(self._read_rows())
+        """The snapshot rows in key order, as of this call. Raises CorruptRow."""
+        rows = {} if self._installing else dict(self._read_rows())
         for key, (_, value) in self._rows.items():
             if value is None:
-                found.pop(key, None)
+                rows.pop(key, None)
             else:
-                found[key] = value
-        return iter(sorted(found.items()))
+                rows[key] = value
+        return iter(sorted(rows.items()))
 
     # -- writes ------------------------------------------------------------------------------------------
 
@@ -205,7 +204,7 @@ class GroupLog:
                 self._starts.append(entry.index)
                 self._terms.append(entry.term)
             self._last = entry.index
-            self._fresh[entry.index] = number, entry
+            self._unflushed[entry.index] = number, entry
             self._cache.put(self._group, entry, number)
         if write.hard_state is not None:
             self._hard = write.hard_state
@@ -216,23 +215,23 @@ class GroupLog:
         for index in write.trims:
             self._cache.drop(self._group, index)
             self._warm.drop(self._group, index)
-            self._fresh.pop(index, None)
+            self._unflushed.pop(index, None)
             self._live.pop(index, None)
         for entry in write.live_rows:
             self._live[entry.index] = number, entry
 
     def settle(self, number: int, journaled: Journaled) -> None:
         """The noted write of this number is durable. Its entries can be read from the journal."""
-        for table, spots in ((self._fresh, journaled.entries), (self._live, journaled.live_rows)):
-            for spot in spots:
+        for table, locations in ((self._unflushed, journaled.entries), (self._live, journaled.live_rows)):
+            for location in locations:
                 # The entry may have been overwritten or trimmed meanwhile.
-                if spot.index in table and table[spot.index][0] == number:
-                    table[spot.index] = number, spot
+                if location.index in table and table[location.index][0] == number:
+                    table[location.index] = number, location
         self._snapshot = journaled.write.checkpoint or journaled.write.install or self._snapshot
 
     def flushed(self, number: int) -> None:
         """LMDB has all writes up to this one, and shows their effect."""
-        self._fresh = _later(self._fresh, number)
+        self._unflushed = _later(self._unflushed, number)
         self._live = _later(self._live, number)
         self._rows = _later(self._rows, number)
         while self._hidden and self._hidden[0][0] <= number:
@@ -242,8 +241,8 @@ class GroupLog:
 
     def journal_bytes(self) -> int:
         """Bytes of entries that are in the journal and not in LMDB."""
-        kept = (*self._fresh.values(), *self._live.values())
-        return sum(found.length for _, found in kept if isinstance(found, RowLocation))
+        kept = (*self._unflushed.values(), *self._live.values())
+        return sum(item.length for _, item in kept if isinstance(item, RowLocation))
 
     def _note_install(self, number: int, write: GroupWrite, meta: SnapshotMeta) -> None:
         # Applied rows stay here and in LMDB. They are the same on all members, so the live ones were not sent again.
@@ -256,7 +255,7 @@ class GroupLog:
         for index in range(start, self._last + 1):
             self._cache.drop(self._group, index)
             self._warm.drop(self._group, index)
-            self._fresh.pop(index, None)
+            self._unflushed.pop(index, None)
         self._hidden.append((number, start))
         while len(self._starts) > 1 and self._starts[-1] >= start:
             self._starts.pop()
@@ -316,23 +315,23 @@ class GroupLog:
             if index > compacted:
                 self._read(index)
 
-    def _read_fresh(self, table: Fresh, index: int) -> Entry | None:
+    def _read_overlay(self, table: Overlay, index: int) -> Entry | None:
         if index not in table:
             return None
-        found = table[index][1]
-        if isinstance(found, Entry):
-            return found
-        row = memoryview(self._environment.journal.read(found))
+        item = table[index][1]
+        if isinstance(item, Entry):
+            return item
+        row = memoryview(self._environment.journal.read(item))
         return schema.decode_entry(self._group, index, [row])
 
     def _read_log(self, index: int) -> Entry | None:
         """The entry in the log. A copy beside the log replaces a damaged row. Raises CorruptRow if there is none."""
         try:
-            entry = self._read_fresh(self._fresh, index)
+            entry = self._read_overlay(self._unflushed, index)
             if entry is None and all(index < start for _, start in self._hidden):
                 entry = self._read(index)
         except CorruptRow:
-            entry = self._read_fresh(self._live, index) or self._read_live(index)
+            entry = self._read_overlay(self._live, index) or self._read_live(index)
             if entry is None:
                 raise
         return entry
@@ -350,7 +349,9 @@ class GroupLog:
             if first is None:
                 return None
             count = schema.entry_pieces(schema.entry_length(self._group, index, first))
-            return schema.decode_entry(self._group, index, [first, *_further(txn, table, key, count)])
+            return schema.decode_entry(
+                self._group, index, [first, *_continuation_pieces(txn, table, key, count)]
+            )
 
     def _read_rows(self) -> Iterator[tuple[bytes, bytes]]:
         prefix = schema.group_prefix(self._group)
@@ -364,28 +365,30 @@ class GroupLog:
                 key = bytes(cursor.key()[len(prefix) :])
                 first = cursor.value()
                 count = schema.row_pieces(schema.row_length(self._group, first))
-                further = _further(txn, pieces, partial(schema.row_piece_key, self._group, key), count)
+                further = _continuation_pieces(
+                    txn, pieces, partial(schema.row_piece_key, self._group, key), count
+                )
                 yield key, schema.decode_row(self._group, key, [first, *further])
                 more = cursor.next()
 
 
 def _later(table: Mapping[RowKey, tuple[int, Value]], number: int) -> dict[RowKey, tuple[int, Value]]:
     """The part of a table that comes from later writes."""
-    return {key: found for key, found in table.items() if found[0] > number}
+    return {key: item for key, item in table.items() if item[0] > number}
 
 
 def _pieces(txn: Any, table: Any, key: Callable[[int], bytes]) -> Iterator[Buffer]:
     """All pieces of a row, whatever length its head names."""
     piece = 0
-    while (found := txn.get(key(piece), db=table)) is not None:
-        yield found
+    while (value := txn.get(key(piece), db=table)) is not None:
+        yield value
         piece += 1
 
 
-def _further(txn: Any, table: Any, key: Callable[[int], bytes], count: int) -> Iterator[Buffer]:
+def _continuation_pieces(txn: Any, table: Any, key: Callable[[int], bytes], count: int) -> Iterator[Buffer]:
     """The pieces of a row after the first one. If the row is damaged, `count` may be wrong."""
     for piece in range(1, count):
-        found = txn.get(key(piece), db=table)
-        if found is None:
+        value = txn.get(key(piece), db=table)
+        if value is None:
             return
-        yield found
+        yield value

@@ -1,4 +1,4 @@
-"""`cluster.ports.LogStore` over LMDB and the journal before it: it reads the logs and saved states of all groups.
+"""`cluster.ports.LogStore` over LMDB and its WAL: reads the logs and snapshots of all groups.
 
 Only the loop's thread may use it. `writer.py` does the writing. In each turn `note(writes)` comes first, then
 `Writer.submit(number, writes)` with the same writes. The writer calls `settle` when they are durable in the journal,
@@ -22,14 +22,14 @@ that keeps up. Older entries are read from the journal or from LMDB."""
 WARM_BYTES_MAX = 4 << 20
 """Entries that were read back for delivery. A run is delivered in several slices, but read and checked only once."""
 TIMES_MAX = 20_000
-"""Times of entries in memory, some 4 MB. Whoever looks at a list of queues asks for the same ones again and again."""
+"""Times of entries in memory, some 4 MB. Each listing of the queues reads the same ones."""
 
 
 class LmdbStore:
     """The stored logs and states of all groups of a node.
 
     Args:
-        environment: an open data directory. The content of its journal is first carried into LMDB. If that fails, the
+        environment: an open data directory. Its WAL is first replayed into LMDB. If that fails, the
             directory is closed.
         cache_bytes_max: bound of the cache of recent entries.
 
@@ -44,7 +44,7 @@ class LmdbStore:
         self._warm = EntryCache(min(WARM_BYTES_MAX, cache_bytes_max))
         self._number = 0  # of the newest noted write
         self._settled = 0
-        self._folded = 0
+        self._flushed = 0
         self._logs: dict[int, GroupLog] = {}
         self._times: dict[tuple[int, int], int] = {}
         try:
@@ -57,7 +57,9 @@ class LmdbStore:
 
     @property
     def mark(self) -> int:
-        """Sequence of the last durable record. It never falls. `Writer` reports nothing above it as durable."""
+        """High-water mark: sequence of the last durable record. It never falls. `Writer` reports nothing above it as
+        durable.
+        """
         return self.environment.mark
 
     @property
@@ -94,9 +96,9 @@ class LmdbStore:
 
     def flushed(self, count: int, groups: Iterable[int]) -> None:
         """The next `count` settled writes, in their order, are in LMDB. They belong to these groups."""
-        self._folded += count
+        self._flushed += count
         for group in groups:
-            self._logs[group].flushed(self._folded)
+            self._logs[group].flushed(self._flushed)
 
     def log_bytes(self, group: int) -> int:
         """Bytes that the entries of a group take in LMDB and in the journal, with those below the snapshot."""
@@ -107,24 +109,24 @@ class LmdbStore:
         return self._logs[group].entry(index).data
 
     def entry(self, group: int, index: int) -> Entry:
-        """The whole entry of a row that `data` would find."""
+        """The entry of a row that `data` would find."""
         return self._logs[group].entry(index)
 
     def time(self, group: int, index: int) -> int:
         """The time of an applied entry, which never changes. Raises KeyError if there is none, CorruptRow."""
-        found = self._times.get((group, index))
-        if found is None:
+        ts = self._times.get((group, index))
+        if ts is None:
             if len(self._times) >= TIMES_MAX:
                 self._times.clear()
-            found = self._times[group, index] = self._logs[group].time(index)
-        return found
+            ts = self._times[group, index] = self._logs[group].time(index)
+        return ts
 
     def stored_below(self, group: int, index: int) -> Iterator[int]:
         """Indexes of all rows at or below `index`, ascending. A restart compares them with the live entries."""
         return self._logs[group].stored_below(index)
 
     def rows(self, group: int) -> Iterator[tuple[bytes, bytes]]:
-        """The saved state of a group, in key order."""
+        """The snapshot rows of a group, in key order."""
         return self._logs[group].rows()
 
     def _open(self, group: int) -> None:

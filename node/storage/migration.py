@@ -1,7 +1,8 @@
-"""Takes over data directories of earlier formats. Their journals had no stamps, and their meta rows no checksums.
+"""Migrates data directories of earlier formats. Their journals had no stamps, and their meta rows no checksums.
 
-The old journal is first carried into LMDB, by the rules of its own format. One transaction then changes the format, and
-only after it are the files of the journal made anew. So a crash at any point leaves a whole directory of one format.
+The old journal is first flushed into LMDB, by the rules of its own format. One transaction then changes the format,
+and only after it are the journal's files recreated. So a crash at any point leaves an intact directory of one
+format.
 """
 
 import os
@@ -18,13 +19,13 @@ from node.storage.journal import record
 from node.storage.journal.blocks import BLOCK_BYTES
 from node.storage.journal.journal import SEGMENTS
 from node.storage.journal.record import Journaled, RowLocation
-from node.storage.journal.replay import FoundRecord
+from node.storage.journal.replay import ReplayedRecord
 from node.storage.lmdb import schema
 from node.storage.lmdb.meta_table import FORMAT, MetaTable
 
 
 def migrate(path: Path, environment: Any, meta: MetaTable, new_format: str) -> None:
-    """Carry the old journal into LMDB, and give the directory the present format.
+    """Flush the old journal into LMDB, and give the directory the present format.
 
     Raises:
         DamagedStore: a row, a table or a record is missing.
@@ -35,17 +36,15 @@ def migrate(path: Path, environment: Any, meta: MetaTable, new_format: str) -> N
         raise damaged(path, f"its table meta is not one of format {rows[FORMAT]}")
     directory = LegacyDirectory(path, environment)
     if b"journal" in rows:
-        unfolded = UnflushedDeltas()
+        unflushed = UnflushedDeltas()
         for sequence, segment, writes in directory.records(rows[b"uuid"].encode(), int(rows[b"journal"])):
-            unfolded.add(segment, sequence, writes)
-        DeltaWriter(directory, directory.read).flush_all(unfolded)
+            unflushed.add(segment, sequence, writes)
+        DeltaWriter(directory, directory.read).flush_all(unflushed)
     meta.put({**rows, b"journal": "", b"groups": str(len(directory.groups)), FORMAT: new_format})
 
 
 class LegacyDirectory:
-    """The journal and the LMDB of a directory of an earlier format. Implements
-    `node.storage.delta_writer.FlushTarget`.
-    """
+    """The journal and the LMDB of an earlier format, as a `node.storage.delta_writer.FlushTarget`."""
 
     def __init__(self, path: Path, environment: Any) -> None:
         """Open the tables. Raises DamagedStore."""
@@ -59,7 +58,7 @@ class LegacyDirectory:
         self.groups = [group for group, kind in split if kind == schema.SNAPSHOT]
         self.tables |= {name: self._table(name) for name in map(schema.log_table, self.groups)}
 
-    def records(self, seed: bytes, folded: int) -> list[FoundRecord]:
+    def records(self, seed: bytes, flushed: int) -> list[ReplayedRecord]:
         """All records that LMDB lacks, in order.
 
         These formats cannot tell whether their last record is torn or damaged. It counts as torn, as it did then.
@@ -67,26 +66,24 @@ class LegacyDirectory:
         Raises:
             DamagedStore: a record is missing, and a later one was begun.
         """
-        found, begun = [], folded
+        records, begun = [], flushed
         for segment in range(SEGMENTS):
-            for sequence, writes in self._scan(segment, seed, folded):
+            for sequence, writes in self._scan(segment, seed, flushed):
                 begun = max(begun, sequence)
                 if writes is not None:
-                    found.append(FoundRecord(sequence, segment, writes))
-        found.sort(key=lambda each: each.sequence)
-        last = folded + len(found)
-        if [each.sequence for each in found] != list(range(folded + 1, last + 1)) or begun > last + 1:
+                    records.append(ReplayedRecord(sequence, segment, writes))
+        records.sort(key=lambda each: each.sequence)
+        last = flushed + len(records)
+        if [each.sequence for each in records] != list(range(flushed + 1, last + 1)) or begun > last + 1:
             raise damaged(self._path, f"a record of the journal before record {begun} is missing")
-        return found
+        return records
 
-    def read(self, spot: RowLocation) -> bytes:
-        """The row at a spot of the journal."""
-        with (self._path / f"journal.{spot.segment}").open("rb", buffering=0) as file:
-            return os.pread(file.fileno(), spot.length, spot.offset)
+    def read(self, location: RowLocation) -> bytes:
+        with (self._path / f"journal.{location.segment}").open("rb", buffering=0) as file:
+            return os.pread(file.fileno(), location.length, location.offset)
 
     @property
     def is_flushing(self) -> bool:
-        """Whether LMDB has only a part of a delta."""
         with self.lmdb.begin() as txn:
             return txn.get(b"carrying", db=self.tables[b"meta"]) is not None
 
@@ -97,11 +94,9 @@ class LegacyDirectory:
         return self.tables[schema.log_table(group)]
 
     def put_flushing(self, txn: Any) -> None:
-        """Note in a transaction that LMDB then has a part of the records after the last folded one."""
         txn.put(b"carrying", b"yes", db=self.tables[b"meta"])
 
     def put_flushed(self, txn: Any, sequence: int) -> None:
-        """Note in a transaction that LMDB then has all records of the journal up to this one."""
         txn.put(b"journal", b"%d" % sequence, db=self.tables[b"meta"])
         txn.delete(b"carrying", db=self.tables[b"meta"])
 
@@ -111,8 +106,8 @@ class LegacyDirectory:
         except lmdb.NotFoundError as error:
             raise damaged(self._path, f"table {name.decode()} is missing") from error
 
-    def _scan(self, segment: int, seed: bytes, folded: int) -> Iterator[tuple[int, list[Journaled] | None]]:
-        """Sequence and writes of each record above `folded` in a file. None: its rows are not whole."""
+    def _scan(self, segment: int, seed: bytes, flushed: int) -> Iterator[tuple[int, list[Journaled] | None]]:
+        """Sequence and writes of each record above `flushed` in a file. None: its rows are damaged."""
         file = self._path / f"journal.{segment}"
         if not file.exists():
             raise damaged(self._path, f"{file.name} is missing")
@@ -120,7 +115,7 @@ class LegacyDirectory:
         # The seed keeps the bytes of a message from looking like a header, so every block may be tried.
         for at in range(0, len(data), BLOCK_BYTES):
             lengths = record.lengths_at(data, at, seed)
-            if lengths is not None and lengths[0] > folded:
+            if lengths is not None and lengths[0] > flushed:
                 rows_at = at + record.HEADER_BYTES + lengths[1]
                 writes = record.decode(data[at + record.HEADER_BYTES : rows_at], segment, rows_at)
-                yield lengths[0], writes if record.rows_are_whole(data, writes) else None
+                yield lengths[0], writes if record.rows_are_intact(data, writes) else None

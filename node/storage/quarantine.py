@@ -1,4 +1,4 @@
-"""Moves a store that cannot be trusted out of the way, and keeps it until its own cluster has given the data back.
+"""Moves a store that cannot be trusted out of the way, and keeps it until the node has resynced from its cluster.
 
 The verdict on a store may be wrong, and may be the same on all nodes. So a quarantine changes nothing in the store,
 and never replaces an earlier one. It only adds a label that names the store's cluster (ADR 27).
@@ -26,8 +26,8 @@ def quarantine(store: Path, cluster: str) -> Path:
     Raises:
         StoreError: the disk refuses, or too many stores are in quarantine already.
     """
-    place = next((place for place in _places(store) if not place.exists()), None)
-    if place is None:
+    target = next((target for target in _quarantine_paths(store) if not target.exists()), None)
+    if target is None:
         raise StoreError(
             f"{store} is damaged, and {QUARANTINES_MAX} earlier stores are in quarantine beside it: "
             f"check the disk, and move {store}{SUFFIX}* to another one"
@@ -35,41 +35,41 @@ def quarantine(store: Path, cluster: str) -> Path:
     try:
         with contextlib.suppress(OSError):  # without a label the store is only kept longer
             (store / LABEL).write_text(cluster)
-        store.rename(place)
-        os.utime(place)  # its time tells when this happened
+        store.rename(target)
+        os.utime(target)  # the time of the quarantine
         sync_directory(store.parent)
     except OSError as error:
-        raise StoreError(f"damaged store {store} cannot be moved to {place}: {error}") from error
-    return place
+        raise StoreError(f"damaged store {store} cannot be moved to {target}: {error}") from error
+    return target
 
 
 def quarantined(store: Path) -> list[Path]:
     """The stores that were moved away from this path and are still kept."""
-    return [place for place in _places(store) if place.exists()]
+    return [target for target in _quarantine_paths(store) if target.exists()]
 
 
-def cluster_of(place: Path) -> str:
+def cluster_of(target: Path) -> str:
     """Identity of the cluster to which a quarantined store belongs; empty if that is not known."""
     try:
-        return (place / LABEL).read_text(errors="replace")
+        return (target / LABEL).read_text(errors="replace")
     except OSError:
         return ""
 
 
-def discard(place: Path) -> None:
+def discard(target: Path) -> None:
     """Delete a quarantined store. Its label goes last, so the next start finishes what a crash interrupts.
 
     Raises:
         StoreError: the disk refuses.
     """
     try:
-        for file in sorted(place.iterdir(), key=lambda file: file.name == LABEL):
+        for file in sorted(target.iterdir(), key=lambda file: file.name == LABEL):
             file.unlink()
-        place.rmdir()
+        target.rmdir()
     except OSError as error:
-        raise StoreError(f"damaged store {place} cannot be removed: {error}") from error
+        raise StoreError(f"damaged store {target} cannot be removed: {error}") from error
 
 
-def _places(store: Path) -> list[Path]:
+def _quarantine_paths(store: Path) -> list[Path]:
     endings = ["", *(f".{number}" for number in range(2, QUARANTINES_MAX + 1))]
     return [store.with_name(store.name + SUFFIX + ending) for ending in endings]

@@ -1,4 +1,4 @@
-"""Keeps the bytes of damaged entries that no node can give back, before their messages are given up.
+"""Saves the bytes of damaged entries that no node can repair, before their messages are dropped.
 
 All nodes may be wrong about such an entry in the same way, and even a damaged body may be of use to its owner.
 """
@@ -16,25 +16,28 @@ SALVAGE_BYTES_MAX = 256 << 20
 
 
 def salvage(store: Path, rows: dict[tuple[int, int], bytes]) -> None:
-    """Write rows, by (group, index), into a directory beside the store. The log says what became of each."""
-    folder = store.with_name(store.name + SUFFIX)
+    """Write rows, by (group, index), into a directory beside the store. Each outcome is logged."""
+    directory = store.with_name(store.name + SUFFIX)
     try:
-        folder.mkdir(exist_ok=True)
-        size = sum(file.stat().st_size for file in folder.iterdir())
+        directory.mkdir(exist_ok=True)
+        size = sum(file.stat().st_size for file in directory.iterdir())
         for (group, index), row in rows.items():
             size += len(row)
             if size > SALVAGE_BYTES_MAX:
                 logger.error(
-                    "entry %d of group %d is damaged and is not kept: %s is full", index, group, folder
+                    "entry %d of group %d is damaged and is not kept: %s is full", index, group, directory
                 )
                 continue
-            with (folder / f"{group}-{index}").open("wb") as file:
+            with (directory / f"{group}-{index}").open("wb") as file:
                 file.write(row)
                 file.flush()
                 os.fsync(file.fileno())
             logger.warning(
-                "no node has a whole copy of entry %d of group %d; its bytes are in %s", index, group, folder
+                "no node has an intact copy of entry %d of group %d; its bytes are in %s",
+                index,
+                group,
+                directory,
             )
-        sync_directory(folder)
+        sync_directory(directory)
     except OSError as error:
-        logger.warning("damaged entries cannot be kept in %s: %s", folder, error)
+        logger.warning("damaged entries cannot be kept in %s: %s", directory, error)

@@ -1,8 +1,8 @@
-"""Makes turns durable. All turns that wait become one record of the journal: one synced append, done by the kernel.
+"""Group commit: all waiting turns become one record of the WAL, written by one asynchronous, synced append.
 
-While an append is under way, the loop gathers the next turns. So records are as large as the speed of the disk makes
-them, and no timer ever waits for more. After an error, here or in the folder, nothing is written or reported any more.
-The kernel may have dropped the pages that failed. So the process must end, and read again what the disk holds.
+While an append is in flight, the loop gathers the next turns. So records are as large as the speed of the disk makes
+them, and no timer ever waits for more. After an error, here or in the flusher, nothing is written or reported any
+more: the kernel may have dropped the pages that failed, so the process must exit and read again what the disk holds.
 Lack of space is no such error: it shows before a record is begun, and the writer waits.
 """
 
@@ -15,7 +15,7 @@ from cluster.ports import GroupWrite
 from cluster.replication.histogram import LATENCIES_MS, Histogram
 from node.storage.delta import Delta
 from node.storage.errors import described
-from node.storage.flusher import AGAIN_S, Flusher
+from node.storage.flusher import RETRY_S, Flusher
 from node.storage.journal import record
 from node.storage.journal.record import Body
 from node.storage.log_store import LmdbStore
@@ -24,16 +24,14 @@ RECORD_BYTES_MAX = 1 << 20
 """Turns are joined until they have this many bytes of values. A single turn is never divided."""
 
 
-class _Prepared(NamedTuple):
-    """The next record."""
-
+class _NextRecord(NamedTuple):
     number: int
     writes: list[GroupWrite]
     body: Body
 
 
 class Writer:
-    """Takes numbered turns, in order, and tells when they are durable. Only the folder has a thread of its own.
+    """Takes numbered turns, in order, and reports when they are durable. Only the flusher has a thread of its own.
 
     Args:
         store: the writes go into its journal. The store learns what is durable before `on_durable` is called.
@@ -56,66 +54,66 @@ class Writer:
         self._path = store.environment.path
         self._journal = store.environment.journal
         self._space = store.environment.space
-        self._again: asyncio.TimerHandle | None = None  # while a large record waits for space
+        self._retry_timer: asyncio.TimerHandle | None = None  # while a large record waits for space
         self._loop = loop
         self._on_durable = on_durable
         self._on_failure = on_failure
         self._waiting: deque[tuple[int, Sequence[GroupWrite]]] = deque()
-        self._prepared: _Prepared | None = None
-        self._is_planned = False
-        self._folds_soon = False
+        self._prepared: _NextRecord | None = None
+        self._is_scheduled = False
+        self._is_flush_requested = False
         self._has_failed = False
         self._begun_s = 0.0
         self.flushes_ms = Histogram(LATENCIES_MS)
-        self._folder = Flusher(
+        self._flusher = Flusher(
             store.environment,
-            lambda delta: loop.call_soon_threadsafe(self._folded, delta),
+            lambda delta: loop.call_soon_threadsafe(self._on_flushed, delta),
             lambda error: loop.call_soon_threadsafe(self._fail, error),
         )
         loop.add_reader(self._journal.fileno(), self._advance)
 
     def submit(self, number: int, writes: Sequence[GroupWrite]) -> None:
-        """Hand over a turn, after `store.note(writes)`. Never blocks."""
+        """Queue a turn, after `store.note(writes)`. Never blocks."""
         self._waiting.append((number, writes))
-        if not self._is_planned:
+        if not self._is_scheduled:
             # Not at once: first the turn's envelopes must leave.
-            self._is_planned = True
+            self._is_scheduled = True
             self._loop.call_soon(self._begin)
 
     def flush_soon(self) -> None:
-        """Carry into LMDB all that is durable. Only then do trimmed rows give their room back."""
-        self._folds_soon = True
+        """Flush all that is durable into LMDB. Only then do trimmed rows free their space."""
+        self._is_flush_requested = True
         self._begin()
 
     def close(self) -> None:
-        """Write what was handed over, carry it into LMDB, then end the folder."""
+        """Append what was submitted, flush it into LMDB, then stop the flusher."""
         self._loop.remove_reader(self._journal.fileno())
         self._journal.end()
         self._begin()
         while self._journal.is_appending and not self._has_failed:
             self._journal.wait()
             self._advance()
-        if self._again is not None:
-            self._again.cancel()
-        self._folder.close()
+        if self._retry_timer is not None:
+            self._retry_timer.cancel()
+        self._flusher.close()
 
     # -- one record after the other ----------------------------------------------------------------------
 
     def _begin(self) -> None:
-        """Begin the next record, if there is one, if none is under way, and if there is room."""
-        self._is_planned = False
-        if self._journal.is_appending or self._has_failed or self._again is not None:
+        """Begin the next record, if there is one, if none is in flight, and if a segment has space."""
+        self._is_scheduled = False
+        if self._journal.is_appending or self._has_failed or self._retry_timer is not None:
             return
-        if self._folds_soon and self._journal.leave_segment():
-            self._folds_soon = False
-            self._folder.flush_until(self._journal.sequence)
+        if self._is_flush_requested and self._journal.leave_segment():
+            self._is_flush_requested = False
+            self._flusher.flush_until(self._journal.sequence)
         if not (self._prepared or self._waiting):
             return
         try:
-            next_one = self._prepared = self._prepared or self._prepare()
-            if self._journal.reserve(next_one.body.bytes) and self._allocate(next_one.body.bytes):
+            prepared = self._prepared = self._prepared or self._prepare()
+            if self._journal.reserve(prepared.body.bytes) and self._allocate(prepared.body.bytes):
                 self._begun_s = self._loop.time()
-                self._journal.append(next_one.body)
+                self._journal.append(prepared.body)
         except Exception as error:  # noqa: BLE001 - whatever failed, nothing may be promised any more
             self._fail(error)
 
@@ -124,24 +122,24 @@ class Writer:
             self._space.stalled.discard("writer")
             return True
         self._space.stalled.add("writer")
-        self._again = self._loop.call_later(AGAIN_S, self._try_again)
+        self._retry_timer = self._loop.call_later(RETRY_S, self._retry)
         return False
 
-    def _try_again(self) -> None:
-        self._again = None
+    def _retry(self) -> None:
+        self._retry_timer = None
         self._begin()
 
-    def _prepare(self) -> _Prepared:
+    def _prepare(self) -> _NextRecord:
         writes: list[GroupWrite] = []
         number = size = 0
         while self._waiting and size < RECORD_BYTES_MAX:
             number, turn = self._waiting.popleft()
             writes += turn
             size += sum(_bytes(write) for write in turn)
-        return _Prepared(number, writes, record.encode(writes))
+        return _NextRecord(number, writes, record.encode(writes))
 
     def _advance(self) -> None:
-        """The disk has news of the record under way."""
+        """Called when the IO of the record in flight has completed."""
         done = self._prepared
         if self._has_failed or done is None:
             return
@@ -152,14 +150,14 @@ class Writer:
             self._prepared = None
             self.flushes_ms.add((self._loop.time() - self._begun_s) * 1000)
             self._store.settle(journaled)
-            self._folder.add(self._journal.segment, self._journal.sequence, journaled)
+            self._flusher.add(self._journal.segment, self._journal.sequence, journaled)
         except Exception as error:  # noqa: BLE001 - as above
             self._fail(error)
             return
         self._on_durable(done.number)
         self._begin()
 
-    def _folded(self, delta: Delta) -> None:
+    def _on_flushed(self, delta: Delta) -> None:
         self._store.flushed(delta.writes, delta.groups)
         self._journal.release(delta.segment)
         self._begin()
@@ -169,7 +167,7 @@ class Writer:
             self._has_failed = True
             self._loop.remove_reader(self._journal.fileno())
             self._journal.end()
-            self._folder.abandon()
+            self._flusher.abandon()
             self._on_failure(described(error, self._path))
 
 

@@ -31,7 +31,7 @@ def entries(lo: int, hi: int, data: bytes = b"data", term: int = 1) -> list[Entr
 
 
 def finish(journal: Journal, body: Body, writes: Sequence[GroupWrite]) -> list[Journaled]:
-    """Append a record for which there is room, and wait until it is durable."""
+    """Append a record for which there is space, and wait until it is durable."""
     journal.append(body)
     journaled = None
     while journaled is None:
@@ -103,8 +103,8 @@ class Harness:
         self.environment.close()
 
     def crash(self) -> None:
-        """End as if killed: what was appended to the journal stays there, and nothing more is carried into LMDB."""
-        self.writer._folder.abandon()
+        """End as if killed: what was appended to the journal stays there, and nothing more is flushed into LMDB."""
+        self.writer._flusher.abandon()
         self.close()
 
     def reopen(self) -> "Harness":
@@ -116,8 +116,8 @@ class Harness:
 @pytest.fixture
 def harness(tmp_path: Path) -> Iterator[Harness]:
     """A store with group 1, without entries."""
-    made = Harness(tmp_path / "data")
-    made.store.form(1, FIRST)
-    yield made
-    if made.environment.is_open:
-        made.close()
+    harness = Harness(tmp_path / "data")
+    harness.store.form(1, FIRST)
+    yield harness
+    if harness.environment.is_open:
+        harness.close()

@@ -20,11 +20,11 @@ def new_disk() -> Disk:
 
 
 class GroupLife:
-    """The writes of one group; reads the simulated disk that is told of them.
+    """The writes of one group; reads the simulated disk that gets them.
 
     Args:
         draw: decides everything.
-        disk: must be told each write before the next is asked for.
+        disk: must get each write before the next is generated.
     """
 
     def __init__(self, draw: random.Random, disk: Disk) -> None:

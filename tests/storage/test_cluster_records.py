@@ -7,24 +7,24 @@ from node.storage.cluster_records import ClusterRecords
 from node.storage.flusher import skip_sequence
 from tests.storage.conftest import FIRST, Harness
 
-FOUNDING = BootstrapRecord("c1", ("s1", "s2"))
+BOOTSTRAP_RECORD = BootstrapRecord("c1", ("s1", "s2"))
 
 
-def test_founding_and_marks_outlive_a_restart(tmp_path: Path) -> None:
+def test_bootstrap_record_and_marks_outlive_a_restart(tmp_path: Path) -> None:
     harness = Harness(tmp_path)
-    relations = ClusterRecords(harness.environment)
-    assert relations.bootstrap_record is None and relations.marks() == {}
-    relations.set_bootstrap_record(FOUNDING)
-    relations.remember({2: 1 << 60, 3: 7})
+    records = ClusterRecords(harness.environment)
+    assert records.bootstrap_record is None and records.marks() == {}
+    records.set_bootstrap_record(BOOTSTRAP_RECORD)
+    records.remember({2: 1 << 60, 3: 7})
     again = harness.reopen()
-    relations = ClusterRecords(again.environment)
-    assert relations.bootstrap_record == FOUNDING
-    assert relations.marks() == {2: 1 << 60, 3: 7}
+    records = ClusterRecords(again.environment)
+    assert records.bootstrap_record == BOOTSTRAP_RECORD
+    assert records.marks() == {2: 1 << 60, 3: 7}
     again.close()
 
 
-def test_store_with_groups_and_no_founding_is_of_an_earlier_version(harness: Harness) -> None:
-    """All members then come to the same founding, which knows no founder."""
+def test_store_with_groups_and_no_bootstrap_record_is_of_an_earlier_version(harness: Harness) -> None:
+    """All members then come to the same bootstrap record, which names no store."""
     harness.store.form(1, FIRST)
     assert ClusterRecords(harness.environment).bootstrap_record == BootstrapRecord("c", ())
 
@@ -32,11 +32,11 @@ def test_store_with_groups_and_no_founding_is_of_an_earlier_version(harness: Har
 def test_new_store_goes_on_above_the_mark_that_others_remember(tmp_path: Path) -> None:
     """The clock of the node may stand behind the one that its lost store was made by."""
     harness = Harness(tmp_path)
-    wanted = harness.store.mark + 1_000_000
-    skip_sequence(harness.environment, wanted)
-    assert harness.store.mark == wanted
+    expected = harness.store.mark + 1_000_000
+    skip_sequence(harness.environment, expected)
+    assert harness.store.mark == expected
     skip_sequence(harness.environment, 5)
-    assert harness.store.mark == wanted
+    assert harness.store.mark == expected
     again = harness.reopen()
-    assert again.store.mark > wanted
+    assert again.store.mark > expected
     again.close()

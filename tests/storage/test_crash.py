@@ -64,7 +64,7 @@ REPORT = re.compile(r"write\(1(<[^>]*>)?, \"durable")
 STORED = re.compile(r"(data\.mdb|journal\.\d+)$")
 
 
-def whole_calls(trace: str) -> Iterator[str]:
+def joined_calls(trace: str) -> Iterator[str]:
     """The calls of `strace -f -y`, each when it ended; a report of durability when it began."""
     unfinished: dict[str, str] = {}
     for line in trace.splitlines():
@@ -94,8 +94,8 @@ def power_loss_violations(trace: str) -> list[str]:
     dirty: set[str] = set()
     in_flight = False
     synced: set[str] = set()  # files that are written through O_DSYNC descriptors only
-    unfolded: set[str] = set()  # segments of the journal that were written since LMDB's last flush
-    for call in whole_calls(trace):
+    unflushed: set[str] = set()  # segments of the journal that were written since LMDB's last flush
+    for call in joined_calls(trace):
         if (
             call.startswith("open")
             and "O_RDONLY" not in call
@@ -108,20 +108,20 @@ def power_loss_violations(trace: str) -> list[str]:
             name = Path(submitted[1]).name
             in_flight = True
             dirty |= set() if name in synced else {name}
-            violations += [call] if submitted[2] == "0" and name in unfolded else []
-            unfolded.add(name)
+            violations += [call] if submitted[2] == "0" and name in unflushed else []
+            unflushed.add(name)
         elif re.match(r"io_getevents\(.*\) += 1$", call):
             in_flight = False
         elif (done := CALL.match(call)) and (stored := STORED.search(done[2])):
             name, writes = stored[1], "write" in done[1]
             if name == "data.mdb":
-                unfolded = unfolded if writes else set()
+                unflushed = unflushed if writes else set()
             elif not writes:
                 dirty.discard(name)
             else:
                 dirty |= set() if name in synced else {name}
-                violations += [call] if done[3] == "0" and name in unfolded else []
-                unfolded.add(name)
+                violations += [call] if done[3] == "0" and name in unflushed else []
+                unflushed.add(name)
     return violations
 
 
@@ -148,7 +148,7 @@ def test_durable_is_reported_after_the_flush_only(tmp_path: Path, sync: str, is_
         pytest.skip("strace may not trace here: the container forbids ptrace")
     assert b"durable 60\n" in result.stdout
     text = trace.read_text()
-    submitted = [found.groups() for call in whole_calls(text) if (found := SUBMIT.match(call))]
+    submitted = [found.groups() for call in joined_calls(text) if (found := SUBMIT.match(call))]
     begun = [name for name, offset in submitted if name.endswith("journal.1") and offset == "0"]
     assert len(begun) >= 2, "the ring did not turn"
     violations = power_loss_violations(text)

@@ -47,9 +47,9 @@ def content(path: Path) -> list[Any]:
 
 
 @pytest.fixture(scope="module")
-def whole(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def intact(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A directory of two groups with rows of all kinds, closed in good order."""
-    harness = Harness(tmp_path_factory.mktemp("whole") / "data")
+    harness = Harness(tmp_path_factory.mktemp("intact") / "data")
     draw = random.Random(1)
     for group in (1, 2):
         harness.store.form(group, FIRST)
@@ -66,9 +66,9 @@ def whole(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture
-def copy(whole: Path, tmp_path: Path) -> Path:
+def copy(intact: Path, tmp_path: Path) -> Path:
     """Another directory with the same content."""
-    return Path(shutil.copytree(whole, tmp_path / "copy"))
+    return Path(shutil.copytree(intact, tmp_path / "copy"))
 
 
 def outcome(act: Callable[[], bool]) -> str:
@@ -86,12 +86,12 @@ def outcome(act: Callable[[], bool]) -> str:
     _, status = os.waitpid(child, 0)
     if os.WIFSIGNALED(status):
         return signal.Signals(os.WTERMSIG(status)).name
-    return ("whole", "silence", "damaged", "failed")[os.WEXITSTATUS(status)]
+    return ("intact", "silence", "damaged", "failed")[os.WEXITSTATUS(status)]
 
 
-def test_no_flipped_bit_in_lmdb_changes_what_is_read(whole: Path, copy: Path) -> None:
+def test_no_flipped_bit_in_lmdb_changes_what_is_read(intact: Path, copy: Path) -> None:
     """LMDB has no checksums: each value, key and count is compared with what was written."""
-    wanted, data, draw = content(whole), (whole / "data.mdb").read_bytes(), random.Random(2)
+    expected, data, draw = content(intact), (intact / "data.mdb").read_bytes(), random.Random(2)
     outcomes = []
     for _ in range(60):
         changed = bytearray(data)
@@ -99,28 +99,28 @@ def test_no_flipped_bit_in_lmdb_changes_what_is_read(whole: Path, copy: Path) ->
         page = draw.randrange(len(data) // 4096) * 4096
         changed[page + draw.randrange(draw.choice([64, 4096]))] ^= 1 << draw.randrange(8)
         (copy / "data.mdb").write_bytes(changed)
-        outcomes.append(outcome(lambda: content(copy) == wanted))
+        outcomes.append(outcome(lambda: content(copy) == expected))
     assert not {"silence", "failed"} & {*outcomes}
     assert outcomes.count("damaged") > 5
 
 
-def test_file_of_lmdb_that_was_cut_loses_nothing_in_silence(whole: Path, copy: Path) -> None:
+def test_file_of_lmdb_that_was_cut_loses_nothing_silently(intact: Path, copy: Path) -> None:
     """Nothing behind its end is looked at, which would end the process by SIGBUS; and the next start finds the same."""
-    wanted, size, draw = content(whole), (whole / "data.mdb").stat().st_size, random.Random(4)
+    expected, size, draw = content(intact), (intact / "data.mdb").stat().st_size, random.Random(4)
     for length in (0, 1, 4095, 4096, 8192, *(draw.randrange(size * 3 // 4) for _ in range(10))):
-        shutil.copy(whole / "data.mdb", copy)
+        shutil.copy(intact / "data.mdb", copy)
         os.truncate(copy / "data.mdb", length)
         for _ in range(2):
-            assert outcome(lambda: content(copy) == wanted) == "damaged"
+            assert outcome(lambda: content(copy) == expected) == "damaged"
     # What the last transactions wrote there may have been of no use any more.
-    os.truncate(shutil.copy(whole / "data.mdb", copy), size - 1)
-    assert outcome(lambda: content(copy) == wanted) in ("damaged", "whole")
+    os.truncate(shutil.copy(intact / "data.mdb", copy), size - 1)
+    assert outcome(lambda: content(copy) == expected) in ("damaged", "intact")
     (copy / "data.mdb").unlink()
     with pytest.raises(DamagedStore, match=r"data\.mdb is missing or empty"):
         opened(copy)
 
 
-def test_file_that_lacks_only_pages_without_use_is_whole(tmp_path: Path) -> None:
+def test_file_that_lacks_only_pages_without_use_is_intact(tmp_path: Path) -> None:
     """LMDB counts pages at the end that it never wrote, because a transaction gave them back."""
     harness = Harness(tmp_path)
     harness.store.form(1, FIRST)
@@ -188,7 +188,7 @@ def without(table: bytes, key: bytes) -> Callable[[Any], None]:
     ],
 )
 def test_missing_row_is_missed(copy: Path, spoil: Callable[[Any], None], text: str) -> None:
-    """A group that is gone would be formed anew, and a row that tells how far something had come would be made up."""
+    """A group that is gone would be formed again, and a row that tells how far something had come would be made up."""
     with lmdb.open(str(copy), max_dbs=9, map_size=MAP_BYTES) as environment:
         spoil(environment)
     with pytest.raises(DamagedStore, match=text):
@@ -213,8 +213,8 @@ def change_row(harness: Harness, index: int, at: int) -> None:
         txn.put(schema.log_key(index), bytes(row), db=log)
 
 
-def test_damaged_entry_is_healed_by_a_live_row(harness: Harness) -> None:
-    """The node goes on: the entry comes from another member, and is read and trimmed as if it were whole."""
+def test_damaged_entry_is_repaired_by_a_live_row(harness: Harness) -> None:
+    """The node goes on: the entry comes from another member, and is read and trimmed as if it were intact."""
     harness.write(GroupWrite(1, entries=entries(1, 6), hard_state=HardState(1, 1, 5)))
     harness = harness.reopen()
     change_row(harness, 2, -1)
@@ -265,13 +265,13 @@ list(store.rows(1))
 """
 
 
-def test_store_that_ends_its_process_twice_is_damaged(whole: Path, copy: Path) -> None:
+def test_store_that_ends_its_process_twice_is_damaged(intact: Path, copy: Path) -> None:
     """LMDB follows what a damaged page says, and the kernel ends the process: nobody could say why."""
     for has_ended in (False, True):
         command = [sys.executable, "-c", ENDS, str(copy)]
         result = subprocess.run(command, cwd=ROOT, capture_output=True, check=False)
         assert result.returncode == -signal.SIGBUS, result.stderr
         assert (b"may be damaged: the process that used it ended by a signal" in result.stderr) is has_ended
-        shutil.copy(whole / "data.mdb", copy)
+        shutil.copy(intact / "data.mdb", copy)
     with pytest.raises(DamagedStore, match=r"ended by a signal \(Bus error in \w+\.py, line \d+\), 2 times"):
         opened(copy)

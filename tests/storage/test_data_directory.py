@@ -16,7 +16,7 @@ def config(path: Path, **flags: str) -> Config:
     return load(None, {"data": str(path / "data"), **flags})
 
 
-def founded(settings: Config) -> None:
+def bootstrapped(settings: Config) -> None:
     """A start that founds a cluster, and its end."""
     directory = claim(settings)
     directory.keep_identity("c1")
@@ -49,7 +49,7 @@ def test_free_space_that_the_disk_can_never_have_is_named(
     claim(settings).close()
     (text,) = caplog.messages
     assert text.startswith(
-        f"disk_free_bytes_min is {settings.disk_free_bytes_min >> 20} MiB, but the whole disk"
+        f"disk_free_bytes_min is {settings.disk_free_bytes_min >> 20} MiB, but the entire disk"
     )
     assert text.endswith("set it lower, otherwise publishers wait for ever")
 
@@ -61,12 +61,14 @@ def test_directory_in_use_is_refused(tmp_path: Path) -> None:
 
 
 def test_directory_of_another_cluster_is_refused(tmp_path: Path) -> None:
-    founded(config(tmp_path))
+    bootstrapped(config(tmp_path))
     assert refusal(config(tmp_path, cluster_name="other")) == (
         f"data directory {tmp_path}/data belongs to node 'n1' of cluster "
         "'warren', not to node 'n1' of cluster 'other': correct the setting data, name or cluster_name"
     )
-    assert "was made with shards = 16, but the configuration says 4" in refusal(config(tmp_path, shards="4"))
+    assert "was created with shards = 16, but the configuration says 4" in refusal(
+        config(tmp_path, shards="4")
+    )
 
 
 def test_directory_with_something_else_is_refused(tmp_path: Path) -> None:
@@ -77,9 +79,9 @@ def test_directory_with_something_else_is_refused(tmp_path: Path) -> None:
 
 def test_directory_with_a_damaged_identity_gets_a_new_one(tmp_path: Path) -> None:
     """The store knows the cluster and the node as well, and refuses another one."""
-    founded(config(tmp_path))
+    bootstrapped(config(tmp_path))
     (tmp_path / "data" / "identity.json").write_text("{")
-    founded(config(tmp_path))
+    bootstrapped(config(tmp_path))
     assert "belongs to node 'n1'" in refusal(config(tmp_path, cluster_name="other"))
 
 
@@ -92,14 +94,14 @@ def test_directory_of_a_node_that_found_no_cluster_belongs_to_nobody(tmp_path: P
 def test_cluster_goes_on_with_its_members_when_the_configuration_names_more(tmp_path: Path) -> None:
     """A node that refused to start would take the data from its users. Members that are missing are an error."""
     three = {"peers": "n1=h:1,n2=h:2,n3=h:3", "cluster_secret": "0123456789abcdef"}
-    founded(config(tmp_path))
+    bootstrapped(config(tmp_path))
     directory = claim(config(tmp_path, **three))
     assert directory.identity.nodes == ["n1"]
     assert config(tmp_path, **three).with_members(["n1"]).node_id == 1
     directory.close()
     (tmp_path / "data" / "identity.json").unlink()
-    founded(config(tmp_path, **three))
-    assert "was made with nodes = ['n1', 'n2', 'n3'], but the configuration says ['n1']" in refusal(
+    bootstrapped(config(tmp_path, **three))
+    assert "was created with nodes = ['n1', 'n2', 'n3'], but the configuration says ['n1']" in refusal(
         config(tmp_path)
     )
 
@@ -123,7 +125,7 @@ def test_member_claims_its_directory_on_a_full_disk(tmp_path: Path, monkeypatch:
     def fail(_file: int) -> None:
         raise OSError(28, "No space left on device")
 
-    founded(config(tmp_path))
+    bootstrapped(config(tmp_path))
     monkeypatch.setattr(os, "fsync", fail)
     directory = claim(config(tmp_path))
     directory.keep_identity("c2")
@@ -132,8 +134,8 @@ def test_member_claims_its_directory_on_a_full_disk(tmp_path: Path, monkeypatch:
 
 
 def test_identity_of_a_later_format_is_refused_and_kept(tmp_path: Path) -> None:
-    """It is not taken for a damaged one, which would be written anew."""
-    founded(config(tmp_path))
+    """It is not taken for a damaged one, which would be rewritten."""
+    bootstrapped(config(tmp_path))
     (tmp_path / "data" / "identity.json").write_text('{"format": 2}')
     assert "has format 2, this program knows 1" in refusal(config(tmp_path))
 

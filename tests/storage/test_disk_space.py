@@ -18,8 +18,8 @@ BODY = b"x" * 50_000
 
 @pytest.fixture(autouse=True)
 def quick_attempts(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(flusher, "AGAIN_S", 0.002)
-    monkeypatch.setattr(writer, "AGAIN_S", 0.002)
+    monkeypatch.setattr(flusher, "RETRY_S", 0.002)
+    monkeypatch.setattr(writer, "RETRY_S", 0.002)
 
 
 def filled(harness: Harness) -> int:

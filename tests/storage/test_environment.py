@@ -90,7 +90,7 @@ def test_path_that_is_a_file_is_refused(tmp_path: Path) -> None:
 
 
 def test_used_bytes_follow_what_is_stored_and_free_bytes_the_rest(harness: Harness) -> None:
-    """Alarms and trims go by these: deleting gives room back although the file stays as large."""
+    """Alarms and trims go by these: deleting frees space although the file stays as large."""
     empty_used, empty_free = harness.environment.used_bytes(), harness.environment.free_bytes()
     harness.write(GroupWrite(1, entries=entries(1, 101, b"x" * 100_000), hard_state=HardState(1, 1, 100)))
     assert harness.environment.free_bytes() < empty_free - 9_000_000

@@ -38,7 +38,7 @@ def snapshot(index: int) -> SnapshotMeta:
 
 
 def test_trimmed_entries_never_reach_lmdb(harness: Harness) -> None:
-    """A message that is consumed soon is written once: its row is left out when the journal is folded."""
+    """A message that is consumed soon is written once: its row is left out when the journal is flushed."""
     data = b"x" * 10_000
     last = 0
     for turn in range(200):
@@ -60,7 +60,7 @@ def test_trimmed_entries_never_reach_lmdb(harness: Harness) -> None:
 
 
 def test_entries_are_read_from_the_journal_and_not_kept_in_memory(tmp_path: Path) -> None:
-    """Once they are durable, the cache may forget them although LMDB lacks them."""
+    """Once they are durable, the cache may evict them although LMDB lacks them."""
     large = Harness(tmp_path, cache_bytes_max=100_000, segment_bytes=8 << 20)
     large.store.form(1, FIRST)
     written = [entry(index, b"%d" % index * 20_000) for index in range(1, 101)]
@@ -69,7 +69,7 @@ def test_entries_are_read_from_the_journal_and_not_kept_in_memory(tmp_path: Path
     assert stored(large.environment) == []
     assert large.store._cache.bytes <= 100_000
     view = large.store.view(1)
-    assert all(isinstance(found, record.RowLocation) for _, found in view._fresh.values())
+    assert all(isinstance(found, record.RowLocation) for _, found in view._unflushed.values())
     assert view.entries(1, 101, 1 << 40) == written
     assert [large.store.data(1, index + 1000) for index in range(1, 101)] == [one.data for one in written]
     assert large.store.log_bytes(1) > 2 * sum(len(one.data) for one in written)
@@ -80,7 +80,7 @@ def test_entries_are_read_from_the_journal_and_not_kept_in_memory(tmp_path: Path
 
 
 def test_row_that_changed_in_the_journal_is_found_out(harness: Harness) -> None:
-    """A spot is only a place: the checksum says whether the entry still stands there."""
+    """A location is only a place: the checksum says whether the entry still stands there."""
     environment = harness.environment
     harness.write(GroupWrite(1, entries=[entry(1, b"secret data")]))
     harness.store._cache.drop(1, 1)
@@ -91,22 +91,22 @@ def test_row_that_changed_in_the_journal_is_found_out(harness: Harness) -> None:
         harness.store.data(1, 1)
 
 
-def test_memory_of_what_is_not_folded_is_bounded(harness: Harness) -> None:
-    """Neither the folder nor the overlay keeps more than the ring holds."""
+def test_memory_of_what_is_not_flushed_is_bounded(harness: Harness) -> None:
+    """Neither the flusher nor the overlay keeps more than the ring holds."""
     for turn in range(1, 300):
         harness.write(GroupWrite(1, entries=[entry(turn, b"x" * 20_000)], hard_state=HardState(1, 1, turn)))
-        assert len(harness.writer._folder._unfolded) <= SEGMENTS
-        assert len(harness.store.view(1)._fresh) <= SEGMENTS * 3 + 1
+        assert len(harness.writer._flusher._unflushed) <= SEGMENTS
+        assert len(harness.store.view(1)._unflushed) <= SEGMENTS * 3 + 1
         assert harness.environment.journal.unflushed_bytes <= SEGMENTS * SEGMENT_BYTES
 
 
-def test_what_finds_no_room_is_written_when_there_is_some(
+def test_what_finds_no_space_is_written_when_there_is_some(
     harness: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A disk on which LMDB is slower than the journal holds the writer up, and loses nothing."""
-    may_fold = threading.Event()
-    fold = DeltaWriter.flush
-    monkeypatch.setattr(DeltaWriter, "flush", lambda *args: (may_fold.wait(), fold(*args)))
+    may_flush = threading.Event()
+    flush = DeltaWriter.flush
+    monkeypatch.setattr(DeltaWriter, "flush", lambda *args: (may_flush.wait(), flush(*args)))
     turns = 2 * SEGMENTS
     for turn in range(1, turns + 1):
         write = GroupWrite(1, entries=[entry(turn, b"x" * (SEGMENT_BYTES - 8192))])
@@ -118,13 +118,13 @@ def test_what_finds_no_room_is_written_when_there_is_some(
         harness.run()
     assert harness.durable[-1] < turns
     assert harness.writer._prepared is not None and not journal.reserve(SEGMENT_BYTES)
-    may_fold.set()
+    may_flush.set()
     while harness.durable[-1] < turns:
         harness.wait()
     assert harness.store.view(1).last_index() == turns
 
 
-def test_trimmed_rows_give_their_room_back_before_the_journal_is_full(harness: Harness) -> None:
+def test_trimmed_rows_free_their_space_before_the_journal_is_full(harness: Harness) -> None:
     """On a full disk, nothing comes any more that could fill it."""
     last = 2 * SEGMENTS
     for turn in range(1, last + 1):
@@ -156,7 +156,7 @@ def test_idle_start_passes_over_a_number(tmp_path: Path) -> None:
 
 
 class Steps:
-    """Append, fold and release one by one, in one thread, and a model of what must be found after a crash."""
+    """Append, flush and release one by one, in one thread, and a model of what must be found after a crash."""
 
     def __init__(self, path: Path, seed: int) -> None:
         self.path = path
@@ -166,16 +166,16 @@ class Steps:
         self.life = GroupLife(self.random, self.disk)
         self.environment = open_environment(path / "data")
         LmdbStore(self.environment).form(GROUP, FIRST)
-        self.carrier = DeltaWriter(self.environment, self.environment.journal.read)
-        self.unfolded = UnflushedDeltas()
-        self.folded: list[int] = []
+        self.lmdb_writer = DeltaWriter(self.environment, self.environment.journal.read)
+        self.unflushed = UnflushedDeltas()
+        self.flushed: list[int] = []
 
     def step(self) -> None:
         """A write, and some of the work behind it; the power may go at any point."""
         for write in self.life.next_writes():
             body = record.encode([write])
             while self.full(body.bytes):
-                self.fold_or_release()
+                self.flush_or_release()
             self.disk.note([write])
             self.disk.submit(1, [write])
             journal = self.environment.journal
@@ -187,25 +187,25 @@ class Steps:
             if before is not None:
                 self.crash_while_appending(before, body.bytes)
             self.disk.sync()
-            self.unfolded.add(journal.segment, journal.sequence, journaled)
+            self.unflushed.add(journal.segment, journal.sequence, journaled)
             self.crash_now_and_then()
             if self.random.random() < 0.1:
-                self.fold_or_release()
+                self.flush_or_release()
 
     def full(self, length: int) -> bool:
         journal = self.environment.journal
         filled = journal._filled[journal.segment]
         return not journal._free and filled > 0 and filled + length > SEGMENT_BYTES
 
-    def fold_or_release(self) -> None:
-        if self.folded and self.random.random() < 0.5:
-            self.environment.journal.release(self.folded.pop(0))
-        elif len(self.unfolded) > 1 and (len(self.unfolded) > UNFLUSHED_MAX or self.random.random() < 0.5):
-            delta = self.unfolded.take()
-            self.carrier.flush(delta)
-            self.folded.append(delta.segment)
-        elif self.carrier.has_trims:
-            self.carrier.flush(None)
+    def flush_or_release(self) -> None:
+        if self.flushed and self.random.random() < 0.5:
+            self.environment.journal.release(self.flushed.pop(0))
+        elif len(self.unflushed) > 1 and (len(self.unflushed) > UNFLUSHED_MAX or self.random.random() < 0.5):
+            delta = self.unflushed.take()
+            self.lmdb_writer.flush(delta)
+            self.flushed.append(delta.segment)
+        elif self.lmdb_writer.has_trims:
+            self.lmdb_writer.flush(None)
         self.crash_now_and_then()
 
     def journal_files(self) -> dict[Path, bytes]:
@@ -255,7 +255,8 @@ def open_environment(path: Path) -> Environment:
 
 @pytest.mark.parametrize("seed", range(6))
 def test_every_crash_leaves_what_was_durable(tmp_path: Path, seed: int) -> None:
-    """Power may go between or within append, fold and release: the start finds each promised write, and no half one."""
+    """Power may go between or within append, flush and release: the start finds each promised write, and no half one.
+    """
     steps = Steps(tmp_path, seed)
     for _ in range(100):
         steps.step()
@@ -264,19 +265,19 @@ def test_every_crash_leaves_what_was_durable(tmp_path: Path, seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_crash_between_the_transactions_of_a_fold_leaves_what_was_durable(
+def test_crash_between_the_transactions_of_a_flush_leaves_what_was_durable(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, seed: int
 ) -> None:
-    """The next start carries all of it once more, over what had come to LMDB; so does the one after an early end."""
+    """The next start flushes all of it once more, over what had come to LMDB; so does the one after an early end."""
     steps = Steps(tmp_path, seed)
     broken_off = 0
     monkeypatch.setattr(delta_writer, "TRANSACTION_BYTES_MAX", 1)
-    weigh = DeltaWriter._weigh
+    count_bytes = DeltaWriter._count_bytes
 
-    def crash_behind(carrier: DeltaWriter, size: int) -> None:
+    def crash_behind(lmdb_writer: DeltaWriter, size: int) -> None:
         nonlocal broken_off
-        weigh(carrier, size)
-        if carrier is steps.carrier and steps.random.random() < 0.3:
+        count_bytes(lmdb_writer, size)
+        if lmdb_writer is steps.lmdb_writer and steps.random.random() < 0.3:
             broken_off += 1
             copy = steps.copy()
             with monkeypatch.context() as early:
@@ -290,7 +291,7 @@ def test_crash_between_the_transactions_of_a_fold_leaves_what_was_durable(
     def end(*_: object) -> None:
         raise lmdb.Error("the process ends")
 
-    monkeypatch.setattr(DeltaWriter, "_weigh", crash_behind)
+    monkeypatch.setattr(DeltaWriter, "_count_bytes", crash_behind)
     for _ in range(100):
         steps.step()
     assert broken_off > 5

@@ -1,4 +1,4 @@
-"""The logs and saved states: what is read is what was written, before and after it is durable."""
+"""The logs and snapshots: what is read is what was written, before and after it is durable."""
 
 import random
 from pathlib import Path
@@ -147,11 +147,11 @@ def test_rows_deleted_and_changed(harness: Harness) -> None:
     write = GroupWrite(1, checkpoint=SnapshotMeta(0, 0, 0, FIRST, 0))
     write.checkpoint_rows = [(b"a", b"short"), (b"b", None), (b"x", None)]
     number = harness.note(write)
-    wanted = [(b"a", b"short"), (b"c", b"3")]
-    assert list(harness.store.rows(1)) == wanted
+    expected = [(b"a", b"short"), (b"c", b"3")]
+    assert list(harness.store.rows(1)) == expected
     harness.writer.submit(number, [write])
     again = harness.reopen()
-    assert list(again.store.rows(1)) == wanted
+    assert list(again.store.rows(1)) == expected
     with again.environment.lmdb.begin() as txn:
         assert txn.stat(again.environment.tables[b"row_pieces"])["entries"] == 0
     again.close()
@@ -274,7 +274,7 @@ def test_mark_covers_all_that_was_reported_durable_and_never_falls(harness: Harn
 
 
 def test_new_store_begins_above_every_mark_of_an_earlier_one(tmp_path: Path) -> None:
-    """A blank disk is not taken for one that has forgotten."""
+    """A blank disk is not taken for one that has lost data."""
     marks = []
     for now_ms in (1_000_000, 1_000_001):
         environment = Environment(
@@ -323,8 +323,8 @@ def test_random_turns_read_like_a_list(harness: Harness) -> None:
     again.close()
 
 
-def test_group_keeps_its_doubt_until_the_hard_state_says_otherwise(harness: Harness) -> None:
-    """A node that begins anew remembers across restarts that it may have forgotten something."""
+def test_group_stays_recovering_until_the_hard_state_says_otherwise(harness: Harness) -> None:
+    """A node that resyncs stays recovering across restarts."""
     harness.store.form(3, FIRST, recovering=True)
     harness = harness.reopen()
     assert harness.store.view(3).initial_state()[0].recovering

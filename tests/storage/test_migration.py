@@ -19,7 +19,7 @@ def crc32(*parts: bytes) -> int:
     return zlib.crc32(b"".join(parts))
 
 
-def made_former(path: Path, stored_format: str, **others: str) -> bytes:
+def convert_to_legacy(path: Path, stored_format: str, **others: str) -> bytes:
     """Give a directory that was closed the shape of an earlier format. Returns the seed of its journal."""
     with lmdb.open(str(path), max_dbs=9, map_size=MAP_BYTES) as environment:
         meta = environment.open_db(b"meta")
@@ -27,8 +27,8 @@ def made_former(path: Path, stored_format: str, **others: str) -> bytes:
             rows = {bytes(name): bytes(value) for name, value in txn.cursor(meta)}
             for name, value in rows.items():
                 txn.put(name, value[4:], db=meta)
-            folded = rows[b"journal"][4:].split()[0]
-            for name, value in {"format": stored_format, "journal": folded.decode(), **others}.items():
+            flushed = rows[b"journal"][4:].split()[0]
+            for name, value in {"format": stored_format, "journal": flushed.decode(), **others}.items():
                 txn.put(name.encode(), value.encode(), db=meta)
             txn.delete(b"groups", db=meta)
             if stored_format == "3":
@@ -48,15 +48,15 @@ def written(path: Path) -> None:
 
 
 @pytest.mark.parametrize("stored_format", ["3", "4", "5"])
-def test_former_directory_is_taken_over(
+def test_legacy_directory_is_migrated(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, stored_format: str
 ) -> None:
-    """With what it holds; it is a whole directory of the present format then."""
+    """With what it holds; it is an intact directory of the present format then."""
     with monkeypatch.context() as before:
         if stored_format != "5":
             before.setattr(schema, "checksum", crc32)
         written(tmp_path)
-    made_former(tmp_path, stored_format)
+    convert_to_legacy(tmp_path, stored_format)
     harness = Harness(tmp_path)
     for last in (3, 4, 5):
         assert harness.store.view(1).entries(1, last + 1, 1 << 40) == entries(1, last + 1)
@@ -68,10 +68,10 @@ def test_former_directory_is_taken_over(
         Harness(tmp_path)
 
 
-def killed_former(path: Path, *, torn: int = 0) -> None:
+def killed_legacy(path: Path, *, torn: int = 0) -> None:
     """A directory of format 5 whose journal has entries 4, 5 and 6 in records 8, 9 and 10; one may lack its end."""
     written(path)
-    seed = made_former(path, "5", journal="7")
+    seed = convert_to_legacy(path, "5", journal="7")
     for sequence in (8, 9, 10):
         body = record.encode([GroupWrite(1, entries=entries(sequence - 4, sequence - 3))])
         data = b"".join([record.header(sequence, body, seed), body.meta, *body.rows])
@@ -79,9 +79,9 @@ def killed_former(path: Path, *, torn: int = 0) -> None:
 
 
 @pytest.mark.parametrize(("torn", "last"), [(0, 6), (10, 5)])
-def test_former_journal_is_carried_into_lmdb(tmp_path: Path, torn: int, last: int) -> None:
-    """Nobody was told of a torn record at its end."""
-    killed_former(tmp_path, torn=torn)
+def test_legacy_journal_is_flushed_into_lmdb(tmp_path: Path, torn: int, last: int) -> None:
+    """A torn record at its end was never acknowledged."""
+    killed_legacy(tmp_path, torn=torn)
     harness = Harness(tmp_path)
     view = harness.store.view(1)
     assert view.entries(1, view.last_index() + 1, 1 << 40) == entries(1, last + 1)
@@ -89,8 +89,8 @@ def test_former_journal_is_carried_into_lmdb(tmp_path: Path, torn: int, last: in
 
 
 @pytest.mark.parametrize("torn", [8, 9])
-def test_former_journal_with_a_gap_is_damaged(tmp_path: Path, torn: int) -> None:
-    killed_former(tmp_path, torn=torn)
+def test_legacy_journal_with_a_gap_is_damaged(tmp_path: Path, torn: int) -> None:
+    killed_legacy(tmp_path, torn=torn)
     with pytest.raises(DamagedStore, match="before record 10 is missing"):
         Harness(tmp_path)
 
@@ -109,6 +109,6 @@ def test_changed_bit_in_the_format_does_not_drop_the_journal(tmp_path: Path) -> 
 def test_later_format_is_refused(tmp_path: Path) -> None:
     """A newer program may have written what this one does not know."""
     written(tmp_path)
-    made_former(tmp_path, "7")
+    convert_to_legacy(tmp_path, "7")
     with pytest.raises(UnknownVersion, match="has format 7, this program knows 6"):
         Harness(tmp_path)

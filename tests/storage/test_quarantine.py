@@ -8,15 +8,15 @@ from node.storage.errors import StoreError
 from node.storage.quarantine import QUARANTINES_MAX, cluster_of, discard, quarantine, quarantined
 
 
-def made(path: Path, content: str) -> Path:
+def create_store(path: Path, content: str) -> Path:
     path.mkdir()
     (path / "data.mdb").write_text(content)
     return path
 
 
-def test_quarantined_store_makes_room_and_names_its_cluster(tmp_path: Path) -> None:
+def test_quarantined_store_frees_its_path_and_names_its_cluster(tmp_path: Path) -> None:
     """The next start finds no store, and an operator finds the old one."""
-    store = made(tmp_path / "store", "first")
+    store = create_store(tmp_path / "store", "first")
     place = quarantine(store, "c1")
     assert list(tmp_path.iterdir()) == quarantined(store) == [tmp_path / "store.damaged"]
     assert ((place / "data.mdb").read_text(), cluster_of(place)) == ("first", "c1")
@@ -27,22 +27,22 @@ def test_no_quarantine_replaces_another_one(tmp_path: Path) -> None:
     store = tmp_path / "store"
     contents = [str(number) for number in range(QUARANTINES_MAX)]
     for content in contents:
-        quarantine(made(store, content), "c1")
+        quarantine(create_store(store, content), "c1")
     with pytest.raises(StoreError, match="earlier stores are in quarantine"):
-        quarantine(made(store, "last"), "c1")
+        quarantine(create_store(store, "last"), "c1")
     assert [(place / "data.mdb").read_text() for place in (*quarantined(store), store)] == [*contents, "last"]
 
 
 def test_store_that_an_older_release_quarantined_names_no_cluster(tmp_path: Path) -> None:
     """So no cluster can claim to have replaced it."""
-    made(tmp_path / "store.damaged", "first")
+    create_store(tmp_path / "store.damaged", "first")
     assert [cluster_of(place) for place in quarantined(tmp_path / "store")] == [""]
 
 
 def test_discarded_store_goes_and_the_new_one_stays(tmp_path: Path) -> None:
     store = tmp_path / "store"
-    place = quarantine(made(store, "first"), "c1")
-    made(store, "second")
+    place = quarantine(create_store(store, "first"), "c1")
+    create_store(store, "second")
     discard(place)
     assert list(tmp_path.iterdir()) == [store]
 

@@ -80,7 +80,7 @@ def crashing(original: Callable[..., None], calls: int) -> Callable[..., None]:
 @pytest.mark.parametrize(("owner", "name"), STEPS, ids=[name for _, name in STEPS])
 def test_take_over_survives_a_crash(files: dict[str, bytes], tmp_path: Path, owner: type, name: str) -> None:
     """Before each transaction, and while the new journal is made."""
-    expected = content(unpacked(files, tmp_path / "whole"))
+    expected = content(unpacked(files, tmp_path / "intact"))
     for calls in itertools.count():
         path = unpacked(files, tmp_path / str(calls))
         with pytest.MonkeyPatch.context() as patch:

@@ -11,7 +11,7 @@ from tests.storage.group_life import GROUP, GroupLife, assert_alike, new_disk
 
 
 class Twins:
-    """A store and a simulated disk that are told the same; this is what a correct group would tell them."""
+    """A store and a simulated disk that get the same writes, those of a correct group."""
 
     def __init__(self, path: Path, seed: int) -> None:
         self.random = random.Random(seed)
@@ -25,9 +25,9 @@ class Twins:
     def step(self) -> None:
         """One write of a random kind, durable or only noted."""
         for write in self.life.next_writes():
-            self.tell(write)
+            self.submit_to_both(write)
 
-    def tell(self, write: GroupWrite) -> None:
+    def submit_to_both(self, write: GroupWrite) -> None:
         self.turn += 1
         self.disk.note([write])
         self.disk.submit(self.turn, [write])
@@ -61,7 +61,7 @@ class Twins:
 def test_store_and_simulated_disk_do_the_same(tmp_path: Path, seed: int) -> None:
     """Reads of both agree after each write, before and after it is durable, and after a restart.
 
-    The journal is folded all the time, and a restart finds all of it, some of it or nothing of it in LMDB.
+    The journal is flushed all the time, and a restart finds all of it, some of it or nothing of it in LMDB.
     """
     twins = Twins(tmp_path / "data", seed)
     for _ in range(80):

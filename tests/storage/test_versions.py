@@ -28,7 +28,7 @@ def killed(path: Path) -> None:
     harness.crash()
 
 
-def assert_whole(path: Path, engine: int = 0) -> None:
+def assert_intact(path: Path, engine: int = 0) -> None:
     harness = Harness(path)
     assert harness.environment.lmdb.lib_version()[0] == engine
     assert harness.store.view(1).entries(1, 9, 1 << 40) == WRITTEN
@@ -50,7 +50,7 @@ def test_store_opens_with_the_engine_that_wrote_it(tmp_path: Path, engine: int) 
         patch.setattr(lmdb, "open", partial(lmdb.open, lib_version=engine))
         killed(tmp_path)
     for _ in range(2):
-        assert_whole(tmp_path, engine)
+        assert_intact(tmp_path, engine)
 
 
 def test_unknown_version_of_lmdb_is_refused_and_left_alone(tmp_path: Path) -> None:
@@ -59,7 +59,7 @@ def test_unknown_version_of_lmdb_is_refused_and_left_alone(tmp_path: Path) -> No
     with pytest.raises(UnknownVersion, match="data version 9"):
         Harness(tmp_path)
     put_version(tmp_path, 1, (0, 1))
-    assert_whole(tmp_path)
+    assert_intact(tmp_path)
 
 
 @pytest.mark.parametrize("page", [0, 1])
@@ -79,7 +79,7 @@ def test_unknown_version_of_the_journal_is_refused_and_left_alone(tmp_path: Path
         Harness(tmp_path)
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(record, "MAGIC", b"wjr2")
-        assert_whole(tmp_path)
+        assert_intact(tmp_path)
 
 
 def test_changed_bit_in_the_version_of_a_record_is_damage(tmp_path: Path) -> None:

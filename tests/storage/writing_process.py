@@ -16,7 +16,7 @@ from node.storage.writer import Writer
 
 TURNS_UNDER_WAY = 3
 SEGMENT_BYTES = 256 << 10
-"""Small, so that the ring of the journal turns, and what it holds is carried into LMDB all the time."""
+"""Small, so that the ring of the journal turns, and what it holds is flushed into LMDB all the time."""
 
 
 def turn_data(number: int) -> bytes:

@@ -1,6 +1,6 @@
-"""Writes to a file while the caller does other things, one write at a time: Linux's asynchronous IO (io_submit(2)).
+"""Asynchronous file writes with Linux AIO (io_submit(2)), one at a time.
 
-A thread that writes would cost two hand-overs of the interpreter for each write. The kernel's own queue costs none. The
+A thread that writes would cost two hand-overs of the GIL for each write. The kernel's own queue costs none. The
 libraries for this queue take `bytes`, but O_DIRECT needs memory that begins at a page. So this module makes the four
 system calls itself. If the kernel or a sandbox forbids them, the write is made at once, and the caller waits.
 """
@@ -28,11 +28,7 @@ _ONE = ctypes.c_long(1)
 
 
 class PageMemory:
-    """Memory that begins at a page, as O_DIRECT wants it.
-
-    Args:
-        count: size in bytes.
-    """
+    """`count` bytes of page-aligned memory, as O_DIRECT needs it."""
 
     __slots__ = ("address", "view")
 
@@ -43,13 +39,12 @@ class PageMemory:
 
 
 class AsyncWrite:
-    """At most one write is under way; `fileno` becomes readable when it has ended."""
+    """At most one write is in flight; `fileno` becomes readable when it has ended."""
 
     def __init__(self) -> None:
         self._resfd = os.eventfd(0, os.EFD_CLOEXEC | os.EFD_NONBLOCK)
         self._result = 0
-        # PyDLL keeps the interpreter's lock during a call. A call that gave the lock up would have to wait for it
-        # afterwards.
+        # PyDLL keeps the GIL during a call. A call that released it would have to wait for it afterwards.
         self._call = ctypes.PyDLL(None, use_errno=True).syscall
         self._call.restype = ctypes.c_long
         self._context = ctypes.c_ulong(0)
@@ -62,9 +57,9 @@ class AsyncWrite:
         self._events = ctypes.c_void_p(ctypes.addressof(ctypes.c_char.from_buffer(self._event)))
 
     def close(self) -> None:
-        """Close this object. No write may be under way."""
+        """No write may be in flight."""
         if self._calls and self._context.value:
-            self._ask(self._calls[1], self._context)
+            self._syscall(self._calls[1], self._context)
         os.close(self._resfd)
 
     def fileno(self) -> int:
@@ -87,7 +82,7 @@ class AsyncWrite:
             return
         where = (fd, memory.address + start, end - start, offset)
         _IOCB.pack_into(self._iocb, 0, 0, 0, 0, _PWRITE, 0, *where, 0, _RESFD, self._resfd)
-        if self._ask(self._calls[3], self._context, _ONE, ctypes.byref(self._iocbs)) != 1:
+        if self._syscall(self._calls[3], self._context, _ONE, ctypes.byref(self._iocbs)) != 1:
             raise _os_error(ctypes.get_errno())
 
     def wait(self) -> None:
@@ -105,7 +100,7 @@ class AsyncWrite:
         os.eventfd_read(self._resfd)
         if self._calls is None:
             return self._result
-        if self._ask(self._calls[2], self._context, _ONE, _ONE, self._events, None) != 1:
+        if self._syscall(self._calls[2], self._context, _ONE, _ONE, self._events, None) != 1:
             raise _os_error(ctypes.get_errno())
         _, _, result, _ = _EVENT.unpack(self._event)
         if result < 0:
@@ -116,7 +111,7 @@ class AsyncWrite:
         self._is_set_up = True
         reason = "unknown on this machine"
         if self._calls:
-            if self._ask(self._calls[0], _ONE, ctypes.byref(self._context)) == 0:
+            if self._syscall(self._calls[0], _ONE, ctypes.byref(self._context)) == 0:
                 return
             reason = os.strerror(ctypes.get_errno())
         self._calls = None
@@ -124,7 +119,7 @@ class AsyncWrite:
             "no asynchronous IO here (io_setup: %s): the node waits for each write to its disk", reason
         )
 
-    def _ask(self, number: int, *args: object) -> int:
+    def _syscall(self, number: int, *args: object) -> int:
         return int(self._call(ctypes.c_long(number), *args))
 
 

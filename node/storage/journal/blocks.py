@@ -9,7 +9,7 @@ sectors:
     8 bytes      the stamp of the last sector
 
 A stamp has 64 bits, in the machine's own byte order, like the numbers of LMDB. The lower half of the stamp is the lower
-half of the record's sequence. The upper half is a checksum of the whole sequence. This checksum also tells whether the
+half of the record's sequence. The upper half is a checksum of the full sequence. This checksum also encodes whether the
 sector is the first one of the record, the last one, or one between them.
 """
 
@@ -69,7 +69,7 @@ def file_bytes(length: int) -> int:
 
 def spread(parts: Iterable[bytes], blocks: memoryview) -> None:
     """Put the parts into blocks, one behind the other. The blocks are not stamped yet."""
-    at, end = 0, DATA_BYTES  # where the next byte goes, and where the room in its block ends
+    at, end = 0, DATA_BYTES  # where the next byte goes, and where the data of its block ends
     for part in parts:
         length = len(part)
         if length <= end - at:
@@ -144,22 +144,22 @@ class Stamps:
             if sequence > above:
                 runs.setdefault(sequence, []).append((place, at, count))
             at += count
-        return [_written(sequence, found, at) for sequence, found in runs.items()]
+        return [_written(sequence, own_runs, at) for sequence, own_runs in runs.items()]
 
     def _read(self, stamp: int, above: int) -> tuple[int, int | None]:
         """The sequence in a stamp, and its sector's place in the record (`_PLACES`). None: the stamp is not valid."""
         low, check = stamp % _HALF, stamp >> 32
-        sequence, known = self._last
-        if sequence % _HALF == low and check ^ known in _PLACES:
-            return sequence, check ^ known
+        sequence, expected = self._last
+        if sequence % _HALF == low and check ^ expected in _PLACES:
+            return sequence, check ^ expected
         newest = above + _HALF // 2
         newest -= (newest - low) % _HALF
         blank = (BLANK,) if low == BLANK else ()
         for sequence in chain(blank, range(newest, max(0, newest - _HALVES_MAX * _HALF), -_HALF)):
-            known = self._check(sequence)
-            if check ^ known in _PLACES:
-                self._last = sequence, known
-                return sequence, check ^ known
+            expected = self._check(sequence)
+            if check ^ expected in _PLACES:
+                self._last = sequence, expected
+                return sequence, check ^ expected
         return 0, None
 
     def _check(self, sequence: int) -> int:

@@ -1,15 +1,16 @@
-"""The journal: a ring of files in front of LMDB. A turn is durable once its record is here (ADR 13).
+"""The journal, the write-ahead log (WAL): a ring of files in front of LMDB. A turn is durable once its record is here
+(ADR 13).
 
 Records stand one behind the other, and each one begins with a new block. So a torn write never touches an earlier
 record. The files of the ring (segments) are filled once, and then written again and again. So an append changes neither
-the size of a file nor its place on the disk, and needs only one flush. A segment may still hold records of its last
-use. Their sequences tell this, because LMDB has already reached them. Records go to the disk from memory of our own,
+the size of a file nor its place on the disk, and needs only one sync. A segment may still hold records of its last
+use. Their sequences show this, because LMDB has already reached them. Records go to the disk from memory of our own,
 past the page cache (ADR 13).
 
-Every sector says which record wrote it (blocks.py). So a start can tell a torn record from damage (replay.py).
+Every sector is stamped by its record (blocks.py). So recovery can tell a torn record from damage (replay.py).
 Offsets in a `RowLocation` count only the bytes of records, not those of stamps.
 
-This module does not know which segments may be written again: `release` tells it. Only one thread may use the journal,
+This module does not know which segments may be written again: see `release`. Only one thread may use the journal,
 but any thread may call `read` and `drop_pages`.
 """
 
@@ -27,11 +28,11 @@ from node.storage.journal import blocks, record
 from node.storage.journal.aio import AsyncWrite, PageMemory
 from node.storage.journal.blocks import BLOCK_BYTES, DATA_BYTES, Stamps
 from node.storage.journal.record import Body, Journaled, RowLocation
-from node.storage.journal.replay import FoundRecord, Scan
+from node.storage.journal.replay import ReplayedRecord, Scan
 
 SEGMENTS = 10
 SEGMENT_BYTES = 8 << 20
-"""80 MiB in all. The folder is up to 8 segments behind (node/storage/flusher.py). So the journal has the last 56 MiB
+"""80 MiB in all. The flusher is up to 8 segments behind (node/storage/flusher.py). So the journal has the last 56 MiB
 or more, and most messages are published, consumed and trimmed within them. A start reads them in well under a second.
 A shorter file is taken for damaged, so a larger size needs a new format.
 """
@@ -42,12 +43,10 @@ BUFFER_BYTES = 8 << 20
 (node/storage/writer.py).
 """
 SEGMENT_ENTRIES_MAX = 6000
-"""Entries in a segment. The spot of each takes about 400 bytes of memory, so all of them take at most 24 MB."""
+"""Entries in a segment. The location of each takes about 400 bytes of memory, so all of them take at most 24 MB."""
 
 
-class _UnderWay(NamedTuple):
-    """A record that is being appended."""
-
+class _PendingAppend(NamedTuple):
     segment: int
     memory: PageMemory
     length: int
@@ -59,11 +58,11 @@ class Journal:
     """The files journal.0, journal.1 ... of a data directory.
 
     Args:
-        folder: where they are.
+        directory: where they are.
         seed: of all checksums. Each data directory has its own.
-        folded: sequence that LMDB has reached. Only records above it count.
+        flushed: sequence that LMDB has reached. Only records above it count.
         promised: sequence of a record that is known to have been durable. The journal must have this record, unless it
-            is folded.
+            is flushed.
         is_new: the directory has no journal of this format yet. Otherwise each file must be there.
         sync: False only in tests.
         segment_bytes: usual size of a file. A larger record makes its file larger for a while.
@@ -75,46 +74,45 @@ class Journal:
 
     def __init__(
         self,
-        folder: Path,
+        directory: Path,
         *,
         seed: bytes,
-        folded: int,
+        flushed: int,
         promised: int = 0,
         is_new: bool,
         sync: bool = True,
         segment_bytes: int = SEGMENT_BYTES,
     ) -> None:
-        self._folder = folder
+        self._directory = directory
         self._seed = seed
         self._stamps = Stamps(seed)
-        self._folded = self._sequence = self._mark = folded
+        self._flushed = self._sequence = self._mark = flushed
         self._promised = promised
         self._segment_bytes = segment_bytes
         self._fds: list[int] = []  # to append
         self._readable: list[int] = []
         self._buffer = PageMemory(BUFFER_BYTES)
-        self._under_way: _UnderWay | None = None
-        self._written = 0  # how much of the record under way is written
+        self._in_flight: _PendingAppend | None = None
+        self._written = 0  # how much of the record in flight is written
         self._disk = AsyncWrite()
         self._segment = 0
         self._entries = 0  # in the current segment
         self._filled = [0] * SEGMENTS  # bytes in each segment; 0: it is free
         self._free: deque[int] = deque()
-        self._is_ending = False
+        self._is_closing = False
         self._sizes: list[int] = []
         try:
             self._open_files(is_new=is_new, sync=sync)
         except OSError as error:
             self.close()
             if lacks_space(error):
-                raise described(error, folder) from error
-            raise StoreError(f"journal of data directory {folder} cannot be used: {error}") from error
+                raise described(error, directory) from error
+            raise StoreError(f"journal of data directory {directory} cannot be used: {error}") from error
         except DamagedStore:
             self.close()
             raise
 
     def close(self) -> None:
-        """Close the files."""
         fds, self._fds, self._readable = self._fds + self._readable, [], []
         for fd in fds:
             os.close(fd)
@@ -123,7 +121,7 @@ class Journal:
 
     @property
     def unflushed_bytes(self) -> int:
-        """Bytes of records that LMDB has not taken over."""
+        """Bytes of records that are not flushed into LMDB yet."""
         return sum(self._filled)
 
     # -- appending ---------------------------------------------------------------------------------------
@@ -137,7 +135,7 @@ class Journal:
         if filled == 0 or not is_full:
             return True
         # At the end the file grows, because nobody releases segments any more.
-        return self.leave_segment() or self._is_ending
+        return self.leave_segment() or self._is_closing
 
     def allocate(self, length: int) -> bool:
         """After `reserve`, make the file long enough for a large record. False: the disk has no space for that.
@@ -158,8 +156,8 @@ class Journal:
         return True
 
     def leave_segment(self) -> bool:
-        """Close the current segment, so that it can be folded. False: a record is under way, or no segment is free."""
-        if self._under_way is not None:
+        """Close the current segment, so that it can be flushed. False: a record is in flight, or no segment is free."""
+        if self._in_flight is not None:
             return False
         if self._filled[self._segment]:
             if not self._free:
@@ -168,7 +166,7 @@ class Journal:
         return True
 
     def append(self, body: Body) -> None:
-        """Begin to make a record durable, after `reserve`. No other record may be under way.
+        """Begin to make a record durable, after `reserve`. No other record may be in flight.
 
         Raises:
             OSError: nothing may be promised any more.
@@ -185,17 +183,16 @@ class Journal:
         blocks.spread((head, body.meta, *body.rows, rest), view)
         self._stamps.put(view, self._sequence)
         rows_at = offset // BLOCK_BYTES * DATA_BYTES + record.HEADER_BYTES + len(body.meta)
-        self._under_way = _UnderWay(segment, memory, length, offset, rows_at)
+        self._in_flight = _PendingAppend(segment, memory, length, offset, rows_at)
         self._filled[segment] = offset + length
         self._disk.begin(self._fds[segment], memory, 0, length, offset)
 
     @property
     def is_appending(self) -> bool:
-        """Whether a record is under way."""
-        return self._under_way is not None
+        return self._in_flight is not None
 
     def fileno(self) -> int:
-        """A descriptor that is readable when there is news of the record under way."""
+        """A descriptor that is readable when the IO of the record in flight has completed."""
         return self._disk.fileno()
 
     def wait(self) -> None:
@@ -203,23 +200,23 @@ class Journal:
         self._disk.wait()
 
     def advance(self, writes: Sequence[GroupWrite]) -> list[Journaled] | None:
-        """Take the news when `fileno` is readable. Returns the spots of the rows, or None if a part is not written yet.
+        """Call when `fileno` is readable. Returns the locations of the rows, or None if a part is not written yet.
 
         Raises:
             OSError: nothing may be promised any more.
         """
-        in_flight = self._under_way
+        in_flight = self._in_flight
         assert in_flight is not None
         segment, memory, length, offset, rows_at = in_flight
         done = self._written + self._disk.end()
-        if done < length:  # if the disk is full, the next call says so
+        if done < length:  # a short write; on a full disk the next call fails
             self._written = done
             self._disk.begin(self._fds[segment], memory, done, length, offset + done)
             return None
-        self._under_way, self._written = None, 0
+        self._in_flight, self._written = None, 0
         self._mark = self._sequence
         located = record.locate(writes, segment, rows_at)
-        self._entries += sum(len(found.entries) + len(found.live_rows) for found in located)
+        self._entries += sum(len(journaled.entries) + len(journaled.live_rows) for journaled in located)
         return located
 
     @property
@@ -229,7 +226,7 @@ class Journal:
 
     @property
     def mark(self) -> int:
-        """Sequence of the last durable record. It never falls, not even after a restart."""
+        """High-water mark: sequence of the last durable record. It never falls, not even after a restart."""
         return self._mark
 
     @property
@@ -238,7 +235,7 @@ class Journal:
         return self._segment
 
     def release(self, segment: int) -> None:
-        """A segment may be written again: LMDB has its content, and nobody has a spot in it any more."""
+        """A segment may be written again: LMDB has its content, and nobody has a location in it any more."""
         if not self._fds:
             return
         self._shorten(segment)
@@ -247,15 +244,15 @@ class Journal:
 
     def end(self) -> None:
         """From now on, let full segments grow, because no segment is released any more."""
-        self._is_ending = True
+        self._is_closing = True
 
     # -- reading -----------------------------------------------------------------------------------------
 
-    def read(self, spot: RowLocation) -> memoryview:
-        """Read the row at a spot. Its checksum is not checked."""
-        first, start = divmod(spot.offset, DATA_BYTES)
-        count = -(-(start + spot.length) // DATA_BYTES)
-        return blocks.read(self._readable[spot.segment], first, count)[start : start + spot.length]
+    def read(self, location: RowLocation) -> memoryview:
+        """Read the row at a location. Its checksum is not checked."""
+        first, start = divmod(location.offset, DATA_BYTES)
+        count = -(-(start + location.length) // DATA_BYTES)
+        return blocks.read(self._readable[location.segment], first, count)[start : start + location.length]
 
     def drop_pages(self, segment: int) -> None:
         """Have the kernel drop a segment from its page cache.
@@ -266,36 +263,36 @@ class Journal:
         """
         os.posix_fadvise(self._fds[segment], 0, 0, os.POSIX_FADV_DONTNEED)
 
-    # -- the start ---------------------------------------------------------------------------------------
+    # -- recovery ----------------------------------------------------------------------------------------
 
-    def records(self) -> list[FoundRecord]:
-        """All records that LMDB lacks, in order. A torn record is left out, because nobody was told that it was stored.
+    def records(self) -> list[ReplayedRecord]:
+        """All records that LMDB lacks, in order. A torn record is left out, because it was never acknowledged.
 
         Raises:
-            DamagedStore: a record is missing that somebody may have been told about.
+            DamagedStore: a record is missing that may have been acknowledged.
         """
-        scan = Scan(self._folder, self._seed, self._folded)
+        scan = Scan(self._directory, self._seed, self._flushed)
         for segment, size in enumerate(self._sizes):
             try:
                 scan.add(segment, self._readable[segment], size)
             except OSError as error:
-                raise damaged(self._folder, f"journal.{segment} cannot be read: {error}") from error
-        found = scan.records(self._promised)
-        self._sequence = self._mark = self._folded + len(found)
-        return found
+                raise damaged(self._directory, f"journal.{segment} cannot be read: {error}") from error
+        records = scan.records(self._promised)
+        self._sequence = self._mark = self._flushed + len(records)
+        return records
 
     def begin(self, sequence: int) -> None:
-        """Begin an empty journal after all records were folded. The next record has the number after `sequence`."""
+        """Begin an empty journal after all records were flushed. The next record has the number after `sequence`."""
         try:
             for segment in range(SEGMENTS):
                 self._shorten(segment)
         except OSError as error:
             raise StoreError(
-                f"journal of data directory {self._folder} cannot be written: {error}"
+                f"journal of data directory {self._directory} cannot be written: {error}"
             ) from error
         for segment in range(SEGMENTS):
             self.drop_pages(segment)
-        self._sequence = self._mark = self._folded = sequence
+        self._sequence = self._mark = self._flushed = sequence
         self._filled = [0] * SEGMENTS
         self._segment, self._entries = 0, 0
         self._free = deque(range(1, SEGMENTS))
@@ -303,9 +300,9 @@ class Journal:
     def _open_files(self, *, is_new: bool, sync: bool) -> None:
         flags = os.O_RDWR | os.O_CLOEXEC | (os.O_CREAT | os.O_TRUNC if is_new else 0)
         for segment in range(SEGMENTS):
-            path = self._folder / f"journal.{segment}"
+            path = self._directory / f"journal.{segment}"
             if not (is_new or path.exists()):
-                raise damaged(self._folder, f"{path.name} is missing")
+                raise damaged(self._directory, f"{path.name} is missing")
             self._fds.append(_open(path, flags, sync=sync))
             self._readable.append(os.open(path, os.O_RDONLY | os.O_CLOEXEC))
             size = os.fstat(self._fds[-1]).st_size
@@ -315,9 +312,9 @@ class Journal:
                 self._lengthen(segment, self._segment_bytes)
             elif size < self._segment_bytes:
                 what = f"{path.name} has {size} bytes and had {self._segment_bytes} or more"
-                raise damaged(self._folder, what)
+                raise damaged(self._directory, what)
         if is_new:
-            sync_directory(self._folder)
+            sync_directory(self._directory)
 
     def _shorten(self, segment: int) -> None:
         """Give a file its usual size again."""
@@ -335,7 +332,7 @@ class Journal:
             return
         memory = PageMemory(FILL_BYTES)
         self._stamps.put(memory.view, blocks.BLANK)
-        while (offset := self._sizes[segment]) < size:  # if the disk is full, the next call says so
+        while (offset := self._sizes[segment]) < size:  # a short write; on a full disk the next call fails
             part = memory.view[: min(size - offset, FILL_BYTES)]
             self._sizes[segment] += os.pwrite(self._fds[segment], part, offset)
 

@@ -6,7 +6,7 @@
 
 The checksum in the header covers the header, the meta and a seed. Each data directory has its own seed. So neither the
 journal of another directory nor bytes that a client has published look like a record. Each row has the checksum that it
-has in the log table, too. So each byte is summed only once, and each row can be read alone.
+has in the log table, too. So each byte is checksummed only once, and each row can be read alone.
 """
 
 import struct
@@ -22,12 +22,12 @@ from node.storage.lmdb import schema
 MAGIC = b"wjr1"
 
 _HEADER = struct.Struct(">4sQII")
-_SUM = struct.Struct(">I")
-HEADER_BYTES = _HEADER.size + _SUM.size
+_CHECKSUM = struct.Struct(">I")
+HEADER_BYTES = _HEADER.size + _CHECKSUM.size
 
 INSTALL, TRUNCATE, ENTRIES, HARD, CHECKPOINT, COMPACT, TRIMS, LIVE = (1 << bit for bit in range(8))
 NO_VALUE = 0xFFFFFFFF
-"""In the place of a length: this row of saved state is deleted."""
+"""In the place of a length: this row of the snapshot is deleted."""
 
 _WRITE = struct.Struct(">IB")  # group, which fields follow
 _INDEX = struct.Struct(">Q")
@@ -54,8 +54,8 @@ class Journaled:
 
     Args:
         write: the write. Its entries and live rows may be missing, because they can be read from the journal.
-        entries: the spots of its entries.
-        live_rows: the spots of its live rows.
+        entries: the locations of its entries.
+        live_rows: the locations of its live rows.
     """
 
     write: GroupWrite
@@ -77,7 +77,6 @@ class Body(NamedTuple):
 
 
 def encode(writes: Iterable[GroupWrite]) -> Body:
-    """Make the body of a record from these writes."""
     meta: list[bytes] = []
     rows: list[bytes] = []
     for write in writes:
@@ -86,22 +85,21 @@ def encode(writes: Iterable[GroupWrite]) -> Body:
 
 
 def header(sequence: int, body: Body, seed: bytes) -> bytes:
-    """The header that stands before a body."""
     head = _HEADER.pack(MAGIC, sequence, len(body.meta), body.rows_bytes)
-    return head + _SUM.pack(checksum(seed, head, body.meta))
+    return head + _CHECKSUM.pack(checksum(seed, head, body.meta))
 
 
 def locate(writes: Iterable[GroupWrite], segment: int, offset: int) -> list[Journaled]:
-    """The writes of a record, with the spots of their rows. The rows begin at `offset`."""
+    """The writes of a record, with the locations of their rows. The rows begin at `offset`."""
     located = []
     for write in writes:
-        spots: list[RowLocation] = []
+        locations: list[RowLocation] = []
         for entry in (*write.entries, *write.live_rows):
             length = schema.ENTRY_HEAD_BYTES + len(entry.data)
-            spots.append(RowLocation(entry.index, segment, offset, length))
+            locations.append(RowLocation(entry.index, segment, offset, length))
             offset += length
         count = len(write.entries)
-        located.append(Journaled(write, spots[:count], spots[count:]))
+        located.append(Journaled(write, locations[:count], locations[count:]))
     return located
 
 
@@ -110,9 +108,9 @@ def lengths_at(data: memoryview, at: int, seed: bytes) -> tuple[int, int, int] |
     if len(data) - at < HEADER_BYTES or data[at : at + len(MAGIC)] != MAGIC:
         return None
     _, sequence, meta_bytes, rows_bytes = _HEADER.unpack_from(data, at)
-    (found,) = _SUM.unpack_from(data, at + _HEADER.size)
+    (stored,) = _CHECKSUM.unpack_from(data, at + _HEADER.size)
     meta = data[at + HEADER_BYTES : at + HEADER_BYTES + meta_bytes]
-    if len(meta) != meta_bytes or not matches(found, seed, data[at : at + _HEADER.size], meta):
+    if len(meta) != meta_bytes or not matches(stored, seed, data[at : at + _HEADER.size], meta):
         return None
     return sequence, meta_bytes, rows_bytes
 
@@ -131,18 +129,20 @@ def decode(meta: memoryview, segment: int, offset: int) -> list[Journaled]:
     reader = _Reader(meta)
     located = []
     while reader.at < len(meta):
-        found = _decode_write(reader, segment, offset)
-        offset += sum(spot.length for spot in (*found.entries, *found.live_rows))
-        located.append(found)
+        journaled = _decode_write(reader, segment, offset)
+        offset += sum(location.length for location in (*journaled.entries, *journaled.live_rows))
+        located.append(journaled)
     return located
 
 
-def rows_are_whole(data: memoryview, located: Iterable[Journaled]) -> bool:
+def rows_are_intact(data: memoryview, located: Iterable[Journaled]) -> bool:
     """Whether all rows of a record match their checksums; `data` is the segment."""
     return all(
-        schema.entry_is_whole(found.write.group, spot.index, data[spot.offset : spot.offset + spot.length])
-        for found in located
-        for spot in (*found.entries, *found.live_rows)
+        schema.entry_is_intact(
+            journaled.write.group, location.index, data[location.offset : location.offset + location.length]
+        )
+        for journaled in located
+        for location in (*journaled.entries, *journaled.live_rows)
     )
 
 
@@ -207,8 +207,6 @@ def _blob(data: bytes) -> bytes:
 
 
 class _Reader:
-    """Reads a meta from its beginning to its end."""
-
     def __init__(self, meta: memoryview) -> None:
         self.at = 0
         self._meta = meta

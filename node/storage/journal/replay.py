@@ -1,8 +1,8 @@
-"""Reads the journal when a node starts. It finds the records that LMDB lacks, or finds that one was lost (ADR 26).
+"""Replays the WAL when a node starts: returns the records that are not flushed yet, or detects a lost one (ADR 26).
 
-A record is begun only when the one before it is durable. So only the last record can be torn. Then at least one of its
-sectors was never written, and nobody was told that the record was stored. Every other difference from what was written
-is damage.
+A record is begun only when the one before it is durable. So only the last record can be torn. Then at least one of
+its sectors was never written, and the record was never acknowledged. Every other difference from what was written is
+damage.
 """
 
 import os
@@ -15,78 +15,76 @@ from node.storage.journal.blocks import BLOCK_BYTES, DATA_BYTES, Stamps, Written
 from node.storage.journal.record import Journaled
 
 
-class FoundRecord(NamedTuple):
-    """A record that was found in a segment."""
-
+class ReplayedRecord(NamedTuple):
     sequence: int
     segment: int
     writes: list[Journaled]
 
 
 class Scan:
-    """Looks through the segments one by one.
+    """Collects the records of the segments, one segment at a time.
 
     Args:
-        folder: the data directory.
+        directory: the data directory.
         seed: of all checksums.
-        folded: only records above this sequence count.
+        flushed: only records above this sequence count.
 
     Each method raises DamagedStore or UnknownVersion.
     """
 
-    def __init__(self, folder: Path, seed: bytes, folded: int) -> None:
-        self._folder = folder
+    def __init__(self, directory: Path, seed: bytes, flushed: int) -> None:
+        self._directory = directory
         self._seed = seed
         self._stamps = Stamps(seed)
-        self._folded = folded
-        self._found: list[FoundRecord] = []
-        self._begun = folded  # the newest record of which at least one sector is there
+        self._flushed = flushed
+        self._records: list[ReplayedRecord] = []
+        self._begun = flushed  # the newest record of which at least one sector is there
 
     def add(self, segment: int, fd: int, size: int) -> None:
         """Find the records in a segment. Raises OSError, too."""
         name = f"journal.{segment}"
         content = bytearray(size)
         if (count := os.preadv(fd, [content], 0)) < size:
-            raise damaged(self._folder, f"{name} has {count} bytes and had {size}")
+            raise damaged(self._directory, f"{name} has {count} bytes and had {size}")
         try:
-            written = self._stamps.written(content, self._folded)
+            written = self._stamps.written(content, self._flushed)
         except ValueError as error:
-            raise damaged(self._folder, f"{name}: {error}") from error
+            raise damaged(self._directory, f"{name}: {error}") from error
         data = read(fd, 0, size // BLOCK_BYTES) if written else memoryview(b"")
         for part in written:
             self._begun = max(self._begun, part.sequence)
             if part.is_cut_off:  # the file was long enough before the record was begun
-                raise damaged(self._folder, f"{name} ends within record {part.sequence}")
+                raise damaged(self._directory, f"{name} ends within record {part.sequence}")
             if part.is_complete:
                 writes = self._decode(data, segment, part)
                 if writes is None:
                     raise damaged(
-                        self._folder, f"record {part.sequence} in {name} does not match its checksum"
+                        self._directory, f"record {part.sequence} in {name} does not match its checksum"
                     )
-                self._found.append(FoundRecord(part.sequence, segment, writes))
+                self._records.append(ReplayedRecord(part.sequence, segment, writes))
 
-    def records(self, promised: int) -> list[FoundRecord]:
+    def records(self, promised: int) -> list[ReplayedRecord]:
         """Return all records in order, after all segments were added. Args: promised: this record was durable."""
-        self._found.sort()
-        for expected, found in enumerate(self._found, self._folded + 1):
-            if found.sequence != expected:
+        self._records.sort()
+        for expected, scanned in enumerate(self._records, self._flushed + 1):
+            if scanned.sequence != expected:
                 raise damaged(
-                    self._folder, f"record {expected} of the journal is missing, but a later one is there"
+                    self._directory, f"record {expected} of the journal is missing, but a later one is there"
                 )
-        last = self._folded + len(self._found)
+        last = self._flushed + len(self._records)
         if last < max(promised, self._begun - 1):
             raise damaged(
-                self._folder, f"record {last + 1} of the journal is missing, but a later one was begun"
+                self._directory, f"record {last + 1} of the journal is missing, but a later one was begun"
             )
-        return self._found
+        return self._records
 
     def _decode(self, data: memoryview, segment: int, part: Written) -> list[Journaled] | None:
         at = part.offset // BLOCK_BYTES * DATA_BYTES
         lengths = record.lengths_at(data, at, self._seed)
         if lengths is None and (magic := record.other_version_at(data, at, self._seed)):
-            raise unknown_version(self._folder, f"a journal with records of version {magic!r}")
+            raise unknown_version(self._directory, f"a journal with records of version {magic!r}")
         if lengths is None or lengths[0] != part.sequence:
             return None
         rows_at = at + record.HEADER_BYTES + lengths[1]
         writes = record.decode(data[at + record.HEADER_BYTES : rows_at], segment, rows_at)
-        return writes if record.rows_are_whole(data, writes) else None
+        return writes if record.rows_are_intact(data, writes) else None

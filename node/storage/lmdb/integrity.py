@@ -16,7 +16,7 @@ from node.storage.errors import StoreError, damaged, unknown_version
 
 MAP_BYTES_MIN = 1 << 30
 TABLES_MAX = 1100
-"""One log table for each of 1024 shards, and the shared tables. Each transaction allocates room for all of them."""
+"""One log table for each of 1024 shards, and the shared tables. Each transaction allocates memory for all of them."""
 
 # mdb.c: each of the first two pages has a page header, and then struct MDB_meta, which begins with this number.
 _MAGIC = Struct("=I").pack(0xBEEFC0DE)
@@ -45,7 +45,7 @@ def opened(path: Path, *, sync: bool, map_bytes: int) -> tuple[Any, int]:
         UnknownVersion: no engine of this program reads the file.
         StoreError: there is no address space, or the disk refuses.
     """
-    size = _make_room(path)
+    size = _extend_to_page_count(path)
     while True:
         try:
             environment = lmdb.open(
@@ -95,10 +95,10 @@ def check_keys(path: Path, environment: Any, tables: Mapping[bytes, Any]) -> Non
                 raise damaged(path, f"table {name.decode()} has {count} keys and had {expected}")
 
 
-def _make_room(path: Path) -> int:
+def _extend_to_page_count(path: Path) -> int:
     """Lengthen the file until it has all pages that it counts. Returns how long it was.
 
-    A shorter file may be whole: if a transaction took pages at the end and gave them back, LMDB does not write them.
+    A shorter file may be intact: if a transaction took pages at the end and gave them back, LMDB does not write them.
     The missing part then reads as zeros, and LMDB refuses a page of zeros.
     """
     file = path / "data.mdb"
@@ -118,8 +118,8 @@ def _make_room(path: Path) -> int:
 def _meta_pages(path: Path, fd: int) -> tuple[_MetaPage, _MetaPage]:
     """Read both meta pages. Another version is in both of them; damage makes them differ."""
     first = _meta_page(fd, 0)
-    found = ((offset, _meta_page(fd, offset)) for offset in _PAGE_SIZES)
-    offset, second = next((each for each in found if each[1] is not None), (0, None))
+    candidates = ((offset, _meta_page(fd, offset)) for offset in _PAGE_SIZES)
+    offset, second = next((each for each in candidates if each[1] is not None), (0, None))
     if first is None or second is None or first.layout != second.layout:
         raise damaged(path, "data.mdb does not begin with two meta pages of LMDB")
     if not _has_engine(first.layout):

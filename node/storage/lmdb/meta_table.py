@@ -1,4 +1,4 @@
-"""The meta table of a data directory: whose it is, and how far LMDB has come.
+"""The meta table of a data directory: its owner, and how far the WAL is flushed.
 
 Each row has a checksum. Only the format has none, because older and newer programs must be able to read it.
 """
@@ -13,21 +13,21 @@ from node.storage.checksum import checksum
 from node.storage.errors import damaged, described
 
 FORMAT = b"format"
-_SUM_BYTES = 4
+_CHECKSUM_BYTES = 4
 
 
 class JournalProgress(NamedTuple):
-    """How far LMDB had come when it was last written.
+    """How far the WAL was flushed at LMDB's last commit.
 
     Args:
-        folded: LMDB has all records of the journal up to this one.
-        promised: this record was durable, too. The journal must have it, unless it is folded.
-        is_carrying: 1 if LMDB has a part of the records after `folded`, otherwise 0.
+        flushed: LMDB has all records of the journal up to this one.
+        promised: this record was durable, too. The journal must have it, unless it is flushed.
+        is_flushing: 1 if LMDB has a part of the records after `flushed`, otherwise 0.
         pages: LMDB had at least this many pages.
         file_bytes: LMDB's file had at least this many bytes.
     """
 
-    folded: int
+    flushed: int
     promised: int = 0
     is_flushing: int = 0
     pages: int = 0
@@ -35,11 +35,10 @@ class JournalProgress(NamedTuple):
 
     @classmethod
     def parse(cls, text: str) -> Self:
-        """Read the text that `str` has made."""
         return cls(*map(int, text.split()))
 
     def __str__(self) -> str:
-        """The text that is stored."""
+        """The stored form, which `parse` reads."""
         return " ".join(map(str, self))
 
 
@@ -68,8 +67,8 @@ class MetaTable:
             value = txn.get(name, db=self._table)
         if value is None:
             return None
-        text = value[_SUM_BYTES:]
-        if value != _sealed(name, text):
+        text = value[_CHECKSUM_BYTES:]
+        if value != _with_checksum(name, text):
             raise damaged(self._path, f"row {name.decode()} of table meta does not match its checksum")
         return str(text, "utf-8")
 
@@ -91,7 +90,7 @@ class MetaTable:
             return
         for name, text in values.items():
             value = text.encode()
-            txn.put(name, value if name == FORMAT else _sealed(name, value), db=self._table)
+            txn.put(name, value if name == FORMAT else _with_checksum(name, value), db=self._table)
 
     def plain(self) -> dict[bytes, str]:
         """All rows of a directory of an earlier format, whose rows have no checksums."""
@@ -99,5 +98,5 @@ class MetaTable:
             return {bytes(name): value.decode(errors="replace") for name, value in cursor}
 
 
-def _sealed(name: bytes, text: bytes) -> bytes:
-    return checksum(name, text).to_bytes(_SUM_BYTES, "big") + text
+def _with_checksum(name: bytes, text: bytes) -> bytes:
+    return checksum(name, text).to_bytes(_CHECKSUM_BYTES, "big") + text

@@ -25,7 +25,7 @@ from node.storage.errors import CorruptRow
 PIECE_BYTES_MAX = 16 * 4096 - 16
 """Fills 16 pages of 4 KiB exactly. LMDB needs 16 bytes at the beginning of such a group of pages."""
 ROW_KEY_BYTES_MAX = 480
-"""LMDB allows 511 bytes. Beside the key of the saved state, group, length and piece number need room."""
+"""LMDB allows 511 bytes. Beside the key of a snapshot row, group, length and piece number need space."""
 
 HARD = 0
 SNAPSHOT = 1
@@ -35,9 +35,9 @@ _LOG_KEY = struct.Struct(">QH")
 _LIVE_KEY = struct.Struct(">IQH")
 _GROUP_KEY = struct.Struct(">IB")
 _GROUP = struct.Struct(">I")
-_SUM = struct.Struct(">I")
+_CHECKSUM = struct.Struct(">I")
 _ENTRY_HEAD = struct.Struct(">QBQQ")  # term, kind, ts, length of the data
-ENTRY_HEAD_BYTES = _SUM.size + _ENTRY_HEAD.size
+ENTRY_HEAD_BYTES = _CHECKSUM.size + _ENTRY_HEAD.size
 """Bytes of an entry's row before its data."""
 _ROW_HEAD = struct.Struct(">II")  # checksum, length of the value
 _HARD = struct.Struct(">QIQ?")
@@ -50,7 +50,6 @@ Piece = tuple[bytes, Buffer]
 
 
 def log_table(group: int) -> bytes:
-    """Name of the table that holds the log of a group."""
     return b"log.%d" % group
 
 
@@ -93,14 +92,14 @@ def group_prefix(group: int) -> bytes:
 
 
 def row_key(group: int, key: bytes) -> bytes:
-    """Key of a row of saved state. Raises ValueError if the machine's key is too long."""
+    """Key of a row of the snapshot. Raises ValueError if the machine's key is too long."""
     if len(key) > ROW_KEY_BYTES_MAX:
         raise ValueError(f"a row key of {len(key)} bytes; at most {ROW_KEY_BYTES_MAX} fit")
     return _GROUP.pack(group) + key
 
 
 def row_piece_key(group: int, key: bytes, piece: int) -> bytes:
-    """Key of a further piece of a row of saved state."""
+    """Key of a further piece of a row of the snapshot."""
     return b"%b%b%b%b" % (
         _GROUP.pack(group),
         len(key).to_bytes(2, "big"),
@@ -110,7 +109,7 @@ def row_piece_key(group: int, key: bytes, piece: int) -> bytes:
 
 
 def pieces_of(length: int, head: int) -> int:
-    """Number of pieces of a value of `length` bytes whose first piece also carries `head` bytes."""
+    """Number of pieces of a value of `length` bytes whose first piece also holds `head` bytes."""
     rest = length - (PIECE_BYTES_MAX - head)
     return 1 if rest <= 0 else 1 + -(-rest // PIECE_BYTES_MAX)
 
@@ -121,7 +120,7 @@ def entry_pieces(length: int) -> int:
 
 
 def row_pieces(length: int) -> int:
-    """Number of pieces of a row of saved state with `length` bytes of value."""
+    """Number of pieces of a row of the snapshot with `length` bytes of value."""
     return pieces_of(length, _ROW_HEAD.size)
 
 
@@ -136,11 +135,11 @@ def encode_entry(group: int, entry: Entry) -> tuple[bytes, bytes]:
     """Row of an entry in two parts, which are to be written one behind the other: checksum and head, then the data."""
     data = entry.data
     head = _ENTRY_HEAD.pack(entry.term, entry.kind, entry.ts, len(data))
-    return _SUM.pack(checksum(_SEED.pack(group, entry.index), head, data)) + head, data
+    return _CHECKSUM.pack(checksum(_SEED.pack(group, entry.index), head, data)) + head, data
 
 
 def pieces_of_entry(row: Buffer) -> Iterator[Buffer]:
-    """Cut a whole row into the pieces for its keys. They are views, so nothing is copied."""
+    """Cut a row into the pieces for its keys. They are views, so nothing is copied."""
     view = memoryview(row)
     for start in range(0, len(row), PIECE_BYTES_MAX):
         yield view[start : start + PIECE_BYTES_MAX]
@@ -150,7 +149,7 @@ def entry_length(group: int, index: int, first: Buffer) -> int:
     """How many bytes of data an entry has, by its first piece. Raises CorruptRow."""
     if len(first) < ENTRY_HEAD_BYTES:
         raise CorruptRow(group, index, "log row")
-    length: int = _ENTRY_HEAD.unpack_from(first, _SUM.size)[3]
+    length: int = _ENTRY_HEAD.unpack_from(first, _CHECKSUM.size)[3]
     return length
 
 
@@ -158,7 +157,7 @@ def entry_term(group: int, index: int, first: Buffer) -> int:
     """Term of an entry, by its first piece. The checksum is not checked. Raises CorruptRow."""
     if len(first) < ENTRY_HEAD_BYTES:
         raise CorruptRow(group, index, "log row")
-    term: int = _ENTRY_HEAD.unpack_from(first, _SUM.size)[0]
+    term: int = _ENTRY_HEAD.unpack_from(first, _CHECKSUM.size)[0]
     return term
 
 
@@ -166,7 +165,7 @@ def entry_time(group: int, index: int, first: Buffer) -> int:
     """Time of an entry, by its first piece. The checksum is not checked. Raises CorruptRow."""
     if len(first) < ENTRY_HEAD_BYTES:
         raise CorruptRow(group, index, "log row")
-    ts: int = _ENTRY_HEAD.unpack_from(first, _SUM.size)[2]
+    ts: int = _ENTRY_HEAD.unpack_from(first, _CHECKSUM.size)[2]
     return ts
 
 
@@ -174,72 +173,71 @@ def decode_entry(group: int, index: int, pieces: list[Buffer]) -> Entry:
     """An entry from all its pieces. Raises CorruptRow if the checksum is wrong."""
     first = pieces[0]
     length = entry_length(group, index, first)
-    (found,) = _SUM.unpack_from(first, 0)
-    term, kind, ts, _ = _ENTRY_HEAD.unpack_from(first, _SUM.size)
+    (stored_checksum,) = _CHECKSUM.unpack_from(first, 0)
+    term, kind, ts, _ = _ENTRY_HEAD.unpack_from(first, _CHECKSUM.size)
     data = b"".join([first[ENTRY_HEAD_BYTES:], *pieces[1:]])
-    head = first[_SUM.size : ENTRY_HEAD_BYTES]
-    if len(data) != length or not matches(found, _SEED.pack(group, index), head, data):
+    head = first[_CHECKSUM.size : ENTRY_HEAD_BYTES]
+    if len(data) != length or not matches(stored_checksum, _SEED.pack(group, index), head, data):
         raise CorruptRow(group, index, "log row")
     return Entry(index, term, kind, ts, data)
 
 
-def entry_is_whole(group: int, index: int, row: Buffer) -> bool:
+def entry_is_intact(group: int, index: int, row: Buffer) -> bool:
     """Whether the checksum of a row is right. The row must be in one piece."""
     if len(row) < ENTRY_HEAD_BYTES:
         return False
-    (found,) = _SUM.unpack_from(row, 0)
-    head, data = row[_SUM.size : ENTRY_HEAD_BYTES], row[ENTRY_HEAD_BYTES:]
-    return matches(found, _SEED.pack(group, index), head, data)
+    (stored_checksum,) = _CHECKSUM.unpack_from(row, 0)
+    head, data = row[_CHECKSUM.size : ENTRY_HEAD_BYTES], row[ENTRY_HEAD_BYTES:]
+    return matches(stored_checksum, _SEED.pack(group, index), head, data)
 
 
 def encode_row(group: int, key: bytes, value: bytes) -> tuple[bytes, Iterator[Buffer]]:
-    """A row of saved state: its first piece, and the further ones."""
-    found = checksum(row_key(group, key), value)
+    """A row of the snapshot: its first piece, and the further ones."""
+    stored_checksum = checksum(row_key(group, key), value)
     first = value[: PIECE_BYTES_MAX - _ROW_HEAD.size]
-    return _ROW_HEAD.pack(found, len(value)) + first, _split(value, _ROW_HEAD.size)
+    return _ROW_HEAD.pack(stored_checksum, len(value)) + first, _split(value, _ROW_HEAD.size)
 
 
 def row_length(group: int, first: Buffer) -> int:
     """How many bytes of value a row has, by its first piece. Raises CorruptRow."""
     if len(first) < _ROW_HEAD.size:
-        raise CorruptRow(group, None, "row of the saved state")
+        raise CorruptRow(group, None, "row of the snapshot")
     length: int = _ROW_HEAD.unpack_from(first, 0)[1]
     return length
 
 
 def decode_row(group: int, key: bytes, pieces: list[Buffer]) -> bytes:
-    """Value of a row of saved state from all its pieces. Raises CorruptRow."""
+    """Value of a row of the snapshot from all its pieces. Raises CorruptRow."""
     length = row_length(group, pieces[0])
-    (found, _) = _ROW_HEAD.unpack_from(pieces[0], 0)
+    (stored_checksum, _) = _ROW_HEAD.unpack_from(pieces[0], 0)
     value = b"".join([pieces[0][_ROW_HEAD.size :], *pieces[1:]])
-    if len(value) != length or not matches(found, row_key(group, key), value):
-        raise CorruptRow(group, None, f"row {key.hex()} of the saved state")
+    if len(value) != length or not matches(stored_checksum, row_key(group, key), value):
+        raise CorruptRow(group, None, f"row {key.hex()} of the snapshot")
     return value
 
 
 def encode_hard_state(group: int, state: HardState) -> bytes:
-    """Row of a group's hard state."""
-    return _sealed(group, HARD, _HARD.pack(*state))
+    return _with_checksum(group, HARD, _HARD.pack(*state))
 
 
 def decode_hard_state(group: int, row: bytes) -> HardState:
     """Hard state from its row. Raises CorruptRow."""
-    body = _opened(group, HARD, row, "hard state")
+    body = _verified(group, HARD, row, "hard state")
     return HardState(*(_HARD if len(body) == _HARD.size else _HARD_BEFORE).unpack(body))
 
 
 def encode_snapshot(group: int, meta: SnapshotMeta) -> bytes:
-    """Row of the position and the configuration of a group's saved state."""
+    """Row of the position and the configuration of a group's snapshot."""
     c = meta.configuration
     parts = [_SNAPSHOT.pack(meta.index, meta.term, meta.ts, meta.machine_version), bytes([c.auto_leave])]
     sets = (c.voters, c.learners, c.outgoing, c.learners_next)
     parts += [struct.pack(f">H{len(nodes)}I", len(nodes), *nodes) for nodes in sets]
-    return _sealed(group, SNAPSHOT, b"".join(parts))
+    return _with_checksum(group, SNAPSHOT, b"".join(parts))
 
 
 def decode_snapshot(group: int, row: bytes) -> SnapshotMeta:
     """Position and configuration from their row. Raises CorruptRow."""
-    body = _opened(group, SNAPSHOT, row, "snapshot row")
+    body = _verified(group, SNAPSHOT, row, "snapshot row")
     index, term, ts, machine_version = _SNAPSHOT.unpack_from(body, 0)
     at = _SNAPSHOT.size
     auto_leave = bool(body[at])
@@ -254,22 +252,24 @@ def decode_snapshot(group: int, row: bytes) -> SnapshotMeta:
 
 
 def encode_compacted(group: int, index: int, term: int) -> bytes:
-    """Row of the last index that Raft has forgotten, and its term."""
-    return _sealed(group, COMPACTED, _COMPACTED.pack(index, term))
+    """Row of the last index that was compacted, and its term."""
+    return _with_checksum(group, COMPACTED, _COMPACTED.pack(index, term))
 
 
 def decode_compacted(group: int, row: bytes) -> tuple[int, int]:
     """(index, term) from their row. Raises CorruptRow."""
-    index, term = _COMPACTED.unpack(_opened(group, COMPACTED, row, "compaction row"))
+    index, term = _COMPACTED.unpack(_verified(group, COMPACTED, row, "compaction row"))
     return index, term
 
 
-def _sealed(group: int, kind: int, body: bytes) -> bytes:
-    return _SUM.pack(checksum(group_key(group, kind), body)) + body
+def _with_checksum(group: int, kind: int, body: bytes) -> bytes:
+    return _CHECKSUM.pack(checksum(group_key(group, kind), body)) + body
 
 
-def _opened(group: int, kind: int, row: bytes, what: str) -> bytes:
-    body = row[_SUM.size :]
-    if len(row) <= _SUM.size or not matches(_SUM.unpack_from(row, 0)[0], group_key(group, kind), body):
+def _verified(group: int, kind: int, row: bytes, what: str) -> bytes:
+    body = row[_CHECKSUM.size :]
+    if len(row) <= _CHECKSUM.size or not matches(
+        _CHECKSUM.unpack_from(row, 0)[0], group_key(group, kind), body
+    ):
         raise CorruptRow(group, None, what)
     return body

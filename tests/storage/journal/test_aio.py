@@ -1,4 +1,4 @@
-"""A write that is under way while the caller does other things."""
+"""A write that is in flight while the caller does other things."""
 
 import os
 from pathlib import Path
@@ -11,7 +11,7 @@ from node.storage.journal.aio import AsyncWrite, PageMemory
 PAGE = 4096
 
 
-def made(*, is_refused: bool) -> AsyncWrite:
+def new_write(*, is_refused: bool) -> AsyncWrite:
     """Args: is_refused: the kernel allows no asynchronous IO."""
     write = AsyncWrite()
     if is_refused:
@@ -24,7 +24,7 @@ def test_what_was_begun_is_written(tmp_path: Path, is_refused: bool) -> None:
     """Parts of the memory, one after the other, whether the kernel allows it or not."""
     memory = PageMemory(3 * PAGE)
     memory.view[:] = bytes([1]) * PAGE + bytes([2]) * PAGE + bytes([3]) * PAGE
-    write = made(is_refused=is_refused)
+    write = new_write(is_refused=is_refused)
     fd = os.open(tmp_path / "file", os.O_RDWR | os.O_CREAT)
     for start, end, offset in ((PAGE, 3 * PAGE, 0), (0, PAGE, 5 * PAGE)):
         write.begin(fd, memory, start, end, offset)
@@ -41,7 +41,7 @@ def test_what_was_begun_is_written(tmp_path: Path, is_refused: bool) -> None:
 def test_a_write_that_fails_raises(tmp_path: Path, is_refused: bool) -> None:
     """At once or in the end: never a count."""
     (tmp_path / "file").touch()
-    write = made(is_refused=is_refused)
+    write = new_write(is_refused=is_refused)
     fd = os.open(tmp_path / "file", os.O_RDONLY)
 
     def attempt() -> int:
@@ -55,7 +55,7 @@ def test_a_write_that_fails_raises(tmp_path: Path, is_refused: bool) -> None:
     os.close(fd)
 
 
-def test_a_machine_whose_calls_are_not_known_is_not_asked(
+def test_a_machine_whose_calls_are_not_known_makes_no_syscall(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """There the same numbers mean something else."""
@@ -70,9 +70,9 @@ def test_a_machine_whose_calls_are_not_known_is_not_asked(
     os.close(fd)
 
 
-def test_where_the_kernel_refuses_it_says_so(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+def test_where_the_kernel_refuses_it_is_logged(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     """Once, with the reason; the writes are made all the same."""
-    write = made(is_refused=True)
+    write = new_write(is_refused=True)
     fd = os.open(tmp_path / "file", os.O_RDWR | os.O_CREAT)
     memory = PageMemory(PAGE)
     for _ in range(2):

@@ -22,20 +22,20 @@ SEGMENT = 8 * BLOCK_BYTES
 
 
 def opened(
-    path: Path, folded: int = 0, promised: int = 0, *, is_new: bool = False, sync: bool = False
+    path: Path, flushed: int = 0, promised: int = 0, *, is_new: bool = False, sync: bool = False
 ) -> Journal:
     return Journal(
-        path, seed=b"5", folded=folded, promised=promised, is_new=is_new, sync=sync, segment_bytes=SEGMENT
+        path, seed=b"5", flushed=flushed, promised=promised, is_new=is_new, sync=sync, segment_bytes=SEGMENT
     )
 
 
 @pytest.fixture
 def journal(tmp_path: Path) -> Iterator[Journal]:
     """Empty; the next record has the number 1."""
-    made = opened(tmp_path, is_new=True)
-    made.begin(0)
-    yield made
-    made.close()
+    journal = opened(tmp_path, is_new=True)
+    journal.begin(0)
+    yield journal
+    journal.close()
 
 
 def append(journal: Journal, *writes: GroupWrite) -> list[Journaled]:
@@ -48,9 +48,9 @@ def write_of(number: int, blocks: int = 1) -> GroupWrite:
     return GroupWrite(1, entries=[entry(number, bytes([number]) * (blocks * DATA_BYTES - 100))])
 
 
-def found(path: Path, folded: int = 0, promised: int = 0) -> list[int]:
+def replayed(path: Path, flushed: int = 0, promised: int = 0) -> list[int]:
     """Numbers of the records that a new life finds."""
-    journal = opened(path, folded, promised)
+    journal = opened(path, flushed, promised)
     try:
         return [item.sequence for item in journal.records()]
     finally:
@@ -67,19 +67,19 @@ def edit(path: Path, segment: int, change: Callable[[bytearray], None]) -> None:
 def test_records_are_found_in_order_over_all_segments(journal: Journal, tmp_path: Path) -> None:
     """20 records fill three segments; a start finds those that LMDB lacks."""
     places = [append(journal, write_of(number))[0].entries[0] for number in range(1, 21)]
-    assert {spot.segment for spot in places} == {0, 1, 2}
+    assert {location.segment for location in places} == {0, 1, 2}
     assert journal.unflushed_bytes == 20 * BLOCK_BYTES
-    assert found(tmp_path) == list(range(1, 21))
-    assert found(tmp_path, 8) == list(range(9, 21))
-    assert found(tmp_path, 20) == []
+    assert replayed(tmp_path) == list(range(1, 21))
+    assert replayed(tmp_path, 8) == list(range(9, 21))
+    assert replayed(tmp_path, 20) == []
 
 
 def test_row_is_read_back_by_its_place(journal: Journal) -> None:
-    """A spot is all that is kept of an entry in memory."""
+    """A location is all that is kept of an entry in memory."""
     written = entries(1, 4, b"x" * 3000)
     (journaled,) = append(journal, GroupWrite(1, entries=written, live_rows=[entry(9, b"live")]))
-    spots = [*journaled.entries, *journaled.live_rows]
-    read = [schema.decode_entry(1, spot.index, [journal.read(spot)]) for spot in spots]
+    locations = [*journaled.entries, *journaled.live_rows]
+    read = [schema.decode_entry(1, location.index, [journal.read(location)]) for location in locations]
     assert read == [*written, entry(9, b"live")]
 
 
@@ -89,11 +89,11 @@ def test_large_record_makes_its_file_larger_for_a_while(tmp_path: Path, sync: bo
     journal = opened(tmp_path, is_new=True, sync=sync)
     journal.begin(0)
     append(journal, write_of(1))
-    (spot,) = append(journal, write_of(2, 30))[0].entries
+    (location,) = append(journal, write_of(2, 30))[0].entries
     append(journal, write_of(3))
-    assert (spot.segment, journal.segment) == (1, 2)
+    assert (location.segment, journal.segment) == (1, 2)
     assert (tmp_path / "journal.1").stat().st_size == 30 * BLOCK_BYTES
-    assert found(tmp_path) == [1, 2, 3]
+    assert replayed(tmp_path) == [1, 2, 3]
     journal.release(1)
     assert (tmp_path / "journal.1").stat().st_size == SEGMENT
     assert journal.unflushed_bytes == 2 * BLOCK_BYTES
@@ -126,11 +126,11 @@ def test_at_the_end_nobody_waits(journal: Journal, tmp_path: Path) -> None:
     numbers = range(1, SEGMENTS + 5)
     for number in numbers:
         append(journal, write_of(number, 6))
-    assert found(tmp_path) == list(numbers)
+    assert replayed(tmp_path) == list(numbers)
 
 
-def test_former_life_of_a_segment_does_not_count(journal: Journal, tmp_path: Path) -> None:
-    """Released segments are written over from their beginning; what stands behind is told by its number."""
+def test_stale_content_of_a_segment_does_not_count(journal: Journal, tmp_path: Path) -> None:
+    """Released segments are written over from their beginning; a stale record is recognised by its sequence."""
     for number in range(1, 18):
         append(journal, write_of(number))
     for segment in (0, 1):
@@ -139,7 +139,7 @@ def test_former_life_of_a_segment_does_not_count(journal: Journal, tmp_path: Pat
     for number in range(18, last + 1):
         append(journal, write_of(number))
     assert journal.segment == 0
-    assert found(tmp_path, 16) == list(range(17, last + 1))
+    assert replayed(tmp_path, 16) == list(range(17, last + 1))
 
 
 def flip(path: Path, segment: int, at: int, bit: int = 1) -> None:
@@ -164,13 +164,13 @@ def torn(before: bytes, after: bytes, is_lost: Callable[[], bool]) -> bytes | No
 def test_torn_record_is_left_out_whichever_sectors_are_old(
     journal: Journal, tmp_path: Path, life: int, size: int
 ) -> None:
-    """An append that did not end was never promised; what stood there before is blank or of a former life."""
+    """An append that did not end was never promised; what stood there before is blank or stale."""
     draw = random.Random(size)
     if life == 2:
         for number in range(1, 8):
             append(journal, write_of(number))
         journal.begin(7)
-    folded = journal.sequence
+    flushed = journal.sequence
     append(journal, write_of(10))
     before = files(tmp_path)
     append(journal, write_of(11, size))
@@ -183,7 +183,7 @@ def test_torn_record_is_left_out_whichever_sectors_are_old(
         mixed = torn(before[file], after[file], lambda sector=sector, lost=lost: next(sector) in lost)
         if mixed is not None:
             file.write_bytes(mixed)
-            assert found(tmp_path, folded) == [folded + 1]
+            assert replayed(tmp_path, flushed) == [flushed + 1]
 
 
 def test_no_flipped_bit_loses_what_was_promised(journal: Journal, tmp_path: Path) -> None:
@@ -193,28 +193,28 @@ def test_no_flipped_bit_loses_what_was_promised(journal: Journal, tmp_path: Path
     journal.release(0)
     append(journal, write_of(12, 3))
     append(journal, write_of(13))
-    wanted = list(range(9, 14))
-    assert found(tmp_path, 8) == wanted
+    expected = list(range(9, 14))
+    assert replayed(tmp_path, 8) == expected
     draw = random.Random(3)
     outcomes = []
     for _ in range(300):
         segment, at, bit = draw.randrange(3), draw.randrange(SEGMENT), 1 << draw.randrange(8)
         flip(tmp_path, segment, at, bit)
         try:
-            assert found(tmp_path, 8) == wanted
-            outcomes.append("whole")
+            assert replayed(tmp_path, 8) == expected
+            outcomes.append("intact")
         except DamagedStore:
             outcomes.append("damaged")
         flip(tmp_path, segment, at, bit)
-    assert min(outcomes.count("whole"), outcomes.count("damaged")) > 50
+    assert min(outcomes.count("intact"), outcomes.count("damaged")) > 50
 
 
-def test_damage_is_told_in_one_line(journal: Journal, tmp_path: Path) -> None:
+def test_damage_is_reported_in_one_line(journal: Journal, tmp_path: Path) -> None:
     """It names the directory, the file and the record."""
     append(journal, write_of(1))
     flip(tmp_path, 0, 1000)
     with pytest.raises(DamagedStore) as caught:
-        found(tmp_path)
+        replayed(tmp_path)
     assert str(caught.value) == (
         f"data directory {tmp_path} is damaged: record 1 in journal.0 does not match its checksum"
     )
@@ -234,7 +234,7 @@ def test_sectors_with_foreign_content_are_damage_in_the_last_record_too(
 
     edit(tmp_path, 0, spoil)
     with pytest.raises(DamagedStore, match=r"journal\.0"):
-        found(tmp_path)
+        replayed(tmp_path)
 
 
 def test_later_record_shows_that_one_is_missing(journal: Journal, tmp_path: Path) -> None:
@@ -247,12 +247,12 @@ def test_later_record_shows_that_one_is_missing(journal: Journal, tmp_path: Path
         append(journal, write_of(number))
     (tmp_path / "journal.1").write_bytes(older)
     with pytest.raises(DamagedStore, match="record 9 of the journal is missing, but a later one is there"):
-        found(tmp_path, 8)
+        replayed(tmp_path, 8)
     blank = files(tmp_path)[tmp_path / "journal.9"]
     last = tmp_path / "journal.2"
     last.write_bytes(blank[:SECTOR_BYTES] + last.read_bytes()[SECTOR_BYTES:BLOCK_BYTES] + blank[BLOCK_BYTES:])
     with pytest.raises(DamagedStore, match="record 9 of the journal is missing, but a later one was begun"):
-        found(tmp_path, 8)
+        replayed(tmp_path, 8)
 
 
 def test_record_that_lmdb_knew_to_be_durable_must_be_there(journal: Journal, tmp_path: Path) -> None:
@@ -262,9 +262,9 @@ def test_record_that_lmdb_knew_to_be_durable_must_be_there(journal: Journal, tmp
     append(journal, write_of(2))
     for file, content in older.items():
         file.write_bytes(content)
-    assert found(tmp_path, promised=1) == [1]
+    assert replayed(tmp_path, promised=1) == [1]
     with pytest.raises(DamagedStore, match="record 2 of the journal is missing"):
-        found(tmp_path, promised=2)
+        replayed(tmp_path, promised=2)
 
 
 def test_swapped_files_lose_nothing(journal: Journal, tmp_path: Path) -> None:
@@ -274,17 +274,17 @@ def test_swapped_files_lose_nothing(journal: Journal, tmp_path: Path) -> None:
     contents = files(tmp_path)
     for one, other in ((0, 1), (1, 0)):
         (tmp_path / f"journal.{one}").write_bytes(contents[tmp_path / f"journal.{other}"])
-    assert found(tmp_path) == list(range(1, 17))
+    assert replayed(tmp_path) == list(range(1, 17))
 
 
 def test_file_of_another_directory_is_damage(journal: Journal, tmp_path: Path) -> None:
     """Its stamps are made with another seed."""
     (tmp_path / "other").mkdir()
-    other = Journal(tmp_path / "other", seed=b"6", folded=0, is_new=True, sync=False, segment_bytes=SEGMENT)
+    other = Journal(tmp_path / "other", seed=b"6", flushed=0, is_new=True, sync=False, segment_bytes=SEGMENT)
     other.close()
     (tmp_path / "journal.3").write_bytes((tmp_path / "other" / "journal.3").read_bytes())
     with pytest.raises(DamagedStore, match=r"journal\.3: the sector at byte 0 bears no valid stamp"):
-        found(tmp_path)
+        replayed(tmp_path)
 
 
 @pytest.mark.parametrize("size", [None, 0, 1, SEGMENT - BLOCK_BYTES, SEGMENT - 1])
@@ -299,15 +299,15 @@ def test_file_that_is_missing_or_too_short_is_damage(
     else:
         os.truncate(file, size)
     with pytest.raises(DamagedStore, match=r"journal\.4 (is missing|has \d+ bytes)"):
-        found(tmp_path)
+        replayed(tmp_path)
 
 
-def test_file_that_could_not_be_made_longer_is_whole(journal: Journal, tmp_path: Path) -> None:
+def test_file_that_could_not_be_made_longer_is_intact(journal: Journal, tmp_path: Path) -> None:
     """A full disk takes a part of a block, and the record is never begun."""
     append(journal, write_of(1))
     with (tmp_path / "journal.0").open("ab") as file:
         file.write(bytes(1000))
-    assert found(tmp_path) == [1]
+    assert replayed(tmp_path) == [1]
 
 
 @pytest.mark.parametrize("size", [SEGMENT, 20 * BLOCK_BYTES])
@@ -318,7 +318,7 @@ def test_file_that_lost_what_it_had_beyond_its_usual_size_is_damage(
     append(journal, write_of(1, 30))
     os.truncate(tmp_path / "journal.0", size)
     with pytest.raises(DamagedStore, match="record 1"):
-        found(tmp_path)
+        replayed(tmp_path)
 
 
 def test_sectors_keep_valid_stamps_for_years(tmp_path: Path) -> None:
@@ -329,7 +329,7 @@ def test_sectors_keep_valid_stamps_for_years(tmp_path: Path) -> None:
     journal.begin(40 << 32)
     append(journal, write_of(2))
     journal.close()
-    assert found(tmp_path, 40 << 32) == [(40 << 32) + 1]
+    assert replayed(tmp_path, 40 << 32) == [(40 << 32) + 1]
 
 
 def test_sequence_may_leap(tmp_path: Path) -> None:
@@ -338,7 +338,7 @@ def test_sequence_may_leap(tmp_path: Path) -> None:
     journal.begin(1 << 60)
     append(journal, write_of(1, 30))
     journal.close()
-    assert found(tmp_path, 1 << 60) == [(1 << 60) + 1]
+    assert replayed(tmp_path, 1 << 60) == [(1 << 60) + 1]
 
 
 def test_creation_that_was_interrupted_is_done_again(tmp_path: Path) -> None:
@@ -356,7 +356,7 @@ def test_creation_that_was_interrupted_is_done_again(tmp_path: Path) -> None:
     "sizes", [(5 * BUFFER_BYTES // 2,), (BUFFER_BYTES - 5000, 9000, 3, 70_000, BUFFER_BYTES)]
 )
 @pytest.mark.parametrize("sync", [True, False])
-def test_a_record_larger_than_the_buffer_is_written_whole(
+def test_a_record_larger_than_the_buffer_is_written_completely(
     tmp_path: Path, sizes: tuple[int, ...], sync: bool
 ) -> None:
     """Its rows lie across the ends of several writes; the next record is found behind it."""
@@ -365,16 +365,16 @@ def test_a_record_larger_than_the_buffer_is_written_whole(
     rows = [entry(number, random.Random(number).randbytes(size)) for number, size in enumerate(sizes, 1)]
     places = append(journal, GroupWrite(1, entries=rows))[0].entries
     read = [
-        schema.decode_entry(1, spot.index, list(schema.pieces_of_entry(journal.read(spot))))
-        for spot in places
+        schema.decode_entry(1, location.index, list(schema.pieces_of_entry(journal.read(location))))
+        for location in places
     ]
     assert read == rows
     append(journal, write_of(9))
     journal.close()
-    assert found(tmp_path) == [1, 2]
+    assert replayed(tmp_path) == [1, 2]
 
 
-def test_a_record_that_the_disk_takes_in_parts_is_written_whole(
+def test_a_record_that_the_disk_takes_in_parts_is_written_completely(
     journal: Journal, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """What was left out is written next; nothing is durable before the end."""
@@ -387,10 +387,10 @@ def test_a_record_that_the_disk_takes_in_parts_is_written_whole(
 
     monkeypatch.setattr(AsyncWrite, "begin", part)
     rows = [entry(1, random.Random(1).randbytes(3 * DATA_BYTES - 100))]
-    spot = append(journal, GroupWrite(1, entries=rows))[0].entries[0]
+    location = append(journal, GroupWrite(1, entries=rows))[0].entries[0]
     assert ends == [BLOCK_BYTES, 2 * BLOCK_BYTES, 3 * BLOCK_BYTES]
-    assert schema.decode_entry(1, 1, list(schema.pieces_of_entry(journal.read(spot)))) == rows[0]
-    assert found(tmp_path) == [1]
+    assert schema.decode_entry(1, 1, list(schema.pieces_of_entry(journal.read(location)))) == rows[0]
+    assert replayed(tmp_path) == [1]
 
 
 def test_a_file_system_without_direct_io_is_written_through_its_cache(
@@ -400,16 +400,16 @@ def test_a_file_system_without_direct_io_is_written_through_its_cache(
     flags: list[int] = []
     real = os.open
 
-    def refuse(path: Path, wanted: int, mode: int = 0o777) -> int:
-        if wanted & os.O_DIRECT:
+    def refuse(path: Path, expected: int, mode: int = 0o777) -> int:
+        if expected & os.O_DIRECT:
             raise OSError(errno.EINVAL, "Invalid argument")
-        flags.append(wanted)
-        return real(path, wanted, mode)
+        flags.append(expected)
+        return real(path, expected, mode)
 
     monkeypatch.setattr(os, "open", refuse)
     journal = opened(tmp_path, is_new=True, sync=True)
     journal.begin(0)
     append(journal, write_of(1))
     journal.close()
-    assert all(wanted & os.O_DSYNC for wanted in flags if wanted & os.O_RDWR)
-    assert found(tmp_path) == [1]
+    assert all(expected & os.O_DSYNC for expected in flags if expected & os.O_RDWR)
+    assert replayed(tmp_path) == [1]

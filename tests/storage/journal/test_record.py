@@ -58,14 +58,14 @@ def decoded(data: memoryview, at: int) -> list[Journaled]:
     assert lengths is not None
     rows_at = at + record.HEADER_BYTES + lengths[1]
     found = record.decode(data[at + record.HEADER_BYTES : rows_at], 3, rows_at)
-    assert record.rows_are_whole(data, found)
+    assert record.rows_are_intact(data, found)
     assert rows_at + lengths[2] == len(data)
     return found
 
 
 @given(st.lists(writes(), max_size=3), u64, st.integers(0, 100))
 def test_what_was_written_is_decoded(group_writes: list[GroupWrite], sequence: int, at: int) -> None:
-    """All fields of all writes come back, and the rows stand where the writer was told."""
+    """All fields of all writes come back, and the rows stand where `locate` reports them."""
     data = memoryview(bytes(at) + joined(group_writes, sequence))
     lengths = record.lengths_at(data, at, SEED)
     assert lengths is not None and lengths[0] == sequence
@@ -76,15 +76,15 @@ def test_what_was_written_is_decoded(group_writes: list[GroupWrite], sequence: i
         (one.entries, one.live_rows) for one in located
     ]
 
-    def entry(group: int, spot: record.RowLocation) -> Entry:
-        row = data[spot.offset : spot.offset + spot.length]
-        return schema.decode_entry(group, spot.index, [row])
+    def entry(group: int, location: record.RowLocation) -> Entry:
+        row = data[location.offset : location.offset + location.length]
+        return schema.decode_entry(group, location.index, [row])
 
     restored = [
         replace(
             one.write,
-            entries=[entry(one.write.group, spot) for spot in one.entries],
-            live_rows=[entry(one.write.group, spot) for spot in one.live_rows],
+            entries=[entry(one.write.group, location) for location in one.entries],
+            live_rows=[entry(one.write.group, location) for location in one.live_rows],
         )
         for one in found
     ]
@@ -97,7 +97,7 @@ def is_taken(data: bytes, seed: bytes = SEED) -> bool:
     if lengths is None:
         return False
     rows_at = record.HEADER_BYTES + lengths[1]
-    return record.rows_are_whole(view, record.decode(view[record.HEADER_BYTES : rows_at], 0, rows_at))
+    return record.rows_are_intact(view, record.decode(view[record.HEADER_BYTES : rows_at], 0, rows_at))
 
 
 def test_no_flipped_bit_and_no_cut_goes_unnoticed() -> None:
