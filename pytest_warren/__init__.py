@@ -78,7 +78,7 @@ def warren(warren_session: Broker) -> Iterator[Broker]:
 
 
 def _request_vhost(broker: Broker, method: str) -> None:
-    """Make or delete the virtual host. Its maker gets all permissions in it."""
+    """Create or delete the virtual host. Its creator gets all permissions in it."""
     from http.client import HTTPConnection  # noqa: PLC0415 - see the module's docstring
 
     login = b64encode(f"{broker.user}:{broker.password}".encode()).decode()

@@ -50,7 +50,7 @@ def main() -> None:
 def _reserve_port() -> socket.socket:
     """Bind a free port without listening.
 
-    Linux gives it to nobody who asks for a free port, but the node can bind it too, as both set SO_REUSEADDR. So
+    Linux assigns it to no other socket, but the node can bind it too, as both set SO_REUSEADDR. So
     parallel runs cannot race for a port.
     """
     reservation = socket.socket()

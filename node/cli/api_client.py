@@ -1,4 +1,4 @@
-"""The HTTP API of a node, as the commands use it: paths, JSON, and each refusal as one line."""
+"""The client of a node's HTTP API for all commands: builds paths, parses JSON, and turns each error into one line."""
 
 import json
 import os
@@ -11,11 +11,11 @@ from node.cli.http_client import RequestError, Response, Target, send_request
 from node.config.settings import ConfigError
 from node.config.textfile import SecretFile, TextError, read_secret_file
 
-VARIABLE = "WARREN_URL"
+URL_VARIABLE = "WARREN_URL"
 DEFAULT_URL = "http://127.0.0.1:15672"
 TIMEOUT_S = 60.0
 
-_THINGS = {
+_ENTITY_NAMES = {
     "queues": "queue {1!r} in the virtual host {0!r}",
     "exchanges": "exchange {1!r} in the virtual host {0!r}",
     "users": "user {0!r}",
@@ -34,7 +34,7 @@ _REASONS = {
     "vhost_not_found": "there is no such virtual host: see warren vhosts",
     "vhost_or_user_not_found": "there is no such user, or no such virtual host: see warren users and warren vhosts",
 }
-"""Reasons that are made for programs, in words for people."""
+"""The API's error codes, in words for people."""
 
 
 def _default_login() -> tuple[str, SecretFile]:
@@ -52,40 +52,39 @@ def _default_login() -> tuple[str, SecretFile]:
 
 
 class ApiClient:
-    """Asks one node. Each method takes the segments of a path below `/api`, as they are, without encoding."""
+    """Each method takes the segments of a path below `/api`, not yet URL-encoded."""
 
     def __init__(self, url: str | None, *, timeout_s: float = TIMEOUT_S) -> None:
-        """`url`: what the option said; without it the variable counts, then this machine."""
-        option = "--url" if url else VARIABLE
-        said = url or os.environ.get(VARIABLE)
-        target = Target.parse(said or DEFAULT_URL, option)
+        """`url`: the value of --url. Without it WARREN_URL is used, then this machine."""
+        option = "--url" if url else URL_VARIABLE
+        given_url = url or os.environ.get(URL_VARIABLE)
+        target = Target.parse(given_url or DEFAULT_URL, option)
         self._former_password: str | None = None
         if target.user is None:
             # Another machine must not learn the password of this one.
-            user, password = ("guest", SecretFile("guest", None)) if said else _default_login()
+            user, password = ("guest", SecretFile("guest", None)) if given_url else _default_login()
             target = target._replace(user=user, password=password.text)
             self._former_password = password.former
         self.target = target
         self.timeout_s = timeout_s
 
     def get(self, *path: str, **query: str) -> Any:
-        """Get a list or a thing."""
-        return self._read(self._ask("GET", path, query=query), "GET", path)
+        return self._parse(self._request("GET", path, query=query), "GET", path)
 
     def put(self, *path: str, body: object) -> bool:
-        """Make or change a thing; tells whether it is new."""
-        return self._ask("PUT", path, body=body).status == 201
+        """Returns whether the entity was created."""
+        return self._request("PUT", path, body=body).status == 201
 
     def post(self, *path: str, body: object, **query: str) -> Any:
-        """Have something done; returns the answer, None if there is none."""
-        answer = self._ask("POST", path, body=body, query=query)
-        return self._read(answer, "POST", path) if answer.body else None
+        """Returns the parsed response, or None if it has no body."""
+        response = self._request("POST", path, body=body, query=query)
+        return self._parse(response, "POST", path) if response.body else None
 
     def delete(self, *path: str, reason: str | None = None, **query: str) -> None:
-        """Delete a thing; `reason` is what a client is told whose connection it was."""
-        self._ask("DELETE", path, query=query, headers={"X-Reason": reason} if reason else {})
+        """`reason` is sent to the client whose connection is closed."""
+        self._request("DELETE", path, query=query, headers={"X-Reason": reason} if reason else {})
 
-    def _ask(
+    def _request(
         self,
         method: str,
         path: tuple[str, ...],
@@ -95,7 +94,7 @@ class ApiClient:
         headers: Mapping[str, str] | None = None,
     ) -> Response:
         where = "/api/" + "/".join(quote(segment, safe="", errors="surrogateescape") for segment in path)
-        answer = send_request(
+        response = send_request(
             self.target,
             method,
             f"{where}?{urlencode(query)}" if query else where,
@@ -103,60 +102,60 @@ class ApiClient:
             body=None if body is None else json.dumps(body).encode(),
             headers={"Content-Type": "application/json", **(headers or {})},
         )
-        if self._former_password is not None and _is_failed_login(answer):
-            # An earlier release may have founded the cluster, and stored the password with its byte order mark.
+        if self._former_password is not None and _is_failed_login(response):
+            # An earlier release may have bootstrapped the cluster, and stored the password with its byte order mark.
             self.target, self._former_password = self.target._replace(password=self._former_password), None
-            return self._ask(method, path, body=body, query=query, headers=headers)
-        if answer.status >= 300:
-            self._refuse(answer, method, path)
-        return answer
+            return self._request(method, path, body=body, query=query, headers=headers)
+        if response.status >= 300:
+            self._raise_error(response, method, path)
+        return response
 
-    def _read(self, answer: Response, method: str, path: tuple[str, ...]) -> Any:
+    def _parse(self, response: Response, method: str, path: tuple[str, ...]) -> Any:
         try:
-            return json.loads(answer.body)
+            return json.loads(response.body)
         except ValueError:
             where = f"{self.target.where} gave no JSON for {method} /api/{path[0]}"
             raise RequestError(f"{where}: does Warren answer there?") from None
 
-    def _refuse(self, answer: Response, method: str, path: tuple[str, ...]) -> NoReturn:
-        """Say what is wrong and, where it is known, what to do."""
-        target, reason = self.target, _reason(answer.body)
-        if _is_failed_login(answer):
+    def _raise_error(self, response: Response, method: str, path: tuple[str, ...]) -> NoReturn:
+        """Raise a `RequestError` with the cause and, where it is known, the remedy."""
+        target, reason = self.target, _reason(response.body)
+        if _is_failed_login(response):
             raise RequestError(
                 f"{target.where} refuses the password of {target.user!r}: "
-                f"say who you are with --url or {VARIABLE}, http://user:password@host:port"
+                f"give your credentials with --url or {URL_VARIABLE}, http://user:password@host:port"
             )
-        if answer.status == 401:
+        if response.status == 401:
             raise RequestError(f"the user {target.user!r} may not do this: {reason}")
-        if answer.status in (404, 405, 501) and reason is None:
+        if response.status in (404, 405, 501) and reason is None:
             raise RequestError(
                 f"the node at {target.where} cannot do this: it has no {method} /api/{path[0]}"
             )
-        thing = _THINGS.get(path[0])
-        if answer.status == 404 and reason == "Not Found" and thing:
-            if len(path) > thing.count("{"):
-                raise RequestError(f"there is no {thing.format(*path[1:])}")
+        entity = _ENTITY_NAMES.get(path[0])
+        if response.status == 404 and reason == "Not Found" and entity:
+            if len(path) > entity.count("{"):
+                raise RequestError(f"there is no {entity.format(*path[1:])}")
             if len(path) == 2:  # a list of what is in a virtual host
                 raise RequestError(f"there is no virtual host {path[1]!r}")
         raise RequestError(
             _REASONS.get(reason or "", reason)
-            or f"{target.where}: {answer.status} for {method} /api/{'/'.join(path)}"
+            or f"{target.where}: {response.status} for {method} /api/{'/'.join(path)}"
         )
 
 
-def _is_failed_login(answer: Response) -> bool:
-    return answer.status == 401 and _reason(answer.body) in (None, "Login failed")
+def _is_failed_login(response: Response) -> bool:
+    return response.status == 401 and _reason(response.body) in (None, "Login failed")
 
 
 def _reason(body: bytes) -> str | None:
-    """The reason that the API gives with a refusal; None if it is not the API that refuses."""
+    """The reason in an error response; None if the response is not from the API."""
     try:
-        said = json.loads(body)
+        error = json.loads(body)
     except ValueError:
         return None
-    if not isinstance(said, dict):
+    if not isinstance(error, dict):
         return None
-    reason, fields = said.get("reason"), said.get("fields")
+    reason, fields = error.get("reason"), error.get("fields")
     if isinstance(fields, dict) and isinstance(reason, str) and "\n" in reason:
         return "; ".join(f"{name}: {wrong}" for name, wrong in fields.items())
     return reason if reason is None or isinstance(reason, str) else json.dumps(reason)

@@ -1,11 +1,11 @@
-"""How a command is written down: its words, the options that all commands have, an example, and completion."""
+"""Helpers that define a command for argparse: the common options, an example, and shell completion."""
 
 import argparse
 import json
 from collections.abc import Callable, Sequence
 from typing import Any, TypeAlias
 
-from node.cli.api_client import VARIABLE, ApiClient
+from node.cli.api_client import URL_VARIABLE, ApiClient
 from node.cli.http_client import RequestError
 from node.limits import JSON_DEPTH_MAX
 from node.message.table_size import is_deeper
@@ -15,7 +15,7 @@ Commands: TypeAlias = "argparse._SubParsersAction[argparse.ArgumentParser]"
 
 Run = Callable[[ApiClient, argparse.Namespace], None]
 COMPLETE_S_MAX = 2.0
-"""Whoever presses Tab does not wait longer for names."""
+"""Timeout of the request that completes a name."""
 
 
 def add_command(
@@ -26,7 +26,7 @@ def add_command(
     Args:
         commands: `warren` itself, or a group.
         word: the name of the command.
-        run: does it.
+        run: the handler.
         text: what it does, in a few words.
         example: a command line that can be copied.
         has_vhost: whether it works in one virtual host.
@@ -43,7 +43,7 @@ def add_command(
     parser.add_argument(
         "--url",
         default=argparse.SUPPRESS,
-        help=f"any node, as http://user:password@host:port (default: {VARIABLE}, then this machine)",
+        help=f"any node, as http://user:password@host:port (default: {URL_VARIABLE}, then this machine)",
     )
     if has_vhost:
         vhost = parser.add_argument(
@@ -62,7 +62,7 @@ def _call(run: Run, options: argparse.Namespace) -> int:
 def add_list(
     commands: Commands, word: str, run: Run, text: str, example: str, *, has_vhost: bool = False
 ) -> argparse.ArgumentParser:
-    """Add a command that lists things."""
+    """Add a command that prints a list, with --json and --columns."""
     parser = add_command(commands, word, run, text, example, has_vhost=has_vhost)
     add_json(parser)
     parser.add_argument(
@@ -77,7 +77,7 @@ def add_list(
 def add_group(
     commands: Commands, word: str, run: Run, text: str, example: str, *, has_vhost: bool = False
 ) -> Commands:
-    """Add a word that lists things by itself, and that other commands may follow."""
+    """Add a group of subcommands. Without a subcommand it prints a list."""
     parser = add_list(commands, word, run, text, example, has_vhost=has_vhost)
     group = parser.add_subparsers(title="commands", metavar="COMMAND")
     add_list(
@@ -87,10 +87,7 @@ def add_group(
 
 
 def add_json(parser: argparse.ArgumentParser) -> None:
-    """Let the user ask for JSON."""
-    parser.add_argument(
-        "--json", action="store_true", default=argparse.SUPPRESS, help="print the answer as JSON"
-    )
+    parser.add_argument("--json", action="store_true", default=argparse.SUPPRESS, help="print JSON")
 
 
 def add_pairs(parser: argparse.ArgumentParser, name: str, text: str) -> None:
@@ -110,35 +107,35 @@ def pair(text: str) -> tuple[str, Any]:
         f"the value of {name} is nested deeper than {JSON_DEPTH_MAX} levels"
     )
     try:
-        read = json.loads(value, parse_constant=_refuse)
+        parsed = json.loads(value, parse_constant=_reject_constant)
     except ValueError:
         return name, value
     except RecursionError:
         raise too_deep from None
-    if is_deeper(read, JSON_DEPTH_MAX):
+    if is_deeper(parsed, JSON_DEPTH_MAX):
         raise too_deep
-    return name, read
+    return name, parsed
 
 
-def _refuse(word: str) -> None:
+def _reject_constant(word: str) -> None:
     """Infinity and NaN are no JSON, though Python reads them."""
     raise ValueError(word)
 
 
 def count(text: str) -> int:
-    """Read a number of things, from 1."""
+    """Parse a positive integer."""
     number = int(text) if text.isascii() and text.isdigit() else 0
     if not number:
         raise argparse.ArgumentTypeError(f"{text!r} is not a number from 1")
     return number
 
 
-def complete(argument: argparse.Action, things: str) -> None:
-    """Have the shell complete the names of things that the cluster has."""
+def complete(argument: argparse.Action, collection: str) -> None:
+    """Have the shell complete an argument with the names in a collection of the API, such as "queues"."""
 
     def names(parsed_args: argparse.Namespace, **_: object) -> Sequence[str]:
         vhost = getattr(parsed_args, "vhost", None)
-        path = (things,) if things in ("users", "vhosts") else (things, vhost or "/")
+        path = (collection,) if collection in ("users", "vhosts") else (collection, vhost or "/")
         try:
             api = ApiClient(getattr(parsed_args, "url", None), timeout_s=COMPLETE_S_MAX)
             return [item["name"] for item in api.get(*path, columns="name")]

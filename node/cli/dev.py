@@ -1,8 +1,8 @@
 """`warren dev`: a cluster on this machine, one child process a node, for trying and for testing.
 
 The parent only starts, watches and ends its children; each is an ordinary `warren serve` on a file that the
-parent wrote, so a node may as well be started by hand. A node that dies stays dead until it is asked for:
-what dies on purpose in a test must not come back by itself. `--restart` leaves a note that the parent finds.
+parent wrote, so a node may as well be started by hand. A node that dies stays dead until a restart is requested:
+what dies on purpose in a test must not come back by itself. `--restart` creates a file that the parent polls.
 """
 
 import ctypes
@@ -36,10 +36,10 @@ from node.system.memory import usable_bytes
 HOST = "127.0.0.1"
 METRICS_ABOVE = 20
 """The port for metrics is so far above that for HTTP, as in RabbitMQ: 15692 and 15672."""
-NODES_USUAL = 3
+NODES_DEFAULT = 3
 READY_S_MAX = 60.0
-END_S_MAX = 15.0
-TURN_S = 0.05
+STOP_TIMEOUT_S = 15.0
+POLL_S = 0.05
 SECRET_BYTES = 32
 PR_SET_PDEATHSIG = 1
 # Settings of one node: a variable of the shell must not give all nodes the same name or port.
@@ -51,7 +51,7 @@ OWN_SETTINGS = (
 
 @dataclass(slots=True, frozen=True)
 class DevOptions:
-    """What the user asked for. `nodes`: None for as many as before, or the usual number."""
+    """`nodes`: None for as many as before, or the default."""
 
     data: Path
     nodes: int | None
@@ -73,17 +73,16 @@ class Child:
 
     @property
     def log(self) -> Path:
-        """Where the node's output goes."""
         return self.config.data / "warren.log"
 
     @property
-    def note(self) -> Path:
-        """The file by which `--restart` asks for this node."""
+    def restart_file(self) -> Path:
+        """The file by which `--restart` requests a start of this node."""
         return self.config.data / "warren.restart"
 
 
 def run_dev(options: DevOptions) -> int:
-    """Run the cluster until it is told to end; returns the exit code."""
+    """Run the cluster until a signal stops it; returns the exit code."""
     if options.restart is not None:
         return _restart(options.data, options.restart)
     lock = lock_directory(options.data)
@@ -100,7 +99,7 @@ def run_dev(options: DevOptions) -> int:
 
 def _names(options: DevOptions) -> list[str]:
     existing = len(sorted(options.data.glob("n[1-9]/warren.toml")))
-    count = options.nodes or existing or NODES_USUAL
+    count = options.nodes or existing or NODES_DEFAULT
     if existing and count != existing:
         raise ConfigError(f"--nodes: {options.data} holds a cluster of {existing} nodes, not {count}")
     return [f"n{number + 1}" for number in range(count)]
@@ -124,7 +123,7 @@ def _write_config(options: DevOptions, names: list[str], number: int) -> Path:
     values = {
         "name": names[number],
         "data": str(home),
-        "amqp": f"localhost:{options.amqp_port + number}",  # ::1 too: there some clients look first
+        "amqp": f"localhost:{options.amqp_port + number}",  # ::1 too: some clients try it first
         "http": f"{HOST}:{options.http_port + number}",
         "metrics": f"{HOST}:{options.http_port + METRICS_ABOVE + number}",
         "cluster": f"{HOST}:{options.cluster_port + number}",
@@ -175,14 +174,18 @@ def _restart(data: Path, name: str) -> int:
             return _Supervisor([child]).run()
         finally:
             os.close(lock)
-    write_file(child.note, "")
+    write_file(child.restart_file, "")
     deadline = time.monotonic() + READY_S_MAX
-    while child.note.exists() or not _is_ready(child):
+    while child.restart_file.exists() or not _is_ready(child):
         if time.monotonic() > deadline or not is_running(data):
             raise StartupError(f"node {name} is not ready: see {child.log}")
-        if not child.note.exists() and not is_running(child.config.data) and (line := _complaint(child)):
+        if (
+            not child.restart_file.exists()
+            and not is_running(child.config.data)
+            and (line := _startup_error(child))
+        ):
             raise StartupError(f"node {name}: {line}")
-        time.sleep(TURN_S)
+        time.sleep(POLL_S)
     print(f"ready    {name} again, {_url(child.config)}", flush=True)
     return 0
 
@@ -190,63 +193,63 @@ def _restart(data: Path, name: str) -> int:
 @dataclass(slots=True)
 class _Supervisor:
     children: list[Child]
-    _ending: bool = field(default=False)
+    _is_stopping: bool = field(default=False)
 
     def run(self) -> int:
         for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
-            signal.signal(number, self._end)
+            signal.signal(number, self._on_signal)
         try:
             return self._run()
         finally:
-            _end_all(self.children)
+            _stop_all(self.children)
 
-    def _end(self, _number: int, _frame: FrameType | None) -> None:
-        self._ending = True
+    def _on_signal(self, _number: int, _frame: FrameType | None) -> None:
+        self._is_stopping = True
 
     def _run(self) -> int:
         started = time.monotonic()
         for child in self.children:
-            child.note.unlink(missing_ok=True)
+            child.restart_file.unlink(missing_ok=True)
             _start(child)
         if not self._wait_until_ready(started + READY_S_MAX):
             return 0
         print(_welcome(self.children, time.monotonic() - started), flush=True)
-        while not self._ending:
+        while not self._is_stopping:
             for child in self.children:
-                self._look_after(child)
-            time.sleep(TURN_S)
+                self._poll_child(child)
+            time.sleep(POLL_S)
         return 0
 
     def _wait_until_ready(self, deadline: float) -> bool:
-        """Wait until every node serves and knows a leader of every group; False if told to end before."""
+        """Wait until every node serves and knows a leader of every group; False if a signal comes first."""
         waiting = list(self.children)
-        while waiting and not self._ending:
+        while waiting and not self._is_stopping:
             for child in waiting:
                 if child.process is not None and child.process.poll() is not None:
-                    self._give_up(child)
+                    self._raise_exited(child)
             waiting = [child for child in waiting if not _is_ready(child)]
             if waiting and time.monotonic() > deadline:
                 names = ", ".join(child.config.name for child in waiting)
                 raise StartupError(f"not ready after {READY_S_MAX:.0f} s: {names} (see {waiting[0].log})")
-            time.sleep(TURN_S)
-        return not self._ending
+            time.sleep(POLL_S)
+        return not self._is_stopping
 
-    def _give_up(self, child: Child) -> None:
+    def _raise_exited(self, child: Child) -> None:
         assert child.process is not None
-        line = _complaint(child) or f"ended with code {child.process.returncode}, see {child.log}"
+        line = _startup_error(child) or f"ended with code {child.process.returncode}, see {child.log}"
         if child.process.returncode == 2:
             raise ConfigError(f"node {child.config.name}: {line}")
         raise StartupError(f"node {child.config.name}: {line}")
 
-    def _look_after(self, child: Child) -> None:
-        """Say that a node has ended; start the one that was asked for."""
+    def _poll_child(self, child: Child) -> None:
+        """Report that the node has exited, and start it if that was requested."""
         name = child.config.name
         if child.process is not None and (code := child.process.poll()) is not None:
             child.process = None
             how = f"by signal {-code}" if code < 0 else f"with code {code}"
             print(f"node {name} ended {how}; to start it again: {serve_line(child)}", flush=True)
-        if child.note.exists():
-            child.note.unlink()
+        if child.restart_file.exists():
+            child.restart_file.unlink()
             if not is_running(child.config.data):
                 _start(child)
 
@@ -269,25 +272,25 @@ def _start(child: Child) -> None:
             # Linux may also give each session equal processor time. A node must not share that time with clients.
             start_new_session=True,
             # The parent has one thread, so running code between fork and exec is safe.
-            preexec_fn=lambda: _end_with(parent),  # noqa: PLW1509
+            preexec_fn=lambda: _die_with_parent(parent),  # noqa: PLW1509
         )
 
 
-def _end_with(parent: int) -> None:
+def _die_with_parent(parent: int) -> None:
     """Have the kernel end this process when its parent dies, even by SIGKILL."""
     ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGTERM, 0, 0, 0)
     if os.getppid() != parent:
         os._exit(1)
 
 
-def _end_all(children: list[Child]) -> None:
+def _stop_all(children: list[Child]) -> None:
     running = [
         child.process for child in children if child.process is not None and child.process.poll() is None
     ]
     for process in running:
         process.send_signal(signal.SIGTERM)
         process.send_signal(signal.SIGCONT)
-    deadline = time.monotonic() + END_S_MAX
+    deadline = time.monotonic() + STOP_TIMEOUT_S
     for process in running:
         try:
             process.wait(max(0.0, deadline - time.monotonic()))
@@ -308,7 +311,7 @@ def _is_ready(child: Child) -> bool:
     return is_ours and bool(status["is_ready"]) and all(shard["leader"] for shard in shards)
 
 
-def _complaint(child: Child) -> str | None:
+def _startup_error(child: Child) -> str | None:
     """The line that a node printed when it could not start."""
     try:
         with child.log.open("rb") as log:
@@ -316,8 +319,8 @@ def _complaint(child: Child) -> str | None:
             lines = log.read().decode("utf-8", "replace").splitlines()
     except OSError:
         return None
-    found = [line.removeprefix("warren: ") for line in lines if line.startswith("warren: ")]
-    return found[-1] if found else None
+    errors = [line.removeprefix("warren: ") for line in lines if line.startswith("warren: ")]
+    return errors[-1] if errors else None
 
 
 def command() -> str:
@@ -341,7 +344,7 @@ def _welcome(children: list[Child], took_s: float) -> str:
         "",
         "connect  " + "\n         ".join(f"{_url(child.config)}  {child.config.name}" for child in children),
         _page(first),
-        *_protected(children),
+        *_tls_lines(children),
         "",
         f"try      send through {first.name}, take it from {last.name}, look at the cluster:",
         _try(first, "queues declare hello"),
@@ -368,7 +371,7 @@ def _page(config: Config) -> str:
     return f"page     {url}  user guest, password guest"
 
 
-def _protected(children: list[Child]) -> list[str]:
+def _tls_lines(children: list[Child]) -> list[str]:
     """Where clients find TLS, and what they need for it."""
     first = children[0].config
     if first.amqps is None:

@@ -12,11 +12,11 @@ from node.config.settings import ConfigError
 
 
 class RequestError(Exception):
-    """A node gave no answer, or refused; the text is the one line that the user sees. Exit code 1."""
+    """A request failed; the text is the one line that the user sees. Exit code 1."""
 
 
 class Target(NamedTuple):
-    """The HTTP port of a node, and who asks."""
+    """The HTTP port of a node, and the credentials."""
 
     where: str
     """`http://host:port`, without the user."""
@@ -29,10 +29,10 @@ class Target(NamedTuple):
 
         Args:
             url: what the user wrote.
-            option: where the user wrote it, for the complaint.
+            option: where the user wrote it, for the error message.
 
         Raises:
-            ConfigError: the URL is none.
+            ConfigError: the URL is not valid.
         """
         try:
             parts = urllib.parse.urlsplit(url if "://" in url else f"http://{url}")
@@ -46,8 +46,6 @@ class Target(NamedTuple):
 
 
 class Response(NamedTuple):
-    """What the node said, be it good or bad."""
-
     status: int
     body: bytes
 
@@ -61,10 +59,10 @@ def send_request(
     body: bytes | None = None,
     headers: Mapping[str, str] | None = None,
 ) -> Response:
-    """Send a request and wait for the whole answer.
+    """Send a request and read the response, whatever its status.
 
     Raises:
-        RequestError: no answer, or none in HTTP.
+        RequestError: no response, or none in HTTP.
     """
     request = urllib.request.Request(  # noqa: S310  # `Target.parse` checks the scheme
         f"{target.where}{path}", data=body, headers=dict(headers or {}), method=method
@@ -72,15 +70,15 @@ def send_request(
     if target.user is not None:
         login = f"{target.user}:{target.password}".encode()
         request.add_header("Authorization", f"Basic {b64encode(login).decode()}")
-    # A node is reached directly: a proxy of the environment would be asked for 127.0.0.1.
+    # A node is reached directly: a proxy of the environment would get the requests for 127.0.0.1.
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     try:
-        with opener.open(request, timeout=timeout_s) as answer:
-            return Response(answer.status, answer.read())
+        with opener.open(request, timeout=timeout_s) as response:
+            return Response(response.status, response.read())
     except urllib.error.HTTPError as error:
         with error:
             return Response(error.code, error.read())
     except (OSError, ValueError, http.client.HTTPException) as error:
-        # Whatever answers on the port: what it says may end with a line feed.
+        # The text may come from another program on that port, and end with a line feed.
         reason = str(getattr(error, "reason", error)).strip()
         raise RequestError(f"no node answers at {target.where}: {reason}") from error

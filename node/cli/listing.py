@@ -1,4 +1,4 @@
-"""Lists of things, as `warren queues` and all other groups show them."""
+"""Prints a collection of the API as a table or as JSON, for `warren queues` and all other groups."""
 
 import argparse
 from collections.abc import Mapping
@@ -8,24 +8,24 @@ from node.cli.output import show_json, show_list
 
 
 def list_entities(
-    api: ApiClient, options: argparse.Namespace, things: str, columns: Mapping[str, str]
+    api: ApiClient, options: argparse.Namespace, collection: str, columns: Mapping[str, str]
 ) -> None:
     """Print what the cluster has of a kind, in one virtual host or in all.
 
     Args:
         api: the node.
         options: `vhost`, `json` and `columns` of the user.
-        things: the name of the list in the API.
+        collection: its name in the API.
         columns: header to field, if the user does not choose.
     """
     if options.columns:
         columns = {field.strip().upper(): field.strip() for field in options.columns.split(",")}
-    # A script gets all fields, unless it asks for some.
-    is_whole = options.json and not options.columns
-    query = {} if is_whole else {"columns": ",".join(columns.values())}
-    path = (things, options.vhost) if options.vhost else (things,)
+    # A script gets all fields, unless it selects some.
+    has_all_fields = options.json and not options.columns
+    query = {} if has_all_fields else {"columns": ",".join(columns.values())}
+    path = (collection, options.vhost) if options.vhost else (collection,)
     items = api.get(*path, **query)
     if options.json:
         show_json(items)
     else:
-        show_list(items, columns, of=things.replace("-", " "))
+        show_list(items, columns, of=collection.replace("-", " "))

@@ -44,7 +44,7 @@ STAMP_BYTES: Final = 8
 """Each body begins with the time when it was sent."""
 PREFETCH: Final = 2000
 SILENCE_S_MAX: Final = 30.0
-"""If a node says nothing for so long, the test ends."""
+"""The test fails if a node is silent for so long."""
 DELIVER: Final = BasicDeliver.class_id << 16 | BasicDeliver.method_id
 
 
@@ -68,9 +68,9 @@ class LatencySamples:
         """Messages that were sent at `sent_ns` have arrived."""
         self._entries.append((time.monotonic_ns() - sent_ns, count))
 
-    def share_ms(self, share: float) -> float:
+    def quantile_ms(self, quantile: float) -> float:
         """The time within which this share of the messages arrived."""
-        left = share * sum([count for _, count in self._entries])
+        left = quantile * sum([count for _, count in self._entries])
         for wait_ns, count in sorted(self._entries):
             left -= count
             if left <= 0:
@@ -79,19 +79,19 @@ class LatencySamples:
 
 
 class LoadClient(asyncio.Protocol):
-    """One connection with one channel. Args: pair: hears of confirms and deliveries."""
+    """One connection with one channel. Args: pair: is notified of confirms and deliveries."""
 
     def __init__(self, pair: "Pair") -> None:
         self._pair = pair
         self._rest = b""
-        self._told: asyncio.Queue[Method | None] = asyncio.Queue()
+        self._received: asyncio.Queue[Method | None] = asyncio.Queue()
         self.transport: Any = None
 
-    async def open(self, place: LoadTarget) -> None:
+    async def open(self, target: LoadTarget) -> None:
         """Log in and open the channel."""
         self.transport.write(PROTOCOL)
         await self.receive(ConnectionStart)
-        response = f"\0{place.user}\0{place.password}".encode()
+        response = f"\0{target.user}\0{target.password}".encode()
         properties: dict[str, Any] = {
             "product": "warren bench",
             "capabilities": {"authentication_failure_close": True},
@@ -99,11 +99,10 @@ class LoadClient(asyncio.Protocol):
         self.send(0, ConnectionStartOk(properties, "PLAIN", response))
         tune = await self.receive(ConnectionTune)
         self.send(0, ConnectionTuneOk(tune.channel_max, tune.frame_max, 0))
-        await self.request(0, ConnectionOpen(place.vhost), ConnectionOpenOk)
+        await self.request(0, ConnectionOpen(target.vhost), ConnectionOpenOk)
         await self.request(CHANNEL, ChannelOpen(), ChannelOpenOk)
 
     def send(self, channel: int, method: Method) -> None:
-        """Send a method."""
         self.transport.write(method_frame(channel, method))
 
     async def request(self, channel: int, method: Method, answer: type[Method]) -> None:
@@ -112,10 +111,10 @@ class LoadClient(asyncio.Protocol):
         await self.receive(answer)
 
     async def receive(self, kind: type[Method]) -> Any:
-        """The next method of this kind. Raises RequestError if the node ends the connection or says nothing."""
+        """The next method of this kind. Raises RequestError if the node closes the connection or is silent."""
         while True:
             try:
-                method = await asyncio.wait_for(self._told.get(), SILENCE_S_MAX)
+                method = await asyncio.wait_for(self._received.get(), SILENCE_S_MAX)
             except TimeoutError:
                 raise RequestError(f"the node has not answered for {SILENCE_S_MAX:.0f} s") from None
             if method is None:
@@ -126,16 +125,13 @@ class LoadClient(asyncio.Protocol):
                 return method
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Keep the socket."""
         self.transport = transport
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - why does not matter
-        """Tell whoever waits."""
-        self._told.put_nowait(None)
+        self._received.put_nowait(None)
         self._pair.end("the node has closed a connection")
 
     def data_received(self, data: bytes) -> None:
-        """Sort what the node says."""
         data = self._rest + data
         items, consumed = scan(data, 0, RUN_BYTES_MAX)
         self._rest = data[consumed:]
@@ -149,7 +145,7 @@ class LoadClient(asyncio.Protocol):
                 method = decode_method(item[2], item[3])
                 if isinstance(method, ConnectionClose | ChannelClose):
                     self._pair.end(f"the node refuses: {method.reply_text}")
-                self._told.put_nowait(method)
+                self._received.put_nowait(method)
         if confirmed:
             self._pair.confirmed(confirmed)
         if stamps:
@@ -164,8 +160,8 @@ class Pair:
         size_bytes: of each body.
 
     Attributes:
-        window: most messages that are on their way; 0: no new ones are sent.
-        taken: messages that the consumer has got.
+        window: most messages in flight; 0: no new ones are sent.
+        consumed: messages that the consumer has got.
         failure: why the test cannot go on; "": it can.
     """
 
@@ -176,19 +172,19 @@ class Pair:
         self._unconfirmed: deque[tuple[int, int, int]] = deque()  # last number, when, messages
         self._publisher, self._consumer = LoadClient(self), LoadClient(self)
         self._is_over = False
-        self.window = self.taken = 0
+        self.window = self.consumed = 0
         self.failure = ""
         self._confirms, self._deliveries = LatencySamples(), LatencySamples()
 
-    async def open(self, place: LoadTarget) -> None:
+    async def open(self, target: LoadTarget) -> None:
         """Connect both clients."""
         loop = asyncio.get_running_loop()
         for client in (self._publisher, self._consumer):
             try:
-                await loop.create_connection(lambda client=client: client, place.host, place.port)  # type: ignore[misc]  # mypy cannot infer a lambda with a default
+                await loop.create_connection(lambda client=client: client, target.host, target.port)  # type: ignore[misc]  # mypy cannot infer a lambda with a default
             except OSError:
-                raise RequestError(f"cannot connect to {place.host}:{place.port} for AMQP") from None
-            await client.open(place)
+                raise RequestError(f"cannot connect to {target.host}:{target.port} for AMQP") from None
+            await client.open(target)
         await self._publisher.request(CHANNEL, ConfirmSelect(), ConfirmSelectOk)
         await self._consumer.request(CHANNEL, BasicQos(prefetch_count=PREFETCH), BasicQosOk)
         await self._consumer.request(CHANNEL, BasicConsume(queue=self._queue), BasicConsumeOk)
@@ -201,7 +197,7 @@ class Pair:
     @property
     def is_idle(self) -> bool:
         """Whether every message is confirmed and consumed."""
-        return self._sent == self._confirmed == self.taken
+        return self._sent == self._confirmed == self.consumed
 
     def confirmed(self, last: int) -> None:
         """All messages up to this number are confirmed: those to one queue are confirmed in order."""
@@ -213,20 +209,19 @@ class Pair:
 
     def delivered(self, consumer: LoadClient, stamps: list[bytes]) -> None:
         """The consumer has got messages that were sent at these times."""
-        self.taken += len(stamps)
+        self.consumed += len(stamps)
         for stamp, count in Counter(stamps).items():
             self._deliveries.add(int.from_bytes(stamp, "big"), count)
-        consumer.send(CHANNEL, BasicAck(self.taken, multiple=True))
+        consumer.send(CHANNEL, BasicAck(self.consumed, multiple=True))
         self._send()
 
     def end(self, failure: str) -> None:
-        """The clients cannot go on."""
+        """Stop sending, and keep the first failure."""
         if not self._is_over and not self.failure:
             self.failure = failure
             self.window = 0
 
     def close(self) -> None:
-        """Say goodbye."""
         self._is_over, self.window = True, 0
         for client in (self._publisher, self._consumer):
             if client.transport is not None:
@@ -234,7 +229,7 @@ class Pair:
                 client.transport.close()
 
     def _send(self) -> None:
-        count = self.window - (self._sent - min(self._confirmed, self.taken))
+        count = self.window - (self._sent - min(self._confirmed, self.consumed))
         # Half a window at a time: to write single messages takes the client more time than the node.
         if count <= 0 or count * 2 < self.window:
             return

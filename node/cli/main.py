@@ -25,7 +25,7 @@ DEV_NODES_MAX = 9
 
 
 class _Parser(argparse.ArgumentParser):
-    """Complains in one line instead of with the whole usage."""
+    """Reports an error in one line, without the usage."""
 
     def error(self, message: str) -> NoReturn:
         self.exit(2, f"warren: {message} (see {self.prog} --help)\n")
@@ -47,7 +47,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     except (StartupError, RequestError) as error:
         return _fail(printable(str(error)), 1)
     except BrokenPipeError:
-        # Who read the output has seen enough. Python would complain once more when it closes it.
+        # The reader has closed the pipe. Python would raise again when it flushes stdout at exit.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return 0
     except OSError as error:
@@ -68,12 +68,12 @@ def _parser() -> argparse.ArgumentParser:
     )
     parser.add_argument("--version", action="version", version=f"warren {node.__version__}")
     commands = parser.add_subparsers(title="commands", required=True, metavar="COMMAND")
-    _add_dev(commands.add_parser("dev", help="run a whole cluster on this machine", allow_abbrev=False))
+    _add_dev(commands.add_parser("dev", help="run a cluster on this machine", allow_abbrev=False))
     _add_serve(commands.add_parser("serve", help="run one node", allow_abbrev=False))
     _add_status(
         commands.add_parser("status", help="show members, shards, queues and alarms", allow_abbrev=False)
     )
-    add_certs(commands.add_parser("certs", help="make certificates for TLS", allow_abbrev=False))
+    add_certs(commands.add_parser("certs", help="create certificates for TLS", allow_abbrev=False))
     add_commands(parser, commands)
     return parser
 
@@ -99,7 +99,7 @@ def _add_dev(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--tls",
         action="store_true",
-        help="make certificates, and speak TLS with clients and between the nodes, too",
+        help="create certificates, and enable TLS for clients and between the nodes",
     )
     parser.add_argument(
         "--restart", metavar="NAME", help="start a node that has died; --data says where its cluster is"
@@ -177,12 +177,12 @@ def _serve(options: argparse.Namespace) -> int:
 
 
 def _add_status(parser: argparse.ArgumentParser) -> None:
-    parser.description = "Ask one node about the cluster."
+    parser.description = "Show the cluster as one node sees it."
     parser.add_argument(
         "--url", "--http", metavar="URL",
         help="any node, as http://user:password@host:port (default: WARREN_URL, then this machine)",
     )  # fmt: skip
-    parser.add_argument("--json", action="store_true", help="print the answer as JSON")
+    parser.add_argument("--json", action="store_true", help="print JSON")
     parser.set_defaults(run=_status)
 
 

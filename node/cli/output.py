@@ -1,6 +1,6 @@
 """What the commands print: tables for people, JSON for scripts.
 
-Names come from clients, so nothing of them reaches the terminal that could steer it.
+Names come from clients, so their control characters are escaped.
 """
 
 import json
@@ -10,21 +10,19 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 Item = Mapping[str, Any]
-"""A thing as the API describes it."""
+"""An entity as the API returns it."""
 
 
 def print_line(text: str) -> None:
-    """Print a line for a person."""
     print(printable(text), flush=True)
 
 
 def print_note(text: str) -> None:
-    """Print a line that is not part of the answer, so that a pipe does not get it."""
+    """Print to stderr, so that a pipe does not get it."""
     print(f"warren: {printable(text)}", file=sys.stderr, flush=True)
 
 
 def show_json(value: object) -> None:
-    """Print JSON for a script."""
     print(json.dumps(value, indent=2), flush=True)
 
 
@@ -32,7 +30,7 @@ def show_list(items: Sequence[Item], columns: Mapping[str, str], *, of: str) -> 
     """Print a table.
 
     Args:
-        items: what the API answered.
+        items: from the API.
         columns: header to field; a dot leads into a field, as in `message_stats.publish`.
         of: what is listed, for an empty list.
     """
@@ -41,7 +39,7 @@ def show_list(items: Sequence[Item], columns: Mapping[str, str], *, of: str) -> 
 
 
 def show_item(item: Item) -> None:
-    """Print the fields of one thing that are set, one a line, by the names that `--columns` takes."""
+    """Print the fields of one entity that are set, one a line, by the names that `--columns` takes."""
     rows = [[name, cell(value)] for name, value in _flatten(item) if cell(value) != "-"]
     print(table(["FIELD", "VALUE"], rows), flush=True)
 
@@ -55,7 +53,7 @@ def _flatten(item: Item, prefix: str = "") -> Iterator[tuple[str, object]]:
 
 
 def find(item: Item, field: str) -> object:
-    """Look a field up; None if it is missing."""
+    """The value of a dotted field; None if it is missing."""
     value: object = item
     for name in field.split("."):
         value = value.get(name) if isinstance(value, Mapping) else None
@@ -82,13 +80,15 @@ def table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     lines = [[printable(text) for text in line] for line in [header, *rows]]
     widths = [max(width(line[column]) for line in lines) for column in range(len(header))]
     return "\n".join(
-        "  ".join(text + " " * (room - width(text)) for text, room in zip(line, widths, strict=True)).rstrip()
+        "  ".join(
+            text + " " * (column_width - width(text)) for text, column_width in zip(line, widths, strict=True)
+        ).rstrip()
         for line in lines
     )
 
 
 def printable(text: str) -> str:
-    """Write characters that steer a terminal as Python writes them in a text."""
+    """Escape control characters as `repr` does."""
     if text.isprintable():
         return text
     return "".join(each if each.isprintable() else repr(each)[1:-1] for each in text)

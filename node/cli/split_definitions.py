@@ -4,8 +4,8 @@ import json
 from collections.abc import Iterator
 from typing import Any, Final
 
-WHOLE_BYTES_MAX: Final = 32 << 20
-WHOLE_VALUES_MAX: Final = 1_000_000
+UNSPLIT_BYTES_MAX: Final = 32 << 20
+UNSPLIT_VALUES_MAX: Final = 1_000_000
 """Every node takes a body within these two limits from an administrator."""
 PART_BYTES_MAX: Final = 16 << 20
 PART_VALUES_MAX: Final = 250_000
@@ -14,20 +14,20 @@ ORDER: Final = (
     "vhosts", "users", "permissions", "topic_permissions", "policies",
     "exchanges", "queues", "bindings", "parameters", "global_parameters",
 )  # fmt: skip
-"""The sections in the order in which a node imports them: each thing comes after those that it needs."""
+"""The sections in the order in which a node imports them: each entity comes after those that it needs."""
 LOGINS: Final = ORDER[1:4]
 """The sections that can change the password or the tags of whoever imports. No other section needs them."""
 
 
 def split_definitions(definitions: dict[str, Any]) -> Iterator[dict[str, Any]]:
-    """The definitions as they are if one request can carry them, and otherwise their things in several parts.
+    """The definitions as they are if one request can hold them, and otherwise their entities in several parts.
 
     Users and their permissions go together in the last part, because no request may be possible after it.
     """
     sections = {name: definitions.get(name) or [] for name in ORDER}
     size_bytes, values = _measure(definitions)
-    fits = size_bytes <= WHOLE_BYTES_MAX and values <= WHOLE_VALUES_MAX
-    if fits or not all(isinstance(things, list) for things in sections.values()):
+    fits = size_bytes <= UNSPLIT_BYTES_MAX and values <= UNSPLIT_VALUES_MAX
+    if fits or not all(isinstance(entities, list) for entities in sections.values()):
         yield definitions
         return
     # A node takes a binding without exact types for one with them that it has already. So those without go first.
@@ -44,14 +44,14 @@ def split_definitions(definitions: dict[str, Any]) -> Iterator[dict[str, Any]]:
     }
     part_bytes = part_values = 0
     for name in [name for name in ORDER if name not in LOGINS]:
-        for thing in sections[name]:
-            size_bytes, values = _measure(thing)
+        for entity in sections[name]:
+            size_bytes, values = _measure(entity)
             if part_values and (
                 part_bytes + size_bytes > PART_BYTES_MAX or part_values + values > PART_VALUES_MAX
             ):
                 yield part
                 part, part_bytes, part_values = {"product_name": definitions.get("product_name")}, 0, 0
-            part.setdefault(name, []).append(thing)
+            part.setdefault(name, []).append(entity)
             part_bytes += size_bytes
             part_values += values
     yield part

@@ -1,11 +1,11 @@
-"""`warren status`: asks a node over HTTP and prints tables for a person, or the JSON as it came."""
+"""`warren status`: fetches /status from a node, and prints it as tables or as JSON."""
 
 import json
 import os
 from collections.abc import Iterable, Mapping, Sequence
 from typing import cast
 
-from node.cli.api_client import DEFAULT_URL, VARIABLE
+from node.cli.api_client import DEFAULT_URL, URL_VARIABLE
 from node.cli.http_client import RequestError, Target, send_request
 from node.cli.output import table
 
@@ -17,9 +17,9 @@ Json = Mapping[str, "str | int | float | bool | list[Json] | None"]
 
 def run_status(url: str | None, *, as_json: bool) -> int:
     """Print the status as the node at `url` sees it. None: the node that the variable names, or this machine."""
-    option = "--url" if url else VARIABLE
+    option = "--url" if url else URL_VARIABLE
     status = fetch(
-        url or os.environ.get(VARIABLE) or DEFAULT_URL, "/status", timeout_s=TIMEOUT_S, option=option
+        url or os.environ.get(URL_VARIABLE) or DEFAULT_URL, "/status", timeout_s=TIMEOUT_S, option=option
     )
     print(json.dumps(status, indent=2) if as_json else render(status), flush=True)
     return 0
@@ -30,22 +30,20 @@ def fetch(url: str, path: str, *, timeout_s: float, option: str = "--url") -> Js
 
     Args:
         url: `http://[user:password@]host:port`; a bare `host:port` is taken as HTTP.
-        path: what to ask for.
-        timeout_s: how long to wait for the answer.
-        option: where the user wrote the URL, for the complaint.
+        option: where the user wrote the URL, for the error message.
 
     Raises:
-        ConfigError: the URL is none.
-        RequestError: no answer, or not that of a node.
+        ConfigError: the URL is not valid.
+        RequestError: no response, or not that of a node.
     """
     target = Target.parse(url, option)
-    answer = send_request(target, "GET", path, timeout_s=timeout_s)
-    if answer.status >= 300:
+    response = send_request(target, "GET", path, timeout_s=timeout_s)
+    if response.status >= 300:
         raise RequestError(
-            f"{target.where}{path}: {answer.status} {answer.body[:200].decode('utf-8', 'replace').strip()}"
+            f"{target.where}{path}: {response.status} {response.body[:200].decode('utf-8', 'replace').strip()}"
         )
     try:
-        return cast("Json", json.loads(answer.body))
+        return cast("Json", json.loads(response.body))
     except ValueError as error:
         raise RequestError(f"no node answers at {target.where}: {error}") from error
 
@@ -83,7 +81,7 @@ def render(status: Json) -> str:
 
 
 def _tolerance(status: Json) -> list[str]:
-    """A node of an older release does not say."""
+    """A node of an older release does not report it."""
     count = status.get("failures_tolerated")
     return [] if count is None else [f"nodes that may still fail while all queues go on: {count}"]
 

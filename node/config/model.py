@@ -85,7 +85,8 @@ class Config(BaseSettings):
         description="all nodes, each with the address at which the others reach it: n1=host:port,n2=host:port,...",
     )
     cluster_secret: str = Field(
-        "", description="secret by which the nodes of a cluster know each other; it is the same on each node"
+        "",
+        description="shared secret with which the nodes authenticate each other; it is the same on each node",
     )
     proxy_protocol_from: NetworksField = Field(
         (),
@@ -94,7 +95,7 @@ class Config(BaseSettings):
     )
 
     tls_certificate_file: FileField = Field(
-        None, description="certificate of this node for clients, in PEM; the node sees when the file changes"
+        None, description="certificate of this node for clients, in PEM; reloaded when the file changes"
     )
     tls_key_file: FileField = Field(
         None, description="private key of tls_certificate_file, without a password"
@@ -120,7 +121,7 @@ class Config(BaseSettings):
 
     cluster_certificate_file: FileField = Field(
         None,
-        description="certificate of this node for the other nodes, in PEM; with it, the nodes speak TLS",
+        description="certificate of this node for the other nodes, in PEM; enables TLS between the nodes",
     )
     cluster_key_file: FileField = Field(
         None, description="private key of cluster_certificate_file, without a password"
@@ -150,7 +151,7 @@ class Config(BaseSettings):
     )
     definitions: Path | None = Field(
         None,
-        description="file or folder of definitions in JSON, also of RabbitMQ, which the cluster imports once",
+        description="file or directory of definitions in JSON, also of RabbitMQ, which the cluster imports once",
     )
     definitions_replace_guest: bool = Field(
         False,
@@ -165,19 +166,17 @@ class Config(BaseSettings):
 
     oauth_resource_server_id: str = Field(
         "",
-        description="name of this cluster in tokens (JWT), as their audience; empty: nobody logs in with a token",
+        description="audience of this cluster in tokens (JWT); empty: no login with tokens",
     )
     oauth_scope_prefix: str | None = Field(
-        None, description="how scopes for this cluster begin; usually oauth_resource_server_id and a dot"
+        None, description="prefix of the scopes for this cluster; usually oauth_resource_server_id and a dot"
     )
     oauth_keys_file: FileField = Field(
         None, description="public keys that tokens are signed with, in PEM or as a JSON Web Key Set"
     )
-    oauth_keys_url: str = Field(
-        "", description="address from which the node gets these keys as a JSON Web Key Set, https://..."
-    )
+    oauth_keys_url: str = Field("", description="URL of these keys as a JSON Web Key Set, https://...")
     oauth_issuer: str = Field(
-        "", description="address of the OpenID provider, https://...; the node discovers oauth_keys_url there"
+        "", description="URL of the OpenID provider, https://...; the node discovers oauth_keys_url there"
     )
     oauth_discovery_path: str = Field(
         ".well-known/openid-configuration",
@@ -198,7 +197,7 @@ class Config(BaseSettings):
         60,
         ge=0,
         le=3600,
-        description="seconds for which a token counts before its claim nbf, as clocks differ; its expiry is exact",
+        description="clock skew in seconds that is allowed for the claim nbf; the expiry is exact",
     )
     oauth_user_claims: NamesField = Field(
         ("sub", "client_id"), description="claims that name the user; the first one that a token has counts"
@@ -233,9 +232,7 @@ class Config(BaseSettings):
         description="seconds between heartbeats that the node offers to clients; 0: no heartbeats",
     )
 
-    raft_heartbeat_ms: int = Field(
-        200, ge=10, le=10000, description="milliseconds between the heartbeats of the nodes"
-    )
+    raft_heartbeat_ms: int = Field(200, ge=10, le=10000, description="milliseconds between Raft heartbeats")
     election_timeout_ms: int = Field(
         2000,
         ge=50,
@@ -254,13 +251,15 @@ class Config(BaseSettings):
         description="largest size of the data on the disk; the node does not reserve this space",
     )
     disk_free_bytes_min: SizeField = Field(
-        256 << 20, ge=0, description="free disk space that must remain; publishers wait when there is less"
+        256 << 20, ge=0, description="free disk space that must remain; below it, publishers are blocked"
     )
-    cache_bytes_max: SizeField = Field(16 << 20, ge=1 << 20, description="memory for the newest log entries")
+    cache_bytes_max: SizeField = Field(
+        16 << 20, ge=1 << 20, description="size of the cache of recent log entries"
+    )
     memory_bytes_max: SizeField = Field(
         0,
         ge=0,
-        description="memory that this node may count on; 0: all memory of the machine or the container",
+        description="memory budget of this node; 0: all memory of the machine or the container",
     )
 
     log_level: Literal["debug", "info", "warning", "error"] = Field(
@@ -282,7 +281,7 @@ class Config(BaseSettings):
 
     @field_validator("*", mode="before")
     @classmethod
-    def _refuse_truth_as_number(cls, value: object, info: ValidationInfo) -> object:
+    def _reject_bool_as_number(cls, value: object, info: ValidationInfo) -> object:
         """Python takes `true` for 1: a file with `shards = true` would form a cluster of one shard. `false` is 0."""
         if not isinstance(value, bool) or cls.model_fields[info.field_name or ""].annotation is not int:
             return value
@@ -342,11 +341,11 @@ class Config(BaseSettings):
 
     @property
     def notes(self) -> tuple[str, ...]:
-        """A line for the log about each setting that is not used as it was written."""
+        """A warning for the log about each setting that is not used as it was written."""
         return self._notes
 
     def with_notes(self, notes: Collection[str]) -> "Config":
-        """The same settings with further lines for the log."""
+        """The same settings with further warnings."""
         config = self.model_copy()
         config._notes = (*self._notes, *notes)
         return config

@@ -40,7 +40,7 @@ SECRETS = ("cluster_secret", "default_password")
 """Settings that no error text repeats. Each can also be read from a file: `cluster_secret_file` names it."""
 _FORMER_NOTES = {
     "cluster_secret": "nodes of earlier releases count them, and are still recognised",
-    "default_password": "if an earlier release founded the cluster, the stored password has them: "
+    "default_password": "if an earlier release bootstrapped the cluster, the stored password has them: "
     "set reset_default_user to store it without",
 }
 """What follows if an earlier release has read the file of a secret otherwise; see `textfile.SecretFile`."""
@@ -73,11 +73,11 @@ def load(file: Path | None, flags: Mapping[str, str]) -> Config:
     Raises:
         ConfigError: one line that names the setting and where it was set.
     """
-    stored = _read(file) if file else {}
-    _refuse_unknown(file, stored)
+    from_file = _read(file) if file else {}
+    _reject_unknown(file, from_file)
     former: _Former = {}
-    config = _build(file, stored, flags, former)
-    notes = [*_notes_on_values(file, stored, flags), *_notes_on_variables()]
+    config = _build(file, from_file, flags, former)
+    notes = [*_notes_on_values(file, from_file, flags), *_notes_on_variables()]
     if config.disk_free_bytes_min >= config.store_size_bytes_max:
         # The store could never have so much free space, and publishers would wait for ever.
         config = config.model_copy(update={"disk_free_bytes_min": config.store_size_bytes_max // 2})
@@ -101,21 +101,21 @@ def load(file: Path | None, flags: Mapping[str, str]) -> Config:
 
 
 def _build(
-    file: Path | None, stored: Mapping[str, object], flags: Mapping[str, str], former: _Former
+    file: Path | None, from_file: Mapping[str, object], flags: Mapping[str, str], former: _Former
 ) -> Config:
     def in_file(name: str) -> str:
         return f"{file}: {name}"
 
-    stored = _with_secrets(_without_retired(stored), in_file, former)
+    from_file = _with_secrets(_without_retired(from_file), in_file, former)
     flags = _with_secrets(_without_retired(flags), _flag, former)
     overrides = _secrets_of_variables(former) | _aliases_of_variables() | _without_aliases(flags, _flag)
-    values = _without_aliases(stored, in_file) | overrides
+    values = _without_aliases(from_file, in_file) | overrides
     # pydantic lets the environment win over its arguments, so the overridden variables are hidden from it.
     hidden = {key: os.environ.pop(key) for key in map(_variable, overrides) if key in os.environ}
     try:
         return Config(**values)  # type: ignore[arg-type]  # texts; pydantic converts them
     except ValidationError as error:
-        raise ConfigError(_explain(error, file, stored, flags)) from None
+        raise ConfigError(_format_error(error, file, from_file, flags)) from None
     except SettingsError as error:
         raise ConfigError(str(error)) from None
     finally:
@@ -130,13 +130,13 @@ def _flag(name: str) -> str:
     return f"--{name.replace('_', '-')}"
 
 
-def _origin(name: str, file: Path | None, stored: Mapping[str, object], flags: Mapping[str, str]) -> str:
+def _origin(name: str, file: Path | None, from_file: Mapping[str, object], flags: Mapping[str, str]) -> str:
     """A setting as it is written in the place that counts."""
     names = [name, *(alias for alias, setting in ALIASES.items() if setting == name)]
     origins = [
         *(_flag(each) for each in names if each in flags),
         *(_variable(each) for each in names if _variable(each) in os.environ),
-        *(f"{file}: {each}" for each in names if each in stored),
+        *(f"{file}: {each}" for each in names if each in from_file),
     ]
     return origins[0] if origins else name
 
@@ -167,13 +167,13 @@ def _without_retired(given: Mapping[str, _Value]) -> dict[str, _Value]:
 
 
 def _notes_on_values(
-    file: Path | None, stored: Mapping[str, object], flags: Mapping[str, str]
+    file: Path | None, from_file: Mapping[str, object], flags: Mapping[str, str]
 ) -> Iterator[str]:
     variables = {
         name: os.environ[_variable(name)] for name in setting_names() if _variable(name) in os.environ
     }
-    for name, value in {**stored, **variables, **flags}.items():
-        origin = _origin(name, file, stored, flags)
+    for name, value in {**from_file, **variables, **flags}.items():
+        origin = _origin(name, file, from_file, flags)
         if name in RETIRED:
             yield f"{origin} has no effect any more, and can be removed: {RETIRED[name]}"
         elif "_bytes_" in name and value is not False:
@@ -195,8 +195,8 @@ def _with_secrets(
 
     Args:
         given: settings that come from one place.
-        spell: how a setting is written there, for a complaint.
-        former: is added to.
+        spell: how a setting is written there, for an error message.
+        former: gets what earlier releases would have read.
     """
     settings: dict[str, _Value | str] = dict(given)
     for name in SECRETS:
@@ -222,8 +222,8 @@ def _secrets_of_variables(former: _Former) -> dict[str, str]:
     return _with_secrets(given, _variable, former)
 
 
-def _refuse_unknown(file: Path | None, stored: Mapping[str, object]) -> None:
-    for name in stored:
+def _reject_unknown(file: Path | None, from_file: Mapping[str, object]) -> None:
+    for name in from_file:
         if name not in setting_names():
             raise ConfigError(f"{file}: there is no setting {name!r} (see warren serve --help)")
     for variable in _unknown_variables():
@@ -233,12 +233,12 @@ def _refuse_unknown(file: Path | None, stored: Mapping[str, object]) -> None:
 
 def _unknown_variables() -> list[str]:
     """Those with our prefix that are neither a setting nor meant for another program."""
-    known = [_variable(name) for name in (*setting_names(), "config", "in_image")]
+    valid = [_variable(name) for name in (*setting_names(), "config", "in_image")]
     return [
         variable
         for variable, value in sorted(os.environ.items())
         if variable.startswith(ENV_PREFIX)
-        and variable not in known
+        and variable not in valid
         and not _FOR_OTHERS.fullmatch(variable)
         and not _SERVICE_LINK.fullmatch(f"{variable}={value}")
     ]
@@ -253,17 +253,17 @@ def _read(file: Path) -> dict[str, object]:
         raise ConfigError(f"cannot read configuration {file}: {error}".replace("\n", " ")) from None
 
 
-def _explain(
-    error: ValidationError, file: Path | None, stored: Mapping[str, object], flags: Mapping[str, str]
+def _format_error(
+    error: ValidationError, file: Path | None, from_file: Mapping[str, object], flags: Mapping[str, str]
 ) -> str:
-    """Turn the first complaint into one line."""
+    """Format the first validation error as one line."""
     first = error.errors(include_url=False, include_context=False)[0]
     reason = first["msg"].removeprefix("Value error, ").replace("Input should", "must").replace("\n", " ")
     if not first["loc"]:
         return reason
     name = str(first["loc"][0])
-    origin = _origin(name, file, stored, flags)
-    # Our own reasons name the value where it helps. pydantic says only what should have been there.
+    origin = _origin(name, file, from_file, flags)
+    # Our own reasons name the value where it helps. pydantic names only what should have been there.
     if name in SECRETS or first["type"] == "value_error":
         return f"{origin}: {reason}"
     return f"{origin}: {reason}, not {first['input']!r}"

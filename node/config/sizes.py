@@ -7,7 +7,7 @@ from pydantic import ByteSize, TypeAdapter, ValidationError
 
 _SIZE = re.compile(r"(\d+(?:\.\d+)?(?:e[+-]?\d{1,2})?)\s*(?:([kmgt])(i?))?b?", re.ASCII | re.IGNORECASE)
 _LOOSE_SIZE = re.compile(r"[+-]?[\d_]*\.?\d+(\s*(?!e[+-]?\d)[a-z].*|\s+#.*)?", re.IGNORECASE)
-"""A number that is whole: only a unit or a comment follows it."""
+"""A complete number: only a unit or a comment follows it."""
 _POWERS = {"k": 1, "m": 2, "g": 3, "t": 4}
 
 

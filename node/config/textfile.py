@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 # UTF-32 stands first, because its mark for little-endian begins with that of UTF-16.
-_MARKS: Final = (
+_BOMS: Final = (
     (codecs.BOM_UTF32_LE, "UTF-32LE"),
     (codecs.BOM_UTF32_BE, "UTF-32BE"),
     (codecs.BOM_UTF16_LE, "UTF-16LE"),
@@ -25,7 +25,7 @@ _ZEROS: Final = (
 )
 _PROBE_BYTES: Final = 64
 _PACKED: Final = ((b"\x1f\x8b", "gzip"), (b"PK\x03\x04", "zip"))
-_MARK: Final = "\ufeff"
+_BOM: Final = "\ufeff"
 _END_OF_FILE: Final = "\x1a"
 """Ctrl-Z, which `copy` of Windows appends when it joins files."""
 
@@ -99,17 +99,19 @@ def decode(raw: bytes | bytearray, name: str) -> str:
         ) from None
     text = _with_line_feeds(text).removesuffix(_END_OF_FILE)
     # Files that were joined, as the certificates of a chain are, have a mark at the start of each part.
-    return text.lstrip(_MARK).replace(f"\n{_MARK}", "\n")
+    return text.lstrip(_BOM).replace(f"\n{_BOM}", "\n")
 
 
 def encoding_of(raw: bytes | bytearray) -> str:
     """The name of the encoding that the first bytes show; UTF-8 if they show none."""
-    for mark, encoding in _MARKS:
+    for mark, encoding in _BOMS:
         if raw.startswith(mark):
             return encoding
-    found = [(match.end(), name) for zeros, name in _ZEROS if (match := zeros.match(raw, 0, _PROBE_BYTES))]
-    wide = [each for each in found if each[1].startswith("UTF-32")]
-    return min(wide or found)[1] if found else "UTF-8"
+    candidates = [
+        (match.end(), name) for zeros, name in _ZEROS if (match := zeros.match(raw, 0, _PROBE_BYTES))
+    ]
+    wide = [each for each in candidates if each[1].startswith("UTF-32")]
+    return min(wide or candidates)[1] if candidates else "UTF-8"
 
 
 def without_blank_lines(text: str) -> str:

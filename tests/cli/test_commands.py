@@ -1,4 +1,4 @@
-"""The commands that ask a node: what each sends, what it prints, and how it says what went wrong.
+"""The commands that use a node's API: what each sends, what it prints, and how it reports errors.
 
 The other side is a small HTTP server that gives the answers of RabbitMQ's management.
 """
@@ -24,13 +24,13 @@ NOT_FOUND = (404, '{"error":"Object Not Found","reason":"Not Found"}')
 class Peer(BaseHTTPRequestHandler):
     """Notes each request, and gives the answers in their order."""
 
-    answers: list[tuple[int, str]]
-    asked: list[str]
+    responses: list[tuple[int, str]]
+    requests: list[str]
 
     def handle_request(self) -> None:
         body = self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()
-        self.asked.append(f"{self.command} {self.path} {body}".rstrip())
-        status, text = self.answers.pop(0)
+        self.requests.append(f"{self.command} {self.path} {body}".rstrip())
+        status, text = self.responses.pop(0)
         self.send_response(status)
         self.send_header("Content-Length", str(len(text.encode())))
         self.end_headers()
@@ -44,7 +44,7 @@ class Peer(BaseHTTPRequestHandler):
 
 @pytest.fixture
 def peer(monkeypatch: pytest.MonkeyPatch) -> Iterator[type[Peer]]:
-    Peer.answers, Peer.asked = [], []
+    Peer.responses, Peer.requests = [], []
     server = HTTPServer(("127.0.0.1", 0), Peer)
     thread = threading.Thread(target=server.serve_forever, args=(0.01,))
     thread.start()
@@ -55,7 +55,7 @@ def peer(monkeypatch: pytest.MonkeyPatch) -> Iterator[type[Peer]]:
     server.server_close()
 
 
-def test_default_user_asks_in_the_container_of_a_node(
+def test_default_user_logs_in_within_the_container_of_a_node(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     """There the settings are variables. Another machine does not learn the password."""
@@ -116,9 +116,9 @@ def test_default_user_asks_in_the_container_of_a_node(
         ("connections close 1:2->3:4", "DELETE /api/connections/1%3A2-%3E3%3A4"),
     ],
 )
-def test_command_asks_the_api(peer: type[Peer], line: str, expected: str) -> None:
-    peer.answers = [(204, "")]
-    assert (main(line.split()), peer.asked) == (0, [expected])
+def test_command_sends_its_request(peer: type[Peer], line: str, expected: str) -> None:
+    peer.responses = [(204, "")]
+    assert (main(line.split()), peer.requests) == (0, [expected])
 
 
 HASH = {"password_hash": "c2FsdA==", "hashing_algorithm": "argon2id"}
@@ -137,53 +137,57 @@ def test_change_of_a_user_keeps_what_is_not_named(
     peer: type[Peer], line: str, expected: dict[str, object]
 ) -> None:
     """The API takes all of a user at once. Whoever changes a password stays an administrator."""
-    peer.answers = [(200, json.dumps({"name": "bob", "tags": ["administrator"], **HASH})), (204, "")]
+    peer.responses = [(200, json.dumps({"name": "bob", "tags": ["administrator"], **HASH})), (204, "")]
     assert main(["users", "change", "bob", *line.split()]) == 0
-    assert peer.asked[1] == f"PUT /api/users/bob {json.dumps(expected)}"
+    assert peer.requests[1] == f"PUT /api/users/bob {json.dumps(expected)}"
 
 
 def test_nobody_takes_the_own_rights_away(peer: type[Peer]) -> None:
     """After that, nobody may be left who can give them back."""
-    peer.answers = [(200, json.dumps({"name": "anna", "tags": ["administrator"], **HASH}))]
+    peer.responses = [(200, json.dumps({"name": "anna", "tags": ["administrator"], **HASH}))]
     assert main(["users", "change", "anna", "--tag", "monitoring"]) == 1
-    assert peer.asked == ["GET /api/users/anna"]
+    assert peer.requests == ["GET /api/users/anna"]
 
 
-def test_status_asks_the_node_that_the_variable_names(peer: type[Peer]) -> None:
+def test_status_queries_the_node_that_the_variable_names(peer: type[Peer]) -> None:
     """Like all other commands: else it would show another cluster than they do."""
-    peer.answers = [(404, "")]
-    assert (main(["status"]), peer.asked) == (1, ["GET /status"])
+    peer.responses = [(404, "")]
+    assert (main(["status"]), peer.requests) == (1, ["GET /status"])
 
 
 def test_option_stands_before_or_behind_the_last_word(peer: type[Peer]) -> None:
-    peer.answers = [(200, "[]"), (200, "[]")]
+    peer.responses = [(200, "[]"), (200, "[]")]
     assert main(["queues", "--vhost", "shop", "list", "--json"]) == 0
     assert main(["queues", "list", "--vhost", "shop", "--json"]) == 0
-    assert peer.asked == ["GET /api/queues/shop"] * 2
+    assert peer.requests == ["GET /api/queues/shop"] * 2
 
 
 def test_browse_goes_on_until_it_has_enough(peer: type[Peer], capsys: pytest.CaptureFixture[str]) -> None:
-    """A search may end before it has found anything: the API says where it goes on."""
+    """A search may end before it has found anything: the API returns a cursor."""
     message = {"id": "5-1-0", "state": "ready", "age_ms": 180_000, "payload": "two\ncups"}
     pages = [([], "2.1"), ([message], "2.9"), ([message], None)]
-    peer.answers = [
+    peer.responses = [
         (200, json.dumps({"messages": found, "next": place, "unreadable": 0})) for found, place in pages
     ]
     assert main(["browse", "orders", "--count", "2", "--header", "a=b", "--newer", "9"]) == 0
-    asked = "GET /api/queues/%2F/orders/messages?header=a%3Db&age_s_max=9&truncate=60"
-    assert peer.asked == [f"{asked}&count=2&from=", f"{asked}&count=2&from=2.1", f"{asked}&count=1&from=2.9"]
+    requests = "GET /api/queues/%2F/orders/messages?header=a%3Db&age_s_max=9&truncate=60"
+    assert peer.requests == [
+        f"{requests}&count=2&from=",
+        f"{requests}&count=2&from=2.1",
+        f"{requests}&count=1&from=2.9",
+    ]
     lines = capsys.readouterr().out.splitlines()
     assert lines[1].split() == ["5-1-0", "ready", "3", "min", "-", "-", "-", "two\\ncups"]
 
 
 def test_messages_are_moved_until_none_is_left(peer: type[Peer], capsys: pytest.CaptureFixture[str]) -> None:
     """One request changes a bounded number of them."""
-    peer.answers = [
+    peer.responses = [
         (200, json.dumps({"moved": moved, "unreadable": 0, "next": place}))
         for moved, place in ((5, "2.1"), (1, None))
     ]
     assert main(["move", "dead", "--to", "orders", "--key", "a"]) == 0
-    assert peer.asked == [
+    assert peer.requests == [
         'POST /api/queues/%2F/dead/messages/move {"to": "orders", "routing_key": "a"}',
         'POST /api/queues/%2F/dead/messages/move {"to": "orders", "routing_key": "a", "from": "2.1"}',
     ]
@@ -195,11 +199,11 @@ def test_messages_are_moved_until_none_is_left(peer: type[Peer], capsys: pytest.
     ["remove orders", "move orders --to tests", "redrive dead", "reschedule orders --in 0s --state delayed"],
 )
 def test_nothing_happens_to_messages_that_nobody_has_named(peer: type[Peer], line: str) -> None:
-    assert (main(line.split()), peer.asked) == (1, [])
+    assert (main(line.split()), peer.requests) == (1, [])
 
 
 def test_property_with_a_slip_is_not_ignored(peer: type[Peer], capsys: pytest.CaptureFixture[str]) -> None:
-    assert (main(["publish", "orders", "cups", "--property", "priorty=5"]), peer.asked) == (1, [])
+    assert (main(["publish", "orders", "cups", "--property", "priorty=5"]), peer.requests) == (1, [])
     assert capsys.readouterr().err.startswith("warren: there is no property 'priorty', only content_type, ")
 
 
@@ -209,9 +213,9 @@ def test_binding_is_deleted_by_its_key_and_arguments(peer: type[Peer]) -> None:
         {"routing_key": "a", "arguments": {"x": 1}, "properties_key": "a~HASH"},
         {"routing_key": "a", "arguments": {}, "properties_key": "a"},
     ]
-    peer.answers = [(200, json.dumps(bindings)), (204, "")]
+    peer.responses = [(200, json.dumps(bindings)), (204, "")]
     assert main(["bindings", "delete", "shop", "orders", "--key", "a"]) == 0
-    assert peer.asked[1] == "DELETE /api/bindings/%2F/e/shop/q/orders/a"
+    assert peer.requests[1] == "DELETE /api/bindings/%2F/e/shop/q/orders/a"
 
 
 @pytest.mark.parametrize(
@@ -223,7 +227,7 @@ def test_binding_is_deleted_by_its_key_and_arguments(peer: type[Peer]) -> None:
             "there is no queue 'orders' in the virtual host '/'",
         ),
         ("users delete bob", NOT_FOUND, "there is no user 'bob'"),
-        ("users delete anna", NOT_FOUND, "you ask as 'anna': let another administrator do this"),
+        ("users delete anna", NOT_FOUND, "you are logged in as 'anna': let another administrator do this"),
         ("queues --vhost shop", NOT_FOUND, "there is no virtual host 'shop'"),
         ("limits set max-channels=5 --user bob", NOT_FOUND, "there is no user 'bob'"),
         (
@@ -246,7 +250,7 @@ def test_binding_is_deleted_by_its_key_and_arguments(peer: type[Peer]) -> None:
             (401, '{"error":"not_authorized","reason":"Login failed"}'),
             (
                 "WHERE refuses the password of 'anna': "
-                "say who you are with --url or WARREN_URL, http://user:password@host:port"
+                "give your credentials with --url or WARREN_URL, http://user:password@host:port"
             ),
         ),
         (
@@ -267,14 +271,14 @@ def test_binding_is_deleted_by_its_key_and_arguments(peer: type[Peer]) -> None:
         ),
     ],
 )
-def test_refusal_is_one_line_that_says_what_to_do(
+def test_error_is_one_line_with_a_remedy(
     peer: type[Peer],
     capsys: pytest.CaptureFixture[str],
     line: str,
     answer: tuple[int, str],
     expected: str,
 ) -> None:
-    peer.answers = [answer]
+    peer.responses = [answer]
     assert main(line.split()) == 1
     # The port is another one each time.
     error = capsys.readouterr().err
@@ -300,9 +304,9 @@ def test_dry_run_shows_what_an_import_would_change(
         ],
         "left_out": [{**queue, "name": "s", "reason": "unsupported queue type 'stream'"}],
     }  # fmt: skip
-    peer.answers = [(200, '{"product_name": "Warren"}'), (200, json.dumps(plan))]
+    peer.responses = [(200, '{"product_name": "Warren"}'), (200, json.dumps(plan))]
     assert main(["definitions", "import", str(file), "--dry-run"]) == 0
-    assert peer.asked[1] == "POST /api/definitions?dry_run=true {}"
+    assert peer.requests[1] == "POST /api/definitions?dry_run=true {}"
     assert capsys.readouterr().out.splitlines() == [
         "ACTION     KIND   VHOST  NAME  WHAT",
         "add        queue  /      jobs  -",
@@ -312,12 +316,12 @@ def test_dry_run_shows_what_an_import_would_change(
 
 
 def test_dry_run_does_not_import_into_rabbitmq(peer: type[Peer], tmp_path: Path) -> None:
-    """RabbitMQ does not know the question, and would carry out the import."""
+    """RabbitMQ ignores dry_run, and would import."""
     file = tmp_path / "d.json"
     file.write_text("{}")
-    peer.answers = [(200, '{"product_name": "RabbitMQ"}')]
+    peer.responses = [(200, '{"product_name": "RabbitMQ"}')]
     assert main(["definitions", "import", str(file), "--dry-run"]) == 1
-    assert peer.asked == ["GET /api/overview"]
+    assert peer.requests == ["GET /api/overview"]
 
 
 def test_names_cannot_steer_the_terminal() -> None:
@@ -344,7 +348,7 @@ def test_the_password_that_an_earlier_release_stored_is_tried_second(
     monkeypatch.setenv("WARREN_DEFAULT_PASSWORD_FILE", str(tmp_path / "password"))
     api = ApiClient(None)
     api.target = api.target._replace(where=where)
-    peer.answers = [(401, '{"reason":"Login failed"}'), (200, "[]")]
+    peer.responses = [(401, '{"reason":"Login failed"}'), (200, "[]")]
     assert api.target.password == "c"
     assert (api.get("users"), api.target.password) == ([], "\ufeffc")
 

@@ -28,7 +28,7 @@ def write(path: Path, text: str) -> Path:
     return file
 
 
-def complaint(file: Path | None, flags: dict[str, str]) -> str:
+def load_error(file: Path | None, flags: dict[str, str]) -> str:
     with pytest.raises(ConfigError) as caught:
         load(file, flags)
     assert "\n" not in str(caught.value)
@@ -71,7 +71,7 @@ NUMBERS = [name for name, field in Config.model_fields.items() if field.annotati
 def test_size_is_read_in_full_or_refused(name: str) -> None:
     """A reader that takes the beginning for the whole would give a node one byte, or exabytes."""
     assert getattr(load(None, {"disk_free_bytes_min": "0", name: "64MiB"}), name) == 64 << 20
-    assert complaint(None, {name: "64,5 MiB"}) == (
+    assert load_error(None, {name: "64,5 MiB"}) == (
         f"--{name.replace('_', '-')}: '64,5 MiB' is not a size in bytes, such as 1073741824 or 64MiB"
     )
 
@@ -80,7 +80,7 @@ def test_size_is_read_in_full_or_refused(name: str) -> None:
 def test_number_is_not_a_truth_value(tmp_path: Path, name: str) -> None:
     """Python takes `true` for 1: a cluster of one shard."""
     file = write(tmp_path, f"{name} = true")
-    assert complaint(file, {}).startswith(f"{file}: {name}: True is not a ")
+    assert load_error(file, {}).startswith(f"{file}: {name}: True is not a ")
 
 
 def test_size_as_a_template_writes_it_is_read(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -142,17 +142,17 @@ def test_both_names_in_one_source_must_agree(tmp_path: Path, monkeypatch: pytest
     for old, new in (("a", "a"), ("", "a"), ("a", "")):
         assert load(None, {"tls_authority_file": old, "tls_ca_file": new}).tls_ca_file == Path("a")
     flags = {"tls_authority_file": "a", "tls_ca_file": "b"}
-    assert complaint(None, flags) == f"--tls-ca-file and its old name --tls-authority-file {rest}"
+    assert load_error(None, flags) == f"--tls-ca-file and its old name --tls-authority-file {rest}"
     file = write(tmp_path, 'tls_authority_file = "a"\ntls_ca_file = "b"')
-    assert complaint(file, {}) == f"{file}: tls_ca_file and its old name {file}: tls_authority_file {rest}"
+    assert load_error(file, {}) == f"{file}: tls_ca_file and its old name {file}: tls_authority_file {rest}"
     monkeypatch.setenv("WARREN_TLS_AUTHORITY_FILE", "a")
     monkeypatch.setenv("WARREN_TLS_CA_FILE", "b")
-    assert complaint(None, {}) == f"WARREN_TLS_CA_FILE and its old name WARREN_TLS_AUTHORITY_FILE {rest}"
+    assert load_error(None, {}) == f"WARREN_TLS_CA_FILE and its old name WARREN_TLS_AUTHORITY_FILE {rest}"
 
 
 def test_bad_value_is_named_as_it_was_written(tmp_path: Path) -> None:
     file = write(tmp_path, "tls_authority_file = 5")
-    assert complaint(file, {}).startswith(f"{file}: tls_authority_file: ")
+    assert load_error(file, {}).startswith(f"{file}: tls_authority_file: ")
 
 
 def test_empty_variable_is_an_empty_list(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -206,12 +206,12 @@ def test_address_is_refused(text: str) -> None:
     ],
 )
 def test_bad_flag_is_named(flags: dict[str, str], expected: str) -> None:
-    assert complaint(None, flags) == expected
+    assert load_error(None, flags) == expected
 
 
 def test_bad_variable_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("WARREN_HEARTBEAT_S", "soon")
-    assert complaint(None, {}).startswith("WARREN_HEARTBEAT_S: ")
+    assert load_error(None, {}).startswith("WARREN_HEARTBEAT_S: ")
 
 
 SERVICE_LINKS = {
@@ -257,7 +257,7 @@ def test_variables_of_the_compose_file_are_no_settings(monkeypatch: pytest.Monke
 @pytest.mark.parametrize("name", ["WARREN_HARTBEAT_S", "WARREN_PORTS", "WARREN_IMAGES"])
 def test_unknown_variable_is_named(monkeypatch: pytest.MonkeyPatch, name: str) -> None:
     monkeypatch.setenv(name, "5673")
-    assert complaint(None, {}) == f"{name}: there is no such setting (see warren serve --help)"
+    assert load_error(None, {}) == f"{name}: there is no such setting (see warren serve --help)"
 
 
 @pytest.mark.parametrize(
@@ -272,12 +272,12 @@ def test_unknown_variable_is_named(monkeypatch: pytest.MonkeyPatch, name: str) -
 def test_bad_file_is_named(tmp_path: Path, text: str, expected: str) -> None:
     file = tmp_path / "warren.toml"
     file.write_bytes(text.encode("utf-8", "surrogateescape"))
-    assert complaint(file, {}).startswith(expected.format(file))
+    assert load_error(file, {}).startswith(expected.format(file))
 
 
 def test_several_nodes_need_a_secret_and_one_needs_none() -> None:
     """Whoever forgets it learns how to make one; a node that is alone listens to no other."""
-    assert complaint(None, {"peers": "n1=h:1,n2=h:1"}) == (
+    assert load_error(None, {"peers": "n1=h:1,n2=h:1"}) == (
         "cluster_secret: a cluster of several nodes needs a secret: make one with `openssl rand -hex 32` and give "
         "it to every node, as WARREN_CLUSTER_SECRET or in a file that WARREN_CLUSTER_SECRET_FILE names"
     )
@@ -305,11 +305,11 @@ def test_secret_file_that_cannot_be_used_is_named(tmp_path: Path, monkeypatch: p
     """One line says which setting named it."""
     monkeypatch.setenv("WARREN_CLUSTER_SECRET_FILE", str(tmp_path / "no"))
     named = f"WARREN_CLUSTER_SECRET_FILE: cannot read {tmp_path / 'no'}: No such file or directory"
-    assert complaint(None, {}) == named
+    assert load_error(None, {}) == named
     (tmp_path / "no").write_text("\n")
-    assert complaint(None, {}) == f"WARREN_CLUSTER_SECRET_FILE: {tmp_path / 'no'} is empty"
+    assert load_error(None, {}) == f"WARREN_CLUSTER_SECRET_FILE: {tmp_path / 'no'} is empty"
     monkeypatch.setenv("WARREN_CLUSTER_SECRET", SECRET)
-    assert complaint(None, {}) == (
+    assert load_error(None, {}) == (
         "WARREN_CLUSTER_SECRET and WARREN_CLUSTER_SECRET_FILE are both set: remove one of them"
     )
 
@@ -344,13 +344,13 @@ def test_a_space_at_the_end_of_a_secret_is_noted(tmp_path: Path) -> None:
 
 def test_secret_is_in_no_error_text(tmp_path: Path) -> None:
     """It would end up in a log."""
-    assert "hush" not in complaint(write(tmp_path, 'cluster_secret = "hush"'), {})
-    assert "4711" not in complaint(write(tmp_path, "default_password = 4711"), {})
+    assert "hush" not in load_error(write(tmp_path, 'cluster_secret = "hush"'), {})
+    assert "4711" not in load_error(write(tmp_path, "default_password = 4711"), {})
 
 
 def test_missing_file_is_named(tmp_path: Path) -> None:
     assert (
-        complaint(tmp_path / "no", {})
+        load_error(tmp_path / "no", {})
         == f"cannot read configuration {tmp_path / 'no'}: No such file or directory"
     )
 

@@ -57,7 +57,7 @@ def test_read_text_names_a_missing_file(tmp_path: Path) -> None:
         (" \n", " "),
     ],
 )
-def test_without_blank_lines_keeps_the_secret_whole(text: str, secret: str) -> None:
+def test_without_blank_lines_keeps_the_secret_intact(text: str, secret: str) -> None:
     """Only blank lines around it go."""
     assert without_blank_lines(text) == secret
 

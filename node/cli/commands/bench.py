@@ -18,7 +18,7 @@ PAIRS_MAX: Final = 100
 SIZE_BYTES_MAX: Final = 100_000
 """The body of each message fits into one frame."""
 WINDOW: Final = 2000
-"""So many messages of each pair are on their way under full load."""
+"""So many messages of each pair are in flight under full load."""
 WINDOW_BYTES_MAX: Final = 4 << 20
 EXPIRES_MS: Final = 60_000
 """A queue that the test cannot delete deletes itself after this time."""
@@ -36,7 +36,6 @@ _COLUMNS = {
 
 
 def add_bench(commands: Commands) -> None:
-    """Add the command."""
     parser = add_command(
         commands, "bench", _bench, "test how fast a cluster is", "warren bench --seconds 20 --size 1000", has_vhost=True
     )  # fmt: skip
@@ -64,28 +63,28 @@ def _bench(api: ApiClient, options: argparse.Namespace) -> None:
         if not least <= getattr(options, name) <= most:
             raise RequestError(f"--{name} must be {least} to {most}")
     vhost = options.vhost or "/"
-    places = _places(api, options.amqp, vhost)
+    targets = _targets(api, options.amqp, vhost)
     names = [f"warren-bench-{secrets.token_hex(4)}" for _ in range(options.pairs)]
-    made: list[str] = []
+    declared: list[str] = []
     try:
         for name in names:
             arguments = {"x-expires": EXPIRES_MS}
             api.put("queues", vhost, name, body={"durable": True, "arguments": arguments})
-            made.append(name)
+            declared.append(name)
         pairs = [Pair(name, options.size) for name in names]
-        found, is_busy = asyncio.run(_measure(pairs, places, options))
+        results, is_busy = asyncio.run(_measure(pairs, targets, options))
     finally:
-        for name in made:
+        for name in declared:
             api.delete("queues", vhost, name)
     if options.json:
-        show_json({"results": found, "limited_by_client": is_busy})
+        show_json({"results": results, "limited_by_client": is_busy})
         return
-    show_list(found, _COLUMNS, of="results")
+    show_list(results, _COLUMNS, of="results")
     if is_busy:
         print_line("These clients were busy all the time. The cluster may be faster than they are.")
 
 
-def _places(api: ApiClient, amqp: str | None, vhost: str) -> list[LoadTarget]:
+def _targets(api: ApiClient, amqp: str | None, vhost: str) -> list[LoadTarget]:
     target = api.target
     host = urlsplit(target.where).hostname or ""
     if amqp is None:
@@ -93,12 +92,12 @@ def _places(api: ApiClient, amqp: str | None, vhost: str) -> list[LoadTarget]:
         ports = [each["port"] for each in listeners if each["protocol"] == "amqp"]
         if not ports:
             raise RequestError(
-                f"{target.where} names no AMQP port without TLS: say one with --amqp host:port"
+                f"{target.where} names no AMQP port without TLS: give one with --amqp host:port"
             )
-        found = [(host, ports[0])]
+        addresses = [(host, ports[0])]
     else:
-        found = [_address(text) for text in amqp.split(",")]
-    return [LoadTarget(*address, target.user or "", target.password, vhost) for address in found]
+        addresses = [_address(text) for text in amqp.split(",")]
+    return [LoadTarget(*address, target.user or "", target.password, vhost) for address in addresses]
 
 
 def _address(text: str) -> tuple[str, int]:
@@ -112,12 +111,12 @@ def _address(text: str) -> tuple[str, int]:
 
 
 async def _measure(
-    pairs: list[Pair], places: list[LoadTarget], options: argparse.Namespace
+    pairs: list[Pair], targets: list[LoadTarget], options: argparse.Namespace
 ) -> tuple[list[dict[str, Any]], bool]:
     """Measure single messages first, then full load. Returns both, and whether the clients were busy all the time."""
     try:
         for number, pair in enumerate(pairs):
-            await pair.open(places[number % len(places)])
+            await pair.open(targets[number % len(targets)])
         alone_s = max(options.seconds // 4, 1)
         window = max(min(WINDOW, WINDOW_BYTES_MAX // options.size), 2)
         alone, _ = await _run("one after the other", pairs[:1], 1, alone_s)
@@ -129,8 +128,8 @@ async def _measure(
 
 
 async def _run(load: str, pairs: list[Pair], window: int, seconds: int) -> tuple[dict[str, Any], float]:
-    """Keep `window` messages of each pair on their way for some time. Returns figures, and the share of a processor."""
-    before = taken = sum([pair.taken for pair in pairs])
+    """Keep `window` messages of each pair in flight for some time. Returns figures, and the share of a processor."""
+    before = consumed = sum([pair.consumed for pair in pairs])
     begun_s, used_s = time.monotonic(), time.process_time()
     confirms, deliveries = LatencySamples(), LatencySamples()
     for pair in pairs:
@@ -138,27 +137,27 @@ async def _run(load: str, pairs: list[Pair], window: int, seconds: int) -> tuple
     for second in range(1, seconds + 1):
         await asyncio.sleep(max(begun_s + second - time.monotonic(), 0))
         _check(pairs)
-        now = sum([pair.taken for pair in pairs])
-        print_note(f"{load}: {second} s of {seconds}, {now - taken} messages in the last one")
-        taken = now
+        now = sum([pair.consumed for pair in pairs])
+        print_note(f"{load}: {second} s of {seconds}, {now - consumed} messages in the last one")
+        consumed = now
     passed_s = time.monotonic() - begun_s
     busy = (time.process_time() - used_s) / passed_s
     figures = {
         "load": load,
-        "rate": round((taken - before) / passed_s),
-        "confirm_ms": _shares(confirms),
-        "delivery_ms": _shares(deliveries),
+        "rate": round((consumed - before) / passed_s),
+        "confirm_ms": _percentiles(confirms),
+        "delivery_ms": _percentiles(deliveries),
     }
-    await _settle(pairs)
+    await _drain(pairs)
     return figures, busy
 
 
-def _shares(waits: LatencySamples) -> dict[str, float]:
-    return {"p50": round(waits.share_ms(0.5), 1), "p99": round(waits.share_ms(0.99), 1)}
+def _percentiles(samples: LatencySamples) -> dict[str, float]:
+    return {"p50": round(samples.quantile_ms(0.5), 1), "p99": round(samples.quantile_ms(0.99), 1)}
 
 
-async def _settle(pairs: list[Pair]) -> None:
-    """Send no more, and wait for what is on its way."""
+async def _drain(pairs: list[Pair]) -> None:
+    """Send no more, and wait for the messages in flight."""
     for pair in pairs:
         pair.window = 0
     until_s = time.monotonic() + SILENCE_S_MAX

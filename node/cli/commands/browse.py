@@ -1,4 +1,4 @@
-"""`warren browse`: look into a queue without taking or marking anything."""
+"""`warren browse`: list the messages of a queue without consuming or marking them."""
 
 import argparse
 import time
@@ -8,7 +8,7 @@ from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_json, complete, count
 from node.cli.output import print_note, show_json, show_list
 
-BEGINNING_BYTES = 60
+PREVIEW_BYTES = 60
 """So much of a message is in the table."""
 PAGE_MAX = 500
 """Messages that the API shows at once."""
@@ -24,9 +24,8 @@ _COLUMNS = {
 
 
 def add_browse(commands: Commands) -> None:
-    """Add the command."""
     browse = add_command(
-        commands, "browse", _browse, "look into a queue without taking or marking messages",
+        commands, "browse", _browse, "list the messages of a queue without consuming or marking them",
         "warren browse orders --header customer=anna", has_vhost=True,
     )  # fmt: skip
     complete(browse.add_argument("queue", help="name of the queue"), "queues")
@@ -39,7 +38,7 @@ def add_browse(commands: Commands) -> None:
 
 
 def add_filters(parser: argparse.ArgumentParser) -> None:
-    """Add options that say which messages of a queue are meant."""
+    """Add the options that select messages of a queue."""
     parser.add_argument(
         "--id",
         action="append",
@@ -66,8 +65,8 @@ def add_filters(parser: argparse.ArgumentParser) -> None:
 
 
 def filters_of(options: argparse.Namespace) -> dict[str, str]:
-    """What the user has said, in the words of the API."""
-    said = {
+    """The filters that the user has set, as parameters of the API."""
+    filters = {
         "state": "held" if options.state == "unacked" else options.state,  # nodes of all releases know "held"
         "routing_key": options.key,
         "exchange": options.exchange,
@@ -76,7 +75,7 @@ def filters_of(options: argparse.Namespace) -> dict[str, str]:
         "age_s_min": options.older,
         "age_s_max": options.newer,
     }
-    return {name: str(value) for name, value in said.items() if value is not None}
+    return {name: str(value) for name, value in filters.items() if value is not None}
 
 
 def _browse(api: ApiClient, options: argparse.Namespace) -> None:
@@ -86,15 +85,15 @@ def _browse(api: ApiClient, options: argparse.Namespace) -> None:
     if options.id:
         query["ids"] = ",".join(options.id)
     if not options.json:
-        query["truncate"] = str(BEGINNING_BYTES)
+        query["truncate"] = str(PREVIEW_BYTES)
     messages: list[dict[str, Any]] = []
-    place: str | None = ""
+    cursor: str | None = ""
     unreadable = 0
-    while place is not None and len(messages) < options.count:
+    while cursor is not None and len(messages) < options.count:
         query["count"] = str(min(options.count - len(messages), PAGE_MAX))
-        page = api.get("queues", options.vhost or "/", options.queue, "messages", **query, **{"from": place})
+        page = api.get("queues", options.vhost or "/", options.queue, "messages", **query, **{"from": cursor})
         messages += page["messages"]
-        place, unreadable = page["next"], unreadable + page["unreadable"]
+        cursor, unreadable = page["next"], unreadable + page["unreadable"]
     if options.json:
         show_json(messages)
     else:
@@ -105,12 +104,12 @@ def _browse(api: ApiClient, options: argparse.Namespace) -> None:
         show_list(rows, _COLUMNS, of="messages")
     if unreadable:
         print_note(f"{unreadable} messages cannot be read now")
-    if place is not None:
+    if cursor is not None:
         print_note("there are more: see --count")
 
 
 def _state(message: dict[str, Any]) -> str:
-    """A delayed message also tells how long it has to wait."""
+    """A delayed message also shows how long it has to wait."""
     state: str = "unacked" if message["state"] == "held" else message["state"]
     if "deliver_at_ms" not in message:
         return state

@@ -8,7 +8,6 @@ SHELLS = ("bash", "zsh", "fish", "powershell")
 
 
 def add_completion(commands: Commands) -> None:
-    """Add the command."""
     parser = commands.add_parser(
         "completion",
         help="complete commands and names with the Tab key",
@@ -22,7 +21,7 @@ def add_completion(commands: Commands) -> None:
 
 
 def _print(options: argparse.Namespace) -> int:
-    # Imported here: nothing else needs it, unless a shell asks.
+    # Imported here: nothing else needs it, except completion itself.
     import argcomplete
 
     print(argcomplete.shellcode(["warren"], shell=options.shell))

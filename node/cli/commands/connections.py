@@ -1,4 +1,4 @@
-"""`warren connections`, `channels` and `consumers`: who is there, and how to make them go."""
+"""`warren connections`, `channels` and `consumers`: list clients, and close their connections."""
 
 import argparse
 
@@ -40,7 +40,6 @@ _CONSUMERS = {
 
 
 def add_connections(commands: Commands) -> None:
-    """Add the three groups."""
     group = add_group(
         commands, "connections", _list, "list connections of clients, or close them", "warren connections"
     )
@@ -53,9 +52,9 @@ def add_connections(commands: Commands) -> None:
     )
     close.add_argument("connection", nargs="?", help="name of the connection, as in the list")
     complete(close.add_argument("--user", metavar="NAME", help="close all connections of this user"), "users")
-    close.add_argument("--reason", metavar="TEXT", help="what the clients are told")
+    close.add_argument("--reason", metavar="TEXT", help="reason that the clients get")
     add_list(commands, "channels", _list_channels, "list the channels of all connections", "warren channels")
-    add_list(commands, "consumers", _list_consumers, "list who consumes which queue", "warren consumers")
+    add_list(commands, "consumers", _list_consumers, "list the consumers of all queues", "warren consumers")
 
 
 def _list(api: ApiClient, options: argparse.Namespace) -> None:
@@ -72,7 +71,7 @@ def _list_consumers(api: ApiClient, options: argparse.Namespace) -> None:
 
 def _close(api: ApiClient, options: argparse.Namespace) -> None:
     if (options.connection is None) == (options.user is None):
-        raise RequestError("say which connection to close, or with --user whose: see warren connections")
+        raise RequestError("name a connection, or a user with --user: see warren connections")
     if options.user is None:
         names = [options.connection]
     else:

@@ -16,7 +16,7 @@ from node.cli.split_definitions import ORDER, split_definitions
 from node.config.textfile import TextError
 from node.management.definitions.files import parse_definitions
 
-STANDARD = Path("-")
+STDIO = Path("-")
 TIMEOUT_S = 3600.0
 """The time of an export or import grows with the definitions, and the node is silent until it is done."""
 REMARKS = {"left_out": "left out", "no_effect": "no effect"}
@@ -25,20 +25,17 @@ SECRETS = ("password_hash", "hashing_algorithm")
 
 
 def add_definitions(commands: Commands) -> None:
-    """Add both commands."""
-    parser = commands.add_parser(
-        "definitions", help="export or import all that was declared", allow_abbrev=False
-    )
+    parser = commands.add_parser("definitions", help="export or import definitions", allow_abbrev=False)
     group = parser.add_subparsers(title="commands", metavar="export | import", required=True)
     words = (
         ("export", _export, "write users, permissions, policies, queues, exchanges and bindings"),
-        ("import", _import, "have all that a file holds; what else there is stays"),
+        ("import", _import, "create or update all that a file defines; nothing is deleted"),
     )
     for word, run, text in words:
         example = f"warren definitions {word} definitions.json"
         command = add_command(group, word, run, text, example, has_vhost=True)
         command.add_argument(
-            "file", type=Path, nargs="?", default=STANDARD, help="the file (standard input or output)"
+            "file", type=Path, nargs="?", default=STDIO, help="the file (standard input or output)"
         )
         if word == "import":
             command.add_argument(
@@ -56,7 +53,7 @@ def _export(api: ApiClient, options: argparse.Namespace) -> None:
     definitions = api.get(*_path(options))
     for text in definitions.get("notes", ()):
         print_note(text)
-    if options.file == STANDARD:
+    if options.file == STDIO:
         show_json(definitions)
         return
     options.file.write_text(json.dumps(definitions, indent=2) + "\n", encoding="utf-8")
@@ -72,7 +69,7 @@ def _import(api: ApiClient, options: argparse.Namespace) -> None:
     left_out: list[dict[str, Any]] = []
     for part in split_definitions(definitions):
         # Nodes of earlier releases name what they leave out only in a dry run. It goes first, because the import may
-        # change the password of whoever asks.
+        # change the password of the caller.
         plan = _plan(api, options, part)
         remarks = api.post(*_path(options), body=part) or plan or {}
         left_out += remarks.get("left_out", ())
@@ -86,7 +83,7 @@ def _import(api: ApiClient, options: argparse.Namespace) -> None:
 
 def _read(file: Path) -> dict[str, Any]:
     try:
-        if file == STANDARD:
+        if file == STDIO:
             return parse_definitions(sys.stdin.buffer.read(), "standard input")
         return parse_definitions(file.read_bytes(), str(file))
     except TextError as error:
@@ -94,7 +91,7 @@ def _read(file: Path) -> dict[str, Any]:
 
 
 def _plan(api: ApiClient, options: argparse.Namespace, definitions: dict[str, Any]) -> dict[str, Any] | None:
-    """What an import would change. None: the node is RabbitMQ, which would pass over the question, and import."""
+    """What an import would change. None: the node is RabbitMQ, which would ignore dry_run, and import."""
     if api.get("overview").get("product_name") != "Warren":
         return None
     plan: dict[str, Any] = api.post(*_path(options), body=definitions, dry_run="true")
@@ -125,7 +122,7 @@ def _name(step: Mapping[str, Any]) -> tuple[str, str, str]:
 
 
 def _difference(step: Mapping[str, Any]) -> str:
-    """What would change in a thing that is there."""
+    """What would change in an existing entity."""
     before, after = step["before"] or {}, step["after"]
     changed = [key for key in after if key in before and before[key] != after[key]]
     shown = [f"{key}: {cell(before[key])} -> {cell(after[key])}" for key in changed if key not in SECRETS]
@@ -133,7 +130,7 @@ def _difference(step: Mapping[str, Any]) -> str:
 
 
 def _count(definitions: dict[str, object], left_out: Sequence[Mapping[str, Any]] = ()) -> str:
-    """Say how many there are of each kind, without those that were left out: 3 queues, 1 users."""
+    """The number of each kind, without those that were left out: 3 queues, 1 users."""
     missing = Counter(_section_of(each["kind"]) for each in left_out)
     unread = {each["name"] for each in left_out if each["kind"] == "section"}
     counts = {

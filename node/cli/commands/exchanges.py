@@ -28,12 +28,11 @@ _BINDINGS = {
 
 
 def add_exchanges(commands: Commands) -> None:
-    """Add the group of exchanges."""
     group = add_group(
         commands, "exchanges", _list, "list exchanges, or change them", "warren exchanges", has_vhost=True
     )
     declare = add_command(
-        group, "declare", _declare, "make an exchange", "warren exchanges declare shop --type topic",
+        group, "declare", _declare, "declare an exchange", "warren exchanges declare shop --type topic",
         has_vhost=True,
     )  # fmt: skip
     declare.add_argument("exchange", help="name of the exchange")
@@ -78,7 +77,6 @@ def _delete(api: ApiClient, options: argparse.Namespace) -> None:
 
 
 def add_bindings(commands: Commands) -> None:
-    """Add the group of bindings."""
     group = add_group(
         commands,
         "bindings",
@@ -116,9 +114,9 @@ def _bind(api: ApiClient, options: argparse.Namespace) -> None:
 
 
 def _unbind(api: ApiClient, options: argparse.Namespace) -> None:
-    wanted = (options.key, dict(options.argument))
+    expected = (options.key, dict(options.argument))
     for binding in api.get(*_path(options)):
-        if (binding["routing_key"], binding["arguments"]) == wanted:
+        if (binding["routing_key"], binding["arguments"]) == expected:
             api.delete(*_path(options), binding["properties_key"])
             print_line(f"{options.destination} is no longer bound to {options.exchange}")
             return

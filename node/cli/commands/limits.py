@@ -11,7 +11,6 @@ _COLUMNS = {"OF": "of", "NAME": "name", "LIMITS": "value"}
 
 
 def add_limits(commands: Commands) -> None:
-    """Add the group."""
     group = add_group(commands, "limits", _list, "list limits, or change them", "warren limits")
     set_ = add_command(
         group,

@@ -12,12 +12,11 @@ _COLUMNS = {"AREA": "area", "LEVEL": "level", "DESCRIPTION": "description"}
 
 
 def add_logs(commands: Commands) -> None:
-    """Add the group."""
     group = add_group(
         commands, "logs", _list, "list the areas of the log, or change their levels", "warren logs"
     )
     set_ = add_command(
-        group, "set", _set, "write more or less of an area on all nodes", "warren logs set logins debug"
+        group, "set", _set, "set the log level of an area on all nodes", "warren logs set logins debug"
     )
     set_.add_argument("area", choices=list(AREAS), help="as `warren logs` lists them")
     set_.add_argument("level", choices=LEVELS, help="the lowest level of the lines that are written")
@@ -36,7 +35,7 @@ def _levels(api: ApiClient) -> dict[str, Any]:
 
 def _list(api: ApiClient, options: argparse.Namespace) -> None:
     levels = _levels(api)
-    areas = [
+    areas = [  # "tells" is the old name of "description"
         {"area": name, "level": levels.get(name), "description": area.description, "tells": area.description}
         for name, area in AREAS.items()
     ]

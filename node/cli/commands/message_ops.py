@@ -14,8 +14,7 @@ SECONDS = {"s": 1, "min": 60, "h": 3600, "d": 86_400}
 _DURATION = re.compile("([0-9]{1,9})(s|min|h|d)")
 
 
-def add_picking(commands: Commands) -> None:
-    """Add the four commands."""
+def add_message_ops(commands: Commands) -> None:
     _add(commands, "remove", _remove, "remove messages from a queue", "warren remove orders --text test")
     move = _add(
         commands, "move", _move, "move messages to another queue", "warren move orders --to tests --text test"
@@ -26,7 +25,7 @@ def add_picking(commands: Commands) -> None:
         "warren redrive dead --all",
     )  # fmt: skip
     reschedule = _add(
-        commands, "reschedule", _reschedule, "let delayed messages come at another time",
+        commands, "reschedule", _reschedule, "change when delayed messages are delivered",
         "warren reschedule orders --in 10min --header customer=anna",
     )  # fmt: skip
     reschedule.add_argument(
@@ -41,10 +40,10 @@ def add_picking(commands: Commands) -> None:
 
 def duration_ms(text: str) -> int:
     """Read a time such as 10min."""
-    found = _DURATION.fullmatch(text)
-    if found is None:
+    match = _DURATION.fullmatch(text)
+    if match is None:
         raise argparse.ArgumentTypeError(f"{text!r} is not a time such as 30s, 10min, 2h or 1d")
-    return 1000 * int(found[1]) * SECONDS[found[2]]
+    return 1000 * int(match[1]) * SECONDS[match[2]]
 
 
 def _add(commands: Commands, word: str, run: Run, text: str, example: str) -> argparse.ArgumentParser:
@@ -59,17 +58,17 @@ def _add(commands: Commands, word: str, run: Run, text: str, example: str) -> ar
 
 
 def _remove(api: ApiClient, options: argparse.Namespace) -> None:
-    done = _carry_out(api, options, "delete", {})
+    done = _apply_action(api, options, "delete", {})
     print_line(f"{_messages(done['deleted'])} removed from {options.queue}")
 
 
 def _move(api: ApiClient, options: argparse.Namespace) -> None:
-    done = _carry_out(api, options, "move", {"to": options.to})
+    done = _apply_action(api, options, "move", {"to": options.to})
     print_line(f"{_messages(done['moved'])} moved from {options.queue} to {options.to}")
 
 
 def _redrive(api: ApiClient, options: argparse.Namespace) -> None:
-    done = _carry_out(api, options, "redrive", {})
+    done = _apply_action(api, options, "redrive", {})
     print_line(f"{_messages(done['redriven'])} sent back from {options.queue}")
     if done["left"]:
         print_note(f"{_messages(done['left'])} stay: they came from no other queue, or it is gone")
@@ -77,14 +76,19 @@ def _redrive(api: ApiClient, options: argparse.Namespace) -> None:
 
 def _reschedule(api: ApiClient, options: argparse.Namespace) -> None:
     # One request: the next one would find the same messages again, at their new time.
-    done = _carry_out(api, options, "reschedule", {"delay_ms": options.delay_ms}, is_repeated=False)
+    done = _apply_action(api, options, "reschedule", {"delay_ms": options.delay_ms}, is_repeated=False)
     print_line(f"{_messages(done['rescheduled'])} of {options.queue} rescheduled")
 
 
-def _carry_out(
-    api: ApiClient, options: argparse.Namespace, deed: str, body: dict[str, Any], *, is_repeated: bool = True
+def _apply_action(
+    api: ApiClient,
+    options: argparse.Namespace,
+    action: str,
+    body: dict[str, Any],
+    *,
+    is_repeated: bool = True,
 ) -> dict[str, int]:
-    """Ask until all messages are done, or as many as the user wants. Returns the sums of what the API counts."""
+    """Repeat the request until all selected messages, or --count of them, are done. Returns the API's totals."""
     body = {**body, **filters_of(options)}
     if options.id:
         body["ids"] = options.id
@@ -92,25 +96,25 @@ def _carry_out(
         body["all"] = True
     elif not body.keys() - {"to", "delay_ms", "state"}:
         raise RequestError("say which messages: --all, --id, or an option such as --text")
-    sums: dict[str, int] = {}
+    totals: dict[str, int] = {}
     left = options.count
     while True:
         if left is not None:
             body["limit"] = left
-        answer = api.post("queues", options.vhost or "/", options.queue, "messages", deed, body=body)
-        place = answer.pop("next")
-        for name, number in answer.items():
-            sums[name] = sums.get(name, 0) + number
+        response = api.post("queues", options.vhost or "/", options.queue, "messages", action, body=body)
+        cursor = response.pop("next")
+        for name, number in response.items():
+            totals[name] = totals.get(name, 0) + number
         if left is not None:
-            left -= sum(answer.values()) - answer["unreadable"]
-        if place is None or not is_repeated or (left is not None and left <= 0):
+            left -= sum(response.values()) - response["unreadable"]
+        if cursor is None or not is_repeated or (left is not None and left <= 0):
             break
-        body["from"] = place
-    if place is not None and left is None:
+        body["from"] = cursor
+    if cursor is not None and left is None:
         print_note("there are more: repeat the command")
-    if sums["unreadable"]:
-        print_note(f"{_messages(sums['unreadable'])} cannot be read now, and stay")
-    return sums
+    if totals["unreadable"]:
+        print_note(f"{_messages(totals['unreadable'])} cannot be read now, and stay")
+    return totals
 
 
 def _messages(number: int) -> str:

@@ -1,4 +1,4 @@
-"""`warren publish`, `get` and `consume`: messages over HTTP, for trying and for mending.
+"""`warren publish`, `get` and `consume`: messages over HTTP, for experiments and repairs.
 
 Programs use AMQP: here a message that was taken and not printed is lost.
 """
@@ -25,7 +25,6 @@ WAIT_S = 0.5
 
 
 def add_messages(commands: Commands) -> None:
-    """Add the three commands."""
     publish = add_command(
         commands, "publish", _publish, "send a message to a queue", 'warren publish orders "two cups"',
         has_vhost=True,
@@ -48,7 +47,7 @@ def add_messages(commands: Commands) -> None:
     )
     add_json(get)
     consume = add_command(
-        commands, "consume", _consume, "take messages as they come, until Ctrl-C", "warren consume orders",
+        commands, "consume", _consume, "consume messages, until Ctrl-C", "warren consume orders",
         has_vhost=True,
     )  # fmt: skip
     complete(consume.add_argument("queue", help="name of the queue"), "queues")
@@ -56,10 +55,10 @@ def add_messages(commands: Commands) -> None:
 
 
 def _publish(api: ApiClient, options: argparse.Namespace) -> None:
-    known = [each.name for each in fields(BasicProperties)]
+    valid = [each.name for each in fields(BasicProperties)]
     for name, _ in options.property:
-        if name not in known:  # the API would ignore it
-            raise RequestError(f"there is no property {name!r}, only {', '.join(known)}")
+        if name not in valid:  # the API would ignore it
+            raise RequestError(f"there is no property {name!r}, only {', '.join(valid)}")
     body = sys.stdin.buffer.read() if options.text is None else os.fsencode(options.text)
     properties = {"delivery_mode": PERSISTENT, **dict(options.property)}
     if options.header:
@@ -70,8 +69,8 @@ def _publish(api: ApiClient, options: argparse.Namespace) -> None:
         "payload": b64encode(body).decode(),
         "payload_encoding": "base64",
     }
-    answer = api.post("exchanges", options.vhost or "/", options.exchange, "publish", body=message)
-    if answer["routed"]:
+    response = api.post("exchanges", options.vhost or "/", options.exchange, "publish", body=message)
+    if response["routed"]:
         print_line("message sent")
     elif options.exchange == DEFAULT_EXCHANGE:
         raise RequestError(
@@ -95,28 +94,28 @@ def _get(api: ApiClient, options: argparse.Namespace) -> None:
 
 
 def _consume(api: ApiClient, options: argparse.Namespace) -> None:
-    taken = 0
-    while taken != options.count:
+    consumed = 0
+    while consumed != options.count:
         # One at a time: whoever ends the command in between loses no more than this one.
         messages = _fetch(api, options, 1, ack=True)
         for message in messages:
             _print(message)
-        taken += len(messages)
+        consumed += len(messages)
         if not messages:
             time.sleep(WAIT_S)
 
 
 def _fetch(api: ApiClient, options: argparse.Namespace, number: int, *, ack: bool) -> list[dict[str, Any]]:
     mode = "ack_requeue_false" if ack else "ack_requeue_true"
-    asked = {"count": number, "ackmode": mode, "encoding": "auto"}
+    request = {"count": number, "ackmode": mode, "encoding": "auto"}
     messages: list[dict[str, Any]] = api.post(
-        "queues", options.vhost or "/", options.queue, "get", body=asked
+        "queues", options.vhost or "/", options.queue, "get", body=request
     )
     return messages
 
 
 def _print(message: dict[str, Any]) -> None:
-    """Print the body of a message, one a line; a terminal gets nothing that could steer it."""
+    """Print the body of a message, one a line; a terminal gets no control characters."""
     payload = message["payload"]
     body = b64decode(payload) if message["payload_encoding"] == "base64" else payload.encode()
     if sys.stdout.isatty():

@@ -13,7 +13,6 @@ _TOPIC_COLUMNS = {"USER": "user", "VHOST": "vhost", "EXCHANGE": "exchange", "WRI
 
 
 def add_permissions(commands: Commands) -> None:
-    """Add both groups."""
     group = add_group(
         commands,
         "permissions",
@@ -23,7 +22,7 @@ def add_permissions(commands: Commands) -> None:
         has_vhost=True,
     )
     set_ = add_command(
-        group, "set", _set, "say which queues and exchanges a user may use, by patterns",
+        group, "set", _set, "set which queues and exchanges a user may use, by patterns",
         'warren permissions set anna --read ".*" --write "^orders"', has_vhost=True,
     )  # fmt: skip
     complete(set_.add_argument("user", help="name of the user"), "users")
@@ -33,7 +32,7 @@ def add_permissions(commands: Commands) -> None:
         "--read", metavar="PATTERN", help="may consume and purge these, and bind to them (none)"
     )
     clear = add_command(
-        group, "clear", _clear, "take a virtual host away from a user", "warren permissions clear anna",
+        group, "clear", _clear, "revoke a user's access to a virtual host", "warren permissions clear anna",
         has_vhost=True,
     )  # fmt: skip
     complete(clear.add_argument("user", help="name of the user"), "users")
@@ -46,7 +45,7 @@ def _add_topics(commands: Commands) -> None:
         "warren topic-permissions", has_vhost=True,
     )  # fmt: skip
     set_ = add_command(
-        group, "set", _set_topic, "say which routing keys a user may use at a topic exchange",
+        group, "set", _set_topic, "set which routing keys a user may use at a topic exchange",
         'warren topic-permissions set anna amq.topic --write "^{username}[.]" --read ".*"', has_vhost=True,
     )  # fmt: skip
     clear = add_command(

@@ -19,19 +19,20 @@ APPLY_TO = ("all", "queues", "exchanges", "classic_queues", "quorum_queues", "st
 
 
 def add_policies(commands: Commands) -> None:
-    """Add the group."""
     group = add_group(
         commands, "policies", _list, "list policies, or change them", "warren policies", has_vhost=True
     )
     set_ = add_command(
-        group, "set", _set, "make a policy, or change it",
+        group, "set", _set, "create or update a policy",
         'warren policies set short-lived "^temporary" message-ttl=60000 --apply-to queues', has_vhost=True,
     )  # fmt: skip
     set_.add_argument("policy", help="name of the policy")
     set_.add_argument("pattern", help="regular expression for the names of queues or exchanges")
     add_pairs(set_, "definition", "what the policy sets, such as max-length=1000")
     set_.add_argument("--apply-to", choices=APPLY_TO, default="all", help="what it is for (all)")
-    set_.add_argument("--priority", type=int, default=0, help="of several that fit, the highest counts (0)")
+    set_.add_argument(
+        "--priority", type=int, default=0, help="of several that match, the highest applies (0)"
+    )
     delete = add_command(
         group, "delete", _delete, "delete a policy", "warren policies delete short-lived", has_vhost=True
     )

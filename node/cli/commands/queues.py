@@ -21,12 +21,11 @@ _COLUMNS = {
 
 
 def add_queues(commands: Commands) -> None:
-    """Add the group, and `warren purge`."""
     group = add_group(
         commands, "queues", _list, "list queues, or change them", "warren queues --vhost /", has_vhost=True
     )
     declare = add_command(
-        group, "declare", _declare, "make a queue", "warren queues declare orders --argument x-max-length=1000",
+        group, "declare", _declare, "declare a queue", "warren queues declare orders --argument x-max-length=1000",
         has_vhost=True,
     )  # fmt: skip
     declare.add_argument("queue", help="name of the queue")
@@ -38,7 +37,7 @@ def add_queues(commands: Commands) -> None:
     declare.add_argument("--auto-delete", action="store_true", help="delete it after its last consumer")
     add_pairs(declare, "--argument", "argument of the queue, such as x-message-ttl=60000")
     show = add_command(
-        group, "show", _show, "show all facts of a queue", "warren queues show orders", has_vhost=True
+        group, "show", _show, "show all fields of a queue", "warren queues show orders", has_vhost=True
     )
     _add_queue(show)
     add_json(show)
@@ -49,13 +48,13 @@ def add_queues(commands: Commands) -> None:
     _add_queue(delete)
     delete.add_argument("--if-empty", action="store_true", help="only if no message is in it")
     delete.add_argument("--if-unused", action="store_true", help="only if it has no consumer")
-    pause = "let no consumer of a queue have messages; they stay connected"
+    pause = "pause delivery from a queue; its consumers stay connected"
     _add_queue(add_command(group, "pause", _pause, pause, "warren queues pause orders", has_vhost=True))
     for word, text in (("resume", "resume delivery from a paused queue"), ("continue", "old name of resume")):
         _add_queue(add_command(group, word, _resume, text, f"warren queues {word} orders", has_vhost=True))
-    for place, example in ((group, "warren queues purge orders"), (commands, "warren purge orders")):
+    for parent, example in ((group, "warren queues purge orders"), (commands, "warren purge orders")):
         text = "remove all ready messages of a queue"
-        _add_queue(add_command(place, "purge", _purge, text, example, has_vhost=True))
+        _add_queue(add_command(parent, "purge", _purge, text, example, has_vhost=True))
 
 
 def _add_queue(parser: argparse.ArgumentParser) -> None:
@@ -93,12 +92,12 @@ def _delete(api: ApiClient, options: argparse.Namespace) -> None:
 
 def _pause(api: ApiClient, options: argparse.Namespace) -> None:
     api.put("queues", options.vhost or "/", options.queue, "pause", body=None)
-    print_line(f"the consumers of queue {options.queue} pause")
+    print_line(f"queue {options.queue} paused")
 
 
 def _resume(api: ApiClient, options: argparse.Namespace) -> None:
     api.delete("queues", options.vhost or "/", options.queue, "pause")
-    print_line(f"the consumers of queue {options.queue} go on")
+    print_line(f"queue {options.queue} resumed")
 
 
 def _purge(api: ApiClient, options: argparse.Namespace) -> None:

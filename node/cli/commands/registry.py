@@ -1,4 +1,4 @@
-"""All commands that ask a node over its API, in the order in which `warren --help` lists them."""
+"""All commands that use a node's HTTP API, in the order in which `warren --help` lists them."""
 
 import argparse
 
@@ -11,7 +11,7 @@ from node.cli.commands.definitions import add_definitions
 from node.cli.commands.exchanges import add_bindings, add_exchanges
 from node.cli.commands.limits import add_limits
 from node.cli.commands.logs import add_logs
-from node.cli.commands.message_ops import add_picking
+from node.cli.commands.message_ops import add_message_ops
 from node.cli.commands.messages import add_messages
 from node.cli.commands.permissions import add_permissions
 from node.cli.commands.policies import add_policies
@@ -20,15 +20,14 @@ from node.cli.commands.top import add_top
 from node.cli.commands.users import add_users
 from node.cli.commands.vhosts import add_vhosts
 
-PARTS = (
-    *(add_queues, add_exchanges, add_bindings, add_messages, add_browse, add_picking),
+COMMANDS = (
+    *(add_queues, add_exchanges, add_bindings, add_messages, add_browse, add_message_ops),
     *(add_connections, add_top, add_users, add_permissions, add_vhosts, add_limits, add_policies),
     *(add_definitions, add_logs, add_bench, add_completion),
 )
 
 
 def add_commands(parser: argparse.ArgumentParser, commands: Commands) -> None:
-    """Add them to `warren`."""
-    for add in PARTS:
+    for add in COMMANDS:
         add(commands)
     parser.set_defaults(url=None, vhost=None, json=False, columns=None)

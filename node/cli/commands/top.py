@@ -10,7 +10,7 @@ from node.cli.arguments import Commands, add_command
 from node.cli.http_client import RequestError
 from node.cli.output import Item, cell, find, printable, table
 
-RENEW_MS = 2000
+REFRESH_MS = 2000
 HEAD_LINES = 5
 QUEUES_MAX = 500
 """The API gives no longer page."""
@@ -32,26 +32,25 @@ _COLUMNS = {
 
 
 def add_top(commands: Commands) -> None:
-    """Add the command."""
     add_command(commands, "top", _top, "watch messages and rates, busiest queues first", "warren top")
 
 
 def _top(api: ApiClient, _options: argparse.Namespace) -> None:
     if not (sys.stdin.isatty() and sys.stdout.isatty()):
         raise RequestError("top needs a terminal: see warren queues --json")
-    _look(api, "r", 1)  # before the screen changes, so that a refusal stands on the usual one
+    _fetch(api, "r", 1)  # before the screen changes, so that an error stays visible
     curses.wrapper(_watch, api)
 
 
 def _watch(screen: curses.window, api: ApiClient) -> None:
     curses.use_default_colors()
     curses.curs_set(0)
-    screen.timeout(RENEW_MS)
+    screen.timeout(REFRESH_MS)
     key = "r"
     while True:
         height, width = screen.getmaxyx()
         try:
-            lines = render(*_look(api, key, height - HEAD_LINES), key)
+            lines = render(*_fetch(api, key, height - HEAD_LINES), key)
         except RequestError as error:
             # Old figures stay, with what is wrong above them: the node may be back in a moment.
             screen.addnstr(0, 0, printable(str(error)).ljust(width), width - 1, curses.A_REVERSE)
@@ -66,7 +65,7 @@ def _watch(screen: curses.window, api: ApiClient) -> None:
             key = chr(pressed)
 
 
-def _look(api: ApiClient, key: str, lines: int) -> tuple[Item, Sequence[Item]]:
+def _fetch(api: ApiClient, key: str, lines: int) -> tuple[Item, Sequence[Item]]:
     """Get the totals and the first queues. The node sorts, so that ten thousand queues need not travel."""
     size = min(max(lines, 1), QUEUES_MAX)
     queues = api.get(

@@ -17,13 +17,12 @@ _COLUMNS = {"USER": "name", "TAGS": "tags", "LIMITS": "limits"}
 
 
 def add_users(commands: Commands) -> None:
-    """Add the group."""
     group = add_group(commands, "users", _list, "list users, or change them", "warren users")
     add = add_command(
         group,
         "add",
         _add,
-        "make a user, whose password is asked for",
+        "create a user; prompts for the password",
         "warren users add anna --tag monitoring",
     )
     add.add_argument("user", help="name of the user")
@@ -58,7 +57,7 @@ def _add(api: ApiClient, options: argparse.Namespace) -> None:
 
 def _change(api: ApiClient, options: argparse.Namespace) -> None:
     """Change a user. The API wants the password and the tags together, so what stays the same is sent as well."""
-    user = api.get("users", options.user)  # who is not there is not made by a slip of the pen
+    user = api.get("users", options.user)  # a typo must not create a user
     tags = user["tags"] if options.tag is None else [tag for tag in options.tag if tag]
     if "administrator" not in tags:
         _keep_an_administrator(api, options.user)
@@ -71,13 +70,13 @@ def _change(api: ApiClient, options: argparse.Namespace) -> None:
 
 
 def _keep_an_administrator(api: ApiClient, user: str) -> None:
-    """Whoever asks stays an administrator, so there is always one who can put things right."""
+    """The caller stays an administrator, so there is always one who can put things right."""
     if user == api.target.user:
-        raise RequestError(f"you ask as {user!r}: let another administrator do this")
+        raise RequestError(f"you are logged in as {user!r}: let another administrator do this")
 
 
 def _read_password(user: str) -> str:
-    """Ask twice at a terminal; a pipe is read once."""
+    """Prompt twice at a terminal; a pipe is read once."""
     if not sys.stdin.isatty():
         password = _read_piped_password()
     elif (password := getpass(f"password for {user}: ")) != getpass("once more: "):

@@ -19,16 +19,15 @@ _PROTECTION = ("deletion", "protection")
 
 
 def add_vhosts(commands: Commands) -> None:
-    """Add the group."""
     group = add_group(commands, "vhosts", _list, "list virtual hosts, or change them", "warren vhosts")
-    add = add_command(group, "add", _add, "make a virtual host", "warren vhosts add shop")
+    add = add_command(group, "add", _add, "create a virtual host", "warren vhosts add shop")
     add.add_argument("vhost", help="name of the virtual host")
     add.add_argument("--description", default="", metavar="TEXT", help="what it is for")
     delete = add_command(
         group, "delete", _delete, "delete a virtual host with all that is in it", "warren vhosts delete shop"
     )
     protect = add_command(
-        group, "protect", _protect, "refuse to delete a virtual host", "warren vhosts protect shop"
+        group, "protect", _protect, "protect a virtual host from deletion", "warren vhosts protect shop"
     )
     unprotect = add_command(
         group, "unprotect", _unprotect, "let a virtual host be deleted again", "warren vhosts unprotect shop"

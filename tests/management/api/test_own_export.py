@@ -156,7 +156,7 @@ def test_export_above_the_limits_of_a_body_imports(
     file = exported(ask, tmp_path)
     monkeypatch.setattr(http, "BODY_BYTES_MAX", 1000)
     monkeypatch.setattr(request_body, "VALUES_OF_ADMINISTRATOR_MAX", 10)
-    monkeypatch.setattr(split_definitions, "WHOLE_VALUES_MAX", 10)
+    monkeypatch.setattr(split_definitions, "UNSPLIT_VALUES_MAX", 10)
     monkeypatch.setattr(split_definitions, "PART_VALUES_MAX", 100)
     way(other, file)
     assert stored(other) == stored(ask)
