@@ -31,7 +31,7 @@ class CrashMarker:
         self._path = path / FAULTS
         text = self._path.read_text(errors="replace") if self._path.exists() else ""
         package = Path(__file__).parent
-        crashes = [fault for fault in _FAULT.findall(text) if Path(fault[1]).parent == package]
+        crashes = [fault for fault in _FAULT.findall(text) if Path(fault[1]).is_relative_to(package)]
         if crashes:
             signal, file, line = crashes[-1]
             what = f"the process that used it ended by a signal ({signal} in {Path(file).name}, line {line})"
