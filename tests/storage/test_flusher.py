@@ -255,8 +255,7 @@ def open_environment(path: Path) -> Environment:
 
 @pytest.mark.parametrize("seed", range(6))
 def test_every_crash_leaves_what_was_durable(tmp_path: Path, seed: int) -> None:
-    """Power may go between or within append, flush and release: the start finds each promised write, and no half one.
-    """
+    """Power may go between or within append, flush and release: recovery finds each durable write, none torn."""
     steps = Steps(tmp_path, seed)
     for _ in range(100):
         steps.step()
