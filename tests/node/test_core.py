@@ -19,7 +19,6 @@ class QueueQuery:
         self.replies: list[object] = []
 
     def send(self, group: int, uid: int) -> None:
-
         requests = self._core.frontend._context.requests
         self._core.query_queue(group, uid, requests.issue(self, group, has_deadline=False))
 

@@ -54,11 +54,9 @@ class ConsistentHash(ExchangeType[BindingT], name="x-consistent-hash"):
             raise PreconditionFailed("The binding key must be greater than 0")
 
     def add(self, binding: BindingT) -> None:
-
         self._weighted[binding.uid] = (binding, int(binding.routing_key))
 
     def remove(self, binding: BindingT) -> None:
-
         del self._weighted[binding.uid]
 
     def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection[BindingT]:

@@ -15,11 +15,9 @@ class Direct(ExchangeType[BindingT], name="direct"):
         self._by_key: dict[str, dict[int, BindingT]] = {}
 
     def add(self, binding: BindingT) -> None:
-
         self._by_key.setdefault(binding.routing_key, {})[binding.uid] = binding
 
     def remove(self, binding: BindingT) -> None:
-
         bound = self._by_key[binding.routing_key]
         del bound[binding.uid]
         if not bound:

@@ -49,7 +49,6 @@ class Headers(ExchangeType[BindingT], name="headers"):
             )
 
     def add(self, binding: BindingT) -> None:
-
         pattern = HeadersPattern(decode_table(binding.arguments))
         index_keys = pattern.index_keys()
         if not pattern.is_any:
@@ -65,7 +64,6 @@ class Headers(ExchangeType[BindingT], name="headers"):
         self._index_keys[binding.uid] = index_keys
 
     def remove(self, binding: BindingT) -> None:
-
         del self._patterns[binding.uid]
         self._unconditional.discard(binding.uid)
         for name, value in self._index_keys.pop(binding.uid):

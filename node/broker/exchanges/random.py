@@ -22,11 +22,9 @@ class Random(ExchangeType[BindingT], name="x-random"):
         self._bound: list[BindingT] = []
 
     def add(self, binding: BindingT) -> None:
-
         self._bound.append(binding)
 
     def remove(self, binding: BindingT) -> None:
-
         self._bound.remove(binding)
 
     def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection[BindingT]:

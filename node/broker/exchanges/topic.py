@@ -27,11 +27,9 @@ class Topic(ExchangeType[BindingT], name="topic"):
         self.trie: TopicTrie[BindingT] = TopicTrie()
 
     def add(self, binding: BindingT) -> None:
-
         self.trie.add(binding.routing_key, binding.uid, binding)
 
     def remove(self, binding: BindingT) -> None:
-
         self.trie.remove(binding.routing_key, binding.uid)
 
     def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection[BindingT]:

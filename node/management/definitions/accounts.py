@@ -33,7 +33,6 @@ class VhostSection(Section):
     is_in_vhost = False
 
     def existing(self, metadata: MetadataMachine) -> Iterable[Entity]:
-
         for name in metadata.vhosts.names():
             info = metadata.vhosts.metadata(name)
             yield {"name": name, "description": info.description, "tags": list(info.tags)}
@@ -66,7 +65,6 @@ class VhostSection(Section):
         return [add_vhost, lambda request_id: changes.set_vhost_metadata(request_id, name, info)]
 
     def dependencies(self, entity: Entity) -> list[EntityKey]:  # noqa: ARG002  # the same for all
-
         return []
 
 
@@ -78,7 +76,6 @@ class UserSection(Section):
     is_in_vhost = False
 
     def existing(self, metadata: MetadataMachine) -> Iterable[Entity]:
-
         for user in metadata.accounts.users():
             limits = metadata.limits.of(Scope.USER, user.name)
             yield {"name": user.name, **hash_of(user), "tags": list(user.tags), "limits": dict(limits)}
@@ -117,7 +114,6 @@ class UserSection(Section):
         return commands
 
     def dependencies(self, entity: Entity) -> list[EntityKey]:  # noqa: ARG002  # the same for all
-
         return []
 
 
@@ -129,7 +125,6 @@ class PermissionSection(Section):
     is_in_vhost = False
 
     def existing(self, metadata: MetadataMachine) -> Iterable[Entity]:
-
         for user, vhost, permission in metadata.accounts.permissions():
             yield {"user": user, "vhost": vhost, **permission._asdict()}
 
@@ -137,7 +132,6 @@ class PermissionSection(Section):
         return {key: get_string(raw, key) for key in ("user", "vhost", "configure", "write", "read")}
 
     def commands(self, entity: Entity) -> list[Command]:
-
         values = [entity[key] for key in ("user", "vhost", "configure", "write", "read")]
         return [lambda request_id: changes.set_permissions(request_id, *values)]
 
@@ -146,7 +140,6 @@ class PermissionSection(Section):
         return _version_of(entity["configure"], entity["write"], entity["read"])
 
     def dependencies(self, entity: Entity) -> list[EntityKey]:
-
         return [*super().dependencies(entity), EntityKey("users", (entity["user"],))]
 
 
@@ -158,7 +151,6 @@ class TopicPermissionSection(Section):
     is_in_vhost = False
 
     def existing(self, metadata: MetadataMachine) -> Iterable[Entity]:
-
         for user, vhost, exchange, permission in metadata.accounts.topic_permissions():
             yield {"user": user, "vhost": vhost, "exchange": exchange, **permission._asdict()}
 
@@ -166,7 +158,6 @@ class TopicPermissionSection(Section):
         return {key: get_string(raw, key) for key in ("user", "vhost", "exchange", "write", "read")}
 
     def commands(self, entity: Entity) -> list[Command]:
-
         values = [entity[key] for key in ("user", "vhost", "exchange", "write", "read")]
 
         def command(request_id: int) -> changes.Parts:

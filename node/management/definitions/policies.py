@@ -40,7 +40,6 @@ class PolicySection(Section):
     )
 
     def existing(self, metadata: MetadataMachine) -> Iterable[Entity]:
-
         for vhost in metadata.vhosts.names():
             for policy in metadata.policies.in_vhost(vhost, is_operator=False):
                 yield {"vhost": vhost, "name": policy.name, **_policy_to_json(policy)}
@@ -54,7 +53,6 @@ class PolicySection(Section):
         yield from ignored_policy_keys(get_string(raw, "apply-to", "all"), get_object(raw, "definition"))
 
     def commands(self, entity: Entity) -> list[Command]:
-
         return [_set_policy_command(entity["vhost"], entity["name"], entity, is_operator=False)]
 
 
@@ -78,7 +76,6 @@ class ParameterSection(Section):
                 yield _parameter(vhost, LIMITS, "limits", dict(limits))
 
     def parse(self, raw: Entity) -> Entity:
-
         vhost, component, name = [get_string(raw, key) for key in self.identity]
         value = _read_value(raw)
         if component == OPERATOR_POLICY:
@@ -97,7 +94,6 @@ class ParameterSection(Section):
             yield f"it is only stored: {unsupported_reason(component) or 'Warren has no such component'}"
 
     def commands(self, entity: Entity) -> list[Command]:
-
         vhost, component, name, value = [entity[key] for key in (*self.identity, "value")]
         if component == OPERATOR_POLICY:
             return [_set_policy_command(vhost, name, value, is_operator=True)]
@@ -117,13 +113,11 @@ class GlobalParameterSection(Section):
     is_in_vhost = False
 
     def existing(self, metadata: MetadataMachine) -> Iterable[Entity]:
-
         for parameter in metadata.parameters.in_vhost(""):
             if parameter.name != LOADED:
                 yield {"name": parameter.name, **_value(parameter.value)}
 
     def parse(self, raw: Entity) -> Entity:
-
         return {"name": get_string(raw, "name"), **_value(_read_value(raw))}
 
     def warnings(self, raw: Entity) -> Iterator[str]:
@@ -133,11 +127,9 @@ class GlobalParameterSection(Section):
             yield f"it is only stored: {unsupported_reason(raw['name'])}"
 
     def commands(self, entity: Entity) -> list[Command]:
-
         return [lambda request_id: changes.set_parameter(request_id, "", "", entity["name"], entity["value"])]
 
     def dependencies(self, entity: Entity) -> list[EntityKey]:  # noqa: ARG002  # the same for all
-
         return []
 
 

@@ -99,7 +99,6 @@ class QueueSection(Section):
         return super().is_same(_without_default_type(before), _without_default_type(entity))
 
     def commands(self, entity: Entity) -> list[Command]:
-
         vhost, name, arguments = entity["vhost"], entity["name"], exact_table(entity, "arguments")
         if not changes.strip_name(name):
             raise PreconditionFailed("a queue needs a name")
@@ -181,7 +180,6 @@ class ExchangeSection(Section):
         return {"name": name, "vhost": vhost, "type": kind, **flags, "arguments": {}}
 
     def commands(self, entity: Entity) -> list[Command]:
-
         vhost, name, arguments = entity["vhost"], entity["name"], exact_table(entity, "arguments")
         if name.startswith(RESERVED_PREFIX):
             raise PreconditionFailed(f"names that begin with {RESERVED_PREFIX!r} are reserved")
@@ -229,7 +227,6 @@ class BindingSection(Section):
                     }
 
     def parse(self, raw: Entity) -> Entity:
-
         kind = get_string(raw, "destination_type", "queue")
         if kind not in {"queue", "exchange"}:
             raise InvalidDefinitions(f"destination_type must be queue or exchange in {describe(raw)}")
@@ -249,7 +246,6 @@ class BindingSection(Section):
         return entity if is_default and entity["routing_key"] == entity["destination"] else None
 
     def commands(self, entity: Entity) -> list[Command]:
-
         if not entity["source"] or not entity["destination"]:
             raise PreconditionFailed("the default exchange cannot have further bindings")
         ends = entity["vhost"], entity["destination"], entity["source"]
@@ -268,7 +264,6 @@ class BindingSection(Section):
         return Behaviour.RABBITMQ_4 if is_new else Behaviour.RELEASE_0_3
 
     def dependencies(self, entity: Entity) -> list[EntityKey]:
-
         vhost, target = entity["vhost"], f"{entity['destination_type']}s"
         ends = [
             EntityKey("exchanges", (vhost, entity["source"])),
