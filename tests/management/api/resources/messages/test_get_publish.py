@@ -27,7 +27,7 @@ def get(ask: Asking, **changed: Any) -> Any:
 
 def test_message_goes_in_and_comes_out(ask: Asking) -> None:
     properties = {"delivery_mode": 2, "headers": {"a": 1}, "type": "t"}
-    assert publish(ask, properties=properties) == {"routed": True, "queues": ["jobs"]}
+    assert publish(ask, properties=properties) == {"routed": True}
     assert get(ask) == [
         {
             "payload_bytes": 2,
@@ -66,7 +66,7 @@ def test_long_message_takes_several_frames(ask: Asking) -> None:
 
 
 def test_unrouted_message_is_told(ask: Asking) -> None:
-    assert publish(ask, routing_key="none") == {"routed": False, "queues": []}
+    assert publish(ask, routing_key="none") == {"routed": False}
 
 
 @pytest.mark.parametrize(

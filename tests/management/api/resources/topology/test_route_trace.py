@@ -71,12 +71,16 @@ def test_publish_names_the_queues_unless_chance_has_chosen_them(ask: Asking) -> 
     message = {"properties": {}, "routing_key": "k", "payload": "", "payload_encoding": "string"}
     bind(ask, "amq.fanout", "q/jobs")
     bind(ask, "amq.fanout", "q/letters")
-    answer = ask("POST", "exchanges/%2F/amq.fanout/publish", message)
+    answer = ask("POST", "exchanges/%2F/amq.fanout/publish?queues=true", message)
     assert answer.json == {"routed": True, "queues": ["jobs", "letters"]}
-    assert ask("POST", "exchanges/%2F/amq.topic/publish", message).json == {"routed": False, "queues": []}
+    assert ask("POST", "exchanges/%2F/amq.fanout/publish", message).json == {"routed": True}
+    assert ask("POST", "exchanges/%2F/amq.topic/publish?queues=true", message).json == {
+        "routed": False,
+        "queues": [],
+    }
     ask("PUT", "exchanges/%2F/r", {"type": "x-random"})
     bind(ask, "r", "q/jobs")
-    assert ask("POST", "exchanges/%2F/r/publish", message).json == {"routed": True}
+    assert ask("POST", "exchanges/%2F/r/publish?queues=true", message).json == {"routed": True}
 
 
 def keys(answer: Any) -> list[str]:
