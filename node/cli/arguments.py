@@ -21,15 +21,9 @@ COMPLETE_S_MAX = 2.0
 def add_command(
     commands: Commands, word: str, run: Run, text: str, example: str, *, has_vhost: bool = False
 ) -> argparse.ArgumentParser:
-    """Add a command; the caller adds what only this command has.
+    """Add a command with the common options; the caller adds its own.
 
-    Args:
-        commands: `warren` itself, or a group.
-        word: the name of the command.
-        run: the handler.
-        text: what it does, in a few words.
-        example: a command line that can be copied.
-        has_vhost: whether it works in one virtual host.
+    `text` is its help in a few words, and `example` a command line that can be copied.
     """
     parser = commands.add_parser(
         word,

@@ -27,12 +27,7 @@ class Target(NamedTuple):
     def parse(cls, url: str, option: str) -> "Target":
         """Read `http://[user:password@]host:port`; a bare `host:port` is taken as HTTP.
 
-        Args:
-            url: what the user wrote.
-            option: where the user wrote it, for the error message.
-
-        Raises:
-            ConfigError: the URL is not valid.
+        Raises ConfigError, which names `option` as the source of the URL.
         """
         try:
             parts = urllib.parse.urlsplit(url if "://" in url else f"http://{url}")

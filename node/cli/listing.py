@@ -10,14 +10,7 @@ from node.cli.output import show_json, show_list
 def list_entities(
     api: ApiClient, options: argparse.Namespace, collection: str, columns: Mapping[str, str]
 ) -> None:
-    """Print what the cluster has of a kind, in one virtual host or in all.
-
-    Args:
-        api: the node.
-        options: `vhost`, `json` and `columns` of the user.
-        collection: its name in the API.
-        columns: header to field, if the user does not choose.
-    """
+    """Print a collection of one virtual host, or of all. `columns`: header to field, unless --columns is given."""
     if options.columns:
         columns = {field.strip().upper(): field.strip() for field in options.columns.split(",")}
     # A script gets all fields, unless it selects some.

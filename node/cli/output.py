@@ -27,12 +27,9 @@ def show_json(value: object) -> None:
 
 
 def show_list(items: Sequence[Item], columns: Mapping[str, str], *, of: str) -> None:
-    """Print a table.
+    """Print a table, or "no `of`" if it is empty.
 
-    Args:
-        items: from the API.
-        columns: header to field; a dot leads into a field, as in `message_stats.publish`.
-        of: what is listed, for an empty list.
+    `columns` maps header to field; a dot leads into a field, as in `message_stats.publish`.
     """
     rows = [[cell(find(item, field)) for field in columns.values()] for item in items]
     print(table(list(columns), rows) if rows else f"no {of}", flush=True)
@@ -76,7 +73,6 @@ def cell(value: object) -> str:
 
 
 def table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
-    """Lay out texts in columns."""
     lines = [[printable(text) for text in line] for line in [header, *rows]]
     widths = [max(width(line[column]) for line in lines) for column in range(len(header))]
     return "\n".join(

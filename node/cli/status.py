@@ -26,16 +26,7 @@ def run_status(url: str | None, *, as_json: bool) -> int:
 
 
 def fetch(url: str, path: str, *, timeout_s: float, option: str = "--url") -> Json:
-    """Get JSON from a node.
-
-    Args:
-        url: `http://[user:password@]host:port`; a bare `host:port` is taken as HTTP.
-        option: where the user wrote the URL, for the error message.
-
-    Raises:
-        ConfigError: the URL is not valid.
-        RequestError: no response, or not that of a node.
-    """
+    """Get JSON from a node. See `Target.parse` for `url` and `option`. Raises ConfigError, RequestError."""
     target = Target.parse(url, option)
     response = send_request(target, "GET", path, timeout_s=timeout_s)
     if response.status >= 300:

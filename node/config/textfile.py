@@ -47,11 +47,7 @@ class SecretFile(NamedTuple):
 
 
 def read_text(path: Path) -> str:
-    """Read a file; see `decode`.
-
-    Raises:
-        TextError: its text names the file.
-    """
+    """Read a file; see `decode`. Raises TextError, which names the file."""
     return decode(read_bytes(path), str(path))
 
 

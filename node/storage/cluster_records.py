@@ -25,7 +25,6 @@ class ClusterRecords:
             self.bootstrap_record = BootstrapRecord(self._meta.need(b"cluster"), ())
 
     def set_bootstrap_record(self, record: BootstrapRecord) -> None:
-        """This store belongs to the cluster from now on."""
         self._meta.put({_BOOTSTRAP_KEY: "\n".join((record.cluster, *record.stores))})
         self.bootstrap_record = record
 

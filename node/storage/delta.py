@@ -77,12 +77,8 @@ class GroupDelta:
 
 @dataclass(slots=True)
 class Delta:
-    """Changes in one segment of the journal.
-
-    Args:
-        sequence: sequence of the last record in the segment.
-        writes: how many writes of groups are in the segment.
-        groups: changes by group.
+    """Changes in one segment of the journal. `sequence` is that of its last record; `writes` counts its group
+    writes.
     """
 
     segment: int

@@ -14,11 +14,7 @@ EntryKey = tuple[int, int]
 
 
 class EntryCache:
-    """Entries of all groups by (group, index).
-
-    Args:
-        bytes_max: limit for data and overhead. Only entries that are not durable yet may exceed it.
-    """
+    """Entries of all groups by (group, index). `bytes_max` counts data and overhead."""
 
     def __init__(self, bytes_max: int) -> None:
         self.bytes_max = bytes_max

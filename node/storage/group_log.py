@@ -32,10 +32,7 @@ Overlay = dict[int, tuple[int, Entry | RowLocation]]
 class GroupLog:
     """`cluster.ports.LogView` of one group.
 
-    Args:
-        environment: data directory in which the group was formed.
-        cache: recent entries of all groups.
-        warm: entries of all groups that were lately read back from the disk.
+    `cache` has the recent entries of all groups, and `warm` those that were lately read back from the disk.
     """
 
     def __init__(self, environment: Environment, group: int, cache: EntryCache, warm: EntryCache) -> None:
@@ -62,15 +59,12 @@ class GroupLog:
     # -- LogView ---------------------------------------------------------------------------------------
 
     def initial_state(self) -> tuple[HardState, Configuration]:
-        """Hard state and the configuration as of the newest durable snapshot."""
         return self._hard, self._snapshot.configuration
 
     def first_index(self) -> int:
-        """Index after the last compacted one."""
         return self._starts[0] + 1
 
     def last_index(self) -> int:
-        """Index of the last entry, or first_index() - 1 if there is none."""
         return self._last
 
     def term(self, index: int) -> int:
@@ -107,7 +101,6 @@ class GroupLog:
         return entries
 
     def snapshot_meta(self) -> SnapshotMeta:
-        """The newest durable snapshot."""
         return self._snapshot
 
     # -- rows above and below the snapshot, and the snapshot ------------------------------------------

@@ -74,7 +74,6 @@ class LmdbStore:
             self._open(group)
 
     def groups(self) -> list[int]:
-        """The groups that exist, ascending."""
         return sorted(self._logs)
 
     def view(self, group: int) -> GroupLog:

@@ -57,10 +57,9 @@ def cluster_of(target: Path) -> str:
 
 
 def discard(target: Path) -> None:
-    """Delete a quarantined store. Its label goes last, so the next start finishes what a crash interrupts.
+    """Delete a quarantined store. Raises StoreError.
 
-    Raises:
-        StoreError: the disk refuses.
+    Its label goes last, so the next start finishes what a crash interrupts.
     """
     try:
         for file in sorted(target.iterdir(), key=lambda file: file.name == LABEL):

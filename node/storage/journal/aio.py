@@ -63,7 +63,6 @@ class AsyncWrite:
         os.close(self._resfd)
 
     def fileno(self) -> int:
-        """A descriptor that becomes readable when the write has ended."""
         return self._resfd
 
     def begin(self, fd: int, memory: PageMemory, start: int, end: int, offset: int) -> None:

@@ -105,11 +105,7 @@ def read(fd: int, first: int, count: int) -> memoryview:
 
 
 class Stamps:
-    """The stamps of one data directory.
-
-    Args:
-        seed: of the checksums. Each data directory has its own, so the stamps of other directories are not valid here.
-    """
+    """The stamps of one data directory. Each directory has its own `seed`, so the stamps of others are invalid here."""
 
     def __init__(self, seed: bytes) -> None:
         self._seed = seed

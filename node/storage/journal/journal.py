@@ -196,7 +196,6 @@ class Journal:
         return self._disk.fileno()
 
     def wait(self) -> None:
-        """Wait until `fileno` is readable."""
         self._disk.wait()
 
     def advance(self, writes: Sequence[GroupWrite]) -> list[Journaled] | None:
@@ -221,7 +220,6 @@ class Journal:
 
     @property
     def sequence(self) -> int:
-        """Sequence of the last record."""
         return self._sequence
 
     @property

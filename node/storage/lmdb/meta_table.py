@@ -43,12 +43,7 @@ class JournalProgress(NamedTuple):
 
 
 class MetaTable:
-    """The rows of the meta table.
-
-    Args:
-        path: of the data directory.
-        environment: LMDB's.
-    """
+    """The rows of the meta table of the LMDB environment at `path`."""
 
     def __init__(self, path: Path, environment: Any) -> None:
         self._path = path

@@ -54,23 +54,19 @@ def log_table(group: int) -> bytes:
 
 
 def log_key(index: int, piece: int = 0) -> bytes:
-    """Key in a group's log table."""
     return _LOG_KEY.pack(index, piece)
 
 
 def live_key(group: int, index: int, piece: int = 0) -> bytes:
-    """Key in the table of live rows."""
     return _LIVE_KEY.pack(group, index, piece)
 
 
 def split_log_key(key: Buffer) -> tuple[int, int]:
-    """(index, piece) of a log key."""
     index, piece = _LOG_KEY.unpack(key)
     return index, piece
 
 
 def split_live_key(key: Buffer) -> tuple[int, int, int]:
-    """(group, index, piece) of a key in the table of live rows."""
     group, index, piece = _LIVE_KEY.unpack(key)
     return group, index, piece
 
@@ -81,7 +77,6 @@ def group_key(group: int, kind: int) -> bytes:
 
 
 def split_group_key(key: Buffer) -> tuple[int, int]:
-    """(group, kind) of a key in the table of groups."""
     group, kind = _GROUP_KEY.unpack(key)
     return group, kind
 
@@ -221,7 +216,7 @@ def encode_hard_state(group: int, state: HardState) -> bytes:
 
 
 def decode_hard_state(group: int, row: bytes) -> HardState:
-    """Hard state from its row. Raises CorruptRow."""
+    """Raises CorruptRow."""
     body = _verified(group, HARD, row, "hard state")
     return HardState(*(_HARD if len(body) == _HARD.size else _HARD_BEFORE).unpack(body))
 
@@ -252,7 +247,6 @@ def decode_snapshot(group: int, row: bytes) -> SnapshotMeta:
 
 
 def encode_compacted(group: int, index: int, term: int) -> bytes:
-    """Row of the last index that was compacted, and its term."""
     return _with_checksum(group, COMPACTED, _COMPACTED.pack(index, term))
 
 
