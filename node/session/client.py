@@ -75,9 +75,7 @@ class ClientSession(ClientConnection):
 
     @abstractmethod
     def counted(self, vhost: str, refusal: object) -> None:
-        """Continue `enter` after the connection limits were checked. `refusal` is None, or the AmqpError for the
-        client.
-        """
+        """Continue `enter` after the check of the connection limits. `refusal` is None or an AmqpError."""
 
     @abstractmethod
     def lose(self) -> None:

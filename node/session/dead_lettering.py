@@ -1,5 +1,4 @@
-"""Forwards dead letters from a queue's outbox to their target queues. Moved messages go the same way, but are never
-dropped.
+"""Forwards dead letters from a queue's outbox to their targets. Moved messages go this way too, and are never dropped.
 
 The leader of the source queue's group does this. It reads the dead letters from the queue machine, routes them by
 its own metadata, and submits them with their sequence numbers to the groups of the targets. When all of these have
@@ -420,5 +419,4 @@ class DeadLetterForwarders:
 
     @property
     def groups(self) -> list[int]:
-        """The groups that have forwarders."""
         return list(self._by_group)

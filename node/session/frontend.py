@@ -278,7 +278,6 @@ class Frontend:
 
     @property
     def open_requests(self) -> int:
-        """Number of requests to groups that have no reply yet."""
         return len(self._context.requests)
 
     # The node's side: what the groups have applied

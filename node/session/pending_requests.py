@@ -19,8 +19,7 @@ class Waiter(Protocol):
     def session(self) -> "ClientConnection | None":
         """The client connection that waits. None: the node itself waits."""
 
-    def answered(self, value: object) -> None:
-        """The reply has come."""
+    def answered(self, value: object) -> None: ...
 
     def expired(self) -> None:
         """The deadline has passed. No reply will come."""

@@ -25,8 +25,7 @@ class NodePort(Protocol):
         """The id of this node. It is the origin of all commands that are submitted here."""
 
     @property
-    def node_name(self) -> str:
-        """The name of this node, for texts."""
+    def node_name(self) -> str: ...
 
     @property
     def metadata(self) -> "MetadataMachine":
@@ -45,15 +44,13 @@ class NodePort(Protocol):
     def has_group(self, group: int) -> bool:
         """Whether there is such a group. Check this if the number comes from a client."""
 
-    def leads(self, group: int) -> bool:
-        """Whether this node leads the group now."""
+    def leads(self, group: int) -> bool: ...
 
     def has_version(self, group: int, version: int) -> bool:
         """Whether a group has reached a version (`node.broker.version`).
 
         Commands that are new in a version may be submitted only then, because older members do not know them. A group
-        never goes back to an older version. But a node that has just started may not know yet how far the group has
-        come.
+        never goes back to an older version. But a node that has just started may not know the version yet.
         """
 
     def round_ms(self, group: int) -> int:
@@ -66,8 +63,7 @@ class NodePort(Protocol):
         """Query a group for one of its queues: `Frontend.on_effects` brings the `Reply` with this request id.
 
         Its value is a `QueueState`, or `Rejection.NO_QUEUE`. The answer takes into account all that was committed in
-        the group before this call, and all that this node submitted to the group before. Without a majority, there is
-        no answer.
+        the group before this call, and all that this node submitted to the group before. No majority, no reply.
         """
 
     def knows_queue(self, group: int, uid: int) -> bool:
@@ -87,7 +83,7 @@ class NodePort(Protocol):
         """A read barrier: `Frontend.on_barrier(request_id)` is called once the metadata is current here.
 
         Current means: this node has applied all that was committed in group 0 before this call, and all that it
-        submitted to group 0 before. Without a majority, there is no answer.
+        submitted to group 0 before. No majority, no reply.
         """
 
     def subscribe_metadata(self, *, is_needed: bool) -> None:

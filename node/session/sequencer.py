@@ -50,7 +50,6 @@ class Sequencer(ABC, Generic[Event]):
 
     @property
     def is_busy(self) -> bool:
-        """Whether a script waits for a reply."""
         return self._script is not None
 
     def run(self, script: Script) -> None:

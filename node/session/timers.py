@@ -60,7 +60,6 @@ class Timers:
             target.timer_due_ms = NEVER_MS
 
     def tick(self) -> None:
-        """Fire all timers that are due."""
         now_ms, times = self._node.now_ms(), self._times
         due: list[TimerTarget] = []
         while times and times[0] <= now_ms:

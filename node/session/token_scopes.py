@@ -64,7 +64,6 @@ class Grant:
 
     @property
     def is_empty(self) -> bool:
-        """Whether the token allows nothing at all."""
         return not (self.allowed or self.templates or self.tags)
 
     def may_enter(self, vhost: str) -> bool:

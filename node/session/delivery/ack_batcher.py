@@ -36,5 +36,4 @@ class AckBatcher:
         return tuple([part for holder, ranges in holders.items() for part in commands.settle(holder, ranges)])
 
     def groups(self) -> list[int]:
-        """The groups for which acks wait."""
         return list(self._by_group)

@@ -8,8 +8,7 @@ When others could have these messages, or when they have waited for too long, th
 
 If a consumer does not use acks, messages are settled when they are sent. Nobody waits for that, so it is batched.
 
-A consumer knows its client only as a `DeliveryWriter`, so it can outlive its connection. `TRANSITIONS` has its
-states.
+A consumer sees its client only as a `DeliveryWriter`, so it can outlive its connection. Its states: `TRANSITIONS`.
 """
 
 from enum import Enum, auto
@@ -367,9 +366,8 @@ class ClientConsumer:
             is_all: return all unsent messages, also those for which the client has credit.
         """
         self._consumers.waiting.pop(self, None)
-        kept = (
-            0 if is_all or self.state in _PARKED_STATES else max((self.window or UNLIMITED) - self.unacked, 0)
-        )
+        credit = max((self.window or UNLIMITED) - self.unacked, 0)
+        kept = 0 if is_all or self.state in _PARKED_STATES else credit
         if self.read_ahead.count > kept or needs_reply:
             self._submit(self._rewind(kept))
 

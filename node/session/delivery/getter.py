@@ -71,7 +71,6 @@ class Getter:
         return self._next()
 
     def sent(self, got: GetResult, *, no_ack: bool) -> None:
-        """Record that a message was written to the client."""
         self._sent_id = got.slice.first_id
         if no_ack:
             self._consumers.ack_batcher.add(self.group, self.id, *got.slice.ids)

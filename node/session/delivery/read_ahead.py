@@ -81,7 +81,6 @@ class ReadAheadBuffer:
 
     @property
     def slice_count(self) -> int:
-        """How many slices hold these messages."""
         return len(self._slices)
 
     @property
@@ -102,14 +101,8 @@ class ReadAheadBuffer:
         index, offset, record, count, first_id, redelivered, attempts = piece
         if count > count_max:
             rest = (
-                index,
-                offset,
-                record + count_max,
-                count - count_max,
-                first_id + count_max,
-                redelivered,
-                attempts,
-            )
+                index, offset, record + count_max, count - count_max, first_id + count_max, redelivered, attempts,
+            )  # fmt: skip
             self._slices[0] = _new(Slice, rest)
             count = count_max
             piece = _new(Slice, (index, offset, record, count, first_id, redelivered, attempts))

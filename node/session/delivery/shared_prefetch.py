@@ -52,7 +52,6 @@ class SharedPrefetch:
         return self.prefetch - self._unacked if self.prefetch else UNLIMITED
 
     def sent(self, consumer: int, count: int) -> None:
-        """Count messages that were sent to the client."""
         self._held[consumer] = self._held.get(consumer, 0) + count
         self._unacked += count
         if self.credit <= 0:

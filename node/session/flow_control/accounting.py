@@ -14,7 +14,6 @@ EVENT_BYTES: Final = 256
 
 
 def charged_bytes(runs: "list[PublishedRun]") -> int:
-    """How many bytes a burst counts for."""
     size_bytes = RUN_BYTES * len(runs)
     for run in runs:
         size_bytes += len(run[PACKED])

@@ -62,7 +62,6 @@ class BackPressure:
         self.paused: dict[int, ClientConnection] = {}
 
     def charge(self, session: "ClientConnection", size_bytes: int) -> None:
-        """Count `size_bytes` that a client has submitted."""
         session.submitted_bytes += size_bytes
         session.pending_bytes += size_bytes
         self.pending_bytes += size_bytes
@@ -158,7 +157,6 @@ class BackPressure:
         return session.conn in self.paused and not session.pause_count
 
     def stop(self, session: "ClientConnection") -> None:
-        """Stop reading the socket of a client."""
         if session.conn not in self.paused and not session.ended:
             self.paused[session.conn] = session
             session.core.reading_paused = True

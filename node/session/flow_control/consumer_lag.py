@@ -1,5 +1,4 @@
-"""Back-pressure from fast consumers on the publishers of a lagging queue: one with a backlog although consumers
-work.
+"""Back-pressure from fast consumers on the publishers of a lagging queue: one whose backlog they cannot clear.
 
 A node takes a burst of 500 messages as fast as it answers a few acks. So a publisher at full speed would take the
 time that the consumers need, and the queue would grow for ever. To prevent that, a lagging queue gets a target
@@ -36,8 +35,7 @@ TARGET_DELAY_MS_MIN: Final = 20
 TARGET_DELAY_MS_MAX: Final = 200
 """The target delay: how long messages should wait in a lagging queue. The target depth falls until they do."""
 TARGET_DELAY_STEP_MS: Final = 5
-"""The target delay rises by this much when a consumer runs dry while publishers wait. It falls by 1 ms with each
-tick.
+"""The target delay rises by this when a consumer runs dry while publishers wait. It falls by 1 ms a tick.
 """
 FALL_RATIO: Final = 4
 """The target depth falls by one for so many settled messages. So publishers keep 3/4 of the consumers' rate."""
@@ -184,7 +182,6 @@ class Lag:
         return now_ms + wait_ms if wait_ms else 0
 
     def hold(self, due_ms: int, count: int, resume: Callable[[], None]) -> None:
-        """Let a publisher of `count` messages wait; see `Hold`."""
         self._hold_count += 1
         heappush(self._holds, Hold(due_ms, self._hold_count, count, resume))
 
@@ -284,7 +281,6 @@ class LagControl:
         return lag.wait_ms > DEFER_MS
 
     def release_all(self) -> None:
-        """Resume all publishers."""
         for lag in self._by_uid.values():
             lag.release(NEVER_MS)
 

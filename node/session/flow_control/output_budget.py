@@ -59,7 +59,6 @@ class OutputBudget:
         self.built_bytes = 0
 
     def set(self, session: "ClientConnection", size_bytes: int, now_ms: int) -> None:
-        """Record that a client has `size_bytes` of unread output now."""
         is_less = size_bytes < session.unread_bytes
         if is_less or not session.unread_bytes:
             session.read_ms = now_ms

@@ -47,12 +47,7 @@ class Bundler:
     ) -> None:
         """Add the next messages of the burst to the bundle of their plan.
 
-        Args:
-            plan: leads to a queue at least.
-            count: messages.
-            packed: their records.
-            size_bytes: what they count for in flow control.
-            dedup_ids: of each message, or empty.
+        The plan leads to at least one queue. The arguments are the fields of a `Part`.
         """
         if not self._bundles and self._try_bypass(plan, count, packed):
             self._confirm_unstored(count, size_bytes)

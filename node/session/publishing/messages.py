@@ -45,7 +45,6 @@ class Messages:
         self.was_inspected = False
 
     def skip(self) -> None:
-        """Go to the next message."""
         self._offset = codec.skip(self._packed, self._offset, 1)
         self.left -= 1
 

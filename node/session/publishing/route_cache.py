@@ -176,7 +176,6 @@ class PlanCache:
         self._by_key[key] = CacheEntry(exchange, plan)
 
     def to(self, records: "Sequence[QueueRecord]") -> RoutePlan:
-        """The plan that leads to these queues."""
         by_group: dict[int, list[int]] = {}
         for record in records:
             by_group.setdefault(record.group, []).append(record.uid)
