@@ -256,8 +256,7 @@ class Faults:
         if sim.process is not None:
             self.world.note(f"n{node}", "save all")
             for group in self.run.cluster.cores[node].host.groups.values():
-                group._bytes_since = 1 << 40
-                group.touch()
+                group.compactor.request()
             self.world.wake(sim)
 
     def client_drops(self, _: int) -> None:
