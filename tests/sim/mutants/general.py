@@ -29,7 +29,7 @@ from cluster.types import Configuration, EntryKind, SnapshotMeta
 from node.broker.errors import UnknownCommand
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.queues import engine
-from node.broker.queues.commands import framing
+from node.broker.queues.commands import framing, publishing
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state import consumer
 from node.broker.queues.state.queue import Queue
@@ -342,7 +342,8 @@ def unknown_commands_are_passed_over(patch: Patch) -> None:
         except UnknownCommand:
             return []
 
-    patch.setattr(framing, "frames", frames)
+    for module in (framing, publishing):
+        patch.setattr(module, "frames", frames)
 
 
 def returned_messages_go_to_the_end(patch: Patch) -> None:

@@ -7,6 +7,7 @@ import pytest
 
 from node.broker.effects import GetResult
 from node.broker.queues import commands
+from node.broker.queues.commands import consuming
 from node.broker.queues.state.queue import Queue
 from node.session.delivery.ack_batcher import AckBatcher
 from node.session.delivery.getter import Getter
@@ -17,7 +18,8 @@ Patch = pytest.MonkeyPatch
 
 def what_was_never_sent_is_settled(patch: Patch) -> None:
     """A node takes what lies ahead for done when it is asked for it."""
-    patch.setattr(commands, "unsent", commands.settle)
+    for module in (commands, consuming):  # `rewind` calls it too
+        patch.setattr(module, "unsent", commands.settle)
 
 
 def returned_read_ahead_is_still_delivered(patch: Patch) -> None:
