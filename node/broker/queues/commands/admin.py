@@ -91,8 +91,6 @@ def create_queue(request_id: int, uid: int, config: bytes) -> Parts:
     """Create a queue, unless the uid exists already. The reply is None.
 
     Args:
-        request_id: names the reply.
-        uid: of the queue.
         config: `QueueConfig.encode()`.
     """
     return frame(CommandKind.CREATE_QUEUE, U64_PAIR.pack(request_id, uid) + config)
@@ -110,8 +108,6 @@ def change_queue(request_id: int, uid: int, revision: int, arguments: bytes) -> 
     """Replace the arguments of a queue. The reply is None or a `Rejection`.
 
     Args:
-        request_id: names the reply.
-        uid: of the queue.
         revision: of the arguments. The command changes nothing if the queue has this revision or a newer one.
         arguments: all arguments that are then in force, as an encoded field table.
     """
@@ -130,7 +126,6 @@ def backfill(uid: int, revision: int, last: int, entry_traits: Sequence[EntryTra
     """Apply the present settings of a queue to messages that are older than the settings; see `reconfigure`.
 
     Args:
-        uid: of the queue.
         revision: of the settings for which the leader has read the entries.
         last: log index. With this command, all messages up to this entry are backfilled.
         entry_traits: what the leader has read in the entries.
@@ -205,9 +200,6 @@ def message_op(
     Messages that a consumer has, or that have left the queue, are skipped.
 
     Args:
-        request_id: names the reply.
-        uid: of the queue.
-        action: what happens to them.
         value: the uid of the queue that they go to, or the time at which delayed messages are ready; else 0.
         selection: the messages. Only DELETE and DELAY find delayed ones.
     """

@@ -44,10 +44,8 @@ def attach(
     """Start a consumer. The reply is None or a `Rejection`.
 
     Args:
-        request_id: names the reply.
         session: when it ends, the consumer ends too.
         consumer: a new id.
-        uid: of the queue.
         prefetch: most messages that the client may hold, 0: no limit. Not used with `no_ack`.
         no_ack: the window is always `NO_ACK_WINDOW` messages. The session settles messages when it has written them.
         exclusive: the queue may have no other consumer, now or later.
@@ -164,11 +162,9 @@ def get_one(request_id: int, session: int, consumer: int, uid: int) -> Parts:
     """Take one message (basic.get). The reply is None (the queue is empty), a `GetResult` or a `Rejection`.
 
     Args:
-        request_id: names the reply.
         session: when it ends, the message is ready again.
         consumer: an id that holds the message until it is settled. It must not be the id of an attached consumer. When
             it holds nothing any more, the machine removes it, and its delivery ids start from 1 again.
-        uid: of the queue.
     """
     return frame(CommandKind.GET, GET.pack(request_id, session, consumer, uid))
 

@@ -43,7 +43,6 @@ def admit(  # noqa: PLR0917 - called per run and queue: no object, no keywords
         run: has plain traits, and is not in the queue yet.
         options: None for plain messages.
         sizes: bytes of the body of each message of the command. Empty if no queue counts them.
-        now: time of the entry.
         follow_up: serves the consumers. It is called when that can free capacity.
 
     Returns:

@@ -29,7 +29,6 @@ def apply_action(
 
     Args:
         value: the argument of the action; see `commands.message_op`.
-        now: time of the entry.
     """
     items = _take_delayed(queue, selection) if action in (MessageAction.DELETE, MessageAction.DELAY) else []
     items += [(now, run) for run in _take_ready(queue, _by_command(selection))]

@@ -53,7 +53,6 @@ def encode(columns: Sequence[Sequence[int]]) -> bytes:
 
 
 def length(block: bytes) -> int:
-    """Return the number of records."""
     return int.from_bytes(block[:4])
 
 
@@ -72,7 +71,6 @@ def bounds(block: bytes, field: int) -> tuple[int, int]:
 
 
 def column(block: bytes, field: int) -> list[int]:
-    """Return the values of one column."""
     layout, count = _layout_of(block), length(block)
     (low,) = _VALUE.unpack_from(block, layout.lows_at + field * _VALUE.size)
     if field not in layout.stored:
@@ -83,7 +81,6 @@ def column(block: bytes, field: int) -> list[int]:
 
 
 def record(block: bytes, position: int) -> list[int]:
-    """Return the values of one record."""
     lows, lows_at, start, stored = _layout_of(block)
     values, count = list(lows.unpack_from(block, lows_at)), length(block)
     for field, (width, before) in stored.items():

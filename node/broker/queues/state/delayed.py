@@ -41,7 +41,6 @@ class Remainder(NamedTuple):
         return columns.select(self.block, [(self.taken, columns.length(self.block))])
 
     def items(self) -> list[Item]:
-        """Return all of them, in order."""
         block = self.as_block()
         return list(zip(columns.column(block, DUE), packed.unpack(block), strict=True))
 

@@ -210,7 +210,6 @@ class Lane:
         return [*self.ready, *(self.tail if self.packed else ()), *self.returned]
 
     def blocks(self) -> list[bytes]:
-        """Return all blocks, in their order."""
         return [block for _, block in self.packed]
 
     def runs(self) -> Iterator[Run]:

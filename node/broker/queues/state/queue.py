@@ -212,8 +212,6 @@ class Queue:
         """Make runs ready again that were assigned but never sent. They go back to their old places at once.
 
         Args:
-            runs: the runs that the consumer has released.
-            now: time of the entry.
             is_marked: the runs count as redelivered although they were never sent.
         """
         runs = returned_runs(runs, failed=False) if is_marked else sorted(runs)
@@ -280,7 +278,6 @@ class Queue:
         with a time to live of 0 gets delivered.
 
         Args:
-            now: time of the entry.
             is_served: all consumers were served. So messages that expire at `now` are discarded too.
         """
         for lane in self.in_order:
