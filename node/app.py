@@ -53,7 +53,7 @@ from node.system.memory import tune_gc, usable_bytes
 logger = logging.getLogger(__name__)
 
 LEADERSHIP_TRANSFER_S = 3.0
-"""A node that stops waits at most this long until others lead its groups and its clients have said goodbye."""
+"""At shutdown, the longest wait for leadership transfers and for the close-ok of the clients."""
 
 
 def run(config: Config) -> int:
@@ -61,7 +61,7 @@ def run(config: Config) -> int:
 
     Raises:
         StartupError: the node cannot start.
-        ConfigError: it is the wrong program for these data, so that another start would not help.
+        ConfigError: this release cannot run on these data, so a restart would not help.
     """
     resources = claim_resources(config)
     publish_addresses(config)
@@ -86,7 +86,7 @@ def _spawn(work: Coroutine[None, None, None]) -> asyncio.Task[None]:
 
 
 def _open_ports(config: Config) -> list[OpenPort]:
-    """Where the node listens, as the API tells it."""
+    """The listeners, as the HTTP API reports them."""
     addresses = {
         "amqp": config.amqp,
         "clustering": config.cluster,
@@ -98,8 +98,6 @@ def _open_ports(config: Config) -> list[OpenPort]:
 
 
 class Node:
-    """One running node."""
-
     def __init__(self, config: Config, resources: Resources) -> None:
         self._config = config
         self._resources = resources
@@ -110,11 +108,10 @@ class Node:
         self._tasks: list[asyncio.Task[None]] = []  # cancelled at shutdown
 
     async def main(self) -> int:
-        """Start, serve, stop."""
         if not codec.COMPILED:
             logger.warning("the compiled codec is missing: the slower reference codec is used")
         for number in (signal.SIGTERM, signal.SIGINT):
-            asyncio.get_running_loop().add_signal_handler(number, self._end, number)
+            asyncio.get_running_loop().add_signal_handler(number, self._on_signal, number)
         resources = self._resources
         self._bootstrap = Bootstrap(self._config, resources.directory, resources.tls, self._clock.now_ms())
         if not await self._bootstrap.join(resources.http, resources.https, self._stop):
@@ -123,7 +120,7 @@ class Node:
         try:
             await self._serve()
             if self._failure is None:
-                await self._hand_over()
+                await self._drain()
         finally:
             await self._close()
         if isinstance(self._failure, DamagedStore | NewerVersion):
@@ -133,7 +130,7 @@ class Node:
         logger.info("node %s has stopped", self._config.name)
         return 0
 
-    def _end(self, number: signal.Signals) -> None:
+    def _on_signal(self, number: signal.Signals) -> None:
         logger.info("node %s stops: %s", self._config.name, number.name)
         self._stop.set()
 
@@ -144,20 +141,20 @@ class Node:
         environment = self._environment = bootstrap.environment
         store = self._store = bootstrap.store
         core = self._core = make_core(config, store, environment.boot, bootstrap.marks, self._clock.now_ms())
-        self._healing = bootstrap.attach(core.host)
+        self._recovery = bootstrap.attach(core.host)
         self._resources.tls.has_user = lambda name: core.metadata.accounts.user(name) is not None
-        self._logins = Authenticator(lambda: core.metadata, self._resources.tokens)
-        self._watch = ClusterMonitor(core.host.groups, core.names)
+        self._authenticator = Authenticator(lambda: core.metadata, self._resources.tokens)
+        self._monitor = ClusterMonitor(core.host.groups, core.names)
         self._driver = driver = Driver(
             core,
             self._clock,
             self._write,
             self._send,
-            self._carry_out,
-            on_failure=self._failed,
-            on_divergence=lambda found: logger.error("%s", self._status.format_divergence(found)),
-            resync=self._begin_anew,
-            on_sessions_expired=self._watch.sessions_ended,
+            self._execute_outputs,
+            on_failure=self._fail,
+            on_divergence=lambda divergence: logger.error("%s", self._status.format_divergence(divergence)),
+            resync=self._on_resync,
+            on_sessions_expired=self._monitor.sessions_ended,
         )
         self._listener = Listener(
             core.frontend,
@@ -167,10 +164,10 @@ class Node:
             config.proxy_protocol_from,
             new_session=amqp_sessions(config),
         )
-        self._writer = Writer(store, loop, driver.persisted, self._failed)
+        self._writer = Writer(store, loop, driver.persisted, self._fail)
         self._alarms = ResourceAlarms(config, core.host, environment, self._writer)
-        here = self._make_here()
-        events = LinkEvents(driver.peer_up, driver.peer_down, self._refused)
+        local_stats = self._build_local_stats()
+        events = LinkEvents(driver.peer_up, driver.peer_down, self._on_rejected_by_peer)
         addresses = {node: peer.address for node, peer in bootstrap.peers.items()}
         self._network = Network(
             bootstrap.identity(),
@@ -178,27 +175,27 @@ class Node:
             addresses,
             driver.receive,
             events,
-            answers=partial(answer_peer, here),
+            on_query=partial(answer_peer, local_stats),
         )
-        self._build_management(here)
+        self._build_management(local_stats)
         self._housekeeping = Housekeeping(
             core,
             self._resources,
             self._alarms,
-            self._healing,
+            self._recovery,
             self._listener,
-            self._watch,
+            self._monitor,
             self._status,
             driver.wake,
         )
 
-    def _build_management(self, here: LocalStats) -> None:
+    def _build_management(self, local_stats: LocalStats) -> None:
         """Wire what operators see and change: status, metrics and the HTTP API."""
         config, core, names = self._config, self._core, self._core.names
         self._status = CoreStatus(
             config,
             core,
-            self._logins.identify,
+            self._authenticator.identify,
             local_alarms=[
                 LocalAlarm("disk", lambda: self._alarms.disk),
                 LocalAlarm("memory", lambda: self._alarms.memory),
@@ -210,7 +207,9 @@ class Node:
             flushes_ms=self._writer.flushes_ms,
         )
         self._administration = Administration(core, self._driver.wake)
-        self._facts = ClusterStats(here, {node: names[node] for node in core.host.peers}, self._network.query)
+        self._cluster_stats = ClusterStats(
+            local_stats, {node: names[node] for node in core.host.peers}, self._network.query
+        )
         managed = ManagedNode(
             core,
             self._status,
@@ -218,14 +217,14 @@ class Node:
             names,
             self._listener.accept,
             _open_ports(config),
-            self._facts,
+            self._cluster_stats,
             self._resources.tls.expiries,
         )
-        self._admin = AdminServer(build(self._status, managed))
-        self._scraped = AdminServer(build_metrics(self._status, managed))
+        self._http_server = AdminServer(build(self._status, managed))
+        self._metrics_server = AdminServer(build_metrics(self._status, managed))
         self._default_user = DefaultUser(config, core, self._administration)
 
-    def _make_here(self) -> LocalStats:
+    def _build_local_stats(self) -> LocalStats:
         config, core = self._config, self._core
         process = ProcessStats(
             config.name,
@@ -246,18 +245,18 @@ class Node:
         )
 
     async def _serve(self) -> None:
-        """Open the doors, inner ones first, and wait until it is time to stop."""
+        """Start the cluster port, then HTTP, then AMQP, and wait for the stop signal."""
         config = self._config
         await self._network.start()
         self._alarms.start()
         self._driver.start()
         resources = self._resources
         if self._bootstrap.is_new:
-            # A signal does not end this, or the configured user would never be made. A failure does.
+            # A signal does not cancel this, or the default user would never be created. A failure does.
             self._creating_user = _spawn(self._default_user.create(resources.imported_users))
             await asyncio.wait([self._creating_user])
-        await self._admin.start(resources.http, resources.https, resources.tls.for_http)
-        await self._scraped.start(resources.metrics)
+        await self._http_server.start(resources.http, resources.https, resources.tls.for_http)
+        await self._metrics_server.start(resources.metrics)
         if resources.definitions is not None:
             self._tasks.append(
                 await begin_load(self._core, self._administration, resources.definitions, self._stop)
@@ -266,7 +265,7 @@ class Node:
         await self._listener.start(resources.amqps, resources.tls.for_amqp)
         self._status.serving = True
         self._housekeeping.start()
-        self._tasks.append(_spawn(record(self._core, self._facts)))
+        self._tasks.append(_spawn(record(self._core, self._cluster_stats)))
         self._tasks.append(_spawn(self._default_user.check(is_new=self._bootstrap.is_new)))
         tune_gc()
         logger.info(
@@ -280,7 +279,7 @@ class Node:
         await self._stop.wait()
 
     async def _close(self) -> None:
-        """Close the doors, outer ones first; what was handed to the writer is still written."""
+        """Stop the client ports first and the store last. Writes that were submitted still complete."""
         self._status.serving = False
         self._alarms.stop()
         self._housekeeping.stop()
@@ -290,15 +289,15 @@ class Node:
         self._resources.tls.close()
         self._driver.stop()
         await self._network.close()
-        await self._admin.close()
-        await self._scraped.close()
-        self._logins.close()
+        await self._http_server.close()
+        await self._metrics_server.close()
+        self._authenticator.close()
         if self._failure is None:
             self._writer.close()
-            self._healing.close()
+            self._recovery.close()
             self._environment.close()
 
-    # -- what the driver calls -------------------------------------------------------------------------
+    # -- callbacks of the parts -------------------------------------------------------------------------
 
     def _write(self, number: int, writes: Sequence[GroupWrite]) -> None:
         self._writer.submit(number, writes)
@@ -307,10 +306,10 @@ class Node:
         for peer, envelope in envelopes.items():
             self._network.send(peer, envelope)
 
-    def _carry_out(self, outputs: list[Output]) -> None:
+    def _execute_outputs(self, outputs: list[Output]) -> None:
         self._listener.carry_out(outputs)
 
-    def _failed(self, error: Exception) -> None:
+    def _fail(self, error: Exception) -> None:
         """Nothing more can be made durable, so nothing more may be promised: the process ends."""
         logger.error("%s; this node stops", error)
         self._failure = error
@@ -319,24 +318,24 @@ class Node:
         if self._creating_user is not None:
             self._creating_user.cancel()
 
-    def _refused(self, node: int, mark: int) -> None:
-        """A peer does not talk to this node: perhaps because it remembers more of this node's store than there is."""
+    def _on_rejected_by_peer(self, node: int, mark: int) -> None:
+        """A peer that has seen a higher mark of this store than it has now proves that the store is stale."""
         if mark > self._store.mark:
-            self._failed(stale_store_error(self._config.members[node - 1].name))
+            self._fail(stale_store_error(self._config.members[node - 1].name))
 
-    def _begin_anew(self, reason: str) -> None:
-        """The other nodes have agreed that this one gives up its store."""
-        self._failed(DamagedStore(reason))
+    def _on_resync(self, reason: str) -> None:
+        """The other nodes have agreed that this one discards its store."""
+        self._fail(DamagedStore(reason))
 
     def _check_login(self, request: CheckLogin) -> None:
         def result(conn: int, answer: Identity | str) -> None:
             self._core.frontend.login_result(conn, answer)
             self._driver.wake()
 
-        self._logins.answer(request, result)
+        self._authenticator.answer(request, result)
 
-    async def _hand_over(self) -> None:
-        """Tell the clients, until each has said goodbye, and give every leadership to a node that stays."""
+    async def _drain(self) -> None:
+        """Close the client connections gracefully, and transfer every leadership to another node."""
         self._listener.stop_accepting()
         self._core.frontend.close_all("broker forced connection closure with reason 'shutdown'")
         self._driver.wake()

@@ -1,4 +1,4 @@
-"""Errors that a client is told about: one exception class for each reply code of AMQP 0-9-1.
+"""Errors that are reported to a client: one exception class for each reply code of AMQP 0-9-1.
 
 A soft error closes the channel, and a hard error closes the connection. The class has the reply code and its name. The
 instance has the text for the client, and the method that failed.
@@ -17,7 +17,7 @@ def drop_traceback(error: BaseException) -> None:
     """Drop the traceback of an error. Call this when the error is caught and not raised again.
 
     The traceback holds the frames of Python's stack, and such a frame may hold the error. Only the garbage collector
-    would find this circle, and until then all that the client has sent would stay in memory.
+    would find this cycle, and until then all that the client has sent would stay in memory.
     """
     error.__traceback__ = error.__context__ = error.__cause__ = None
 
@@ -53,12 +53,11 @@ class AmqpError(Exception):
             AmqpError.by_reply_code[reply_code] = cls
 
     def drop_traceback(self) -> None:
-        """See the function `drop_traceback`."""
         drop_traceback(self)
 
     @property
     def reply_text(self) -> str:
-        """`NAME - text`. It is cut if it is too long for a shortstr, but never inside a character."""
+        """`NAME - text`. It is truncated if it is too long for a shortstr, but never inside a character."""
         text = f"{self.reply_name} - {self.text}" if self.text else self.reply_name
         encoded = text.encode("utf-8", "replace")
         if len(encoded) <= REPLY_TEXT_BYTES_MAX:
@@ -82,7 +81,7 @@ class ContentTooLarge(SoftError, reply_code=311, reply_name="CONTENT_TOO_LARGE")
 
 
 class NoRoute(SoftError, reply_code=312, reply_name="NO_ROUTE"):
-    """A mandatory message reached no queue. Only basic.return tells this."""
+    """A mandatory message reached no queue. Only basic.return carries this code."""
 
 
 class NoConsumers(SoftError, reply_code=313, reply_name="NO_CONSUMERS"):
@@ -102,7 +101,7 @@ class ResourceLocked(SoftError, reply_code=405, reply_name="RESOURCE_LOCKED"):
 
 
 class PreconditionFailed(SoftError, reply_code=406, reply_name="PRECONDITION_FAILED"):
-    """The request does not fit what exists already, or the state of the channel."""
+    """The request conflicts with an existing entity, or with the state of the channel."""
 
 
 class ConnectionForced(HardError, reply_code=320, reply_name="CONNECTION_FORCED"):
@@ -142,11 +141,11 @@ class NotAllowed(HardError, reply_code=530, reply_name="NOT_ALLOWED"):
 
 
 class AmqpNotImplemented(HardError, reply_code=540, reply_name="NOT_IMPLEMENTED"):
-    """Warren does not have this function."""
+    """Warren does not have this feature."""
 
 
 class InternalError(HardError, reply_code=541, reply_name="INTERNAL_ERROR"):
     """A fault of the node itself."""
 
     def drop_traceback(self) -> None:
-        """Keep them: they go to the log, where they lead to the cause."""
+        """Keep the traceback, for the log."""

@@ -11,7 +11,7 @@ FRAME_MAX_BYTES_MIN: Final = 4096
 FRAME_MAX_BYTES_DEFAULT: Final = 131_072
 """What connection.tune offers: a usual message is one frame, and channels still take turns."""
 INITIAL_FRAME_MAX_BYTES: Final = 8192
-"""Frames before tune-ok: start-ok is the largest, and whoever sends it is not known yet."""
+"""Frames before tune-ok: start-ok is the largest, and its sender is not authenticated yet."""
 CHANNEL_MAX_MIN: Final = 1
 CHANNEL_MAX_DEFAULT: Final = 2047
 HEARTBEAT_S_DEFAULT: Final = 60
@@ -32,7 +32,7 @@ COPY_KEYS_MAX: Final = 4096
 DESCRIPTION_SIZE_MAX: Final = 65_536
 """Characters in the description of a vhost. Every list of vhosts shows it twice."""
 TAGS_MAX: Final = 256
-"""Of a user or a vhost. Each request looks through those of its caller."""
+"""Of a user or a vhost. Each request scans those of its caller."""
 TAG_SIZE_MAX: Final = 255
 PASSWORD_BYTES_MAX: Final = 4096
 """A login must fit into the first frame of AMQP, and into a header of HTTP."""
@@ -43,24 +43,24 @@ PARAMETER_DEPTH_MAX: Final = 64
 RUN_BYTES_MAX_DEFAULT: Final = 256 * 1024
 """Packed messages of one Publish: one log entry's worth, so that a run is not cut again on its way."""
 ASSEMBLY_MESSAGES_MAX: Final = 16
-"""Unfinished contents of a connection take at most that many messages of the greatest size: 506 above it."""
+"""Partly received messages of a connection take at most that many messages of the greatest size: 506 above it."""
 UNREAD_BYTES_MAX: Final = 1024 * 1024
-"""Bytes kept while a login or virtual host is checked; who sends more did not wait for the answer: 504."""
+"""Bytes kept while a login or virtual host is checked; a client that sends more did not wait for the answer: 504."""
 MEMORY_SHARES: Final = 10
 """A tenth of the node's memory is for messages that clients have begun to send. One that is complete takes two to four
-times its length on its way, and what is not bounded by the node's memory needs room, too."""
+times its length on its way, and what is not bounded by the node's memory needs space, too."""
 SUBMITTED_BYTES_MAX: Final = 256 * 1024 * 1024
 """Published by all clients and not applied yet. More would not make the node faster, but confirms later."""
 
 HANDSHAKE_TIMEOUT_MS: Final = 10_000
 """From the connect to connection.open-ok, so that silent sockets do not pile up."""
 LEAVING_TIMEOUT_MS: Final = 10_000
-"""What a client asked for before it closed is answered first, but not for ever: as long as a request may wait."""
+"""A closing client's pending requests are answered first, for as long as a request may wait."""
 CLOSE_TIMEOUT_MS: Final = 30_000
 """How long to wait for connection.close-ok before the socket is closed anyway."""
 SILENT_CLOSE_MS: Final = 3_000
 """After a refused login or a broken frame: slows down guessing, and lets the reply text reach the client."""
 HEARTBEATS_MISSED_MAX: Final = 2
-"""Intervals of silence after which the client is taken for dead (AMQP 4.2.7)."""
+"""Intervals of silence after which the client counts as dead (AMQP 4.2.7)."""
 NEVER_MS: Final = 1 << 62
 """A deadline that does not come."""

@@ -7,7 +7,7 @@ _ENGINE_MINORS = range(80, 86)
 """Releases 1.80 to 1.85 of grpcio. They leave the sockets to threads of an "event engine", unless a setting forbids it.
 Older releases have no such threads. Newer ones may not know the setting, and would then complain on stderr."""
 
-# grpc reads these variables once, when it is imported. So they are set before that, and what an operator has set stays.
+# grpc reads these variables once, when it is imported. So they are set before that, and an operator's values win.
 # grpc logs only errors, because the links log the rest themselves (link.py).
 os.environ.setdefault("GRPC_VERBOSITY", "ERROR")
 # Without the engine, the thread that waits for completions reads the sockets itself. So a message passes through one

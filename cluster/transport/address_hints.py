@@ -1,6 +1,6 @@
-"""The header in which a node tells a caller from which IP addresses the other nodes have called it.
+"""Address hints: a header that gives a caller the IP addresses from which the other nodes have connected.
 
-After all pods have started again, DNS may know only one of them. The two others both reach that one, and the later of
+After all pods have restarted, DNS may know only one of them. The two others both reach that one, and the later of
 them learns there where the earlier is (dialer.py). A release that does not know the header ignores it.
 """
 

@@ -1,18 +1,14 @@
-"""The certificate that a node shows to other nodes."""
+"""The certificate that a node presents to other nodes."""
 
 
 class PeerCertificate:
-    """Can change while the node runs: connections that begin afterwards get the new one.
+    """Certificate, private key and CA, all in PEM. After `replace`, new connections use the new ones.
 
-    Args:
-        certificate: in PEM. It names the host at which the other nodes reach this one.
-        key: its private key, in PEM.
-        authority: of the certificates of all nodes, in PEM.
+    The certificate must name the host at which the other nodes reach this one.
     """
 
-    def __init__(self, certificate: bytes, key: bytes, authority: bytes) -> None:
-        self.replace(certificate, key, authority)
+    def __init__(self, certificate: bytes, key: bytes, ca: bytes) -> None:
+        self.replace(certificate, key, ca)
 
-    def replace(self, certificate: bytes, key: bytes, authority: bytes) -> None:
-        """Show these from now on."""
-        self.content = certificate, key, authority
+    def replace(self, certificate: bytes, key: bytes, ca: bytes) -> None:
+        self.content = certificate, key, ca

@@ -1,7 +1,6 @@
-"""Opens the connections between nodes and the port for them: with TLS, where the nodes have certificates.
+"""Opens the gRPC channels and the port between nodes, with mutual TLS if the nodes have certificates.
 
-Both ends of a TLS connection show a certificate. The secret of the cluster is asked for all the same
-(authentication.py): the authority may also sign certificates for others.
+The cluster secret is required all the same (authentication.py): the CA may also sign certificates for others.
 """
 
 import re
@@ -13,7 +12,7 @@ from cluster.transport.hello import CHANNEL_OPTIONS, CONTROL, CONTROL_OPTIONS, P
 from cluster.wire import peer_pb2 as pb
 
 _FAILURE = re.compile(r"(?:OPENSSL_internal:|UNAUTHENTICATED: |(?=Peer name ))(.+?)(?:: OK)?$")
-"""Where gRPC's account of a connection tells what was wrong with TLS."""
+"""Finds the TLS error in the details of a failed call."""
 
 
 def target_of(host: str, port: int) -> str:
@@ -33,8 +32,8 @@ def open_channel(
     options: list[tuple[str, int | str]] = [*(CONTROL_OPTIONS if lane == CONTROL else CHANNEL_OPTIONS)]
     if identity.certificate is None:
         return grpc.aio.insecure_channel(target, options=options)
-    certificate, key, authority = identity.certificate.content
-    credentials = grpc.ssl_channel_credentials(authority, key, certificate)
+    certificate, key, ca = identity.certificate.content
+    credentials = grpc.ssl_channel_credentials(ca, key, certificate)
     if name != address:
         options.append(("grpc.ssl_target_name_override", name))
     return grpc.aio.secure_channel(target, credentials, options=options)
@@ -58,19 +57,19 @@ def open_port(identity: PeerIdentity, server: grpc.aio.Server, host: str, port: 
 
 
 def tls_failure(details: str) -> str:
-    """What gRPC says of a failed call, if TLS is to blame; "" if not. It continues the name of the peer."""
-    found = _FAILURE.search(details)
-    if found is None:
+    """Why a call failed, as the predicate of a sentence about the peer; "" if TLS is not the cause."""
+    match = _FAILURE.search(details)
+    if match is None:
         return ""
-    if "WRONG_VERSION_NUMBER" in found[1]:
+    if "WRONG_VERSION_NUMBER" in match[1]:
         return "speaks without TLS: set cluster_certificate_file on every node"
-    return f"fails at TLS, see cluster_certificate_file on both nodes: {found[1]}"
+    return f"fails at TLS, see cluster_certificate_file on both nodes: {match[1]}"
 
 
-def _credentials(shown: PeerCertificate) -> grpc.ServerCredentials:
+def _credentials(current: PeerCertificate) -> grpc.ServerCredentials:
     def newest() -> grpc.ServerCertificateConfiguration:
         """Called by gRPC for each connection, in a thread of its own."""
-        certificate, key, authority = shown.content
-        return grpc.ssl_server_certificate_configuration([(key, certificate)], authority)
+        certificate, key, ca = current.content
+        return grpc.ssl_server_certificate_configuration([(key, certificate)], ca)
 
     return grpc.dynamic_ssl_server_credentials(newest(), newest, require_client_authentication=True)

@@ -1,7 +1,6 @@
-"""Makes protobuf messages of envelopes, and envelopes of protobuf messages. It checks only their shape, and does no IO.
+"""Converts between envelopes and protobuf frames. It checks only their shape, and does no IO.
 
-The messages of an envelope do not carry sender, boot, source and target. These follow from the stream on which the
-envelope comes.
+Sender, boot, source and target are not encoded: they follow from the stream.
 """
 
 from collections.abc import Callable, Iterable
@@ -28,32 +27,31 @@ from cluster.transport.frames import join, split
 from cluster.types import Configuration, Entry, SnapshotMeta
 from cluster.wire import peer_pb2 as pb
 
-Take = Callable[[], bytes]
+NextPayload = Callable[[], bytes]
 """The data of the next entry or batch; IndexError if there is none."""
 
 
 def to_bytes(envelope: Envelope) -> bytes:
-    """The frame that carries an envelope."""
     frame = pb.Frame()
     data: list[bytes] = []
     out = frame.envelope
     out.to_boot, out.mark, out.clock_ms = envelope.to_boot, envelope.mark, envelope.clock_ms
     for group, message in envelope.messages:
-        made = out.messages.add(group=group, term=message.term)
+        proto = out.messages.add(group=group, term=message.term)
         if isinstance(message, rpc.AppendEntries):
-            _write_append_entries(made.append_entries, message, data)
+            _write_append_entries(proto.append_entries, message, data)
         else:
-            _WRITERS[message.KIND](made, message)
+            _WRITERS[message.KIND](proto, message)
     for batch in envelope.batches:
         out.batches.add(group=batch.group, pending_from=batch.pending_from)
         data.append(batch.data)
     for expect in envelope.expects:
         _write_expect(out.expects, expect)
-    for said in envelope.rare:
-        if isinstance(said, HealthReport):
-            _write_report(out.reports, said)
+    for item in envelope.rare:
+        if isinstance(item, HealthReport):
+            _write_report(out.reports, item)
         else:
-            _write_rare(out.rare.add(), said, data)
+            _write_rare(out.rare.add(), item, data)
     return join(frame, data)
 
 
@@ -62,36 +60,36 @@ def from_bytes(raw: bytes, *, sender: int, boot: int, receiver: int) -> Envelope
     frame, data = split(raw)
     if not frame.HasField("envelope"):
         raise ValueError("a frame without an envelope")
-    made = frame.envelope
+    proto = frame.envelope
     data.reverse()
-    take = data.pop
+    next_payload = data.pop
     try:
-        # Most lists are empty, and to ask for that costs a third of a loop over nothing.
+        # Most lists are empty, and testing for that costs a third of an empty loop.
         envelope = Envelope(
             sender,
             boot,
-            made.to_boot,
-            [(m.group, _read_message(m, sender, receiver, take)) for m in made.messages],
-            [Batch(m.group, take(), m.pending_from) for m in made.batches] if made.batches else [],
-            [_read_expect(m) for m in made.expects] if made.expects else [],
-            [_read_rare(m, take) for m in made.rare] if made.rare else [],
-            made.mark,
-            made.clock_ms,
+            proto.to_boot,
+            [(m.group, _read_message(m, sender, receiver, next_payload)) for m in proto.messages],
+            [Batch(m.group, next_payload(), m.pending_from) for m in proto.batches] if proto.batches else [],
+            [_read_expect(m) for m in proto.expects] if proto.expects else [],
+            [_read_rare(m, next_payload) for m in proto.rare] if proto.rare else [],
+            proto.mark,
+            proto.clock_ms,
         )
     except IndexError as error:
         raise ValueError("a frame with less data than it names") from error
     if data:
         raise ValueError("a frame with more data than it names")
-    if made.reports:
-        envelope.rare += map(_read_report, made.reports)
+    if proto.reports:
+        envelope.rare += map(_read_report, proto.reports)
     return envelope
 
 
 def _write_expect(out: Any, expect: Expect) -> None:
     group, term, epoch, seq, replies, origin = expect
-    made = out.add(group=group, term=term, epoch=epoch, seq=seq, origin=origin)
+    proto = out.add(group=group, term=term, epoch=epoch, seq=seq, origin=origin)
     for replied, content in replies:
-        made.replies.add(seq=replied, content=content)
+        proto.replies.add(seq=replied, content=content)
 
 
 def _read_expect(m: pb.Expect) -> Expect:
@@ -100,64 +98,68 @@ def _read_expect(m: pb.Expect) -> Expect:
 
 
 def _write_report(out: Any, report: HealthReport) -> None:
-    made = out.add(echo_ms=report.echo_ms, contacts=report.contacts, health=report.health)
+    proto = out.add(echo_ms=report.echo_ms, contacts=report.contacts, health=report.health)
     for node, health in report.shortages:
-        made.shortages.add(node=node, health=health)
+        proto.shortages.add(node=node, health=health)
 
 
-def _read_report(m: pb.Report) -> HealthReport:
+def _read_report(m: pb.HealthReport) -> HealthReport:
     shortages = tuple([(each.node, _health(each.health)) for each in m.shortages])
     return HealthReport(m.echo_ms, tuple(m.contacts), _health(m.health), shortages)
 
 
 def _health(bits: int) -> Health:
-    """Bits of a newer release are passed over."""
+    """Bits of a newer release are ignored."""
     return Health(bits & sum(Health))
 
 
 # -- rare messages: most have the field names of their values; those with entries or a position do not -------------
 
 
-def _write_rare(out: pb.Rare, said: Rare, data: list[bytes]) -> None:
-    if isinstance(said, SnapshotOffer):
-        out.offer.group, out.offer.term, out.offer.transfer = said.group, said.term, said.transfer
-        _write_meta(out.offer.meta, said.meta)
-    elif isinstance(said, SnapshotPart):
-        _write_part(out.part, said, data)
-    elif isinstance(said, RepairReply):
-        out.found.group, out.found.index, out.found.is_applied = said.group, said.index, said.is_applied
-        _write_entries(out.found.entries, said.entries, data)
+def _write_rare(out: pb.Rare, item: Rare, data: list[bytes]) -> None:
+    if isinstance(item, SnapshotOffer):
+        out.offer.group, out.offer.term, out.offer.transfer = item.group, item.term, item.transfer
+        _write_meta(out.offer.meta, item.meta)
+    elif isinstance(item, SnapshotPart):
+        _write_part(out.part, item, data)
+    elif isinstance(item, RepairReply):
+        out.repair_reply.group, out.repair_reply.index, out.repair_reply.is_applied = (
+            item.group,
+            item.index,
+            item.is_applied,
+        )
+        _write_entries(out.repair_reply.entries, item.entries, data)
     else:
-        made = getattr(out, _PLAIN[said.__class__])
-        made.SetInParent()  # all of its values may be 0
-        for name, value in said._asdict().items():
-            setattr(made, name, value)
+        proto = getattr(out, _PLAIN[item.__class__])
+        proto.SetInParent()  # all of its values may be 0
+        for name, value in item._asdict().items():
+            setattr(proto, name, value)
 
 
 _PLAIN: dict[type, str] = {
     SnapshotAccept: "accept",
     SnapshotPartReply: "part_reply",
-    ChecksumReport: "sum",
-    RepairRequest: "wanted",
-    ResyncVote: "anew",
+    ChecksumReport: "checksum_report",
+    RepairRequest: "repair_request",
+    ResyncVote: "resync_vote",
 }
-_PLAIN_BY_FIELD: dict[str, Any] = {name: made for made, name in _PLAIN.items()}
+_PLAIN_BY_FIELD: dict[str, Any] = {name: kind for kind, name in _PLAIN.items()}
 
 
-def _read_rare(made: pb.Rare, take: Take) -> Rare:
-    kind = made.WhichOneof("content")
+def _read_rare(proto: pb.Rare, next_payload: NextPayload) -> Rare:
+    kind = proto.WhichOneof("content")
     if kind is None:
         raise ValueError("something of a kind that this version does not know")
-    m = getattr(made, kind)
+    m = getattr(proto, kind)
     if kind == "offer":
         return SnapshotOffer(m.group, m.term, _read_meta(m.meta), m.transfer)
     if kind == "part":
-        return _read_part(m, take)
-    if kind == "found":
-        return RepairReply(m.group, m.index, _read_entries(m.entries, take), m.is_applied)
+        return _read_part(m, next_payload)
+    if kind == "repair_reply":
+        return RepairReply(m.group, m.index, _read_entries(m.entries, next_payload), m.is_applied)
     plain = _PLAIN_BY_FIELD[kind]
-    said: Rare = plain._make(getattr(m, name) for name in plain._fields)
-    return said
+    item: Rare = plain._make(getattr(m, name) for name in plain._fields)
+    return item
 
 
 def _write_part(out: pb.SnapshotPart, part: SnapshotPart, data: list[bytes]) -> None:
@@ -168,20 +170,20 @@ def _write_part(out: pb.SnapshotPart, part: SnapshotPart, data: list[bytes]) -> 
         out.rows.add(key=key, value=value)
 
 
-def _read_part(m: pb.SnapshotPart, take: Take) -> SnapshotPart:
+def _read_part(m: pb.SnapshotPart, next_payload: NextPayload) -> SnapshotPart:
     rows = tuple((row.key, row.value) for row in m.rows)
-    entries = _read_entries(m.entries, take)
+    entries = _read_entries(m.entries, next_payload)
     return SnapshotPart(m.group, m.term, m.index, m.number, entries, rows, m.last, m.transfer)
 
 
 def _write_entries(out: Any, entries: Iterable[Entry], data: list[bytes]) -> None:
-    for index, term, kind, ts, held in entries:
+    for index, term, kind, ts, payload in entries:
         out.add(index=index, term=term, kind=kind, ts=ts)
-        data.append(held)
+        data.append(payload)
 
 
-def _read_entries(entries: Iterable[pb.Entry], take: Take) -> tuple[Entry, ...]:
-    return tuple([Entry(made.index, made.term, made.kind, made.ts, take()) for made in entries])
+def _read_entries(entries: Iterable[pb.Entry], next_payload: NextPayload) -> tuple[Entry, ...]:
+    return tuple([Entry(proto.index, proto.term, proto.kind, proto.ts, next_payload()) for proto in entries])
 
 
 def _write_meta(target: pb.SnapshotMeta, meta: SnapshotMeta) -> None:
@@ -195,12 +197,12 @@ def _write_meta(target: pb.SnapshotMeta, meta: SnapshotMeta) -> None:
     target.configuration.auto_leave = configuration.auto_leave
 
 
-def _read_meta(made: pb.SnapshotMeta) -> SnapshotMeta:
-    c = made.configuration
+def _read_meta(proto: pb.SnapshotMeta) -> SnapshotMeta:
+    c = proto.configuration
     configuration = Configuration(
         tuple(c.voters), tuple(c.learners), tuple(c.outgoing), tuple(c.learners_next), c.auto_leave
     )
-    return SnapshotMeta(made.index, made.term, made.ts, configuration, made.machine_version)
+    return SnapshotMeta(proto.index, proto.term, proto.ts, configuration, proto.machine_version)
 
 
 # -- Raft messages: one writer and one reader for each kind; appends are apart, because only they have data ---
@@ -272,17 +274,17 @@ _WRITERS: dict[rpc.RpcKind, Callable[[pb.Rpc, Any], None]] = {
 }
 
 
-def _read_message(made: pb.Rpc, source: int, target: int, take: Take) -> rpc.RaftMessage:
-    kind = made.WhichOneof("content")
+def _read_message(proto: pb.Rpc, source: int, target: int, next_payload: NextPayload) -> rpc.RaftMessage:
+    kind = proto.WhichOneof("content")
     if kind is None:
         raise ValueError("a message of a kind that this version does not know")
     if kind == "append_entries":
-        m = made.append_entries
-        entries = _read_entries(m.entries, take) if m.entries else ()
+        m = proto.append_entries
+        entries = _read_entries(m.entries, next_payload) if m.entries else ()
         return rpc.AppendEntries(
-            source, target, made.term, m.prev_log_index, m.prev_log_term, m.leader_commit, entries, m.quiet
+            source, target, proto.term, m.prev_log_index, m.prev_log_term, m.leader_commit, entries, m.quiet
         )
-    return _READERS[kind](getattr(made, kind), source, target, made.term)
+    return _READERS[kind](getattr(proto, kind), source, target, proto.term)
 
 
 _READERS: dict[str, Callable[[Any, int, int, int], rpc.RaftMessage]] = {

@@ -1,12 +1,12 @@
-"""Finds the IP address at which a peer answers, for a link and for the first meeting.
+"""Finds the IP address at which a peer answers, for a link and for discovery.
 
 The name in `peers` may have several addresses, of which some are silent. It may also be unknown for half a minute, or
-lead to an old address, as in Kubernetes after a pod has started again. So all addresses are probed at once, and there
+lead to an old address, as in Kubernetes after a pod has restarted. So all addresses are probed at once, and there
 are fallbacks beside those of the name (ADR 48):
 
 - the address at which the peer answered last,
 - the address from which it has called this node,
-- the address from which it has called another node, which that node tells in its answer to a call.
+- the address from which it has called another node, which that node sends as an address hint.
 
 A wrong fallback does no harm, because whoever answers must prove that it is the peer (authentication.py). But an
 address from which the peer has only called cannot show that it is dead or wrongly configured: several nodes may call
@@ -32,7 +32,7 @@ _logger = logging.getLogger(__name__)
 HEAD_START_MS = 250
 """The fallbacks are tried after this time, or as soon as the addresses of the name have failed."""
 
-BROKEN = (grpc.aio.AioRpcError, asyncio.InvalidStateError, TimeoutError, ConnectionError)
+CONNECTION_ERRORS = (grpc.aio.AioRpcError, asyncio.InvalidStateError, TimeoutError, ConnectionError)
 """What a call raises if its connection fails."""
 
 T = TypeVar("T")
@@ -56,8 +56,8 @@ class _Attempt:
     probes: dict[str, asyncio.Task[ProbeResult]] = field(default_factory=dict)
     failures: dict[str, NotThePeerError | None] = field(default_factory=dict)
 
-    def found(self, address: str) -> ProbeResult:
-        """What the probe of an address has found so far."""
+    def probe_result(self, address: str) -> ProbeResult:
+        """SILENT while the probe is pending."""
         probe = self.probes.get(address)
         return probe.result() if probe is not None and probe.done() else ProbeResult.SILENT
 
@@ -87,22 +87,24 @@ class Dialer:
         self._logged_error = ""
 
     def called_from(self, address: str) -> bool:
-        """Note that the peer has called this node from an IP address. Returns whether the address is new."""
+        """The peer has called this node from an IP address. Returns whether the address is new."""
         is_new, self._caller = address != self._caller, address
-        self._wrong = set() if is_new else self._wrong - {address}  # it may have been put right since
+        self._wrong = set() if is_new else self._wrong - {address}  # it may have been fixed since
         return is_new
 
     def seen_at(self, address: str) -> bool:
-        """Note that the peer has called another node from an IP address. Returns whether the address is new."""
+        """The peer has called another node from an IP address. Returns whether the address is new."""
         is_new, self._hint = address != self._hint, address
         if is_new:
             self._wrong.clear()
         return is_new
 
     def probe_again(self) -> None:
-        """Have a `dial` that is under way repeat the probes that have not found an open port."""
+        """Make a running `dial` repeat the probes that have not found an open port."""
         if (attempt := self._attempt) is not None:
-            for address in [each for each in attempt.probes if attempt.found(each) is not ProbeResult.OPEN]:
+            for address in [
+                each for each in attempt.probes if attempt.probe_result(each) is not ProbeResult.OPEN
+            ]:
                 attempt.probes.pop(address).cancel()
             self._progress.set()
 
@@ -114,11 +116,11 @@ class Dialer:
         """Call `connect` with one open address after the other, and return its first result. One call at a time.
 
         Args:
-            connect: greets the peer at an IP address, within a time limit of its own.
+            connect: does the handshake at an IP address, with a timeout of its own.
             timeout_ms: how long to wait for the look-up and the probes.
 
         Raises:
-            RefusedError: the peer does not talk to this node, or somebody else answers at the address of its name.
+            RefusedError: the peer rejects this node, or somebody else answers at the address of its name.
             UnreachableError
         """
         loop = asyncio.get_running_loop()
@@ -135,7 +137,7 @@ class Dialer:
                     attempt.failures[address] = error
                     if address in self._fallbacks():
                         self._wrong.add(address)
-                except BROKEN as error:
+                except CONNECTION_ERRORS as error:
                     attempt.failures[address] = None
                     _logger.debug("node %d at %s: %r", self._node, address, error)
                 else:
@@ -144,7 +146,7 @@ class Dialer:
                     return result
                 attempt.end_s += (
                     loop.time() - began_s
-                )  # or one mute address would use up the time of all others
+                )  # or one silent address would use up the time of all others
             raise self._give_up(attempt)
         finally:
             self._attempt = None
@@ -174,23 +176,23 @@ class Dialer:
                 probe = attempt.probes[address] = asyncio.create_task(probe_port(address, self.port))
                 probe.add_done_callback(partial(self._probed, address))
         untried = [each for each in addresses if each not in attempt.failures]
-        return next((each for each in untried if attempt.found(each) is ProbeResult.OPEN), "")
+        return next((each for each in untried if attempt.probe_result(each) is ProbeResult.OPEN), "")
 
     def _is_waiting(self, attempt: _Attempt) -> bool:
         return self._resolver.is_busy or not all(task.done() for task in attempt.probes.values())
 
     def _give_up(self, attempt: _Attempt) -> Exception:
-        """Say why an attempt has failed.
+        """The error of a failed attempt.
 
         If the peer has never answered, one address that refuses does not show that it is dead. It may listen only on
         another one, which is cut off.
         """
-        named = self._resolver.addresses
-        for address in named:
+        resolved = self._resolver.addresses
+        for address in resolved:
             if (failure := attempt.failures.get(address)) is not None:
                 return failure
         is_unknown = not self._reached or self._reached in self._wrong
-        if is_unknown and {attempt.found(each) for each in named} - {ProbeResult.UNUSABLE} == {
+        if is_unknown and {attempt.probe_result(each) for each in resolved} - {ProbeResult.UNUSABLE} == {
             ProbeResult.REFUSED
         }:
             self._on_refused()
@@ -208,6 +210,6 @@ class Dialer:
     def _resolved(self) -> None:
         error = self._resolver.error
         if error and error != self._logged_error:
-            _logger.warning("the name %r of node %d is not known: %s", self.host, self._node, error)
+            _logger.warning("cannot resolve the name %r of node %d: %s", self.host, self._node, error)
         self._logged_error = error
         self._progress.set()

@@ -1,4 +1,4 @@
-"""Makes bytes of the frames that nodes send to each other, and frames of bytes.
+"""Serializes and parses the frames between nodes with a single copy of their payloads.
 
 These are the frames of proto/cluster/wire/peer.proto, not those of AMQP. A frame has an envelope, and behind it the
 data of the envelope's entries and batches. The data are copied once into the frame, and once out of it.
@@ -23,9 +23,9 @@ _LENGTH_BYTES_MAX = 5
 def join(frame: pb.Frame, data: Iterable[bytes]) -> bytes:
     """The bytes of a frame that has an envelope, followed by this data."""
     pieces = [frame.SerializeToString()]
-    for held in data:
-        pieces.append(_prefix(len(held)))
-        pieces.append(held)
+    for payload in data:
+        pieces.append(_prefix(len(payload)))
+        pieces.append(payload)
     return b"".join(pieces)
 
 
@@ -62,7 +62,7 @@ def _cut(raw: bytes, data: list[bytes]) -> int:
 
 
 def _span(raw: bytes, at: int) -> tuple[int, int]:
-    """Start and end of the field whose length stands at `at`. If that is no length, the end is above len(raw)."""
+    """Start and end of the field whose length is at `at`. If that is no length, the end is above len(raw)."""
     length = 0
     for number, byte in enumerate(raw[at : at + _LENGTH_BYTES_MAX]):
         length |= (byte & 0x7F) << 7 * number

@@ -1,4 +1,4 @@
-"""How a call to a peer begins: both ends prove that they know the secret, then come the hello and its answer."""
+"""The caller's side of opening a stream: mutual authentication, then the hello and its reply."""
 
 import contextlib
 from collections.abc import Callable
@@ -18,15 +18,15 @@ from cluster.transport.authentication import (
     PROOF_KEY,
     make_claim,
     prove_call,
-    who_answers,
+    verify_answer,
 )
 from cluster.transport.channels import tls_failure
 from cluster.transport.hello import EXCHANGE, SERVICE, PeerIdentity, hello_frame
 from cluster.wire import peer_pb2 as pb
 
-Call = grpc.aio.StreamStreamCall[bytes, pb.Answer]
+Call = grpc.aio.StreamStreamCall[bytes, pb.HelloReply]
 Exchange: TypeAlias = (
-    "grpc.aio.StreamStreamMultiCallable[bytes, pb.Answer]"  # older releases cannot subscript it
+    "grpc.aio.StreamStreamMultiCallable[bytes, pb.HelloReply]"  # older releases cannot subscript it
 )
 """The gRPC method by which nodes open streams (peer.proto). It has nothing to do with the exchanges of AMQP."""
 
@@ -40,7 +40,7 @@ OLDER_RELEASE = (
 
 
 class RefusedError(Exception):
-    """The peer does not talk to this node. The text continues a sentence that begins with the name of the peer.
+    """The peer rejects this node. The text is the predicate of a sentence about the peer.
 
     Args:
         mark: the highest mark of this node's store that the peer remembers.
@@ -57,58 +57,59 @@ class NotThePeerError(RefusedError):
 
 async def handshake(
     identity: PeerIdentity, node: int, channel: grpc.aio.Channel, lane: pb.Lane, on_hint: OnHint
-) -> tuple[Call, pb.Answer]:
-    """Open a stream to a peer, and say hello. Returns the stream and the peer's answer.
+) -> tuple[Call, pb.HelloReply]:
+    """Open a stream to a peer. Returns the stream and the reply to the hello.
 
     Args:
-        lane: what the stream is for: control, bulk, or `ASK` if only the answer is wanted.
+        lane: what the stream is for: control, bulk, or `DISCOVERY` for the reply alone.
 
     Raises:
         RefusedError, ConnectionError, grpc.aio.AioRpcError
     """
     exchange: Exchange = channel.stream_stream(
-        f"/{SERVICE}/{EXCHANGE}", request_serializer=None, response_deserializer=pb.Answer.FromString
+        f"/{SERVICE}/{EXCHANGE}", request_serializer=None, response_deserializer=pb.HelloReply.FromString
     )
-    call = await _prove(identity, node, exchange, lane)
+    call = await _authenticate(identity, node, exchange, lane)
     for other, address in decode_hints(_header(await call.initial_metadata(), HINTS_KEY)).items():
         on_hint(other, address)
     await call.write(hello_frame(identity, node, lane).SerializeToString())
-    answer = await call.read()
-    if not isinstance(answer, pb.Answer):
+    reply = await call.read()
+    if not isinstance(reply, pb.HelloReply):
         raise ConnectionResetError("the stream ended before the answer")
-    if max(answer.boot, answer.remembered_boot) > BOOT_MAX or answer.remembered_mark > MARK_MAX:
+    if max(reply.boot, reply.remembered_boot) > BOOT_MAX or reply.remembered_mark > MARK_MAX:
         raise RefusedError("answers with impossible numbers: its disk or its memory may be damaged")
-    if answer.refusal:
-        raise RefusedError(f"refuses this node: {answer.refusal}", answer.remembered_mark)
-    if reason := incompatibility(answer.version, identity.reached()):
+    if reply.rejection:
+        raise RefusedError(f"refuses this node: {reply.rejection}", reply.remembered_mark)
+    if reason := incompatibility(reply.version, identity.reached()):
         raise RefusedError(f"can take no part: {reason}")
-    return call, answer
+    return call, reply
 
 
-async def _prove(identity: PeerIdentity, peer: int, exchange: Exchange, lane: pb.Lane) -> Call:
-    """Open a stream on which both ends have proved to know the secret (authentication.py)."""
+async def _authenticate(identity: PeerIdentity, peer: int, exchange: Exchange, lane: pb.Lane) -> Call:
     for secret in identity.secrets:
-        if (call := await _prove_with(secret, identity, peer, exchange, lane)) is not None:
+        if (call := await _authenticate_with(secret, identity, peer, exchange, lane)) is not None:
             return call
     raise NotThePeerError("has another cluster_secret than this node: give the same one to every node")
 
 
-async def _prove_with(
+async def _authenticate_with(
     secret: bytes, identity: PeerIdentity, peer: int, exchange: Exchange, lane: pb.Lane
 ) -> Call | None:
     """None: the peer does not know this secret."""
-    asked = exchange()
+    first_call = exchange()
     # A release without a secret would wait for a hello. If none can come, it ends the call with OK and no challenge.
-    with contextlib.suppress(grpc.aio.AioRpcError, grpc.aio.InternalError):  # the status of the call says why
-        await asked.wait_for_connection()
-        await asked.done_writing()
-    challenge = _header(await asked.trailing_metadata(), CHALLENGE_KEY)
+    with contextlib.suppress(
+        grpc.aio.AioRpcError, grpc.aio.InternalError
+    ):  # the status of the call has the reason
+        await first_call.wait_for_connection()
+        await first_call.done_writing()
+    challenge = _header(await first_call.trailing_metadata(), CHALLENGE_KEY)
     if len(challenge) != CHALLENGE_BYTES:
-        if await asked.code() is grpc.StatusCode.OK:
+        if await first_call.code() is grpc.StatusCode.OK:
             raise NotThePeerError(OLDER_RELEASE)
-        if (reason := tls_failure(await asked.details() or "")) and identity.certificate is not None:
+        if (reason := tls_failure(await first_call.details() or "")) and identity.certificate is not None:
             raise NotThePeerError(reason)
-        raise ConnectionResetError(f"no challenge but {await asked.code()}")
+        raise ConnectionResetError(f"no challenge but {await first_call.code()}")
     claim = make_claim(identity.node, peer, lane)
     proof = prove_call(secret, challenge, claim)
     call: Call = exchange(metadata=((CLAIM_KEY, claim), (PROOF_KEY, proof)))
@@ -116,7 +117,7 @@ async def _prove_with(
     answer, proof = _header(headers, ANSWER_KEY), _header(headers, PROOF_KEY)
     if not proof and await call.code() is not grpc.StatusCode.UNAUTHENTICATED:
         raise ConnectionResetError("the stream ended before the proof")
-    node = who_answers(secret, challenge, claim, answer, proof)
+    node = verify_answer(secret, challenge, claim, answer, proof)
     if node is None:
         return None
     if node != peer:
@@ -125,6 +126,6 @@ async def _prove_with(
 
 
 def _header(headers: grpc.aio.Metadata | None, key: str) -> bytes:
-    """A header whose value is octets; empty if there is none."""
+    """A binary header; empty if it is missing."""
     value = headers.get(key) if headers is not None else None
     return value if isinstance(value, bytes) else b""

@@ -1,7 +1,6 @@
-"""The hello and its answer: with them, two nodes check that each speaks to the right node.
+"""The hello that opens a stream, its reply, and the options of the gRPC connections.
 
-Before the hello, both nodes have proved that they know the secret of the cluster (authentication.py). The options of
-the connections stand here, too.
+With the hello, two authenticated nodes (authentication.py) check that they are compatible members of one cluster.
 """
 
 from collections.abc import Callable
@@ -18,20 +17,20 @@ PROTOCOL = 3
 # Used in place of generated stubs, which would parse and build whole frames, and copy the data too often (frames.py).
 SERVICE: str = pb.DESCRIPTOR.services_by_name["Peer"].full_name
 EXCHANGE = "Exchange"
-ASK_METHOD = "Ask"
+QUERY_METHOD = "Ask"
 
 CONTROL: pb.Lane = pb.LANE_CONTROL
 BULK: pb.Lane = pb.LANE_BULK
-ASK: pb.Lane = pb.LANE_UNSPECIFIED
-"""Not a lane: the caller only wants the answer to its hello."""
+DISCOVERY: pb.Lane = pb.LANE_UNSPECIFIED
+"""Not a lane: the stream ends with the reply to the hello."""
 
 KEEPALIVE_MS = 1_000
 KEEPALIVE_TIMEOUT_MS = 3_000
 """A silent peer's link breaks at most 4 s after its last sign of life; a dead process breaks it at once. A thread of
 gRPC answers the pings, so a peer whose event loop is busy keeps its links."""
 
-STRANGER_MS_MAX = 5_000
-"""A connection without a call is closed after this. A peer always has a call; a stranger's call ends at once."""
+IDLE_CONNECTION_TIMEOUT_MS = 5_000
+"""A connection without a call is closed after this. A peer always has a call; an unauthenticated call ends at once."""
 
 _SHARED_OPTIONS: list[tuple[str, int]] = [
     ("grpc.max_send_message_length", -1),
@@ -60,8 +59,8 @@ SERVER_OPTIONS: list[tuple[str, int]] = [
     ("grpc.so_reuseport", 0),
     ("grpc.http2.min_ping_interval_without_data_ms", KEEPALIVE_MS // 2),
     ("grpc.http2.max_ping_strikes", 0),
-    ("grpc.server_handshake_timeout_ms", STRANGER_MS_MAX),
-    ("grpc.max_connection_idle_ms", STRANGER_MS_MAX),
+    ("grpc.server_handshake_timeout_ms", IDLE_CONNECTION_TIMEOUT_MS),
+    ("grpc.max_connection_idle_ms", IDLE_CONNECTION_TIMEOUT_MS),
 ]
 
 
@@ -70,7 +69,7 @@ class TransportError(Exception):
 
 
 MEMBER = DiscoveryReply("", BootstrapRecord("1", ()))
-"""What a member answers that remembers nothing of other nodes."""
+"""The discovery reply of a member that remembers nothing of other nodes."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -81,20 +80,20 @@ class PeerIdentity:
         cluster: name of the cluster, and all that its nodes must agree on.
         node: number of the node.
         boot: boot epoch of the process.
-        mark: gives the mark of the node's store as it is now.
-        standing: gives what this node answers to another node that asks.
+        mark: returns the current high-water mark of the node's store.
+        discovery_reply: returns this node's reply to a given peer.
         version: the newest version that this program knows.
-        reached: gives the highest version that a group of this node has come to; 0: it takes part in none yet.
+        reached: returns the highest version that a group of this node has reached; 0: it has no groups yet.
         certificate: of this node, if the nodes speak TLS with each other.
-        secret: of the cluster. By it the nodes know each other.
-        former_secret: the same secret as earlier releases read it from its file, if that differs; it counts, too.
+        secret: authenticates the nodes to each other.
+        former_secret: the same secret as earlier releases read it from its file, if that differs; also accepted.
     """
 
     cluster: str
     node: int
     boot: int
     mark: Callable[[], int] = lambda: 0
-    standing: Callable[[int], DiscoveryReply] = lambda _: MEMBER
+    discovery_reply: Callable[[int], DiscoveryReply] = lambda _: MEMBER
     version: int = FIRST
     reached: Callable[[], int] = lambda: 0
     certificate: PeerCertificate | None = None
@@ -103,7 +102,7 @@ class PeerIdentity:
 
     @property
     def secrets(self) -> tuple[bytes, ...]:
-        """All that a peer may prove to know, in the order in which a caller tries them."""
+        """The accepted secrets, in the order in which a caller tries them."""
         return (self.secret, self.former_secret) if self.former_secret else (self.secret,)
 
 
@@ -114,27 +113,27 @@ def hello_frame(identity: PeerIdentity, target: int, lane: pb.Lane) -> pb.Frame:
     frame.hello.node, frame.hello.boot = identity.node, identity.boot
     frame.hello.target, frame.hello.lane = target, lane
     frame.hello.mark, frame.hello.version = identity.mark(), identity.version
-    founding = identity.standing(target).record
-    frame.hello.founding = founding.cluster if founding is not None else ""
+    record = identity.discovery_reply(target).record
+    frame.hello.cluster_id = record.cluster if record is not None else ""
     return frame
 
 
-def answer_to(identity: PeerIdentity, peers: frozenset[int], hello: pb.Hello) -> pb.Answer:
-    """The answer to a hello. It has a refusal if this process does not talk to the caller."""
-    standing = identity.standing(hello.node)
-    answer = pb.Answer(node=identity.node, boot=identity.boot, store=standing.store, version=identity.version)
-    if standing.record is not None:
-        answer.founding = standing.record.cluster
-        answer.founders.extend(standing.record.stores)
-    answer.refusal = _refusal(identity, peers, hello)
-    if not answer.refusal:
-        answer.remembered_mark, answer.remembered_boot = standing.mark, standing.boot
-        answer.refusal = _objection(answer, hello)
-    return answer
+def reply_to_hello(identity: PeerIdentity, peers: frozenset[int], hello: pb.Hello) -> pb.HelloReply:
+    """The reply has a rejection if this node does not accept the caller."""
+    own = identity.discovery_reply(hello.node)
+    reply = pb.HelloReply(node=identity.node, boot=identity.boot, store=own.store, version=identity.version)
+    if own.record is not None:
+        reply.cluster_id = own.record.cluster
+        reply.bootstrap_stores.extend(own.record.stores)
+    reply.rejection = _check_caller(identity, peers, hello)
+    if not reply.rejection:
+        reply.remembered_mark, reply.remembered_boot = own.mark, own.boot
+        reply.rejection = _check_store(reply, hello)
+    return reply
 
 
-def _refusal(identity: PeerIdentity, peers: frozenset[int], hello: pb.Hello) -> str:
-    """Why this process does not even answer the questions of a caller. Empty if it does."""
+def _check_caller(identity: PeerIdentity, peers: frozenset[int], hello: pb.Hello) -> str:
+    """Why the caller is rejected even for discovery; empty if it is not."""
     if hello.cluster != identity.cluster:
         return f"it is of cluster {hello.cluster!r}, this is {identity.cluster!r}"
     if hello.protocol != PROTOCOL:
@@ -144,18 +143,17 @@ def _refusal(identity: PeerIdentity, peers: frozenset[int], hello: pb.Hello) -> 
     return incompatibility(hello.version, identity.reached())
 
 
-def _objection(answer: pb.Answer, hello: pb.Hello) -> str:
-    """Why the caller's store is not accepted; empty if it is, or if the caller only asks."""
-    if hello.lane == ASK:
+def _check_store(reply: pb.HelloReply, hello: pb.Hello) -> str:
+    """Why the caller's store is rejected; empty if it is not, and always in discovery."""
+    if hello.lane == DISCOVERY:
         return ""
-    if hello.founding != answer.founding:
+    if hello.cluster_id != reply.cluster_id:
         return "its data belong to another cluster of the same name"
-    if hello.mark < answer.remembered_mark:
+    if hello.mark < reply.remembered_mark:
         return "its data are older than what it has acknowledged here"
     return ""
 
 
-def discovery_reply_in(answer: pb.Answer) -> DiscoveryReply:
-    """The standing in the answer of another node."""
-    founding = BootstrapRecord(answer.founding, tuple(answer.founders)) if answer.founding else None
-    return DiscoveryReply(answer.store, founding, answer.remembered_mark, answer.remembered_boot)
+def discovery_reply_in(reply: pb.HelloReply) -> DiscoveryReply:
+    record = BootstrapRecord(reply.cluster_id, tuple(reply.bootstrap_stores)) if reply.cluster_id else None
+    return DiscoveryReply(reply.store, record, reply.remembered_mark, reply.remembered_boot)

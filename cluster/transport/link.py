@@ -1,6 +1,6 @@
-"""The sending end: a link to one peer. It connects, notices within milliseconds that it broke, and connects again.
+"""The sending end: a link to one peer. It connects, notices within milliseconds that it broke, and reconnects.
 
-A link is up while both of its lanes are. When it breaks, it tries the peer's address at once. An address that refuses
+A link is up while both of its lanes are. When it breaks, it probes the peer's address at once. An address that refuses
 connections has no process behind it. So nobody has to wait for a timeout to learn that the peer's process has ended.
 """
 
@@ -16,18 +16,18 @@ import grpc
 from cluster.replication.envelope import Envelope
 from cluster.transport.channels import open_channel, target_of
 from cluster.transport.codec import to_bytes
-from cluster.transport.dialer import BROKEN, Dialer, UnreachableError
+from cluster.transport.dialer import CONNECTION_ERRORS, Dialer, UnreachableError
 from cluster.transport.handshake import Call, OnHint, RefusedError, handshake
 from cluster.transport.hello import BULK, CONTROL, PeerIdentity
 from cluster.transport.probe import CONNECT_TIMEOUT_MS, ProbeResult
 from cluster.transport.query import query
-from cluster.transport.send_queue import RIDE_BYTES_MAX, LinkLane, merge, part
+from cluster.transport.send_queue import PIGGYBACK_BYTES_MAX, SendQueue, merge, split_by_lane
 from cluster.wire import peer_pb2 as pb
 
 _logger = logging.getLogger(__name__)
 
-RETRY_MS_MIN = 50
-RETRY_MS_MAX = 1_000
+BACKOFF_MS_MIN = 50
+BACKOFF_MS_MAX = 1_000
 DYING_MS = 30
 """The kernel closes the sockets of a dying process one by one: its port may still be open when a stream breaks."""
 
@@ -40,7 +40,7 @@ class LinkEvents:
         up: (node, boot, version) both lanes are open to a process. Its program knows versions up to this one.
         down: (node, refused) the link broke, or the peer's address refuses connections. A refusal is reported at each
             try, even if the link was never up.
-        refused: (node, mark) the peer does not talk to this node. `mark` is the highest mark of this node's store that
+        refused: (node, mark) the peer rejects this node. `mark` is the highest mark of this node's store that
             the peer remembers.
     """
 
@@ -55,7 +55,7 @@ class _Streams(NamedTuple):
     channels: list[grpc.aio.Channel]
     control: Call
     bulk: Call
-    answer: pb.Answer
+    answer: pb.HelloReply
 
 
 class Link:
@@ -66,7 +66,7 @@ class Link:
         node: the peer.
         host, port: address at which the peer listens.
         events: what to call when the link goes up or down.
-        on_hint: gets what the peer tells of the addresses of other nodes.
+        on_hint: receives the peer's address hints.
     """
 
     def __init__(
@@ -82,20 +82,19 @@ class Link:
         self.node = node
         self.is_up = False
         self.refusal = ""  # text of the last `RefusedError`, as long as it holds
-        self.dropped = 0  # envelopes for which there was no room
+        self.dropped = 0  # envelopes dropped because a send queue was full
         self.dialer = Dialer(node, host, port, self._report_end)
         self._identity = identity
         self._on_hint = on_hint
         self._events = events
-        self._control, self._bulk = LinkLane(), LinkLane()
+        self._control, self._bulk = SendQueue(), SendQueue()
         self._channel: grpc.aio.Channel | None = None  # of the control lane, while the link is up
-        self._poked = asyncio.Event()
+        self._retry_now = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
-        self._last_complaint = ""
+        self._last_warning = ""
         self._closing = False
 
     def start(self) -> None:
-        """Begin to connect."""
         self._task = asyncio.create_task(self._run(), name=f"link to node {self.node}")
 
     async def close(self) -> None:
@@ -106,33 +105,33 @@ class Link:
             with contextlib.suppress(asyncio.CancelledError):
                 await self._task
 
-    def poke(self) -> None:
-        """There is news of the peer: try to connect at once, unless the link is up."""
+    def retry_now(self) -> None:
+        """Skip the backoff, unless the link is up."""
         if not self.is_up:
-            self._poked.set()
+            self._retry_now.set()
             self.dialer.probe_again()
 
     def send(self, envelope: Envelope) -> bool:
         """Send without waiting. False: the link is down or full, and at least a part of the envelope is lost."""
         if not self.is_up:
             return False
-        parted = part(envelope)
-        control, bulk = parted.control, parted.bulk
+        split = split_by_lane(envelope)
+        control, bulk = split.control, split.bulk
         sent = True
         if bulk is not None:
-            if control is not None and self._bulk.is_idle and parted.bulk_bytes <= RIDE_BYTES_MAX:
+            if control is not None and self._bulk.is_idle and split.bulk_bytes <= PIGGYBACK_BYTES_MAX:
                 merge(bulk, control)
                 control = None
-            sent = self._put(self._bulk, bulk, parted.bulk_bytes)
+            sent = self._put(self._bulk, bulk, split.bulk_bytes)
         if control is not None:
-            sent = self._put(self._control, control, parted.control_bytes) and sent
+            sent = self._put(self._control, control, split.control_bytes) and sent
         return sent
 
-    async def query(self, question: bytes) -> list[bytes] | None:
-        """Ask the peer. Returns the parts of its answer, or None if it does not answer in time."""
-        return await query(self._channel, question) if self._channel is not None else None
+    async def query(self, request: bytes) -> list[bytes] | None:
+        """Returns the parts of the peer's response; None if it times out."""
+        return await query(self._channel, request) if self._channel is not None else None
 
-    def _put(self, lane: LinkLane, envelope: Envelope, size: int) -> bool:
+    def _put(self, lane: SendQueue, envelope: Envelope, size: int) -> bool:
         if lane.put(envelope, size):
             return True
         if self.dropped == 0:
@@ -143,25 +142,25 @@ class Link:
         return False
 
     async def _run(self) -> None:
-        retry_ms, loop = RETRY_MS_MIN, asyncio.get_running_loop()
+        backoff_ms, loop = BACKOFF_MS_MIN, asyncio.get_running_loop()
         while True:
-            self._poked.clear()
+            self._retry_now.clear()
             began_s = loop.time()
             if (streams := await self._dial()) is not None:
                 up_s = loop.time()
-                await self._talk(streams)
+                await self._serve(streams)
                 began_s = loop.time()
-                if began_s - up_s > RETRY_MS_MAX / 1000:
-                    # Only after a link that lasted: the peer may end each link at once, because of what this node says
-                    # on it.
-                    retry_ms = RETRY_MS_MIN
+                if began_s - up_s > BACKOFF_MS_MAX / 1000:
+                    # Only after a link that lasted: the peer may end each link at once, because of what this node
+                    # sends.
+                    backoff_ms = BACKOFF_MS_MIN
                 if await self._has_ended():
                     self._report_end()
             # The time of a try counts as backoff: one that met only silence has waited long enough.
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout_at(began_s + retry_ms / 1000):
-                    await self._poked.wait()
-            retry_ms = min(retry_ms * 2, RETRY_MS_MAX)
+                async with asyncio.timeout_at(began_s + backoff_ms / 1000):
+                    await self._retry_now.wait()
+            backoff_ms = min(backoff_ms * 2, BACKOFF_MS_MAX)
 
     async def _dial(self) -> _Streams | None:
         """Try once to open both lanes, and report why that fails."""
@@ -171,7 +170,7 @@ class Link:
             self.refusal = ""
         except RefusedError as error:
             self.refusal = str(error)
-            self._complain(f"node {self.node} at {target_of(self.dialer.host, self.dialer.port)} {error}")
+            self._warn(f"node {self.node} at {target_of(self.dialer.host, self.dialer.port)} {error}")
             self._events.refused(self.node, error.mark)
         except Exception:
             # Task root: this task must not end, or the node would stay cut off from the peer.
@@ -188,7 +187,7 @@ class Link:
                 control, answer = await handshake(identity, self.node, channels[0], CONTROL, self._on_hint)
                 bulk, bulk_answer = await handshake(identity, self.node, channels[1], BULK, self._on_hint)
             if answer.boot != bulk_answer.boot:
-                raise ConnectionResetError("the peer has started again between the two hellos")
+                raise ConnectionResetError("the peer has restarted between the two hellos")
         except BaseException:
             await _close(channels)
             raise
@@ -206,21 +205,21 @@ class Link:
         if not self._closing and not self.is_up:
             self._events.down(self.node, True)
 
-    def _complain(self, text: str) -> None:
+    def _warn(self, text: str) -> None:
         """Warn, but not again if the next try fails in the same way."""
-        if text != self._last_complaint:
-            self._last_complaint = text
+        if text != self._last_warning:
+            self._last_warning = text
             _logger.warning("%s", text)
 
-    async def _talk(self, streams: _Streams) -> None:
-        """Carry envelopes until the link breaks."""
+    async def _serve(self, streams: _Streams) -> None:
+        """Report the link as up, send until it breaks, and report it as down."""
         try:
             self.is_up, self._channel = True, streams.channels[0]
-            self._poked.clear()  # the news was about this connection
-            self._last_complaint = self.refusal = ""
+            self._retry_now.clear()  # the retry was meant for this connection
+            self._last_warning = self.refusal = ""
             self._events.up(self.node, streams.answer.boot, streams.answer.version)
-            await self._carry(streams.control, streams.bulk)
-        except BROKEN as error:
+            await self._send_until_broken(streams.control, streams.bulk)
+        except CONNECTION_ERRORS as error:
             _logger.debug("link to node %d: %r", self.node, error)
         except Exception:
             # Task root: one bad envelope must not end this task, or the node would stay cut off from the peer.
@@ -234,8 +233,7 @@ class Link:
                 self._events.down(self.node, False)
             await _close(streams.channels)
 
-    async def _carry(self, control: Call, bulk: Call) -> None:
-        """Write the envelopes that wait, until one of the streams ends."""
+    async def _send_until_broken(self, control: Call, bulk: Call) -> None:
         tasks = [
             asyncio.create_task(_write(control, self._control)),
             asyncio.create_task(_write(bulk, self._bulk)),
@@ -256,11 +254,11 @@ async def _close(channels: list[grpc.aio.Channel]) -> None:
     await asyncio.gather(*[channel.close() for channel in channels])
 
 
-async def _write(call: Call, lane: LinkLane) -> None:
+async def _write(call: Call, lane: SendQueue) -> None:
     while True:
         await call.write(to_bytes(await lane.take()))
 
 
 async def _ended(call: Call) -> None:
-    """Return or raise when the stream has ended. After the answer to the hello, nothing else ever comes on it."""
+    """Return or raise when the stream has ended. After the reply to the hello, nothing else ever comes on it."""
     await call.read()

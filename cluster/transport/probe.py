@@ -1,7 +1,4 @@
-"""Whether somebody listens at an IP address. A node asks this before it connects to a peer.
-
-gRPC tells a refusal from silence only in the text of an error.
-"""
+"""A TCP probe of a peer's port, before connecting: gRPC tells a refusal from silence only in the text of an error."""
 
 import asyncio
 import enum
@@ -14,7 +11,7 @@ _NO_SUCH_NETWORK = frozenset({errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL, errno.ENE
 
 
 class ProbeResult(enum.Enum):
-    """What a probe found. `UNUSABLE`: this machine has no way to such an address, as to IPv6 if it has only IPv4."""
+    """`UNUSABLE`: this machine has no route to such an address, as to IPv6 if it has only IPv4."""
 
     OPEN = enum.auto()
     REFUSED = enum.auto()
@@ -23,7 +20,6 @@ class ProbeResult(enum.Enum):
 
 
 async def probe_port(address: str, port: int) -> ProbeResult:
-    """Try to connect to an IP address."""
     try:
         async with asyncio.timeout(CONNECT_TIMEOUT_MS / 1000):
             _, writer = await asyncio.open_connection(address, port)
@@ -33,6 +29,5 @@ async def probe_port(address: str, port: int) -> ProbeResult:
         return ProbeResult.UNUSABLE if error.errno in _NO_SUCH_NETWORK else ProbeResult.SILENT
     ends = [writer.get_extra_info(name) for name in ("sockname", "peername")]
     writer.transport.abort()
-    # The kernel may give the port, if nobody listens on it, to the very socket that connects. The socket then meets
-    # itself.
+    # TCP self-connect: if nobody listens on the port, the kernel may assign it to the connecting socket.
     return ProbeResult.REFUSED if ends[0] == ends[1] else ProbeResult.OPEN

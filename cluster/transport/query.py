@@ -1,8 +1,7 @@
-"""Questions between nodes, for people who look at the whole cluster from one node.
+"""Queries between nodes, for the cluster-wide views of the management API.
 
-A question travels on the connection of the control lane, where the caller has already proved to know the secret. The
-answers go the other way, where no envelopes are, so that no vote waits behind them. An older release does not know
-questions, and counts as a node that does not answer.
+A query uses the connection of the control lane, which is already authenticated. Responses flow against the direction
+of the envelopes, so no vote waits behind them. An older release has no queries, and counts as down.
 """
 
 import asyncio
@@ -10,41 +9,41 @@ from collections.abc import AsyncIterator, Callable
 
 import grpc
 
-from cluster.transport.hello import ASK_METHOD, SERVICE
+from cluster.transport.hello import QUERY_METHOD, SERVICE
 from cluster.wire import peer_pb2 as pb
 
-ASK_S_MAX = 3.0
-"""A node whose whole answer is not there by then counts as down."""
-ANSWER_BYTES_MAX = 64 << 20
-"""A longer answer is given up: it would take the memory that messages need."""
+QUERY_TIMEOUT_S = 3.0
+"""For the complete response. After it, the node counts as down."""
+RESPONSE_BYTES_MAX = 64 << 20
+"""A longer response is dropped: it would take the memory that messages need."""
 
-Answers = Callable[[bytes], AsyncIterator[bytes]]
-"""Answers a question in parts. Each part is small, so that making it does not hold up the event loop."""
+QueryHandler = Callable[[bytes], AsyncIterator[bytes]]
+"""Streams the response to a query in small parts, so that none blocks the event loop."""
 
 
-async def no_answers(_question: bytes) -> AsyncIterator[bytes]:
-    """For a node that takes part in nothing yet."""
+async def ignore_query(_request: bytes) -> AsyncIterator[bytes]:
+    """For a node that is still in discovery."""
     parts: tuple[bytes, ...] = ()
     for part in parts:
         yield part
 
 
-async def query(channel: grpc.aio.Channel, question: bytes) -> list[bytes] | None:
-    """Ask the peer at the other end of a channel. Returns the parts of its answer; None: there is no whole answer."""
+async def query(channel: grpc.aio.Channel, request: bytes) -> list[bytes] | None:
+    """Returns the parts of the peer's response; None if it is incomplete."""
     method = channel.stream_stream(
-        f"/{SERVICE}/{ASK_METHOD}",
-        request_serializer=pb.Question.SerializeToString,
-        response_deserializer=pb.Part.FromString,
+        f"/{SERVICE}/{QUERY_METHOD}",
+        request_serializer=pb.QueryRequest.SerializeToString,
+        response_deserializer=pb.QueryResponse.FromString,
     )
-    call = method(timeout=ASK_S_MAX)
+    call = method(timeout=QUERY_TIMEOUT_S)
     parts: list[bytes] = []
-    left_bytes = ANSWER_BYTES_MAX
+    left_bytes = RESPONSE_BYTES_MAX
     try:
-        # gRPC may never say that the connection broke. Then nothing but this timeout knows who waits.
-        async with asyncio.timeout(ASK_S_MAX):
-            await call.write(pb.Question(content=question))
+        # gRPC may never report a broken connection. Then only this timeout ends the wait.
+        async with asyncio.timeout(QUERY_TIMEOUT_S):
+            await call.write(pb.QueryRequest(content=request))
             await call.done_writing()
-            while isinstance(part := await call.read(), pb.Part):
+            while isinstance(part := await call.read(), pb.QueryResponse):
                 parts.append(part.content)
                 left_bytes -= len(part.content)
                 if left_bytes < 0:

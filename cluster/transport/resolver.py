@@ -1,4 +1,4 @@
-"""Looks up the name of a peer, without making anybody wait for it.
+"""Resolves the host name of a peer in the background.
 
 A look-up cannot be cancelled, and takes many seconds if a name server is silent. In a pool of threads it would hold up
 the look-ups of other names, and the end of the process. So each has a daemon thread, and a name has one at a time.
@@ -16,7 +16,6 @@ ADDRESSES_MAX = 8
 
 
 def is_ip_address(host: str) -> bool:
-    """Whether a host is an IP address, and not a name."""
     try:
         ipaddress.ip_address(host)
     except ValueError:
@@ -26,12 +25,12 @@ def is_ip_address(host: str) -> bool:
 
 def resolve(host: str) -> list[str]:
     """The IP addresses of a name. It blocks. Raises OSError or UnicodeError."""
-    found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
-    return list(dict.fromkeys([str(address[0]) for *_, address in found]))
+    infos = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
+    return list(dict.fromkeys([str(address[0]) for *_, address in infos]))
 
 
 class Resolver:
-    """What is known of one host.
+    """The DNS state of one host.
 
     Args:
         on_answer: is called in the event loop when a look-up has ended.
@@ -39,7 +38,7 @@ class Resolver:
     Attributes:
         addresses: as of the last look-up that has ended.
         error: why the last look-up failed; "" if it did not.
-        is_busy: a look-up is under way.
+        is_busy: a look-up is running.
     """
 
     def __init__(self, host: str, on_answer: Callable[[], None]) -> None:
@@ -51,21 +50,23 @@ class Resolver:
         self.is_busy = False
 
     def refresh(self) -> None:
-        """Begin a look-up, unless one is under way: a container or a pod may come back with another address."""
+        """Begin a look-up, unless one is running: a container or a pod may come back with another address."""
         if self._is_name and not self.is_busy:
             loop = asyncio.get_running_loop()
-            threading.Thread(target=self._look_up, args=(loop,), name="resolver", daemon=True).start()
+            threading.Thread(
+                target=self._resolve_in_thread, args=(loop,), name="resolver", daemon=True
+            ).start()
             self.is_busy = True
 
-    def _look_up(self, loop: asyncio.AbstractEventLoop) -> None:
+    def _resolve_in_thread(self, loop: asyncio.AbstractEventLoop) -> None:
         try:
             addresses, error = resolve(self._host), ""
         except (OSError, UnicodeError) as failure:
             addresses, error = [], str(failure)
         with contextlib.suppress(RuntimeError):  # the loop has been closed meanwhile
-            loop.call_soon_threadsafe(self._take, addresses, error)
+            loop.call_soon_threadsafe(self._set_result, addresses, error)
 
-    def _take(self, addresses: list[str], error: str) -> None:
+    def _set_result(self, addresses: list[str], error: str) -> None:
         self.addresses = addresses[:ADDRESSES_MAX]
         self.error, self.is_busy = error, False
         self._on_answer()

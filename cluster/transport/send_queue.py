@@ -1,4 +1,4 @@
-"""One ordered stream of envelopes to a peer, and the envelopes that wait for it, bounded in bytes.
+"""The send queue of a lane: the envelopes that wait for one stream to a peer, bounded in bytes.
 
 Each peer has two lanes, on connections of their own. So a vote or a heartbeat never waits behind megabytes of entries.
 All appends, batches and snapshot parts use the bulk lane. Even an append without entries does, because two appends that
@@ -16,13 +16,15 @@ LANE_BYTES_MAX = 64 << 20
 """Bytes that may wait for one peer. Further envelopes are dropped: Raft and the origin streams send them again."""
 MERGE_BYTES_MAX = 1 << 20
 """Waiting envelopes are joined up to this size: a gRPC message costs about 0.1 ms, whatever its size."""
-RIDE_BYTES_MAX = 256 << 10
-"""If the bulk lane is idle, control messages go with a bulk part up to this size: one gRPC message, not two."""
+PIGGYBACK_BYTES_MAX = 256 << 10
+"""If the bulk lane is idle, control messages are piggybacked on a bulk part up to this size: one gRPC message, not
+two.
+"""
 ITEM_BYTES = 64
-"""How much each item of an envelope counts, beside its data."""
+"""How much each item of an envelope counts, in addition to its payload."""
 
 
-class Parted(NamedTuple):
+class LaneSplit(NamedTuple):
     """An envelope, divided between the lanes, with the size of each part. An empty part is None."""
 
     control: Envelope | None
@@ -31,7 +33,7 @@ class Parted(NamedTuple):
     bulk_bytes: int
 
 
-def part(envelope: Envelope) -> Parted:
+def split_by_lane(envelope: Envelope) -> LaneSplit:
     """Divide an envelope. The given object becomes the control part."""
     bulky: list[tuple[int, AppendEntries]] = []
     size = 0
@@ -39,9 +41,9 @@ def part(envelope: Envelope) -> Parted:
         if isinstance(message, AppendEntries):
             bulky.append((group, message))
             size += ITEM_BYTES + sum([len(entry.data) + ITEM_BYTES for entry in message.entries])
-    large = [said for said in envelope.rare if isinstance(said, SnapshotPart | RepairReply)]
+    large = [rare for rare in envelope.rare if isinstance(rare, SnapshotPart | RepairReply)]
     if not (bulky or envelope.batches or large):
-        return Parted(envelope, _control_bytes(envelope), None, 0)
+        return LaneSplit(envelope, _control_bytes(envelope), None, 0)
     bulk = Envelope(envelope.sender, envelope.boot, envelope.to_boot)
     bulk.mark, bulk.clock_ms = envelope.mark, envelope.clock_ms
     bulk.messages.extend(bulky)
@@ -49,12 +51,12 @@ def part(envelope: Envelope) -> Parted:
     size += sum([len(batch.data) + ITEM_BYTES for batch in bulk.batches])
     if large:
         bulk.rare.extend(large)
-        envelope.rare = [said for said in envelope.rare if said not in large]
+        envelope.rare = [rare for rare in envelope.rare if rare not in large]
         size += sum(map(_size_bytes, large))
     if bulky:
         envelope.messages = [item for item in envelope.messages if not isinstance(item[1], AppendEntries)]
     rest = _control_bytes(envelope)
-    return Parted(envelope if rest else None, rest, bulk, size)
+    return LaneSplit(envelope if rest else None, rest, bulk, size)
 
 
 def merge(target: Envelope, more: Envelope) -> None:
@@ -67,10 +69,10 @@ def merge(target: Envelope, more: Envelope) -> None:
     target.clock_ms = max(target.clock_ms, more.clock_ms)
 
 
-def _size_bytes(said: SnapshotPart | RepairReply) -> int:
-    size = ITEM_BYTES + sum([len(entry.data) + ITEM_BYTES for entry in said.entries])
-    if isinstance(said, SnapshotPart):
-        size += sum([len(key) + len(value) + ITEM_BYTES for key, value in said.rows])
+def _size_bytes(rare: SnapshotPart | RepairReply) -> int:
+    size = ITEM_BYTES + sum([len(entry.data) + ITEM_BYTES for entry in rare.entries])
+    if isinstance(rare, SnapshotPart):
+        size += sum([len(key) + len(value) + ITEM_BYTES for key, value in rare.rows])
     return size
 
 
@@ -78,9 +80,7 @@ def _control_bytes(envelope: Envelope) -> int:
     return ITEM_BYTES * (len(envelope.messages) + len(envelope.expects) + len(envelope.rare))
 
 
-class LinkLane:
-    """Envelopes on their way to one peer."""
-
+class SendQueue:
     def __init__(self, bytes_max: int = LANE_BYTES_MAX) -> None:
         self.bytes_max = bytes_max
         self.bytes = 0
@@ -90,11 +90,10 @@ class LinkLane:
 
     @property
     def is_idle(self) -> bool:
-        """Whether nothing waits and nothing is being written."""
         return not self._waiting and not self.writing
 
     def put(self, envelope: Envelope, size: int) -> bool:
-        """Let an envelope wait until it can be written. False: there is no room, and it is dropped."""
+        """False: the queue is full, and the envelope is dropped."""
         if self._waiting and self.bytes + size > self.bytes_max:
             return False
         self._waiting.append((size, envelope))
@@ -122,7 +121,6 @@ class LinkLane:
         return envelope
 
     def clear(self) -> None:
-        """Forget what waits: the link is broken."""
         self._waiting.clear()
         self.bytes = 0
         self.writing = False

@@ -1,4 +1,4 @@
-"""The port on which a node takes the calls of its peers."""
+"""The gRPC server for a node's peers."""
 
 import contextlib
 import resource
@@ -8,8 +8,8 @@ import grpc
 
 from cluster.replication.envelope import Envelope
 from cluster.transport.channels import open_port
-from cluster.transport.hello import ASK_METHOD, EXCHANGE, SERVER_OPTIONS, SERVICE, PeerIdentity
-from cluster.transport.query import Answers, no_answers
+from cluster.transport.hello import EXCHANGE, QUERY_METHOD, SERVER_OPTIONS, SERVICE, PeerIdentity
+from cluster.transport.query import QueryHandler, ignore_query
 from cluster.transport.servicer import PeerServicer
 from cluster.wire import peer_pb2 as pb
 
@@ -19,7 +19,7 @@ CONNECTIONS_MIN, CONNECTIONS_MAX = 24, 256
 
 
 def incoming_connections_max(descriptors: int) -> int:
-    """Connections to the port at one time, under a limit of open files: strangers must not take them all.
+    """Connections to the port at one time, under a limit of open files: unauthenticated callers must not take them all.
 
     A peer has two, and for a moment a probe.
     """
@@ -34,39 +34,39 @@ class PeerServer:
         identity: PeerIdentity,
         peers: frozenset[int],
         receive: Callable[[Envelope], None],
-        on_news: Callable[[int, str], None],
-        answers: Answers = no_answers,
+        on_peer_activity: Callable[[int, str], None],
+        on_query: QueryHandler = ignore_query,
     ) -> None:
         self.port = 0
         self._identity = identity
         connections = incoming_connections_max(resource.getrlimit(resource.RLIMIT_NOFILE)[0])
         options = [*SERVER_OPTIONS, ("grpc.max_allowed_incoming_connections", connections)]
         self._server = grpc.aio.server(options=options)
-        self._servicer = PeerServicer(identity, peers, receive, on_news, answers)
-        exchange: grpc.RpcMethodHandler[bytes, pb.Answer] = grpc.stream_stream_rpc_method_handler(
+        self._servicer = PeerServicer(identity, peers, receive, on_peer_activity, on_query)
+        exchange: grpc.RpcMethodHandler[bytes, pb.HelloReply] = grpc.stream_stream_rpc_method_handler(
             self._servicer.exchange,
             request_deserializer=None,
-            response_serializer=pb.Answer.SerializeToString,
+            response_serializer=pb.HelloReply.SerializeToString,
         )
-        ask: grpc.RpcMethodHandler[pb.Question, pb.Part] = grpc.stream_stream_rpc_method_handler(
-            self._servicer.answer,
-            request_deserializer=pb.Question.FromString,
-            response_serializer=pb.Part.SerializeToString,
+        query: grpc.RpcMethodHandler[pb.QueryRequest, pb.QueryResponse] = (
+            grpc.stream_stream_rpc_method_handler(
+                self._servicer.query,
+                request_deserializer=pb.QueryRequest.FromString,
+                response_serializer=pb.QueryResponse.SerializeToString,
+            )
         )
-        handler = grpc.method_handlers_generic_handler(SERVICE, {EXCHANGE: exchange, ASK_METHOD: ask})
+        handler = grpc.method_handlers_generic_handler(SERVICE, {EXCHANGE: exchange, QUERY_METHOD: query})
         self._server.add_generic_rpc_handlers((handler,))
 
     async def start(self, host: str, port: int) -> None:
-        """Listen. With port 0 the kernel chooses one. Raises TransportError if the port cannot be had."""
+        """Listen. With port 0 the kernel chooses one. Raises TransportError if the port cannot be bound."""
         self.port = open_port(self._identity, self._server, host, port)
         await self._server.start()
 
     def has_stream_from(self, node: int) -> bool:
-        """Whether this peer has a stream open to this node."""
         return self._servicer.has_stream_from(node)
 
     async def close(self) -> None:
-        """Close all connections."""
         with contextlib.suppress(grpc.aio.UsageError):
             await self._server.stop(grace=None)
         self._servicer.close()

@@ -24,8 +24,8 @@ from cluster.transport.authentication import (
 )
 from cluster.transport.codec import from_bytes
 from cluster.transport.frames import split
-from cluster.transport.hello import ASK, PeerIdentity, answer_to
-from cluster.transport.query import Answers
+from cluster.transport.hello import DISCOVERY, PeerIdentity, reply_to_hello
+from cluster.transport.query import QueryHandler
 from cluster.wire import peer_pb2 as pb
 
 _logger = logging.getLogger(__name__)
@@ -33,10 +33,10 @@ _logger = logging.getLogger(__name__)
 WARNING_PERIOD_S = 600.0
 """A warning about a peer is not repeated within this time."""
 
-ANSWER_S_MAX = 5.0
-"""A caller that has not answered the challenge by then is logged as a stranger. A peer needs one round trip."""
+CHALLENGE_TIMEOUT_S = 5.0
+"""A caller that has not answered the challenge by then is logged as unauthenticated. A peer needs one round trip."""
 
-Context = grpc.aio.ServicerContext[bytes, pb.Answer]
+Context = grpc.aio.ServicerContext[bytes, pb.HelloReply]
 
 
 class PeerServicer:
@@ -45,11 +45,12 @@ class PeerServicer:
     Args:
         identity: this process.
         peers: all other nodes of the cluster.
-        receive: takes each envelope, and must not block. It raises a ValueError if no sound peer would send the
+        receive: takes each envelope, and must not block. It raises a ValueError if no correct peer would send the
             envelope.
-        on_news: gets the number and the IP address of a peer that has just said hello, even if it is refused. It also
+        on_peer_activity: gets the number and the IP address of a peer that has just sent a hello, even if it is
+            refused. It also
             gets the number of a peer whose last stream has ended, with an empty address.
-        answers: answers the questions of peers, in parts.
+        on_query: serves the queries of peers.
     """
 
     def __init__(
@@ -57,28 +58,28 @@ class PeerServicer:
         identity: PeerIdentity,
         peers: frozenset[int],
         receive: Callable[[Envelope], None],
-        on_news: Callable[[int, str], None],
-        answers: Answers,
+        on_peer_activity: Callable[[int, str], None],
+        on_query: QueryHandler,
     ) -> None:
         self._identity = identity
         self._peers = peers
         self._receive = receive
-        self._on_news = on_news
-        self._answers = answers
-        self._gate = PeerAuthenticator(identity.secret, identity.node, identity.former_secret)
-        self._complaints = RateLimitedLog(_logger, "peers", WARNING_PERIOD_S)
-        self._strangers = RateLimitedLog(_logger, "unauthenticated peers", WARNING_PERIOD_S)
+        self._on_peer_activity = on_peer_activity
+        self._on_query = on_query
+        self._authenticator = PeerAuthenticator(identity.secret, identity.node, identity.former_secret)
+        self._peer_log = RateLimitedLog(_logger, "peers", WARNING_PERIOD_S)
+        self._unauthenticated_log = RateLimitedLog(_logger, "unauthenticated peers", WARNING_PERIOD_S)
         self._streams: dict[int, int] = {}  # node -> number of open streams
-        self._known: dict[str, int] = {}  # connections with a stream of a peer -> the peer
+        self._authenticated: dict[str, int] = {}  # connections with a stream of a peer -> the peer
         self._callers: dict[int, str] = {}  # peer -> IP address from which it has called last
 
     def close(self) -> None:
-        """The server has stopped. A caller that it has cut off in the middle of a proof is no stranger."""
-        self._gate.withdraw_challenges()
+        """Call this after the server has stopped, so that interrupted handshakes are not logged as failures."""
+        self._authenticator.withdraw_challenges()
 
     async def exchange(self, _requests: object, context: Context) -> None:
-        """Serve one call: turn away a stranger, or take the stream of a peer from its hello to its end."""
-        claim = await self._let_in(context)
+        """Serve one call: authenticate the caller, then receive its stream from the hello to the end."""
+        claim = await self._authenticate(context)
         if claim is None:
             return
         raw: object = await context.read()  # at the end of the stream it is EOF, which the types leave out
@@ -89,78 +90,80 @@ class PeerServicer:
             if (hello.node, hello.target, hello.lane) != claim[:3]:
                 raise ValueError("a hello of another node than the one that proved to know the secret")
         except ValueError as error:
-            self._complain(f"ended a stream at {context.peer()}", str(error))
+            self._warn(f"ended a stream at {context.peer()}", str(error))
             return
-        answer = answer_to(self._identity, self._peers, hello)
-        if answer.refusal or hello.lane == ASK or not answer.founding:
-            self._on_news(hello.node, _ip_address(context.peer()))
-            if hello.lane != ASK and not answer.founding:
+        reply = reply_to_hello(self._identity, self._peers, hello)
+        if reply.rejection or hello.lane == DISCOVERY or not reply.cluster_id:
+            self._on_peer_activity(hello.node, _ip_address(context.peer()))
+            if hello.lane != DISCOVERY and not reply.cluster_id:
                 return  # this node has not found its cluster yet; the caller will try again
-            await context.write(answer)
-            if answer.refusal:
-                self._complain(f"refused node {hello.node} at {context.peer()}", answer.refusal)
+            await context.write(reply)
+            if reply.rejection:
+                self._warn(f"refused node {hello.node} at {context.peer()}", reply.rejection)
             return
         self._streams[hello.node] = self._streams.get(hello.node, 0) + 1
-        self._known[context.peer()] = hello.node  # before the peer hears the answer: it may ask at once
+        self._authenticated[context.peer()] = hello.node  # before the reply: the peer may query at once
         try:
-            await context.write(answer)
+            await context.write(reply)
             if hello.lane == pb.LANE_CONTROL:
-                self._on_news(hello.node, _ip_address(context.peer()))
-            await self._take(hello, context)
+                self._on_peer_activity(hello.node, _ip_address(context.peer()))
+            await self._receive_envelopes(hello, context)
         finally:
-            self._known.pop(context.peer(), None)
+            self._authenticated.pop(context.peer(), None)
             self._streams[hello.node] -= 1
             if not self.has_stream_from(hello.node):
-                self._on_news(hello.node, "")
+                self._on_peer_activity(hello.node, "")
 
-    async def answer(
-        self, _requests: object, context: "grpc.aio.ServicerContext[pb.Question, pb.Part]"
+    async def query(
+        self, _requests: object, context: "grpc.aio.ServicerContext[pb.QueryRequest, pb.QueryResponse]"
     ) -> None:
-        """Serve one question. Only a peer that has proved on the same connection to know the secret is read."""
-        if context.peer() not in self._known:
+        """Serve one query. It is read only if its connection carries an authenticated stream."""
+        if context.peer() not in self._authenticated:
             context.set_code(grpc.StatusCode.UNAUTHENTICATED)
             return
-        question: object = await context.read()
-        if isinstance(question, pb.Question):
-            async for part in self._answers(question.content):
-                await context.write(pb.Part(content=part))
+        request: object = await context.read()
+        if isinstance(request, pb.QueryRequest):
+            async for part in self._on_query(request.content):
+                await context.write(pb.QueryResponse(content=part))
 
     def has_stream_from(self, node: int) -> bool:
         """Whether this peer has a stream open to this node. Then it lives, even if its address refuses connections."""
         return self._streams.get(node, 0) > 0
 
-    async def _take(self, hello: pb.Hello, context: Context) -> None:
+    async def _receive_envelopes(self, hello: pb.Hello, context: Context) -> None:
         raw: object
         sender, boot, receiver = hello.node, hello.boot, self._identity.node
         while isinstance(raw := await context.read(), bytes):
             try:
                 self._receive(from_bytes(raw, sender=sender, boot=boot, receiver=receiver))
             except ValueError as error:
-                self._complain(f"ended a stream of node {hello.node} at {context.peer()}", str(error))
+                self._warn(f"ended a stream of node {hello.node} at {context.peer()}", str(error))
                 return
 
-    async def _let_in(self, context: Context) -> Claim | None:
+    async def _authenticate(self, context: Context) -> Claim | None:
         """Check a caller's proof and answer with one; challenge a caller without proof. None: the call is over."""
         connection = context.peer()
         headers = dict(context.invocation_metadata() or ())
         claim, proof = headers.get(CLAIM_KEY), headers.get(PROOF_KEY)
         if not isinstance(claim, bytes) or not isinstance(proof, bytes):
-            challenge = self._gate.challenge(connection)
-            asyncio.get_running_loop().call_later(ANSWER_S_MAX, self._check_answered, connection, challenge)
+            challenge = self._authenticator.challenge(connection)
+            asyncio.get_running_loop().call_later(
+                CHALLENGE_TIMEOUT_S, self._check_answered, connection, challenge
+            )
             context.set_trailing_metadata(((CHALLENGE_KEY, challenge),))
             context.set_code(grpc.StatusCode.UNAUTHENTICATED)
             return None
-        admission = self._gate.admit(connection, claim, proof)
+        admission = self._authenticator.admit(connection, claim, proof)
         if admission is None:
-            self._turn_away(connection, "it has another cluster_secret, or none")
+            self._reject(connection, "it has another cluster_secret, or none")
             context.set_code(grpc.StatusCode.UNAUTHENTICATED)
             return None
         proved = ((ANSWER_KEY, admission.answer), (PROOF_KEY, admission.proof))
         node, target = admission.claim[:2]
         if target != self._identity.node:
             await context.send_initial_metadata(proved)
-            # Perhaps a stranger forwards the call of a peer to this node. It must not hear the rest.
-            self._complain(f"ended a call of node {node} at {connection}", f"it looks for node {target}")
+            # Perhaps an attacker relays the call of a peer to this node. It must get no more.
+            self._warn(f"ended a call of node {node} at {connection}", f"it looks for node {target}")
             return None
         if node in self._peers:
             self._callers[node] = _ip_address(connection)
@@ -170,15 +173,17 @@ class PeerServicer:
         return admission.claim
 
     def _check_answered(self, connection: str, challenge: bytes) -> None:
-        if self._gate.is_unanswered(connection, challenge):
-            self._turn_away(connection, "it did not answer the challenge")
+        if self._authenticator.is_unanswered(connection, challenge):
+            self._reject(connection, "it did not answer the challenge")
 
-    def _turn_away(self, connection: str, reason: str) -> None:
+    def _reject(self, connection: str, reason: str) -> None:
         host = connection.rpartition(":")[0]  # without the port, which differs from call to call
-        self._strangers.warn(f"turned away a stranger at {connection}: {reason}", key=host)
+        self._unauthenticated_log.warn(
+            f"rejected an unauthenticated peer at {connection}: {reason}", key=host
+        )
 
-    def _complain(self, event: str, reason: str) -> None:
-        self._complaints.warn(f"{event}: {reason}", key=reason)
+    def _warn(self, event: str, reason: str) -> None:
+        self._peer_log.warn(f"{event}: {reason}", key=reason)
 
 
 def _ip_address(connection: str) -> str:

@@ -16,13 +16,13 @@ LANE_UNSPECIFIED: Lane
 LANE_CONTROL: Lane
 LANE_BULK: Lane
 
-class Question(_message.Message):
+class QueryRequest(_message.Message):
     __slots__ = ("content",)
     CONTENT_FIELD_NUMBER: _ClassVar[int]
     content: bytes
     def __init__(self, content: _Optional[bytes] = ...) -> None: ...
 
-class Part(_message.Message):
+class QueryResponse(_message.Message):
     __slots__ = ("content",)
     CONTENT_FIELD_NUMBER: _ClassVar[int]
     content: bytes
@@ -39,7 +39,7 @@ class Frame(_message.Message):
     def __init__(self, hello: _Optional[_Union[Hello, _Mapping]] = ..., envelope: _Optional[_Union[Envelope, _Mapping]] = ..., data: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class Hello(_message.Message):
-    __slots__ = ("cluster", "protocol", "node", "boot", "target", "lane", "mark", "founding", "version")
+    __slots__ = ("cluster", "protocol", "node", "boot", "target", "lane", "mark", "cluster_id", "version")
     CLUSTER_FIELD_NUMBER: _ClassVar[int]
     PROTOCOL_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
@@ -47,7 +47,7 @@ class Hello(_message.Message):
     TARGET_FIELD_NUMBER: _ClassVar[int]
     LANE_FIELD_NUMBER: _ClassVar[int]
     MARK_FIELD_NUMBER: _ClassVar[int]
-    FOUNDING_FIELD_NUMBER: _ClassVar[int]
+    CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     cluster: str
     protocol: int
@@ -56,31 +56,31 @@ class Hello(_message.Message):
     target: int
     lane: Lane
     mark: int
-    founding: str
+    cluster_id: str
     version: int
-    def __init__(self, cluster: _Optional[str] = ..., protocol: _Optional[int] = ..., node: _Optional[int] = ..., boot: _Optional[int] = ..., target: _Optional[int] = ..., lane: _Optional[_Union[Lane, str]] = ..., mark: _Optional[int] = ..., founding: _Optional[str] = ..., version: _Optional[int] = ...) -> None: ...
+    def __init__(self, cluster: _Optional[str] = ..., protocol: _Optional[int] = ..., node: _Optional[int] = ..., boot: _Optional[int] = ..., target: _Optional[int] = ..., lane: _Optional[_Union[Lane, str]] = ..., mark: _Optional[int] = ..., cluster_id: _Optional[str] = ..., version: _Optional[int] = ...) -> None: ...
 
-class Answer(_message.Message):
-    __slots__ = ("node", "boot", "refusal", "remembered_mark", "remembered_boot", "store", "founding", "founders", "version")
+class HelloReply(_message.Message):
+    __slots__ = ("node", "boot", "rejection", "remembered_mark", "remembered_boot", "store", "cluster_id", "bootstrap_stores", "version")
     NODE_FIELD_NUMBER: _ClassVar[int]
     BOOT_FIELD_NUMBER: _ClassVar[int]
-    REFUSAL_FIELD_NUMBER: _ClassVar[int]
+    REJECTION_FIELD_NUMBER: _ClassVar[int]
     REMEMBERED_MARK_FIELD_NUMBER: _ClassVar[int]
     REMEMBERED_BOOT_FIELD_NUMBER: _ClassVar[int]
     STORE_FIELD_NUMBER: _ClassVar[int]
-    FOUNDING_FIELD_NUMBER: _ClassVar[int]
-    FOUNDERS_FIELD_NUMBER: _ClassVar[int]
+    CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
+    BOOTSTRAP_STORES_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     node: int
     boot: int
-    refusal: str
+    rejection: str
     remembered_mark: int
     remembered_boot: int
     store: str
-    founding: str
-    founders: _containers.RepeatedScalarFieldContainer[str]
+    cluster_id: str
+    bootstrap_stores: _containers.RepeatedScalarFieldContainer[str]
     version: int
-    def __init__(self, node: _Optional[int] = ..., boot: _Optional[int] = ..., refusal: _Optional[str] = ..., remembered_mark: _Optional[int] = ..., remembered_boot: _Optional[int] = ..., store: _Optional[str] = ..., founding: _Optional[str] = ..., founders: _Optional[_Iterable[str]] = ..., version: _Optional[int] = ...) -> None: ...
+    def __init__(self, node: _Optional[int] = ..., boot: _Optional[int] = ..., rejection: _Optional[str] = ..., remembered_mark: _Optional[int] = ..., remembered_boot: _Optional[int] = ..., store: _Optional[str] = ..., cluster_id: _Optional[str] = ..., bootstrap_stores: _Optional[_Iterable[str]] = ..., version: _Optional[int] = ...) -> None: ...
 
 class Envelope(_message.Message):
     __slots__ = ("to_boot", "messages", "batches", "expects", "mark", "clock_ms", "rare", "reports")
@@ -99,10 +99,10 @@ class Envelope(_message.Message):
     mark: int
     clock_ms: int
     rare: _containers.RepeatedCompositeFieldContainer[Rare]
-    reports: _containers.RepeatedCompositeFieldContainer[Report]
-    def __init__(self, to_boot: _Optional[int] = ..., messages: _Optional[_Iterable[_Union[Rpc, _Mapping]]] = ..., batches: _Optional[_Iterable[_Union[Batch, _Mapping]]] = ..., expects: _Optional[_Iterable[_Union[Expect, _Mapping]]] = ..., mark: _Optional[int] = ..., clock_ms: _Optional[int] = ..., rare: _Optional[_Iterable[_Union[Rare, _Mapping]]] = ..., reports: _Optional[_Iterable[_Union[Report, _Mapping]]] = ...) -> None: ...
+    reports: _containers.RepeatedCompositeFieldContainer[HealthReport]
+    def __init__(self, to_boot: _Optional[int] = ..., messages: _Optional[_Iterable[_Union[Rpc, _Mapping]]] = ..., batches: _Optional[_Iterable[_Union[Batch, _Mapping]]] = ..., expects: _Optional[_Iterable[_Union[Expect, _Mapping]]] = ..., mark: _Optional[int] = ..., clock_ms: _Optional[int] = ..., rare: _Optional[_Iterable[_Union[Rare, _Mapping]]] = ..., reports: _Optional[_Iterable[_Union[HealthReport, _Mapping]]] = ...) -> None: ...
 
-class Report(_message.Message):
+class HealthReport(_message.Message):
     __slots__ = ("echo_ms", "contacts", "health", "shortages")
     ECHO_MS_FIELD_NUMBER: _ClassVar[int]
     CONTACTS_FIELD_NUMBER: _ClassVar[int]
@@ -123,32 +123,32 @@ class Shortage(_message.Message):
     def __init__(self, node: _Optional[int] = ..., health: _Optional[int] = ...) -> None: ...
 
 class Rare(_message.Message):
-    __slots__ = ("offer", "accept", "part", "part_reply", "sum", "wanted", "found", "anew")
+    __slots__ = ("offer", "accept", "part", "part_reply", "checksum_report", "repair_request", "repair_reply", "resync_vote")
     OFFER_FIELD_NUMBER: _ClassVar[int]
     ACCEPT_FIELD_NUMBER: _ClassVar[int]
     PART_FIELD_NUMBER: _ClassVar[int]
     PART_REPLY_FIELD_NUMBER: _ClassVar[int]
-    SUM_FIELD_NUMBER: _ClassVar[int]
-    WANTED_FIELD_NUMBER: _ClassVar[int]
-    FOUND_FIELD_NUMBER: _ClassVar[int]
-    ANEW_FIELD_NUMBER: _ClassVar[int]
+    CHECKSUM_REPORT_FIELD_NUMBER: _ClassVar[int]
+    REPAIR_REQUEST_FIELD_NUMBER: _ClassVar[int]
+    REPAIR_REPLY_FIELD_NUMBER: _ClassVar[int]
+    RESYNC_VOTE_FIELD_NUMBER: _ClassVar[int]
     offer: SnapshotOffer
     accept: SnapshotAccept
     part: SnapshotPart
     part_reply: SnapshotPartReply
-    sum: Sum
-    wanted: Wanted
-    found: Found
-    anew: Anew
-    def __init__(self, offer: _Optional[_Union[SnapshotOffer, _Mapping]] = ..., accept: _Optional[_Union[SnapshotAccept, _Mapping]] = ..., part: _Optional[_Union[SnapshotPart, _Mapping]] = ..., part_reply: _Optional[_Union[SnapshotPartReply, _Mapping]] = ..., sum: _Optional[_Union[Sum, _Mapping]] = ..., wanted: _Optional[_Union[Wanted, _Mapping]] = ..., found: _Optional[_Union[Found, _Mapping]] = ..., anew: _Optional[_Union[Anew, _Mapping]] = ...) -> None: ...
+    checksum_report: ChecksumReport
+    repair_request: RepairRequest
+    repair_reply: RepairReply
+    resync_vote: ResyncVote
+    def __init__(self, offer: _Optional[_Union[SnapshotOffer, _Mapping]] = ..., accept: _Optional[_Union[SnapshotAccept, _Mapping]] = ..., part: _Optional[_Union[SnapshotPart, _Mapping]] = ..., part_reply: _Optional[_Union[SnapshotPartReply, _Mapping]] = ..., checksum_report: _Optional[_Union[ChecksumReport, _Mapping]] = ..., repair_request: _Optional[_Union[RepairRequest, _Mapping]] = ..., repair_reply: _Optional[_Union[RepairReply, _Mapping]] = ..., resync_vote: _Optional[_Union[ResyncVote, _Mapping]] = ...) -> None: ...
 
-class Anew(_message.Message):
+class ResyncVote(_message.Message):
     __slots__ = ("is_consent",)
     IS_CONSENT_FIELD_NUMBER: _ClassVar[int]
     is_consent: bool
     def __init__(self, is_consent: _Optional[bool] = ...) -> None: ...
 
-class Wanted(_message.Message):
+class RepairRequest(_message.Message):
     __slots__ = ("group", "index")
     GROUP_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
@@ -156,7 +156,7 @@ class Wanted(_message.Message):
     index: int
     def __init__(self, group: _Optional[int] = ..., index: _Optional[int] = ...) -> None: ...
 
-class Found(_message.Message):
+class RepairReply(_message.Message):
     __slots__ = ("group", "index", "entries", "is_applied")
     GROUP_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
@@ -408,7 +408,7 @@ class SnapshotPart(_message.Message):
     transfer: int
     def __init__(self, group: _Optional[int] = ..., term: _Optional[int] = ..., index: _Optional[int] = ..., number: _Optional[int] = ..., entries: _Optional[_Iterable[_Union[Entry, _Mapping]]] = ..., rows: _Optional[_Iterable[_Union[Row, _Mapping]]] = ..., last: _Optional[bool] = ..., transfer: _Optional[int] = ...) -> None: ...
 
-class Sum(_message.Message):
+class ChecksumReport(_message.Message):
     __slots__ = ("group", "index", "start", "size", "following", "rolling_hash", "state")
     GROUP_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]

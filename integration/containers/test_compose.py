@@ -121,7 +121,7 @@ def test_lost_volume_is_filled_by_the_others(project: Project, engine: docker.Do
     project.run("rm", "--stop", "--force", "n2")
     engine.volumes.get(f"{project.name}_n2").remove()
     project.run("up", "-d")
-    assert wait_for(lambda: b"groups of this node are whole" in project.nodes()["n2"].logs(), 60)
+    assert wait_for(lambda: b"groups of this node have recovered" in project.nodes()["n2"].logs(), 60)
     project.nodes()["n1"].stop()
     with project.connect(2) as connection:
         assert drain(confirming(connection), "orders") == ["one", "two"]

@@ -60,7 +60,7 @@ def test_confirmed_message_outlives_a_flipped_bit_and_a_node_that_missed_it(tmp_
         flip_a_bit(two, CHANCE)
         two.start()
         three.start()
-        assert wait_for(lambda: "begins anew" in two.log(), 30)
+        assert wait_for(lambda: "this node resyncs" in two.log(), 30)
         # Nobody may lead until the node with the whole copy is there.
         assert not wait_for(lambda: cluster.leader(group), 3)
         cluster.restart(one)
@@ -87,7 +87,7 @@ def test_consumer_gets_messages_whose_rows_are_damaged_on_its_node(tmp_path: Pat
         with connected(two) as channel:
             got = channel.take("kept", len(bodies), 20)
         assert got == bodies
-        assert "begins anew" not in two.log()
+        assert "this node resyncs" not in two.log()
 
 
 def test_cluster_of_one_node_goes_on_when_its_configuration_names_three(tmp_path: Path) -> None:

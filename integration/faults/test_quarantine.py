@@ -51,7 +51,7 @@ def test_cluster_without_an_intact_store_waits_for_its_operator(tmp_path: Path) 
             hide_a_file(node)
         for node in cluster.nodes:
             node.start()
-        assert waits(one, "founds no new cluster: n2 has been a member")
+        assert waits(one, "bootstraps no new cluster: n2 has been a member")
         for node in others:
             assert waits(node, "store.damaged back as")
             node.stop()

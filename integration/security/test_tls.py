@@ -133,4 +133,4 @@ def test_client_that_does_not_trust_the_node_is_in_the_log(cluster: TlsCluster) 
         pytest.raises(ssl.SSLCertVerificationError),
     ):
         untrusted.wrap_socket(client, server_hostname=HOST)
-    assert wait_for(lambda: "it does not trust the authority of this node's certificate" in node.log(), 30)
+    assert wait_for(lambda: "it does not trust the CA of this node's certificate" in node.log(), 30)

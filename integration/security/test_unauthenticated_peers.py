@@ -24,7 +24,7 @@ from cluster.transport.authentication import (
     prove_call,
 )
 from cluster.transport.codec import to_bytes
-from cluster.transport.hello import ASK, BULK, CONTROL, PROTOCOL, PeerIdentity, hello_frame
+from cluster.transport.hello import BULK, CONTROL, DISCOVERY, PROTOCOL, PeerIdentity, hello_frame
 from cluster.wire import peer_pb2 as pb
 from integration.harness import HOST, SECRET, Cluster, Node, wait_for
 from integration.nothing_lost import connected
@@ -137,7 +137,7 @@ def test_an_unauthenticated_peer_gets_nothing_in_any_way(cluster: Cluster) -> No
         channel.confirm_delivery()
         channel.basic_publish("", "undisturbed", b"x")
         channel.queue_delete("undisturbed")
-    assert "turned away a stranger at ipv4:127.0.0.1:" in target.log()
+    assert "rejected an unauthenticated peer at ipv4:127.0.0.1:" in target.log()
 
 
 class Impostor:
@@ -226,7 +226,7 @@ def test_a_node_without_the_secret_says_what_to_do(tmp_path: Path) -> None:
         third.start()
         wanted = "has another cluster_secret than this node: give the same one to every node"
         assert wait_for(lambda: third.log().count(wanted) == 2, 20), third.log()
-        assert "turned away a stranger at ipv4:127.0.0.1:" in cluster.nodes[0].log()
+        assert "rejected an unauthenticated peer at ipv4:127.0.0.1:" in cluster.nodes[0].log()
         third.stop()
 
         third.file.write_text(settings)
@@ -248,24 +248,26 @@ def test_peer_protocol_errors_crash_no_node(cluster: Cluster) -> None:
         "bytes that are no frame": b"\xff" * 100,
     }
 
-    async def greet(channel: grpc.aio.Channel, known: pb.Answer, lane: pb.Lane) -> tuple[Call, pb.Answer]:
+    async def greet(
+        channel: grpc.aio.Channel, known: pb.HelloReply, lane: pb.Lane
+    ) -> tuple[Call, pb.HelloReply]:
         call = await proved_call(channel, node=2, target=1, lane=lane, secret=SECRET.encode())
         frame = pb.Frame(
             hello={"cluster": FORMATION, "protocol": PROTOCOL, "node": 2, "target": 1, "lane": lane}
         )
         frame.hello.boot, frame.hello.mark = known.remembered_boot, known.remembered_mark + 1000
-        frame.hello.founding, frame.hello.version = known.founding, NEWEST
+        frame.hello.cluster_id, frame.hello.version = known.cluster_id, NEWEST
         await call.write(frame.SerializeToString())
         answer = await call.read()
         assert isinstance(answer, bytes)
-        return call, pb.Answer.FromString(answer)
+        return call, pb.HelloReply.FromString(answer)
 
     async def run() -> None:
         async with grpc.aio.insecure_channel(f"{HOST}:{target.cluster}") as channel:
-            _, known = await greet(channel, pb.Answer(), ASK)
+            _, known = await greet(channel, pb.HelloReply(), DISCOVERY)
             for frame in frames.values():
                 call, answer = await greet(channel, known, BULK)
-                assert not answer.refusal
+                assert not answer.rejection
                 await call.write(frame)
                 assert await call.read() is grpc.aio.EOF
 

@@ -1,12 +1,11 @@
-"""Password checks off the loop: they are slow on purpose, so the answers are remembered for this process.
+"""Verifies logins. Password hashes are slow on purpose, so they run in threads and their results are cached.
 
-Whoever reaches a port can ask for a check, with any wrong password. A check takes 19 MiB of memory and a whole core for
-30 ms. So only a few are made at once, and only one for each address: whoever sends thousands waits for them, and others
-do not. A client that comes back with the same wrong password costs nothing. Whoever guesses the password of a user is
-slowed down (login_throttle.py).
+Anybody who reaches a port can cause a check, which takes 19 MiB and a core for 30 ms. So only a few run at once, and
+only one for each address: a flood delays only its sender. Repeating a wrong password costs nothing. Guessing is
+rate-limited (login_throttle.py).
 
-A client can send a token in place of a password. Tokens are cheap to check, so each one is checked. The answer to a
-wrong token comes late, to slow down whoever guesses.
+A client can send a token in place of a password. Tokens are cheap to check, so each one is checked. The rejection of
+a wrong token is delayed, to slow down guessing.
 """
 
 import asyncio
@@ -30,49 +29,48 @@ from node.session.token_scopes import Identity, is_token
 
 logger = logging.getLogger(__name__)
 
-RIGHT_MAX = 10_000
-"""Right passwords that are remembered."""
-WRONG_MAX = 1_000
-"""Wrong ones. They have room of their own, so that nobody who guesses can have the right ones forgotten."""
+ACCEPTED_CACHE_MAX = 10_000
+REJECTED_CACHE_MAX = 1_000
+"""Wrong passwords have their own cache, so that guessing cannot evict the correct ones."""
 THREADS_MAX = 4
-"""Checks that are made at once, and never on more than half of the cores: the others are for messages."""
+"""Concurrent checks, and never on more than half of the cores: the others are for messages."""
 
 
 class Authenticator:
-    """Checks passwords against the users of the metadata. Args: tokens: None: nobody logs in with a token."""
+    """Checks passwords against the users of the metadata. Without `tokens`, OAuth 2 is off."""
 
     def __init__(self, metadata: Callable[[], MetadataMachine], tokens: TokenVerifier | None = None) -> None:
         self._metadata = metadata
         self._tokens = tokens
         self._key = secrets.token_bytes(32)
-        self._right: dict[bytes, None] = {}  # digests of logins
-        self._wrong: dict[bytes, None] = {}
-        self._patience = LoginThrottle()
-        self._checks: dict[tuple[str, bytes], asyncio.Task[bool]] = {}  # under way, by address and digest
-        self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()  # by address
+        self._accepted: dict[bytes, None] = {}  # digests of logins
+        self._rejected: dict[bytes, None] = {}
+        self._throttle = LoginThrottle()
+        self._checks: dict[tuple[str, bytes], asyncio.Task[bool]] = {}  # in flight, by address and digest
+        self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()  # by address
         self._answers: set[asyncio.Task[None]] = set()
         threads = max(1, min(THREADS_MAX, (os.cpu_count() or 1) // 2))
         self._threads = ThreadPoolExecutor(threads, "logins")
 
     def close(self) -> None:
-        """Checks that have not begun are never made."""
+        """Cancel the checks that have not begun."""
         self._threads.shutdown(wait=False, cancel_futures=True)
         if self._tokens is not None:
             self._tokens.close()
 
     async def identify(self, user: str, password: str, address: str) -> Identity | str:
-        """Who it is, or why the login is refused, in the words of the log. Args: as `check` has them."""
+        """The user's identity, or the reason for the rejection, for the log."""
         if self._tokens is not None and is_token(password):
             return await self._check_token(self._tokens, user, password, network_of(address))
         return Identity(user) if await self.check(user, password, address) else BAD_CREDENTIALS
 
     async def check(self, user: str, password: str, address: str) -> bool:
-        """Whether the password is right. Args: address: of who sends it; wrong passwords make this take longer."""
+        """Whether the password is correct. Earlier failures from `address` delay the result."""
         digest = self._digest(self._metadata().accounts.user(user), user, password)
-        if digest in self._right:
+        if digest in self._accepted:
             return True
         address = network_of(address)
-        # When a node restarts, all connections of a program come at once: they ask the same, and wait for one check.
+        # When a node restarts, all connections of a program come at once: they share one check.
         key = (address, digest)
         if key not in self._checks:
             task = asyncio.get_running_loop().create_task(self._check(user, password, address))
@@ -84,74 +82,77 @@ class Authenticator:
         """Check a client's login and call `result` in the loop, now or later. It gets what `identify` returns."""
         if request.mechanism in UNCHECKED:
             is_known = bool(request.user) and self._metadata().accounts.user(request.user) is not None
-            refusal = describe_login_failure(request.mechanism, request.user)
-            _tell(request, Identity(request.user) if is_known else refusal, result)
+            reason = describe_login_failure(request.mechanism, request.user)
+            _report(request, Identity(request.user) if is_known else reason, result)
             return
-        if self._remembered(request.user, request.password):
-            _tell(request, Identity(request.user), result)
+        if self._cached(request.user, request.password):
+            _report(request, Identity(request.user), result)
             return
         task = asyncio.get_running_loop().create_task(self._answer(request, result))
         self._answers.add(task)
         task.add_done_callback(self._answers.discard)
 
     async def _answer(self, request: CheckLogin, result: Callable[[int, Identity | str], None]) -> None:
-        _tell(request, await self.identify(request.user, request.password, request.address), result)
+        _report(request, await self.identify(request.user, request.password, request.address), result)
 
     async def _check_token(
         self, tokens: TokenVerifier, user: str, token: str, address: str
     ) -> Identity | str:
-        """A right token never waits for the wrong ones that others send from the same address."""
-        async with self._turns.setdefault(f"tokens from {address}", asyncio.Lock()):
+        """A valid token never waits for the wrong ones that others send from the same address."""
+        async with self._locks.setdefault(f"tokens from {address}", asyncio.Lock()):
             answer = await tokens.check(token, user)
         if isinstance(answer, str):
-            wait_s = self._patience.wait_s(address, user, asyncio.get_running_loop().time())
+            wait_s = self._throttle.wait_s(address, user, asyncio.get_running_loop().time())
             await asyncio.sleep(WAIT_S_MAX if wait_s is None else wait_s)
         return answer
 
     async def _check(self, user: str, password: str, address: str) -> bool:
         loop = asyncio.get_running_loop()
-        wait_s = self._patience.wait_s(address, user, loop.time())
+        wait_s = self._throttle.wait_s(address, user, loop.time())
         if wait_s is None:
             return False
         await asyncio.sleep(wait_s)
-        turn = self._turns.setdefault(address, asyncio.Lock())
-        async with turn:
-            is_right = self._remembered(user, password)
-            if is_right is None:
+        lock = self._locks.setdefault(address, asyncio.Lock())
+        async with lock:
+            is_correct = self._cached(user, password)
+            if is_correct is None:
                 is_scrypt_used = uses_scrypt(self._metadata().accounts.users())
-                is_right = await loop.run_in_executor(
+                is_correct = await loop.run_in_executor(
                     self._threads, self._verify, user, password, is_scrypt_used
                 )
-        if is_right:
-            self._patience.reset(address, user)
-        return is_right
+        if is_correct:
+            self._throttle.reset(address, user)
+        return is_correct
 
     def _verify(self, user: str, password: str, is_scrypt_used: bool) -> bool:
-        known = self._remembered(user, password)  # programs on many machines come together, too
-        if known is not None:
-            return known
+        cached = self._cached(user, password)  # programs on many machines come together, too
+        if cached is not None:
+            return cached
         record = self._metadata().accounts.user(user)
-        is_right = verify_password(record, password, is_scrypt_used=is_scrypt_used)
-        remembered, most = (self._right, RIGHT_MAX) if is_right else (self._wrong, WRONG_MAX)
-        if len(remembered) >= most:
-            remembered.clear()
-        remembered[self._digest(record, user, password)] = None
-        return is_right
+        is_correct = verify_password(record, password, is_scrypt_used=is_scrypt_used)
+        cache, size_max = (
+            (self._accepted, ACCEPTED_CACHE_MAX) if is_correct else (self._rejected, REJECTED_CACHE_MAX)
+        )
+        if len(cache) >= size_max:
+            cache.clear()
+        cache[self._digest(record, user, password)] = None
+        return is_correct
 
-    def _remembered(self, user: str, password: str) -> bool | None:
-        """The answer, if it is known."""
+    def _cached(self, user: str, password: str) -> bool | None:
         digest = self._digest(self._metadata().accounts.user(user), user, password)
-        if digest in self._right:
+        if digest in self._accepted:
             return True
-        return False if digest in self._wrong else None
+        return False if digest in self._rejected else None
 
     def _digest(self, record: UserRecord | None, user: str, password: str) -> bytes:
-        """Keyed, so that it tells nothing of the password; another one as soon as the user's stored hash is another."""
+        """The cache key: an HMAC that reveals nothing of the password, and changes with the user's stored hash."""
         stored = record.password_hash if record is not None else b""
         return hmac.digest(self._key, repr((stored, user, password)).encode(), "sha256")
 
 
-def _tell(request: CheckLogin, answer: Identity | str, result: Callable[[int, Identity | str], None]) -> None:
+def _report(
+    request: CheckLogin, answer: Identity | str, result: Callable[[int, Identity | str], None]
+) -> None:
     if isinstance(answer, Identity):
         logger.debug("user %r logs in from %s by %s", answer.user, request.address, request.mechanism)
     result(request.conn, answer)

@@ -13,7 +13,7 @@ NAME_CHARS_MAX = 100
 
 
 class RejectionLog:
-    """Rate-limited log of who was refused, and why. Args: what: is refused, in the plural."""
+    """Rate-limited log of who was refused, and why. `what` is a plural, such as "logins"."""
 
     def __init__(self, what: str, now_s: Callable[[], float] = time.monotonic) -> None:
         self._log = RateLimitedLog(logger, f"refused {what}", PERIOD_S, now_s)

@@ -1,6 +1,6 @@
-"""How a node notices that an HTTP request has passed a reverse proxy, so that its address is not that of the caller.
+"""Detects that an HTTP request has passed a reverse proxy, so that its address is not that of the caller.
 
-Anybody can send these signs. So they only take rights away, and the address that a header names is never believed.
+Anybody can send these headers. So they only take rights away, and the address that a header names is never trusted.
 """
 
 from typing import Final
@@ -15,20 +15,19 @@ FORWARDING_HEADERS: Final = frozenset(
 
 
 def is_forwarded(request: web.BaseRequest) -> bool:
-    """Whether a request shows that it has passed a proxy."""
     names = [name.lower() for name in request.headers]
     has_header = any(name in FORWARDING_HEADERS or name.startswith(FORWARDING_PREFIXES) for name in names)
     return has_header or _is_from_plain_nginx(request)
 
 
 def forwarded_host(request: web.BaseRequest) -> str | None:
-    """The host that the browser has asked for, if a proxy tells it. Of several proxies the first one counts."""
+    """The host that the browser has asked for, if a proxy forwards it. Of several proxies the first one counts."""
     host = request.headers.get("X-Forwarded-Host", "").partition(",")[0].strip()
     return host or next((each["host"] for each in request.forwarded if "host" in each), None)
 
 
 def _is_from_plain_nginx(request: web.BaseRequest) -> bool:
-    """Unless it is told to, nginx adds no header. But it speaks HTTP/1.0, with a host and with `Connection: close`.
+    """By default, nginx adds no header. But it speaks HTTP/1.0, with a host and with `Connection: close`.
 
     Browsers and libraries speak HTTP/1.1. A script or a health check that speaks HTTP/1.0 leaves out one of the two
     headers, since that version needs neither.

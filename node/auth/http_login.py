@@ -1,4 +1,4 @@
-"""Reads from an HTTP request who sends it: user, password and address, and whether another site is behind it."""
+"""Reads the credentials and address of an HTTP request, and detects cross-site requests and DNS rebinding."""
 
 import binascii
 import ipaddress
@@ -15,18 +15,18 @@ from node.auth.client_address import is_loopback
 from node.auth.forwarded_headers import forwarded_host, is_forwarded
 
 BY_DOMAIN: Final = "this machine, by a name of the Internet"
-"""Stands for the address of whoever asks so."""
+"""Replaces the address of a loopback request with a domain in `Host`, which may be DNS rebinding."""
 VIA_PROXY: Final = "a proxy on this machine"
-"""Stands for the address of whoever asks through one."""
+"""Replaces the address of a request that a local proxy has forwarded."""
 FORM_TYPES: Final = frozenset({"application/x-www-form-urlencoded", "multipart/form-data", "text/plain"})
-"""What a page may POST to another site without asking that site first."""
+"""Content types that a page may POST cross-site without a CORS preflight."""
 HOSTS: Final = Path("/etc/hosts")
 
 
 def parse_login(header: str) -> tuple[str, str] | None:
     """Read user and password from an Authorization header; None if it is malformed, or neither Basic nor Bearer.
 
-    A token that stands there alone is the password of a user without a name, as in AMQP.
+    A bearer token is the password of a user without a name, as in AMQP.
     """
     scheme, _, value = header.partition(" ")
     if scheme.lower() == "bearer" and value:
@@ -41,7 +41,7 @@ def parse_login(header: str) -> tuple[str, str] | None:
 
 
 def is_from_other_site(request: web.BaseRequest) -> bool:
-    """Whether a browser asks on behalf of a page that did not come from here.
+    """Whether a browser sends the request for a page of another site (CSRF).
 
     The browser adds the password that it remembers, and the user knows nothing of it. Programs send none of these
     headers. Browsers send `Sec-Fetch-Site` only over TLS or to their own machine, and `Origin` always.
@@ -56,10 +56,10 @@ def is_from_other_site(request: web.BaseRequest) -> bool:
     if origin is None or "X-Requested-With" in request.headers:
         return False
     page = origin.partition("://")[2].lower()
-    asked, host = forwarded_host(request), request.headers.get("Host", "")
-    if page == (asked or host).lower():
+    forwarded, host = forwarded_host(request), request.headers.get("Host", "")
+    if page == (forwarded or host).lower():
         return False
-    if not page or not is_forwarded(request) or (asked is not None and _name(asked) != _name(page)):
+    if not page or not is_forwarded(request) or (forwarded is not None and _name(forwarded) != _name(page)):
         return True
     return not _needs_preflight(request)
 
@@ -67,9 +67,9 @@ def is_from_other_site(request: web.BaseRequest) -> bool:
 def address_of(request: web.BaseRequest) -> str:
     """The address from which a request comes, or `VIA_PROXY` or `BY_DOMAIN`.
 
-    What this machine may do needs more than its address. A proxy here passes on the requests of everybody. And whoever
-    owns a name such as evil.example can let it lead here. If a browser here has a page of that site open, it takes the
-    node for a part of the site, and lets the page ask for everything.
+    A loopback address alone does not prove a local caller. A proxy here passes on the requests of everybody. And
+    whoever owns a name such as evil.example can point it here (DNS rebinding). If a browser here has a page of that
+    site open, it takes the node for a part of the site, and lets the page send any request.
     """
     if is_loopback(request.remote) and is_forwarded(request):
         return VIA_PROXY
@@ -108,13 +108,13 @@ def _name(host: str) -> str:
 
 @cache
 def _own_names(hosts: Path, name: str) -> frozenset[str]:
-    """The names in lines such as `127.0.1.1 box.example.org box`. Args: name: of this machine, in small letters.
+    """The names in lines such as `127.0.1.1 box.example.org box`. Args: name: of this machine, in lower case.
 
-    Names in other lines do not count: people also write there which sites they never want to see.
+    Names in other lines do not count: the file is also used to block sites.
     """
     try:
         lines = hosts.read_text(errors="replace").lower().splitlines()
     except OSError:
         return frozenset()
-    found = [line.partition("#")[0].split()[1:] for line in lines if name in line]
-    return frozenset(each for names in found if name in names for each in names)
+    entries = [line.partition("#")[0].split()[1:] for line in lines if name in line]
+    return frozenset(each for names in entries if name in names for each in names)

@@ -1,7 +1,7 @@
 """Accepts the connections of AMQP clients, as long as there are file descriptors for them
 (node/system/file_descriptors.py).
 
-Not a server of the event loop. That accepts one client in a turn, and closes a refused one only some turns later.
+The event loop's own server accepts one client in a turn, and closes a refused one only some turns later.
 """
 
 import asyncio
@@ -12,7 +12,7 @@ from typing import Final
 
 from node.auth.failed_logins import RejectionLog
 from node.config.addresses import Address
-from node.net.tls.transport import Make
+from node.net.tls.transport import ProtocolFactory
 from node.system.file_descriptors import REMEDY, budget
 
 BACKLOG: Final = 4096
@@ -25,39 +25,38 @@ ALARM_S: Final = 60.0
 
 
 class Acceptor:
-    """The listening sockets for AMQP. Args: refusals: is told of each refused client."""
+    """The listening sockets for AMQP."""
 
-    def __init__(self, refusals: RejectionLog, now_s: Callable[[], float] = time.monotonic) -> None:
-        self._refusals = refusals
+    def __init__(self, rejections: RejectionLog, now_s: Callable[[], float] = time.monotonic) -> None:
+        self._rejections = rejections
         self._now_s = now_s
         self._listening: list[socket.socket] = []
         self._opening: set[asyncio.Task[None]] = set()
         self._shortage = ""
         self._shortage_ends_s = 0.0
 
-    def start(self, listening: socket.socket, make: Make) -> None:
+    def start(self, listening: socket.socket, factory: ProtocolFactory) -> None:
         """Accept clients on a socket that is bound already. It belongs to the acceptor from now on."""
         listening.setblocking(False)
         listening.listen(BACKLOG)
         self._listening.append(listening)
-        self._watch(listening, make)
+        self._add_reader(listening, factory)
 
     def close(self) -> None:
-        """Accept no more clients."""
         while self._listening:
             listening = self._listening.pop()
             asyncio.get_running_loop().remove_reader(listening.fileno())
             listening.close()
 
     def alarm(self) -> str | None:
-        """What an operator should know; None: no client was refused lately for want of descriptors."""
+        """The text of the alarm; None unless a client was recently refused for lack of descriptors."""
         return f"clients are refused: {self._shortage}" if self._now_s() < self._shortage_ends_s else None
 
-    def _watch(self, listening: socket.socket, make: Make) -> None:
+    def _add_reader(self, listening: socket.socket, factory: ProtocolFactory) -> None:
         if listening in self._listening:
-            asyncio.get_running_loop().add_reader(listening.fileno(), self._accept, listening, make)
+            asyncio.get_running_loop().add_reader(listening.fileno(), self._accept, listening, factory)
 
-    def _accept(self, listening: socket.socket, make: Make) -> None:
+    def _accept(self, listening: socket.socket, factory: ProtocolFactory) -> None:
         loop, shares = asyncio.get_running_loop(), budget()
         for _ in range(ACCEPTED_MAX):
             try:
@@ -69,26 +68,26 @@ class Acceptor:
             except OSError as error:
                 self._refuse("a client", f"the system cannot accept it ({error.strerror})")
                 loop.remove_reader(listening.fileno())
-                loop.call_later(BACKOFF_S, self._watch, listening, make)
+                loop.call_later(BACKOFF_S, self._add_reader, listening, factory)
                 return
             if client.fileno() >= shares.reserve_from:
                 client.close()
                 reason = f"of {shares.limit} file descriptors, only the node's reserve is left: {REMEDY}"
                 self._refuse(f"a client from {Address(*peer[:2])}", reason)
                 continue
-            task = loop.create_task(_open(client, make))
+            task = loop.create_task(_open(client, factory))
             self._opening.add(task)
             task.add_done_callback(self._opening.discard)
 
     def _refuse(self, who: str, reason: str) -> None:
         self._shortage, self._shortage_ends_s = reason, self._now_s() + ALARM_S
-        self._refusals.log(who, reason)
+        self._rejections.log(who, reason)
 
 
-async def _open(client: socket.socket, make: Make) -> None:
+async def _open(client: socket.socket, factory: ProtocolFactory) -> None:
     try:
         client.setblocking(False)
         client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        await asyncio.get_running_loop().connect_accepted_socket(make, client)
+        await asyncio.get_running_loop().connect_accepted_socket(factory, client)
     except OSError:
         client.close()  # the client has gone already

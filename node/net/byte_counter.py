@@ -1,19 +1,14 @@
-"""How many bytes have gone over a client's socket, and how many a second."""
+"""Counts the bytes of a client's socket, and their rate."""
 
 from typing import Final
 
 POLL_S: Final = 5.0
-"""Somebody who looks again and again sees the rate over the last one to two times as long."""
+"""With frequent polling, the rate is the average over one to two such intervals."""
 AGE_S_MIN: Final = 1.0
 
 
 class ByteCounter:
-    """Bytes in one direction.
-
-    Attributes:
-        total: since the beginning.
-        count: in how many pieces.
-    """
+    """One direction: `total` bytes in `count` reads or writes."""
 
     __slots__ = ("_newer", "_older", "count", "total")
 
@@ -22,12 +17,11 @@ class ByteCounter:
         self._older = self._newer = (now_s, 0)
 
     def add(self, size_bytes: int) -> None:
-        """One more piece."""
         self.total += size_bytes
         self.count += 1
 
     def rate(self, now_s: float) -> float:
-        """Bytes a second, since somebody looked some seconds ago; at the first look since the beginning."""
+        """Bytes a second since an earlier call; at the first call, since the socket was opened."""
         if now_s - self._newer[0] >= POLL_S:
             self._older, self._newer = self._newer, (now_s, self.total)
         since_s, before = self._older

@@ -23,7 +23,7 @@ GRACE_S = 3.0
 """After close-ok, the client has so much time to close the socket before it sees the end of the stream. The reader of
 amqp091-go takes an end that comes before its own close for a broken connection."""
 LINGER_S = 5.0
-"""After a close, the client has so much time to read the output and to close its side. Then the socket is cut."""
+"""After a close, the client has so much time to read the output and to close its side. Then the socket is aborted."""
 
 
 class SocketEvents(Protocol):
@@ -39,11 +39,21 @@ class SocketEvents(Protocol):
 
 
 class ClientSocket(asyncio.Protocol):
-    """The socket of one client, as a protocol of asyncio."""
-
     __slots__ = (
-        "_is_behind", "_is_ending", "_listener", "_read_bytes", "_read_s", "_received", "_sent", "_transport",
-        "_waiting", "conn", "is_paused", "local", "name", "peer",
+        "_close_timer",
+        "_is_behind",
+        "_is_ending",
+        "_listener",
+        "_read_bytes",
+        "_read_s",
+        "_received",
+        "_sent",
+        "_transport",
+        "conn",
+        "is_paused",
+        "local",
+        "name",
+        "peer",
     )  # fmt: skip
 
     def __init__(self, listener: SocketEvents, conn: int) -> None:
@@ -55,15 +65,14 @@ class ClientSocket(asyncio.Protocol):
         self._read_s = 0.0
         now_s = asyncio.get_running_loop().time()
         self._received, self._sent = ByteCounter(now_s), ByteCounter(now_s)
-        self._waiting: asyncio.TimerHandle | None = None  # runs until the client closes its side, too
+        self._close_timer: asyncio.TimerHandle | None = None  # runs until the client closes its side, too
         self.conn = conn
         self.peer = ""  # address and port of the client
         self.local = NO_SOCKET
-        self.name = ""  # of the connection, as people are shown it; "": the client is this node
+        self.name = ""  # of the connection, as the API shows it; "": the client is this node
         self.is_paused = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Begin: a client has connected."""
         # A cast and no isinstance, because the transports of uvloop do not derive from those of asyncio.
         self._transport = transport = cast("asyncio.Transport", transport)
         transport.set_write_buffer_limits(high=BEHIND_BYTES)
@@ -84,7 +93,6 @@ class ClientSocket(asyncio.Protocol):
         )
 
     def data_received(self, data: bytes) -> None:
-        """Give the bytes of the client to the frontend."""
         if self._is_ending:
             return
         if not self._received.count and data.startswith(PROXY_SIGNATURES):
@@ -97,10 +105,10 @@ class ClientSocket(asyncio.Protocol):
         self._read_bytes += len(data)
         self._read_s += spent_s
         if self._read_bytes >= READ_BYTES_MAX or self._read_s >= READ_S_MAX:
-            self._rest(spent_s if spent_s >= READ_S_MAX else 0.0)
+            self._pause_for(spent_s if spent_s >= READ_S_MAX else 0.0)
 
     def socket_stats(self) -> Row | None:
-        """What people are shown of the socket, by RabbitMQ's names; None: it is gone, or the client is this node."""
+        """The socket's stats under RabbitMQ's field names; None: it is closed, or the client is this node."""
         if self._transport is None:
             return None
         ends = [self._transport.get_extra_info(end) for end in ("sockname", "peername")]
@@ -127,24 +135,22 @@ class ClientSocket(asyncio.Protocol):
             "ssl_cipher": tls.cipher()[0] if tls else None,
         }
 
-    def _rest(self, rest_s: float) -> None:
+    def _pause_for(self, pause_s: float) -> None:
         """Stop reading for a time, or until the next turn. Otherwise uvloop would read up to 32 times in a row."""
         self._read_bytes, self._read_s = 0, 0.0
         if self._transport is not None and not self.is_paused and not self._transport.is_closing():
             self._transport.pause_reading()
-            asyncio.get_running_loop().call_later(rest_s, self._read_on)
+            asyncio.get_running_loop().call_later(pause_s, self._end_pause)
 
-    def _read_on(self) -> None:
+    def _end_pause(self) -> None:
         if self._transport is not None and not self.is_paused and not self._transport.is_closing():
             self._transport.resume_reading()
 
     def pause_writing(self) -> None:
-        """Note that the client is behind with reading."""
         self._is_behind = True
         self._listener.unread(self, self.unread_bytes)
 
     def resume_writing(self) -> None:
-        """Note that the client has caught up with reading."""
         self._is_behind = False
         self._listener.unread(self, 0)
 
@@ -158,10 +164,9 @@ class ClientSocket(asyncio.Protocol):
         return False
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - why does not matter
-        """Tell the listener that the socket is gone."""
-        if self._waiting is not None:
-            self._waiting.cancel()
-        self._waiting = self._transport = None
+        if self._close_timer is not None:
+            self._close_timer.cancel()
+        self._close_timer = self._transport = None
         self._listener.closed(self.conn)
 
     def write(self, chunks: list[bytes]) -> None:
@@ -173,7 +178,6 @@ class ClientSocket(asyncio.Protocol):
                 self._listener.unread(self, self.unread_bytes)
 
     def pause_reading(self) -> None:
-        """Read no more for now."""
         if self.is_paused or self._is_ending or self._transport is None:
             return
         if not self._transport.is_closing():
@@ -181,7 +185,6 @@ class ClientSocket(asyncio.Protocol):
             self._transport.pause_reading()
 
     def resume_reading(self) -> None:
-        """Read again."""
         if self._transport is not None and self.is_paused and not self._transport.is_closing():
             self.is_paused = False
             self._transport.resume_reading()
@@ -200,17 +203,16 @@ class ClientSocket(asyncio.Protocol):
         self.resume_reading()
         self._is_ending = True
         if client_first:
-            self._waiting = asyncio.get_running_loop().call_later(GRACE_S, self._end_stream)
+            self._close_timer = asyncio.get_running_loop().call_later(GRACE_S, self._end_stream)
         else:
             self._end_stream()
 
     def _end_stream(self) -> None:
         assert self._transport is not None, "the timer ends with the socket"
-        self._waiting = asyncio.get_running_loop().call_later(LINGER_S, self.abort)
+        self._close_timer = asyncio.get_running_loop().call_later(LINGER_S, self.abort)
         if not self._transport.is_closing():
             self._transport.write_eof()
 
     def abort(self) -> None:
-        """Close at once."""
         if self._transport is not None:
             self._transport.abort()

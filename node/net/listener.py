@@ -1,4 +1,4 @@
-"""The listener accepts the sockets of clients, numbers them, and carries out what the frontend wants done with them."""
+"""The listener accepts the sockets of clients, numbers them, and executes the frontend's outputs on them."""
 
 import logging
 import socket
@@ -10,7 +10,7 @@ from node.config.addresses import Network
 from node.net.acceptor import Acceptor
 from node.net.client_socket import ClientSocket
 from node.net.proxy_protocol import Proxies
-from node.net.tls.transport import Protect
+from node.net.tls.transport import TlsWrapper
 from node.session.client import ClientSession, Row
 from node.session.frontend import Frontend
 from node.session.ports import (
@@ -42,10 +42,10 @@ class Listener:
         *,
         new_session: Callable[..., ClientSession],
     ) -> None:
-        """Make a listener that does not accept clients yet; see `start`.
+        """No client is accepted before `start`.
 
         Args:
-            notice: plans a turn if there is something to do.
+            notice: schedules a turn if there is pending work.
             check_login: starts the check of a password.
             connections_max: further connections are refused.
             proxies: connections from these networks begin with a header of the PROXY protocol.
@@ -56,16 +56,16 @@ class Listener:
         self._check_login = check_login
         self._connections_max = connections_max
         self._sockets: dict[int, ClientSocket] = {}
-        self._refused_logins = FailedLoginLog()
+        self._failed_logins = FailedLoginLog()
         self._behind: dict[int, ClientSocket] = {}  # clients that are behind with reading
         self._count = 0
-        self._refusals = RejectionLog("clients")
-        self._acceptor = Acceptor(self._refusals)
-        self._proxies = Proxies(proxies, self._refusals)
+        self._rejections = RejectionLog("clients")
+        self._acceptor = Acceptor(self._rejections)
+        self._proxies = Proxies(proxies, self._rejections)
 
-    async def start(self, listening: list[socket.socket], protect: Protect | None = None) -> None:
-        """Accept clients on sockets that are bound already. Args: protect: puts TLS before each client."""
-        accept = self.accept if protect is None else protect(self.accept)
+    async def start(self, listening: list[socket.socket], tls: TlsWrapper | None = None) -> None:
+        """Accept clients on sockets that are bound already. With `tls`, the port speaks TLS."""
+        accept = self.accept if tls is None else tls(self.accept)
         for each in listening:
             self._acceptor.start(each, self._proxies.before(accept))
 
@@ -75,22 +75,20 @@ class Listener:
         self._proxies.close()
 
     def alarm(self) -> str | None:
-        """Says that clients are refused for want of file descriptors; None: they are not."""
         return self._acceptor.alarm()
 
     def close(self) -> None:
-        """Cut every connection."""
+        """Abort every connection."""
         self.stop_accepting()
         for client in list(self._sockets.values()):
             client.abort()
 
     def accept(self) -> ClientSocket:
-        """Make the object for a new socket."""
         self._count += 1
         return ClientSocket(self, self._count)
 
     def opened(self, client: ClientSocket, peer: str, *, loopback: bool, certified_user: str | None) -> None:
-        """Take a new client in, or refuse it. Args: certified_user: whom its certificate names; see ClientSession."""
+        """Register a new client, or refuse it. `certified_user` is the user that its certificate names."""
         if len(self._sockets) >= self._connections_max:
             self.refuse(client, f"this node has {self._connections_max} connections: raise connections_max")
             return
@@ -105,20 +103,19 @@ class Listener:
         )
 
     def refuse(self, client: ClientSocket, reason: str) -> None:
-        """Cut a client off before its handshake, and log why."""
-        self._refusals.log(f"a client from {client.peer}", reason)
+        """Abort a connection before its handshake, and log why."""
+        self._rejections.log(f"a client from {client.peer}", reason)
         client.abort()
 
     def received(self, conn: int, data: bytes) -> None:
-        """Give the bytes of a client to the frontend."""
         try:
             self._frontend.receive(conn, data)
-        except Exception as error:  # noqa: BLE001 - the event loop would cut the client off without a word
+        except Exception as error:  # noqa: BLE001 - the event loop would close the connection without an error frame
             self._frontend.failed_at(conn, error)
         self._notice()
 
     def unread(self, client: ClientSocket, size_bytes: int) -> None:
-        """Note how many bytes wait for a client to read them. 0: the client is not behind."""
+        """Report the size of a client's write buffer. 0: the client is not behind."""
         if size_bytes:
             self._behind[client.conn] = client
         else:
@@ -127,29 +124,26 @@ class Listener:
         self._notice()
 
     def name_of(self, conn: int) -> str:
-        """The name of a connection, as `socket_stats` tells it; "": it is gone."""
+        """The name of a connection, as in `socket_stats`; "" if it is closed."""
         client = self._sockets.get(conn)
         return client.name if client is not None else ""
 
     def socket_stats(self, conn: int) -> Row | None:
-        """What people are shown of a client's socket; None: it is gone."""
         client = self._sockets.get(conn)
         return client.socket_stats() if client is not None else None
 
     def poll(self) -> None:
-        """Tell the frontend how far the clients are that are behind with reading. Call this from time to time."""
+        """Report the write buffers of slow readers to the frontend. Call this periodically."""
         for client in list(self._behind.values()):
             self.unread(client, client.unread_bytes)
 
     def closed(self, conn: int) -> None:
-        """Forget a socket that is gone."""
         self._behind.pop(conn, None)
         if self._sockets.pop(conn, None) is not None:
             self._frontend.disconnect(conn)
             self._notice()
 
     def carry_out(self, outputs: list[Output]) -> None:
-        """Carry out what the frontend wants done with the sockets."""
         for output in outputs:
             if isinstance(output, Write):
                 if (client := self._sockets.get(output.conn)) is not None:
@@ -183,6 +177,6 @@ class Listener:
                     client.resume_reading()
                     self.received(output.conn, b"")
                 case LoginRefused():
-                    self._refused_logins.note(output.user, client.peer, output.reason)
+                    self._failed_logins.note(output.user, client.peer, output.reason)
                 case _:
                     assert_never(output)

@@ -33,7 +33,7 @@ _PORT_MAX: Final = 65535
 
 
 class BadHeaderError(Exception):
-    """The bytes are no valid header. The text says why, in the words of the log."""
+    """The bytes are no valid header. The text is the reason, for the log."""
 
 
 class ProxyHeader(NamedTuple):
@@ -77,15 +77,15 @@ def _parse_v1(data: bytes) -> ProxyHeader | None:
         raise invalid
     if line.startswith(b"PROXY UNKNOWN"):
         return ProxyHeader(size_bytes, None)
-    found = _V1_TCP.fullmatch(line[:-1])
-    if found is None or max(int(found[4]), int(found[5])) > _PORT_MAX:
+    match = _V1_TCP.fullmatch(line[:-1])
+    if match is None or max(int(match[4]), int(match[5])) > _PORT_MAX:
         raise invalid
-    family = IPv4Address if found[1] == b"4" else IPv6Address
+    family = IPv4Address if match[1] == b"4" else IPv6Address
     try:
-        source, target = family(found[2].decode()), family(found[3].decode())
+        source, target = family(match[2].decode()), family(match[3].decode())
     except ValueError:
         raise invalid from None
-    return ProxyHeader(size_bytes, (_address(source, int(found[4])), _address(target, int(found[5]))))
+    return ProxyHeader(size_bytes, (_address(source, int(match[4])), _address(target, int(match[5]))))
 
 
 def _parse_v2(data: bytes | bytearray) -> ProxyHeader | None:

@@ -12,60 +12,52 @@ from typing import Any, Final, cast
 from node.auth.failed_logins import RejectionLog
 from node.config.addresses import Address, Network
 from node.net.proxy_header import BadHeaderError, parse_header
-from node.net.tls.transport import Make
+from node.net.tls.transport import ProtocolFactory
 
-HEADER_S_MAX: Final = 10.0
+HEADER_TIMEOUT_S: Final = 10.0
 """A proxy has so much time for the whole header."""
 WAITING_MAX: Final = 2_000
-"""Connections whose header is not complete. One more cuts the oldest."""
+"""Connections whose header is not complete. One more evicts the oldest."""
 
 
 class Proxies:
-    """The trusted proxies of a node.
+    """The trusted proxies of a node, and the connections that still owe their header."""
 
-    Args:
-        networks: their addresses.
-        refusals: logs each connection that is refused.
-    """
-
-    def __init__(self, networks: Sequence[Network], refusals: RejectionLog) -> None:
+    def __init__(self, networks: Sequence[Network], rejections: RejectionLog) -> None:
         self._networks = networks
-        self._refusals = refusals
+        self._rejections = rejections
         self._waiting: dict[_HeaderReader, asyncio.TimerHandle] = {}  # the oldest first
 
-    def before(self, make: Make) -> Make:
-        """Read the header of a proxy before the protocol that `make` makes gets the connection."""
-        return (lambda: _HeaderReader(self, make)) if self._networks else make
+    def before(self, factory: ProtocolFactory) -> ProtocolFactory:
+        """Wrap a factory, so that the header of a proxy is read before its protocol gets the connection."""
+        return (lambda: _HeaderReader(self, factory)) if self._networks else factory
 
     def is_trusted(self, host: str) -> bool:
-        """Whether an IP address is that of a proxy."""
         address = ip_address(host)
         return any(address in network for network in self._networks)
 
-    def wait_for(self, reader: "_HeaderReader") -> None:
-        """Begin the time for a header."""
+    def start_timeout(self, reader: "_HeaderReader") -> None:
         if len(self._waiting) >= WAITING_MAX:
             oldest = next(iter(self._waiting))
             self.refuse(oldest, f"it is the oldest of {WAITING_MAX} that owe their PROXY protocol header")
-        late = f"its PROXY protocol header has not come within {HEADER_S_MAX:.0f} s"
-        self._waiting[reader] = asyncio.get_running_loop().call_later(HEADER_S_MAX, self.refuse, reader, late)
+        late = f"its PROXY protocol header has not come within {HEADER_TIMEOUT_S:.0f} s"
+        self._waiting[reader] = asyncio.get_running_loop().call_later(
+            HEADER_TIMEOUT_S, self.refuse, reader, late
+        )
 
-    def forget(self, reader: "_HeaderReader") -> None:
-        """The header has come, or the connection has ended."""
+    def cancel_timeout(self, reader: "_HeaderReader") -> None:
         timer = self._waiting.pop(reader, None)
         if timer is not None:
             timer.cancel()
 
     def refuse(self, reader: "_HeaderReader", reason: str) -> None:
-        """Cut a connection, and log why."""
-        self.forget(reader)
-        self._refusals.log(f"a client from {reader.peer}", reason)
+        self.cancel_timeout(reader)
+        self._rejections.log(f"a client from {reader.peer}", reason)
         reader.transport.abort()
 
     def close(self) -> None:
-        """Cut the connections that wait."""
         for reader in list(self._waiting):
-            self.forget(reader)
+            self.cancel_timeout(reader)
             reader.transport.abort()
 
 
@@ -75,9 +67,9 @@ class _HeaderReader(asyncio.Protocol):
     transport: asyncio.Transport
     peer: Address
 
-    def __init__(self, proxies: Proxies, make: Make) -> None:
+    def __init__(self, proxies: Proxies, factory: ProtocolFactory) -> None:
         self._proxies = proxies
-        self._make = make
+        self._factory = factory
         self._data = bytearray()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -88,9 +80,9 @@ class _HeaderReader(asyncio.Protocol):
             return
         self.peer = Address(*peer[:2])
         if self._proxies.is_trusted(self.peer.host):
-            self._proxies.wait_for(self)
+            self._proxies.start_timeout(self)
         else:
-            self._hand_over(self.transport, b"")
+            self._switch_protocol(self.transport, b"")
 
     def data_received(self, data: bytes) -> None:
         self._data += data
@@ -101,7 +93,7 @@ class _HeaderReader(asyncio.Protocol):
             return
         if header is None:
             return
-        self._proxies.forget(self)
+        self._proxies.cancel_timeout(self)
         transport = self.transport
         if header.ends is not None:
             source, target = header.ends
@@ -109,13 +101,13 @@ class _HeaderReader(asyncio.Protocol):
             source = source._replace(port=source.port or self.peer.port)
             extra = {"peername": source, "sockname": target, "proxy_host": self.peer.host}
             transport = cast("asyncio.Transport", _Relayed(transport, extra))
-        self._hand_over(transport, bytes(self._data[header.size_bytes :]))
+        self._switch_protocol(transport, bytes(self._data[header.size_bytes :]))
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - why does not matter
-        self._proxies.forget(self)
+        self._proxies.cancel_timeout(self)
 
-    def _hand_over(self, transport: asyncio.Transport, rest: bytes) -> None:
-        protocol = self._make()
+    def _switch_protocol(self, transport: asyncio.Transport, rest: bytes) -> None:
+        protocol = self._factory()
         self.transport.set_protocol(protocol)
         protocol.connection_made(transport)
         if rest and not transport.is_closing():

@@ -15,7 +15,7 @@ _Target = tuple[int, tuple[Any, ...]]
 
 
 def listen(address: Address, purpose: str) -> list[socket.socket]:
-    """Take a port for a server that will listen on it later. Claiming all ports first keeps a node from half starting.
+    """Bind a port for a server that will listen on it later. Claiming all ports first keeps a node from half starting.
 
     There is a socket for each address of the host: `localhost` leads some clients to ::1 first. Until the server
     listens, callers are refused: a client then tries another node instead of waiting for this one.
@@ -24,7 +24,6 @@ def listen(address: Address, purpose: str) -> list[socket.socket]:
     its own, so that no IPv4 client appears with a mapped address such as `::ffff:10.0.0.9`.
 
     Args:
-        address: where.
         purpose: `amqp`, `http` ...: the setting that the message names.
 
     Raises:
@@ -33,10 +32,10 @@ def listen(address: Address, purpose: str) -> list[socket.socket]:
     sockets: list[socket.socket] = []
     missing: OSError | None = None
     try:
-        found = socket.getaddrinfo(
+        infos = socket.getaddrinfo(
             address.host, address.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
         )
-        named: list[_Target] = list(dict.fromkeys([(family, target) for family, *_, target in found]))
+        named: list[_Target] = list(dict.fromkeys([(family, target) for family, *_, target in infos]))
         for family, target in named + _other_family(named):
             try:
                 sockets.append(_bound(family, target))

@@ -1,1 +1,1 @@
-"""The life of a node's process: bootstrap, recovery, monitoring, and its first users and definitions."""
+"""The lifecycle of a node's process: startup, bootstrap, recovery, alarms, housekeeping and initial definitions."""

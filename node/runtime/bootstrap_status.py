@@ -1,4 +1,4 @@
-"""What a node tells about itself while it looks for its place in the cluster: that it lives, and whom it waits for."""
+"""The status of a node during bootstrap: it is alive, not ready, and waiting for a reason that it names."""
 
 import logging
 import os
@@ -16,20 +16,18 @@ class BootstrapStatus:
     """Implements `node.management.ports.StatusSource` for a node that serves nobody yet."""
 
     def __init__(self, config: Config) -> None:
-        """Begin with a node that has asked nobody yet."""
         self._config = config
         self._started_s = time.monotonic()
-        self._text = "asks the other nodes for its place"
+        self._text = "is discovering the other nodes"
         self._since_ms = time.time_ns() // 1_000_000
 
     def set_reason(self, text: str) -> None:
-        """Take what the node waits for, in words; each new text is logged once."""
+        """Set what the node waits for. Each new text is logged once."""
         if text != self._text:
             self._text = text
             logger.warning("node %s %s", self._config.name, text)
 
     def status(self) -> NodeStatus:
-        """There are no shards here yet."""
         members = [
             MemberStatus(index, member.name, str(member.address), member.name == self._config.name)
             for index, member in enumerate(self._config.members, start=1)
@@ -50,18 +48,15 @@ class BootstrapStatus:
         )
 
     async def queues(self, _start: int, _count: int) -> list[QueueStatus]:
-        """None are known."""
         return []
 
     def unready_reason(self) -> str:
-        """Whom the node waits for."""
         return self._text
 
     def unstoppable_reason(self) -> None:
-        """A node without a place gives nobody a majority."""
+        """A node that has not joined is part of no majority."""
 
     def metrics(self) -> list[Metric]:
-        """None yet."""
         return []
 
     async def identify(self, _user: str, _password: str, _address: str) -> str:

@@ -1,4 +1,4 @@
-"""Makes the core of a node from its configuration."""
+"""Builds the core of a node from its configuration."""
 
 import random
 import secrets
@@ -20,12 +20,7 @@ from node.system.memory import usable_bytes
 
 
 def make_core(config: Config, store: LogStore, boot: int, marks: Mapping[int, int], now_ms: int) -> NodeCore:
-    """Make the core.
-
-    Args:
-        boot: number of this start of the node.
-        marks: what the other nodes' stores have reached, as this node remembers.
-    """
+    """`boot` is the epoch of this process, `marks` the last known high-water marks of the peers' stores."""
     host = HostOptions(
         node=config.node_id,
         nodes=tuple(range(1, len(config.members) + 1)),
@@ -36,13 +31,13 @@ def make_core(config: Config, store: LogStore, boot: int, marks: Mapping[int, in
         marks=dict(marks),
         version=NEWEST,
     )
-    chance = random.SystemRandom()
+    rng = random.SystemRandom()
     core = NodeCore(
         host,
         _session_options(config),
         config.shards,
         store,
-        draw=chance.randint,
+        draw=rng.randint,
         draw_bytes=secrets.token_bytes,
         now_ms=now_ms,
     )
@@ -66,7 +61,7 @@ def amqp_sessions(config: Config) -> Callable[..., AmqpSession]:
 
 
 def _session_options(config: Config) -> SessionOptions:
-    # However small the node is, two messages of the greatest size find room.
+    # However small the node is, two messages of the greatest size fit.
     share_bytes = max(
         (config.memory_bytes_max or usable_bytes()) // MEMORY_SHARES, 2 * config.message_size_bytes_max
     )

@@ -1,8 +1,8 @@
-"""The user of the configuration: the first one of a new cluster, and the way back in if its password is lost.
+"""The default user: the first one of a new cluster, and the way back in if its password is lost.
 
-Users belong to the metadata. So the configured password counts when the cluster begins, and not later. Somebody who
+Users belong to the metadata. So the configured password applies only when the cluster is formed. Somebody who
 changes only one of the two passwords may believe that both have changed. So each start of a node compares them, and
-says in the log if they differ. With the setting `reset_default_user`, the configured password becomes the stored one.
+warns if they differ. With the setting `reset_default_user`, the configured password becomes the stored one.
 """
 
 import asyncio
@@ -27,13 +27,7 @@ ALL = Permission(".*", ".*", ".*")
 
 
 class DefaultUser:
-    """Brings the configured user and the stored one together.
-
-    Args:
-        config: names the user.
-        core: of this node.
-        administration: the way to the metadata group.
-    """
+    """Creates the configured user, and checks the stored one against it."""
 
     def __init__(self, config: Config, core: NodeCore, administration: Administration) -> None:
         self._config = config
@@ -41,12 +35,12 @@ class DefaultUser:
         self._administration = administration
 
     async def create(self, imported_users: Set[str] = frozenset()) -> None:
-        """Begin a new cluster with the configured user in the place of guest.
+        """Replace guest with the configured user in a new cluster.
 
         A single node has done so when this returns, so guest never has a moment in which others could log in.
 
         Args:
-            imported_users: those that the definitions bring.
+            imported_users: those in the definitions file.
         """
         config = self._config
         is_named = bool({"default_user", "default_password"} & config.model_fields_set)
@@ -73,13 +67,13 @@ class DefaultUser:
             write_file(config.data / OPEN_TO_GUEST, "")
 
     async def check(self, *, is_new: bool) -> None:
-        """What a node does once it serves."""
+        """Call this once the node serves."""
         if not is_new:
             await self.compare()
         await self.warn_of_guest()
 
     async def compare(self) -> None:
-        """Say it if the configured password is not the stored one, or make it the stored one."""
+        """Warn if the configured password differs from the stored one, or reset the stored one."""
         if not self._is_open_to_guest:
             (self._config.data / OPEN_TO_GUEST).unlink(missing_ok=True)
         if "default_password" in self._config.model_fields_set or self._config.reset_default_user:
@@ -87,7 +81,7 @@ class DefaultUser:
             await self._compare()
 
     async def warn_of_guest(self) -> None:
-        """Warn if everybody who reaches a single node can log in as guest, with the password that all know."""
+        """Warn if everybody who reaches a single node can log in as guest, with the default password."""
         if self._is_open_to_guest:
             await self._catch_up()
             if await asyncio.to_thread(verify_password, self._core.metadata.accounts.user("guest"), "guest"):
@@ -112,10 +106,10 @@ class DefaultUser:
     async def _compare(self) -> None:
         name, metadata = self._config.default_user, self._core.metadata
         user = metadata.accounts.user(name)
-        is_right = await asyncio.to_thread(verify_password, user, self._config.default_password)
+        is_correct = await asyncio.to_thread(verify_password, user, self._config.default_password)
         if self._config.reset_default_user:
-            may_all = metadata.accounts.permission(name, "/") == ALL
-            if user is None or not is_right or not may_all or ADMINISTRATOR not in user.tags:
+            has_all_permissions = metadata.accounts.permission(name, "/") == ALL
+            if user is None or not is_correct or not has_all_permissions or ADMINISTRATOR not in user.tags:
                 await self._store(secrets.token_bytes(SALT_SIZE_BYTES))
                 logger.warning(
                     "user %r has the configured password and all permissions again, because reset_default_user is set",
@@ -123,7 +117,7 @@ class DefaultUser:
                 )
         elif user is None:
             logger.warning("the configuration has a password for user %r, but there is no such user", name)
-        elif not is_right:
+        elif not is_correct:
             logger.warning(
                 "the configured password of user %r is not the stored one, and the stored one counts: "
                 "to change that, set reset_default_user",

@@ -1,8 +1,8 @@
-"""How a node finds its place in the cluster before it serves anybody.
+"""Discovery: how a node finds its cluster before it serves clients.
 
-The node asks all other nodes what they know. If one of them remembers more of this node's store than the store holds,
-the store is an older copy, or its disk has lost something. If the store is empty, the answers tell whether the cluster
-is new or whether this node has lost its disk (cluster/membership/bootstrap.py). A shell: it waits, and cluster/ judges.
+The node queries all peers. If one has seen a higher mark of this node's store than the store has, the store is an
+old copy or has lost writes. If the store is empty, the replies show whether the cluster is new or this node has lost
+its disk. This module does the IO; cluster/membership/bootstrap.py decides.
 """
 
 import asyncio
@@ -19,42 +19,31 @@ from cluster.transport.server import Endpoint
 from node.storage.data_directory import DirectoryHistory
 from node.storage.errors import DamagedStore
 
-ASK_AGAIN_S = 0.3
+RETRY_S = 0.3
 
-Answers = dict[int, DiscoveryReply | str]
+Replies = dict[int, DiscoveryReply | str]
 
 
 class ConfiguredPeer(NamedTuple):
-    """Another node, as the configuration names it."""
-
     name: str
     address: Endpoint
 
 
 @dataclass(slots=True, frozen=True)
 class DiscoveryResult:
-    """What the other nodes told a node about itself.
+    """`boot` and `mark` are the highest that any peer remembers of this node. It must continue above them."""
 
-    Args:
-        founding: of its cluster.
-        boot, mark: what they remember of its earlier processes and stores; it must go on above that.
-    """
-
-    founding: BootstrapRecord
+    record: BootstrapRecord
     boot: int
     mark: int
 
 
 class Discoverer:
-    """One search for a node's place.
+    """One run of discovery.
 
     Args:
-        identity: this process.
-        listen: where others ask this node.
-        peers: every other node.
-        tell: takes what the node waits for, in words, each time that it changes.
-        stop: set when the node is to end.
-        past: what the data directory says of the node, beside its store.
+        set_reason: receives what the node waits for.
+        history: what the data directory shows of earlier memberships.
     """
 
     def __init__(
@@ -62,90 +51,95 @@ class Discoverer:
         identity: PeerIdentity,
         listen: Endpoint,
         peers: Mapping[int, ConfiguredPeer],
-        tell: Callable[[str], None],
+        set_reason: Callable[[str], None],
         stop: asyncio.Event,
         *,
-        past: DirectoryHistory,
+        history: DirectoryHistory,
     ) -> None:
         self._identity = identity
         self._listen = listen
         self._peers = peers
-        self._tell = tell
+        self._set_reason = set_reason
         self._stop = stop
-        self._past = past
-        self._meeting = Discovery(identity, {node: peer.address for node, peer in peers.items()})
+        self._history = history
+        self._discovery = Discovery(identity, {node: peer.address for node, peer in peers.items()})
 
     async def find(self) -> DiscoveryResult | None:
-        """Return the node's place; None if the node was told to stop before it had one.
+        """None: the node was stopped first.
 
         Raises:
             DamagedStore: another node remembers more of this store than it holds.
-            TransportError: the cluster's port cannot be had.
+            TransportError: the cluster's port cannot be bound.
         """
-        answers = await self._meeting.query()
-        own = self._identity.standing(0)
+        replies = await self._discovery.query()
+        own = self._identity.discovery_reply(0)
         if own.record is not None:
-            if not self._past.is_trusted:
-                self._compare(answers)
-            return _place(own.record, answers)
-        if answers:
-            await self._meeting.listen(*self._listen)
+            if not self._history.is_trusted:
+                self._check_not_stale(replies)
+            return _result(own.record, replies)
+        if replies:
+            await self._discovery.listen(*self._listen)
         try:
             while not self._stop.is_set():
-                heard = {
-                    node: answer if isinstance(answer, DiscoveryReply) else None
-                    for node, answer in answers.items()
+                received = {
+                    node: reply if isinstance(reply, DiscoveryReply) else None
+                    for node, reply in replies.items()
                 }
-                founding = decide(
-                    self._identity.node, own.store, heard, lambda: str(uuid.uuid4()), self._past.member_of
+                record = decide(
+                    self._identity.node,
+                    own.store,
+                    received,
+                    lambda: str(uuid.uuid4()),
+                    self._history.member_of,
                 )
-                if founding is not None:
-                    return _place(founding, answers)
-                self._tell(self._awaited(answers))
+                if record is not None:
+                    return _result(record, replies)
+                self._set_reason(self._waiting_reason(replies))
                 with contextlib.suppress(TimeoutError):
-                    await asyncio.wait_for(self._stop.wait(), ASK_AGAIN_S)
-                answers = await self._meeting.query()
+                    await asyncio.wait_for(self._stop.wait(), RETRY_S)
+                replies = await self._discovery.query()
         finally:
-            await self._meeting.close()
+            await self._discovery.close()
         return None
 
-    def _compare(self, answers: Answers) -> None:
-        for node, answer in answers.items():
-            if isinstance(answer, DiscoveryReply) and answer.mark > self._identity.mark():
+    def _check_not_stale(self, replies: Replies) -> None:
+        for node, reply in replies.items():
+            if isinstance(reply, DiscoveryReply) and reply.mark > self._identity.mark():
                 raise stale_store_error(self._peers[node].name)
 
-    def _awaited(self, answers: Answers) -> str:
-        """Whom the node waits for."""
+    def _waiting_reason(self, replies: Replies) -> str:
         silent, former, foreign = [], [], []
-        for node, answer in answers.items():
+        for node, reply in replies.items():
             name = self._peers[node].name
-            if isinstance(answer, str):
-                silent.append(f"{name} {answer}")
-            elif answer.record is not None:
+            if isinstance(reply, str):
+                silent.append(f"{name} {reply}")
+            elif reply.record is not None:
                 foreign.append(f"{name} belongs to another cluster of the same name")
-            elif answer.store == NO_STORE:
+            elif reply.store == NO_STORE:
                 former.append(f"{name} has been a member of a cluster and has lost its store")
-        if self._past.member_of is not None:
+        if self._history.member_of is not None:
             others = "; ".join(silent + foreign + former) or "no other node has them"
             return (
-                f"has been a member of a cluster, founds no new one, and waits for a node with its data ({others}): "
-                f"{self._past.advice}"
+                "has been a member of a cluster, bootstraps no new one, "
+                f"and waits for a node with its data ({others}): {self._history.advice}"
             )
         if silent:
-            return f"waits for all nodes, to found the cluster or to find it: {'; '.join(silent + former)}"
+            return (
+                f"waits for all nodes, to bootstrap the cluster or to join it: {'; '.join(silent + former)}"
+            )
         if former:
-            return f"founds no new cluster: {'; '.join(former)}; the log of that node says what to do"
-        return f"waits for {self._peers[1].name} to found the cluster"
+            return f"bootstraps no new cluster: {'; '.join(former)}; the log of that node says what to do"
+        return f"waits for {self._peers[1].name} to bootstrap the cluster"
 
 
 def stale_store_error(peer: str) -> DamagedStore:
     return DamagedStore(f"the data of this node are older than what it has acknowledged to {peer}")
 
 
-def _place(founding: BootstrapRecord, answers: Answers) -> DiscoveryResult:
-    told = [answer for answer in answers.values() if isinstance(answer, DiscoveryReply)]
+def _result(record: BootstrapRecord, replies: Replies) -> DiscoveryResult:
+    received = [reply for reply in replies.values() if isinstance(reply, DiscoveryReply)]
     return DiscoveryResult(
-        founding,
-        max((answer.boot for answer in told), default=0),
-        max((answer.mark for answer in told), default=0),
+        record,
+        max((reply.boot for reply in received), default=0),
+        max((reply.mark for reply in received), default=0),
     )

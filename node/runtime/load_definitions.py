@@ -1,4 +1,4 @@
-"""Imports the file or folder that the setting `definitions` names, before a node lets clients in.
+"""Imports the file or folder that the setting `definitions` names, before a node accepts clients.
 
 The cluster keeps the checksum of what was imported last. So a file is imported once, by one of the nodes, and what
 people change after that stays as it is until the file changes, too.
@@ -34,7 +34,7 @@ logger = logging.getLogger(__name__)
 
 
 class DefinitionsFile(NamedTuple):
-    """A file that was read, or all files of a folder. Args: checksum: of the octets."""
+    """A file that was read, or all files of a folder. The checksum is of the raw bytes."""
 
     path: Path
     checksum: str
@@ -42,7 +42,6 @@ class DefinitionsFile(NamedTuple):
 
     @property
     def users(self) -> frozenset[str]:
-        """The names of the users that the definitions bring."""
         users = self.definitions.get("users")
         names = (
             [user.get("name") for user in users if isinstance(user, dict)] if isinstance(users, list) else []
@@ -90,9 +89,9 @@ def _read_file(path: Path) -> DefinitionsFile:
 async def begin_load(
     core: NodeCore, administration: Administration, file: DefinitionsFile, stop: asyncio.Event
 ) -> asyncio.Task[None]:
-    """Start `load`, and return its task when clients may come: they must find what the file holds.
+    """Start `load`, and return its task when clients may connect: they must find its definitions.
 
-    If the import has to wait for other nodes, clients do not wait with it. Else a rolling upgrade could never go on.
+    If the import has to wait for other nodes, clients do not wait with it. Else a rolling upgrade could never proceed.
     """
     postponed = asyncio.Event()
     loading = asyncio.create_task(load(core, administration, file, postponed.set))
@@ -155,8 +154,8 @@ async def _plan(core: NodeCore, administration: Administration, file: Definition
 
 async def _import(administration: Administration, file: DefinitionsFile, plan: ImportPlan) -> None:
     caller = Caller(INTERNAL_USER, ())
-    text = f"definitions: {len(plan.steps)} things of {file.path}"
-    await run_import(plan, lambda wanted: administration.change_all(caller, text, wanted))
+    text = f"definitions: {len(plan.steps)} objects of {file.path}"
+    await run_import(plan, lambda batch: administration.change_all(caller, text, batch))
     await administration.change(
         caller,
         "definitions: imported",

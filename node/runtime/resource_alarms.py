@@ -53,17 +53,17 @@ class ResourceAlarms:
 
 
 def disk_alarm(environment: Environment, free_bytes_min: int) -> str | None:
-    """Measure the space of a store. Returns what is wrong, in words; None if there is enough."""
+    """The text of the disk alarm; None if the store has enough space."""
     free, space = environment.free_bytes(), environment.space
-    wanted = max(free_bytes_min, space.low_bytes)
-    if free >= wanted:
+    required = max(free_bytes_min, space.low_bytes)
+    if free >= required:
         return None
-    text = f"{free >> 20} MiB are free for {environment.path}, less than {wanted >> 20} MiB"
+    text = f"{free >> 20} MiB are free for {environment.path}, less than {required >> 20} MiB"
     if space.stalled:
         text += "; writes of this node wait for space"
     elif space.is_full:
         text += "; this node does not catch up until queues are emptied or its disk has space"
-    return text + "".join(f"; {place} takes space, too" for place in quarantined(environment.path))
+    return text + "".join(f"; {directory} takes space, too" for directory in quarantined(environment.path))
 
 
 def reclaim_disk_space(groups: Iterable[Group], environment: Environment, writer: Writer) -> None:

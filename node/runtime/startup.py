@@ -74,8 +74,8 @@ def with_actual_members(config: Config, names: list[str]) -> Config:
     others = [member.name for member in config.members if member.name not in names]
     if others:
         logger.error(
-            "the configuration names %s, but this cluster was founded with %s, and members cannot be added yet: "
-            "this node goes on with the members that there are",
+            "the configuration names %s, but this cluster was bootstrapped with %s, and members cannot be added yet: "
+            "this node continues with the existing members",
             ", ".join(others),
             ", ".join(names),
         )

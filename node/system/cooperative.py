@@ -1,7 +1,6 @@
-"""Lets the clients of a node have their turn while it answers long questions, however many people ask at once.
+"""Cooperative multitasking for long management requests, so that clients are served meanwhile.
 
-All that may take long is done in pieces: a piece ends after a certain time, and not after a certain number of things,
-because nobody knows how long a thing takes on other machines, or with other contents.
+Work is cut into time slices, not into a fixed number of items: the cost of an item depends on machine and content.
 """
 
 import asyncio
@@ -12,17 +11,16 @@ from time import perf_counter
 from typing import Any, Final, TypeVar
 from weakref import WeakKeyDictionary
 
-PIECE_S: Final = 0.001
-"""A piece of work ends after this time."""
-AT_ONCE: Final = 10
-"""So many things are worked on before somebody looks at the clock."""
+TIME_SLICE_S: Final = 0.001
+BATCH_SIZE: Final = 10
+"""Items between two readings of the clock."""
 
-Thing = TypeVar("Thing")
+Item = TypeVar("Item")
 Result = TypeVar("Result")
 
 
-class _Loop:
-    """What the tasks of one event loop share. Args: since_s: the event loop was free then, or later."""
+class _LoopState:
+    """Shared by the tasks of one event loop. `since_s` is when the current time slice began."""
 
     __slots__ = ("gate", "since_s")
 
@@ -31,71 +29,67 @@ class _Loop:
         self.since_s = 0.0
 
 
-_loops: Final[WeakKeyDictionary[asyncio.AbstractEventLoop, _Loop]] = WeakKeyDictionary()
+_loops: Final[WeakKeyDictionary[asyncio.AbstractEventLoop, _LoopState]] = WeakKeyDictionary()
 
 
 async def map_cooperatively(
-    work: Callable[[Thing], Result], things: Iterable[Thing], *, at_once: int = AT_ONCE
+    work: Callable[[Item], Result], items: Iterable[Item], *, at_once: int = BATCH_SIZE
 ) -> list[Result]:
-    """The same as `list(map(work, things))`, in pieces.
+    """`list(map(work, items))` in time slices. `items` must tolerate changes during the iteration.
 
-    Args:
-        work: is done with one thing after the other.
-        things: an iteration over them must allow that they change meanwhile.
-        at_once: so many things are worked on before somebody looks at the clock.
+    The clock is read after every `at_once` items.
     """
-    return await _in_pieces(partial(map, work), things, at_once)
+    return await _in_slices(partial(map, work), items, at_once)
 
 
-async def filter_cooperatively(is_wanted: Callable[[Thing], bool], things: Iterable[Thing]) -> list[Thing]:
-    """The same as `list(filter(is_wanted, things))`, in pieces."""
-    return await _in_pieces(partial(filter, is_wanted), things, AT_ONCE)
+async def filter_cooperatively(predicate: Callable[[Item], bool], items: Iterable[Item]) -> list[Item]:
+    """`list(filter(predicate, items))` in time slices."""
+    return await _in_slices(partial(filter, predicate), items, BATCH_SIZE)
 
 
-async def clear_cooperatively(things: list[Any]) -> None:
-    """Empty a long list in pieces. Otherwise Python frees at once what nobody else needs, when the list itself goes."""
-    while things:
-        del things[-AT_ONCE:]
+async def clear_cooperatively(items: list[Any]) -> None:
+    """Empty a long list in time slices. Dropping the list would free all of its items at once."""
+    while items:
+        del items[-BATCH_SIZE:]
         await yield_if_due()
 
 
-async def _in_pieces(
-    work: Callable[[list[Thing]], Iterable[Result]], things: Iterable[Thing], at_once: int
+async def _in_slices(
+    work: Callable[[list[Item]], Iterable[Result]], items: Iterable[Item], at_once: int
 ) -> list[Result]:
-    loop = _here()
+    loop = _loop_state()
     results: list[Result] = []
-    left = iter(things)
-    while some := list(islice(left, at_once)):
-        results += work(some)
-        if perf_counter() - loop.since_s > PIECE_S:
-            await _give_way(loop)
+    remaining = iter(items)
+    while batch := list(islice(remaining, at_once)):
+        results += work(batch)
+        if perf_counter() - loop.since_s > TIME_SLICE_S:
+            await _yield(loop)
     return results
 
 
 async def yield_if_due() -> None:
-    """End a piece of work if it is time. Called again and again by what takes long, between any two steps."""
-    loop = _here()
-    if perf_counter() - loop.since_s > PIECE_S:
-        await _give_way(loop)
+    """Yield to the event loop if the time slice is used up. Long tasks call this between steps."""
+    loop = _loop_state()
+    if perf_counter() - loop.since_s > TIME_SLICE_S:
+        await _yield(loop)
 
 
 async def yield_to_loop() -> None:
-    """End a piece of work."""
-    await _give_way(_here())
+    await _yield(_loop_state())
 
 
-def _here() -> _Loop:
+def _loop_state() -> _LoopState:
     running = asyncio.get_running_loop()
-    known = _loops.get(running)
-    if known is None:
-        known = _loops[running] = _Loop()
-    return known
+    state = _loops.get(running)
+    if state is None:
+        state = _loops[running] = _LoopState()
+    return state
 
 
-async def _give_way(loop: _Loop) -> None:
-    """Let everybody else go on. Of all the tasks that wait here, only one comes back in a round of the event loop.
+async def _yield(loop: _LoopState) -> None:
+    """Yield to the event loop. Of all the tasks that wait here, only one resumes in each iteration.
 
-    With `asyncio.sleep(0)` alone, each of them would work in each round, and clients would wait for all of them.
+    With `asyncio.sleep(0)` alone, each of them would work in each iteration, and clients would wait for all of them.
     """
     async with loop.gate:
         await asyncio.sleep(0)

@@ -1,4 +1,4 @@
-"""How a node divides its file descriptors, so that no crowd of clients leaves none for probes, peers and the store.
+"""The budget of file descriptors: a reserve that clients cannot take from probes, peers and the store.
 
 The kernel always gives out the lowest free number. So nothing has to be counted: an AMQP client whose socket gets a
 number in the reserve, at the top of the range, is refused. The ports for HTTP, metrics and peers each bound their
@@ -19,7 +19,7 @@ HTTP_CONNECTIONS_MAX: Final = 500
 """On the port for HTTP, and on that for metrics, if the limit is high enough."""
 HTTP_CONNECTIONS_MIN: Final = 8
 OWN_MAX: Final = 64
-"""For what a running node opens by itself: links and probes to its peers, look-ups of names, and files. It also covers
+"""For what a running node opens by itself: links and probes to its peers, DNS look-ups, and files. It also covers
 HTTP connections that have been cut and are not closed yet."""
 REMEDY: Final = (
     "raise the limit of open files (ulimit -n; LimitNOFILE for systemd, --ulimit nofile for Docker)"
@@ -41,7 +41,7 @@ class Budget(NamedTuple):
 
 
 def divide(limit: int) -> Budget:
-    """Divide a limit. The reserve is whole from a limit of 256 on; below that it is half of the limit."""
+    """Divide a limit. The reserve is complete from a limit of 256 on; below that it is half of the limit."""
     http = min(max(limit // 8, HTTP_CONNECTIONS_MIN), HTTP_CONNECTIONS_MAX)
     metrics = min(max(limit // 32, HTTP_CONNECTIONS_MIN), HTTP_CONNECTIONS_MAX)
     reserve = OWN_MAX + http + metrics + incoming_connections_max(limit)
@@ -61,11 +61,14 @@ def raise_limit() -> None:
 
 
 def clients_max(connections_max: int) -> int:
-    """How many AMQP clients fit, about. Call it before they come. The log says if that is less than the setting."""
+    """How many AMQP clients fit, about. Call it before they connect. It logs if that is less than the setting."""
     shares = budget()
-    room = max(0, shares.reserve_from - len(os.listdir("/proc/self/fd")))
-    if room < connections_max:
+    available = max(0, shares.reserve_from - len(os.listdir("/proc/self/fd")))
+    if available < connections_max:
         logger.info(
-            "%d file descriptors leave room for about %d clients; for more, %s", shares.limit, room, REMEDY
+            "%d file descriptors leave room for about %d clients; for more, %s",
+            shares.limit,
+            available,
+            REMEDY,
         )
-    return min(room, connections_max)
+    return min(available, connections_max)

@@ -1,4 +1,4 @@
-"""The newest lines of this node's log, in memory, for people who cannot read where the node writes it."""
+"""The newest lines of this node's log, in memory, for operators without access to its stderr."""
 
 import logging
 import sys
@@ -11,29 +11,29 @@ from node.system.logs import LEVELS, area_of
 
 LINES_MAX: Final = 2000
 BYTES_MAX: Final = 1 << 20
-"""So much memory all texts together may take."""
+"""Memory for all texts together."""
 TEXT_MAX: Final = 2000
-"""Letters of one line. The log itself has the others, too."""
+"""Characters of one line. Only the copy in the buffer is truncated."""
 
 
 class LogQuery(NamedTuple):
-    """Which lines somebody wants to read.
+    """A filter for the buffer.
 
     Args:
-        most: only so many, the newest ones.
+        limit: only so many lines, the newest ones.
         level: the lowest one.
-        area: of the log; "": all.
-        text: is in the line, in capitals or not.
+        area: "" for all.
+        text: a substring, case-insensitive.
     """
 
-    most: int
+    limit: int
     level: str = LEVELS[0]
     area: str = ""
     text: str = ""
 
 
 class LogBuffer(QueueHandler):
-    """Takes each line that the log gets, and forgets the oldest ones. Any thread may write."""
+    """A ring buffer of log lines. Any thread may write."""
 
     def __init__(self) -> None:
         self._lines: deque[dict[str, Any]] = deque()
@@ -43,7 +43,6 @@ class LogBuffer(QueueHandler):
         self.setFormatter(_Text())
 
     def enqueue(self, record: logging.LogRecord) -> None:
-        """Keep a line, whose text is complete."""
         text = record.getMessage()
         self._count += 1
         self._bytes += sys.getsizeof(text)
@@ -59,17 +58,17 @@ class LogBuffer(QueueHandler):
         while len(self._lines) > LINES_MAX or self._bytes > BYTES_MAX:
             self._bytes -= sys.getsizeof(self._lines.popleft()["message"])
 
-    def find(self, wanted: LogQuery) -> list[dict[str, Any]]:
+    def find(self, query: LogQuery) -> list[dict[str, Any]]:
         """The newest lines that match, the newest first."""
-        levels, text = (*LEVELS[LEVELS.index(wanted.level) :], "critical"), wanted.text.lower()
-        found: list[dict[str, Any]] = []
+        levels, text = (*LEVELS[LEVELS.index(query.level) :], "critical"), query.text.lower()
+        matches: list[dict[str, Any]] = []
         for line in reversed(self._lines.copy()):
-            if len(found) == wanted.most:
+            if len(matches) == query.limit:
                 break
-            is_of_area = wanted.area in ("", line["area"])
+            is_of_area = query.area in ("", line["area"])
             if is_of_area and line["level"] in levels and text in line["message"].lower():
-                found.append(line)
-        return found
+                matches.append(line)
+        return matches
 
 
 def install_log_buffer() -> LogBuffer:
@@ -80,7 +79,7 @@ def install_log_buffer() -> LogBuffer:
 
 
 class _Text(logging.Formatter):
-    """The text of a line. Of a fault it has only the kind: its own text comes from anywhere, and may be secret."""
+    """The text of a line. Of an exception it has only the type, because the message may contain secrets."""
 
     def format(self, record: logging.LogRecord) -> str:
         text = record.getMessage()

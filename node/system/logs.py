@@ -1,6 +1,6 @@
 """The log of a node: lines for people or JSON for programs, and a level for each area.
 
-An area is a few modules that tell of the same thing. The levels of the areas are a global parameter of the cluster. So
+An area is a few modules with a common subject. The levels of the areas are a global parameter of the cluster. So
 a change holds for all nodes, and also for those that start later.
 """
 
@@ -20,12 +20,7 @@ PARAMETER = "log_levels"
 
 
 class Area(NamedTuple):
-    """What a part of the log tells.
-
-    Args:
-        tells: in words.
-        modules: whose lines belong to it, and those of the modules below them.
-    """
+    """`modules` are prefixes: a logger belongs to the area with the longest one that matches."""
 
     description: str
     modules: tuple[str, ...]
@@ -33,7 +28,7 @@ class Area(NamedTuple):
 
 AREAS = {
     "logins": Area(
-        "who was not let in; with debug, also who was",
+        "failed logins; with debug, also successful ones",
         ("node.auth.failed_logins", "node.auth.authenticator", "node.auth.oauth"),
     ),
     "changes": Area(
@@ -51,47 +46,45 @@ AREAS = {
         "leaders, alarms, and the links between nodes",
         ("cluster", "node.runtime.bootstrap_status", "node.runtime.monitor"),
     ),
-    "disk": Area(
-        "what is wrong with a disk, and how a node heals", ("node.runtime.recovery", "node.storage")
-    ),
+    "disk": Area("disk faults, and recovery from them", ("node.runtime.recovery", "node.storage")),
     "tls": Area("certificates", ("node.net.tls",)),
-    "node": Area("how a node starts and ends", ("node", "node.net.sockets", "node.storage.data_directory")),
+    "node": Area("startup and shutdown", ("node", "node.net.sockets", "node.storage.data_directory")),
 }
 
 
-def configure(level: str, shape: Literal["text", "json"], node: str) -> "Levels":
-    """Let this process write its log to stderr. Args: level: of all areas. node: its name."""
+def configure(level: str, log_format: Literal["text", "json"], node: str) -> "Levels":
+    """Log to stderr, with `level` as the default of all areas."""
     handler = logging.StreamHandler(sys.stderr)
-    handler.setFormatter(_Lines() if shape == "text" else _Json(node))
+    handler.setFormatter(_Lines() if log_format == "text" else _Json(node))
     logging.basicConfig(level=level.upper(), handlers=[handler])
     return Levels(level)
 
 
 class Levels:
-    """The levels of all areas. Args: usual: of an area for which nobody has set one."""
+    """The log levels of all areas."""
 
-    def __init__(self, usual: str) -> None:
-        self._usual = usual
-        self._followed: Any = None
+    def __init__(self, default: str) -> None:
+        self._default = default
+        self._applied: Any = None
         self.follow({})
 
-    def follow(self, wanted: Any) -> None:
-        """Use the levels that the parameter has now. What makes no sense in it is as if it was not there."""
-        if wanted == self._followed:
+    def follow(self, value: Any) -> None:
+        """Apply the current value of the parameter. Invalid parts of it are ignored."""
+        if value == self._applied:
             return
-        self._followed = wanted
-        levels = wanted if isinstance(wanted, Mapping) else {}
+        self._applied = value
+        levels = value if isinstance(value, Mapping) else {}
         for name, area in AREAS.items():
             level = levels.get(name)
             for module in area.modules:
-                logging.getLogger(module).setLevel((level if level in LEVELS else self._usual).upper())
+                logging.getLogger(module).setLevel((level if level in LEVELS else self._default).upper())
 
 
-def check_levels(wanted: Any) -> None:
-    """Raise 406 unless this is a value for the parameter."""
-    if not isinstance(wanted, Mapping):
+def check_levels(value: Any) -> None:
+    """Raise 406 unless this is a valid value for the parameter."""
+    if not isinstance(value, Mapping):
         raise PreconditionFailed(f"{PARAMETER} must be an object of areas and levels")
-    for area, level in wanted.items():
+    for area, level in value.items():
         if area not in AREAS:
             raise PreconditionFailed(f"the log has no area {area!r}, but {', '.join(AREAS)}")
         if level not in LEVELS:
@@ -101,13 +94,13 @@ def check_levels(wanted: Any) -> None:
 @cache
 def area_of(module: str) -> str:
     """The area of a module; for a library, its own name."""
-    found = {
+    areas = {
         own: name
         for name, area in AREAS.items()
         for own in area.modules
         if f"{module}.".startswith(f"{own}.")
     }
-    return found[max(found, key=len)] if found else module.partition(".")[0]
+    return areas[max(areas, key=len)] if areas else module.partition(".")[0]
 
 
 class _Lines(logging.Formatter):

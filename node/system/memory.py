@@ -1,6 +1,6 @@
-"""The memory of this process: how much it may use, and that the kernel gets back what is not used any more.
+"""The memory of this process: its limits, the memory alarm, GC tuning, and returning free pages to the kernel.
 
-`MemoryAlarm` says when too little is left. The node then blocks publishers and refuses declarations.
+During the alarm, the node blocks publishers and refuses declarations.
 """
 
 import contextlib
@@ -14,16 +14,16 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-SLACK_BYTES = 32 << 20
-"""So much must have been in use at once for the trouble to be worth it: it takes 10 to 100 ms."""
+TRIM_BYTES_MIN = 32 << 20
+"""The peak from which trimming the heap is worth its 10 to 100 ms."""
 
 
-YOUNG_MAX = 1_000
-"""After so many new objects, Python looks among them for garbage. It takes less than a millisecond."""
-YOUNG_SEARCHES = 2
-"""After so many searches, Python looks once more at what they have left. It takes one or two milliseconds."""
-FULL_SEARCH = 500_000_000
-"""Only after so many new objects does it look at all. It takes long: 0.2 s with 5,000 connections."""
+GEN0_THRESHOLD = 1_000
+"""Allocations between two young collections. One takes less than a millisecond."""
+GEN1_THRESHOLD = 2
+"""Young collections between two of the middle generation. One takes one or two milliseconds."""
+FULL_GC_ALLOCATIONS = 500_000_000
+"""Allocations between two full collections. One takes 0.2 s with 5,000 connections."""
 LARGE_BYTES = 16 << 20
 """A password check takes a little more than this at once; a message does only where the settings allow it."""
 _TRIM_THRESHOLD, _MMAP_THRESHOLD = -1, -3  # malloc.h
@@ -35,7 +35,7 @@ CLEAR_SHARE = 0.75
 KEPT_SHARE = 0.1
 """Free memory that Python keeps counts as free up to this share of a limit, because only small objects can reuse it."""
 RECLAIM_INTERVAL_S = 2.0
-"""Least time between two searches for free memory in the allocators. One takes some milliseconds."""
+"""Least time between two calls of `reclaim`. One takes some milliseconds."""
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 
 
@@ -66,7 +66,6 @@ class Reusable(NamedTuple):
 
 
 def usage() -> Usage:
-    """Read what this process takes now."""
     size, resident, shared, _, _, data, _ = map(int, Path("/proc/self/statm").read_bytes().split())
     return Usage((resident - shared) * _PAGE_BYTES, data * _PAGE_BYTES, size * _PAGE_BYTES)
 
@@ -84,11 +83,11 @@ def process_limit(kind: int) -> int:
 
 
 class MemoryAlarm:
-    """Says when the process is about to run out of memory, whatever has taken it.
+    """Detects that the process is about to run out of memory, whatever uses it.
 
     Args:
         limit_bytes: the resident memory that the node may count on. RLIMIT_DATA and RLIMIT_AS count in any case.
-        usage, reclaim, process_limit, clock: how it learns of the process and of the time.
+        usage, reclaim, process_limit, clock: replaced in tests.
     """
 
     def __init__(
@@ -178,44 +177,39 @@ def _free_object_bytes() -> int:
 
 
 def tune_gc() -> None:
-    """Have Python look for objects that only need each other, without holding up the event loop for long.
+    """Tune the cyclic GC for short pauses, and freeze what was allocated during startup.
 
-    There are hardly any: a client's connection leaves none, and a broken link to another node leaves a few. What was
-    made before this call stays for good, so nobody looks at it again.
+    Cycles are rare: a client's connection leaves none, and a broken link to another node leaves a few.
     """
     gc.freeze()
-    gc.set_threshold(YOUNG_MAX, YOUNG_SEARCHES, FULL_SEARCH // (YOUNG_MAX * YOUNG_SEARCHES))
+    gc.set_threshold(GEN0_THRESHOLD, GEN1_THRESHOLD, FULL_GC_ALLOCATIONS // (GEN0_THRESHOLD * GEN1_THRESHOLD))
     gc.enable()
 
 
 def set_mmap_threshold() -> None:
-    """Have the C library give every large piece of memory back to the kernel as soon as it is free.
+    """Make malloc return every large block to the kernel as soon as it is freed.
 
-    By itself it does so once. It then expects more pieces of that size, and each thread that had one keeps its memory.
+    By default it does so once. It then raises its threshold, and each thread that had such a block keeps the memory.
     """
     with contextlib.suppress(AttributeError):  # not every C library has such a setting
         library = ctypes.CDLL(None)
         library.mallopt(_MMAP_THRESHOLD, LARGE_BYTES)
-        # What the C library would have set by itself after the first large piece.
+        # What the C library would have set by itself after the first large block.
         library.mallopt(_TRIM_THRESHOLD, 2 * LARGE_BYTES)
 
 
 class HeapTrimmer:
-    """What the C library keeps when large messages are gone: it returns a page only if all that lies above it is free.
-
-    Args:
-        trim: gives the kernel every page that is free.
-    """
+    """Trims the heap after a peak of large messages: by itself, malloc returns only the top of the heap."""
 
     def __init__(self, trim: Callable[[], object]) -> None:
         self._trim = trim
-        self._most_bytes = 0
+        self._peak_bytes = 0
 
     def poll(self, held_bytes: int) -> None:
-        """Called once a second with what clients have under way; gives memory back when hardly any of it is left."""
-        self._most_bytes = max(self._most_bytes, held_bytes)
-        if self._most_bytes >= SLACK_BYTES and held_bytes * 8 <= self._most_bytes:
-            self._most_bytes = held_bytes
+        """Call this once a second with the bytes in flight. It trims when they fall to an eighth of the peak."""
+        self._peak_bytes = max(self._peak_bytes, held_bytes)
+        if self._peak_bytes >= TRIM_BYTES_MIN and held_bytes * 8 <= self._peak_bytes:
+            self._peak_bytes = held_bytes
             self._trim()
 
 
@@ -226,7 +220,7 @@ def trim() -> None:
 
 
 def usable_bytes(root: Path = Path("/")) -> int:
-    """How much there is for this process and those beside it: the least of all limits.
+    """The memory available to this process: the lowest of all limits.
 
     These are the machine's memory, what a control group allows, RLIMIT_DATA and RLIMIT_AS.
 
@@ -239,7 +233,7 @@ def usable_bytes(root: Path = Path("/")) -> int:
 
 
 def _limits(root: Path) -> Iterator[int]:
-    """What the process's control group (version 1 or 2) and those around it are held to."""
+    """The memory limits of the process's cgroup (version 1 or 2) and of its ancestors."""
     with contextlib.suppress(OSError):
         for line in (root / "proc/self/cgroup").read_text().splitlines():
             _, controllers, path = line.split(":", 2)

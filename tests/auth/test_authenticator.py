@@ -23,20 +23,20 @@ HERE = "127.0.0.1"
 
 
 def run(
-    talk: Callable[[Authenticator], Awaitable[None]],
+    scenario: Callable[[Authenticator], Awaitable[None]],
     topology: MetadataMachine | None = None,
     tokens: TokenVerifier | None = None,
 ) -> None:
-    """Have a talk with a node's logins."""
+    """Run a scenario against an authenticator."""
 
     async def main() -> None:
-        logins = Authenticator(lambda: known, tokens)
+        logins = Authenticator(lambda: metadata, tokens)
         try:
-            await talk(logins)
+            await scenario(logins)
         finally:
             logins.close()
 
-    known = topology or MetadataMachine(1)
+    metadata = topology or MetadataMachine(1)
     asyncio.run(main())
 
 
@@ -44,7 +44,7 @@ def test_few_passwords_are_checked_at_once() -> None:
     """Each check takes 19 MiB and a core."""
     before = threading.active_count()
 
-    async def talk(logins: Authenticator) -> None:
+    async def scenario(logins: Authenticator) -> None:
         count = THREADS_MAX + 2
         answers = await asyncio.gather(
             *[logins.check("guest", f"wrong {number}", HERE) for number in range(count)]
@@ -52,46 +52,46 @@ def test_few_passwords_are_checked_at_once() -> None:
         assert answers == [False] * count
         assert threading.active_count() - before <= THREADS_MAX
 
-    run(talk)
+    run(scenario)
 
 
 @pytest.mark.parametrize("password", ["guest", "wrong"])
 def test_password_that_was_checked_is_answered_at_once(password: str) -> None:
     """Clients come again and again: those with a wrong password must not keep out the others."""
 
-    async def talk(logins: Authenticator) -> None:
+    async def scenario(logins: Authenticator) -> None:
         first = await logins.check("guest", password, HERE)
         logins.close()  # from here on nothing can be checked
         assert first is await logins.check("guest", password, HERE) is (password == "guest")
 
-    run(talk)
+    run(scenario)
 
 
-def test_answers_are_forgotten_when_the_password_changes() -> None:
+def test_cache_is_invalidated_when_the_password_changes() -> None:
     """The old one was right, and the new one was wrong."""
     topology = MetadataDriver()
 
-    async def talk(logins: Authenticator) -> None:
+    async def scenario(logins: Authenticator) -> None:
         assert [await logins.check("guest", each, HERE) for each in ("guest", "new")] == [True, False]
         topology.run(changes.add_user(1, "guest", SALT, hash_password("new", SALT), ()))
         assert [await logins.check("guest", each, HERE) for each in ("guest", "new")] == [False, True]
 
-    run(talk, topology.machine)
+    run(scenario, topology.machine)
 
 
 def test_many_connections_of_one_program_wait_for_one_check() -> None:
     """They come together when a node restarts, and none of them is taken for somebody who guesses."""
 
-    async def talk(logins: Authenticator) -> None:
+    async def scenario(logins: Authenticator) -> None:
         assert all(await asyncio.gather(*[logins.check("guest", "guest", HERE) for _ in range(500)]))
 
-    run(talk)
+    run(scenario)
 
 
-def test_who_guesses_must_wait_and_nobody_else() -> None:
+def test_guessing_is_throttled_by_address_and_user() -> None:
     """Guesses at the same time are no way around it: once too many wait, further ones are refused unread."""
 
-    async def talk(logins: Authenticator) -> None:
+    async def scenario(logins: Authenticator) -> None:
         wrong = [f"guess {number}" for number in range(BURST_COUNT + WAIT_S_MAX * CHECKS_PER_S + 5)]
         guesses = [asyncio.create_task(logins.check("guest", each, HERE)) for each in wrong]
         await asyncio.sleep(0)  # now all have been asked
@@ -100,13 +100,13 @@ def test_who_guesses_must_wait_and_nobody_else() -> None:
         for guess in guesses:
             guess.cancel()
 
-    run(talk)
+    run(scenario)
 
 
-def test_who_tries_many_users_holds_up_nobody_else() -> None:
+def test_trying_many_users_delays_no_other_address() -> None:
     """All checks share few threads, so each address has one check there at a time."""
 
-    async def talk(logins: Authenticator) -> None:
+    async def scenario(logins: Authenticator) -> None:
         flood = [asyncio.create_task(logins.check(f"user {number}", "x", "10.0.0.7")) for number in range(50)]
         await asyncio.sleep(0)
         assert await logins.check("guest", "guest", HERE)
@@ -114,16 +114,16 @@ def test_who_tries_many_users_holds_up_nobody_else() -> None:
         for task in flood:
             task.cancel()
 
-    run(talk)
+    run(scenario)
 
 
-def test_who_sends_wrong_tokens_waits_and_right_ones_do_not(tmp_path: Path) -> None:
+def test_only_invalid_tokens_are_delayed(tmp_path: Path) -> None:
     """Also from the same address, and with the same name beside the token."""
     signer = Signer()
     keys = str(signer.write(tmp_path / "keys.json"))
     tokens = make_tokens(load(None, {"oauth_resource_server_id": AUDIENCE, "oauth_keys_file": keys}))
 
-    async def talk(logins: Authenticator) -> None:
+    async def scenario(logins: Authenticator) -> None:
         wrong = [signer.token(aud="other")] * (BURST_COUNT + WAIT_S_MAX * CHECKS_PER_S)
         tries = [asyncio.create_task(logins.identify("", each, HERE)) for each in wrong]
         assert isinstance(await tries[0], str)
@@ -132,4 +132,4 @@ def test_who_sends_wrong_tokens_waits_and_right_ones_do_not(tmp_path: Path) -> N
         for task in tries:
             task.cancel()
 
-    run(talk, tokens=tokens)
+    run(scenario, tokens=tokens)

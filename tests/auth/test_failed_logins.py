@@ -15,7 +15,7 @@ def test_refused_login_is_logged_with_user_and_address(caplog: pytest.LogCapture
 
 
 def test_refused_logins_fill_no_disk(caplog: pytest.LogCaptureFixture) -> None:
-    """Beyond a bound they are counted, and the count is told when the next period begins."""
+    """Beyond a bound they are counted, and the count is logged when the next period begins."""
     now_s = 0.0
     refused = FailedLoginLog(lambda: now_s)
     with caplog.at_level(logging.WARNING):

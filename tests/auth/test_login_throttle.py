@@ -1,4 +1,4 @@
-"""Who sends wrong passwords waits longer each time."""
+"""The rate limit for failed logins."""
 
 from node.auth.login_throttle import BUCKETS_MAX, BURST_COUNT, CHECKS_PER_S, WAIT_S_MAX, LoginThrottle
 
@@ -15,7 +15,7 @@ def test_first_mistakes_cost_no_time_and_later_ones_do() -> None:
     )
 
 
-def test_time_and_the_right_password_forgive() -> None:
+def test_time_and_the_correct_password_reset_the_limit() -> None:
     throttle = LoginThrottle()
     for _ in range(BURST_COUNT + 3):
         throttle.wait_s("a", "u", 0.0)
@@ -32,8 +32,8 @@ def test_others_do_not_wait() -> None:
     assert [throttle.wait_s(*who, 0.0) for who in (("a", "v"), ("b", "u"))] == [0.0, 0.0]
 
 
-def test_whoever_comes_under_many_names_fills_no_memory() -> None:
-    """Those who have paid are forgotten first."""
+def test_buckets_are_bounded() -> None:
+    """Buckets that have refilled are evicted first."""
     throttle = LoginThrottle()
     for number in range(BUCKETS_MAX):
         throttle.wait_s("a", f"u{number}", 0.0)

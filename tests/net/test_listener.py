@@ -129,7 +129,7 @@ async def _grace_period_after_close_ok_ends() -> None:
     server.listener.close()
 
 
-async def _frames_behind_the_goodbye_reset_nothing() -> None:
+async def _frames_behind_the_close_reset_nothing() -> None:
     """A client may have more to send than its connection.close; it still reads the answer and a clean end."""
     server = Server()
     await server.listener.start([server.socket])
@@ -151,27 +151,27 @@ async def _frames_behind_the_goodbye_reset_nothing() -> None:
     server.listener.close()
 
 
-async def _slow_clients_are_told_of() -> None:
+async def _slow_readers_are_reported() -> None:
     server = Server()
     await server.listener.start([server.socket])
     reader, writer = await asyncio.open_connection("127.0.0.1", server.port, limit=1 << 16)
     await server.until(lambda: bool(server.frontend.calls))
     size = 16 << 20
     server.listener.carry_out([Write(1, [b"x" * size]), Write(1, [b"x" * size])])
-    told = server.frontend.unread_bytes
-    await server.until(lambda: bool(told) and told[-1] > size)
+    reported = server.frontend.unread_bytes
+    await server.until(lambda: bool(reported) and reported[-1] > size)
     assert len(await reader.readexactly(size)) == size
     server.listener.poll()
-    assert BEHIND_BYTES < told[-1] < size
+    assert BEHIND_BYTES < reported[-1] < size
     assert len(await reader.readexactly(size)) == size
-    await server.until(lambda: told[-1] == 0)
+    await server.until(lambda: reported[-1] == 0)
     writer.close()
     await server.until(lambda: ("disconnect", 1) in server.frontend.calls)
     server.listener.close()
 
 
-async def _client_that_must_go_is_cut() -> None:
-    """It reads nothing, so neither a goodbye nor what it was sent can reach it."""
+async def _abort_closes_a_client_that_does_not_read() -> None:
+    """It reads nothing, so neither a connection.close nor what it was sent can reach it."""
     server = Server()
     await server.listener.start([server.socket])
     with socket.create_connection(("127.0.0.1", server.port)):
@@ -268,7 +268,7 @@ async def _exception_is_answered_on_its_connection() -> None:
     server.listener.close()
 
 
-async def _who_sends_without_pause_leaves_room() -> None:
+async def _flooding_client_yields_to_the_loop() -> None:
     """However fast a client sends, the loop goes on after `READ_BYTES_MAX`, and nothing is lost."""
     server = Server()
     await server.listener.start([server.socket])
@@ -315,11 +315,11 @@ SCENARIOS = [
     _bytes_go_both_ways,
     _client_closes_first_after_close_ok,
     _grace_period_after_close_ok_ends,
-    _frames_behind_the_goodbye_reset_nothing,
-    _slow_clients_are_told_of,
-    _client_that_must_go_is_cut,
+    _frames_behind_the_close_reset_nothing,
+    _slow_readers_are_reported,
+    _abort_closes_a_client_that_does_not_read,
     _paused_reading_holds_bytes_back,
-    _who_sends_without_pause_leaves_room,
+    _flooding_client_yields_to_the_loop,
     _connections_are_bounded,
     _reserve_is_kept_from_clients,
     _client_waits_while_the_system_cannot_accept_it,

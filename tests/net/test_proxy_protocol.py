@@ -38,13 +38,13 @@ async def connected(server: Server, data: bytes = b"") -> AsyncIterator[Streams]
 @contextlib.asynccontextmanager
 async def serving(trusted: str, tls: TlsServer | None = None) -> AsyncIterator[Server]:
     server = Server(proxies=trusted)
-    await server.listener.start([server.socket], tls.guard.for_amqp if tls else None)
+    await server.listener.start([server.socket], tls.contexts.for_amqp if tls else None)
     try:
         yield server
     finally:
         server.listener.close()
         if tls:
-            tls.guard.close()
+            tls.contexts.close()
 
 
 async def until_cut(reader: asyncio.StreamReader) -> None:
@@ -128,12 +128,12 @@ def test_header_has_a_deadline(monkeypatch: pytest.MonkeyPatch, caplog: pytest.L
         async with serving("127.0.0.1") as server, connected(server, HEADER[:-1]) as (reader, _):
             await until_cut(reader)
 
-    monkeypatch.setattr(proxy_protocol, "HEADER_S_MAX", 0.01)
+    monkeypatch.setattr(proxy_protocol, "HEADER_TIMEOUT_S", 0.01)
     run(scenario())
     assert "header has not come within" in caplog.text
 
 
-def test_oldest_connection_without_a_header_gives_way(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_oldest_connection_without_a_header_is_evicted(monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario() -> None:
         async with (
             serving("127.0.0.1") as server,
@@ -144,7 +144,7 @@ def test_oldest_connection_without_a_header_gives_way(monkeypatch: pytest.Monkey
             await server.until(lambda: server.frontend.received == b"AMQP")
 
     monkeypatch.setattr(proxy_protocol, "WAITING_MAX", 1)
-    monkeypatch.setattr(proxy_protocol, "HEADER_S_MAX", 3600)
+    monkeypatch.setattr(proxy_protocol, "HEADER_TIMEOUT_S", 3600)
     run(scenario())
 
 

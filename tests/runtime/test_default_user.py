@@ -58,7 +58,7 @@ def test_guest_stays_where_nothing_is_configured() -> None:
 
 
 @pytest.mark.parametrize(
-    ("settings", "said"),
+    ("settings", "warning"),
     [
         ({"default_user": "shop", "default_password": "first"}, ""),
         ({"default_user": "shop"}, ""),
@@ -66,14 +66,14 @@ def test_guest_stays_where_nothing_is_configured() -> None:
         ({"default_user": "mia", "default_password": "first"}, "no such user"),
     ],
 )
-def test_password_that_differs_is_said_and_changes_nothing(
-    settings: dict[str, str], said: str, caplog: pytest.LogCaptureFixture
+def test_password_that_differs_is_logged_and_changes_nothing(
+    settings: dict[str, str], warning: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     """Whoever changed only the configuration reads in the log why nobody can log in with the new password."""
     alone = new_cluster()
     start(alone, settings)
-    assert [record.levelname for record in caplog.records] == (["WARNING"] if said else [])
-    assert said in caplog.text
+    assert [record.levelname for record in caplog.records] == (["WARNING"] if warning else [])
+    assert warning in caplog.text
     assert settings.get("default_password", "none") not in caplog.text.replace("first user", "")
     assert knows(alone, "first")
 
@@ -87,7 +87,9 @@ def test_password_that_differs_is_said_and_changes_nothing(
     ],
     ids=["password", "user", "permissions"],
 )
-def test_reset_gives_back_what_was_lost(harm: changes.Parts, caplog: pytest.LogCaptureFixture) -> None:
+def test_reset_restores_password_and_permissions(
+    harm: changes.Parts, caplog: pytest.LogCaptureFixture
+) -> None:
     """A lost password is no lost cluster. Where nothing is lost, nothing changes."""
     alone = new_cluster()
     alone.core.submit(0, harm)
@@ -154,7 +156,7 @@ def test_data_remember_that_they_are_open_to_guest_until_they_are_closed_once(tm
         ({"loopback_users": "", "default_user": "shop"}, False),
     ],
 )
-def test_warning_comes_only_if_guest_gets_in_from_afar(
+def test_warning_comes_only_if_guest_gets_in_remotely(
     settings: dict[str, str], is_warned: bool, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     user = default_user(SingleNode(), settings | {"data": str(tmp_path)})

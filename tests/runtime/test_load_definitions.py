@@ -62,9 +62,7 @@ def test_import_waits_until_all_nodes_run_this_release(tmp_path: Path) -> None:
     assert length(alone) is None
 
 
-def test_file_that_makes_no_sense_is_named_in_the_log(
-    tmp_path: Path, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_invalid_file_is_named_in_the_log(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     """The node serves all the same, and what it has stays."""
     file = tmp_path / "d.json"
     file.write_text('{"queues": [{"vhost": "none", "name": "q"}]}')
@@ -91,7 +89,7 @@ def test_file_that_holds_no_definitions_is_a_wrong_setting(
         read_definitions(file)
 
 
-def test_clients_may_come_when_the_file_is_imported(tmp_path: Path) -> None:
+def test_clients_are_accepted_when_the_file_is_imported(tmp_path: Path) -> None:
     """Whoever connects as soon as the node is ready finds the definitions."""
     alone, file = SingleNode(NEWEST), read_definitions(write(tmp_path / "d.json", 1))
 

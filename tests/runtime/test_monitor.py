@@ -1,4 +1,4 @@
-"""What the log tells of a node's life."""
+"""The log lines of the cluster monitor."""
 
 import logging
 
@@ -11,7 +11,7 @@ from tests.sim.cluster import SimCluster
 
 
 def test_leaders_and_alarms_are_logged_when_they_change(caplog: pytest.LogCaptureFixture) -> None:
-    """All groups that a node leads from now on are one line; an alarm is told when it comes and when it goes."""
+    """All groups that a node leads from now on are one line; an alarm is logged when it begins and when it ends."""
     cluster = SimCluster(1, shards=3)
     cluster.world.run(until_ms=cluster.world.now_ms + 3_000)
     groups = cluster.cores[1].host.groups
@@ -34,7 +34,7 @@ def test_leaders_and_alarms_are_logged_when_they_change(caplog: pytest.LogCaptur
 
 
 def test_sessions_of_a_lost_node_end_in_one_line(caplog: pytest.LogCaptureFixture) -> None:
-    """Each group ends them in a turn of its own; the log tells of the node."""
+    """Each group ends them in a turn of its own; the log has one line for the node."""
     watch = ClusterMonitor({}, {2: "b"})
     with caplog.at_level(logging.INFO):
         for group in range(12):
@@ -44,7 +44,7 @@ def test_sessions_of_a_lost_node_end_in_one_line(caplog: pytest.LogCaptureFixtur
     assert caplog.messages == ["the sessions of node b end in 12 groups: it is silent"]
 
 
-def test_a_new_version_is_logged_when_all_groups_have_come_to_it(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_new_version_is_logged_when_all_groups_have_reached_it(caplog: pytest.LogCaptureFixture) -> None:
     """From then on an operator cannot go back to the old program."""
     groups = SimCluster(1, shards=1).cores[1].host.groups
     watch = ClusterMonitor(groups, {})
@@ -55,5 +55,5 @@ def test_a_new_version_is_logged_when_all_groups_have_come_to_it(caplog: pytest.
             group.machine.version += 1
         watch.poll([])
     assert caplog.messages == [
-        f"the cluster has come to version {NEWEST + 1}: older programs are refused now"
+        f"the cluster has reached version {NEWEST + 1}: older programs are refused now"
     ]

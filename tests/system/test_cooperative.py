@@ -1,4 +1,4 @@
-"""Long answers share the event loop fairly with everybody else."""
+"""Long requests share the event loop fairly with clients."""
 
 import asyncio
 
@@ -6,8 +6,8 @@ import pytest
 
 from node.system import cooperative
 from node.system.cooperative import (
-    AT_ONCE,
-    PIECE_S,
+    BATCH_SIZE,
+    TIME_SLICE_S,
     filter_cooperatively,
     map_cooperatively,
     yield_if_due,
@@ -15,7 +15,7 @@ from node.system.cooperative import (
 )
 
 
-def test_one_task_works_in_a_round_of_the_loop() -> None:
+def test_one_task_works_in_an_iteration_of_the_loop() -> None:
     """However many there are, and each has its turn."""
     worked: list[tuple[int, int]] = []
 
@@ -37,17 +37,19 @@ def test_one_task_works_in_a_round_of_the_loop() -> None:
     assert [number for _, number in worked] == [*range(10)] * 3
 
 
-def test_things_are_worked_on_as_by_map_and_filter() -> None:
+def test_results_equal_map_and_filter() -> None:
     """In their order, also if nothing is left."""
-    things = range(5 * AT_ONCE + 1)
-    assert asyncio.run(map_cooperatively(str, things)) == list(map(str, things))
-    assert asyncio.run(filter_cooperatively(lambda thing: thing % 3 == 0, things)) == [*things[::3]]
+    items = range(5 * BATCH_SIZE + 1)
+    assert asyncio.run(map_cooperatively(str, items)) == list(map(str, items))
+    assert asyncio.run(filter_cooperatively(lambda item: item % 3 == 0, items)) == [*items[::3]]
     assert asyncio.run(map_cooperatively(str, [])) == []
 
 
-@pytest.mark.parametrize(("takes_s", "together"), [(PIECE_S / 2, 3), (2 * PIECE_S, 1), (0.011 * PIECE_S, 91)])
-def test_piece_of_work_ends_by_time(takes_s: float, together: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    """However long each thing takes, and also if several functions work on them."""
+@pytest.mark.parametrize(
+    ("takes_s", "together"), [(TIME_SLICE_S / 2, 3), (2 * TIME_SLICE_S, 1), (0.011 * TIME_SLICE_S, 91)]
+)
+def test_slice_ends_by_time(takes_s: float, together: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    """However long each item takes, and also if several functions work on them."""
     now_s, rounds = 0.0, 0
     worked: dict[int, int] = {}
 

@@ -1,4 +1,4 @@
-"""The lines of the log that a node remembers."""
+"""The lines of the log that a node buffers."""
 
 import logging
 import sys
@@ -20,8 +20,8 @@ def lines() -> Iterator[LogBuffer]:
     logging.getLogger("node").setLevel("NOTSET")
 
 
-def texts(lines: LogBuffer, **wanted: str) -> list[str]:
-    return [line["message"] for line in lines.find(LogQuery(LINES_MAX, **wanted))]
+def texts(lines: LogBuffer, **filters: str) -> list[str]:
+    return [line["message"] for line in lines.find(LogQuery(LINES_MAX, **filters))]
 
 
 def test_line_has_its_area_and_its_level(lines: LogBuffer) -> None:
@@ -41,7 +41,7 @@ def test_lines_are_found_by_level_area_and_text(lines: LogBuffer) -> None:
     assert len(lines.find(LogQuery(2))) == 2
 
 
-def test_oldest_lines_are_forgotten(lines: LogBuffer) -> None:
+def test_oldest_lines_are_evicted(lines: LogBuffer) -> None:
     """By their number, and by the memory that they take. A single one is cut."""
     logger = logging.getLogger("node.app")
     for number in range(LINES_MAX + 1):
@@ -52,8 +52,8 @@ def test_oldest_lines_are_forgotten(lines: LogBuffer) -> None:
     assert BYTES_MAX * 0.99 < sum(map(sys.getsizeof, texts(lines))) <= BYTES_MAX
 
 
-def test_what_a_fault_says_is_not_remembered(lines: LogBuffer) -> None:
-    """It may be anything, also a secret. Its kind is enough to look for it in the log."""
+def test_exception_message_is_not_buffered(lines: LogBuffer) -> None:
+    """It may be anything, also a secret. Its type is enough to find it in the log."""
     try:
         raise ValueError("password: secret")
     except ValueError:

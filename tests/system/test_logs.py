@@ -1,4 +1,4 @@
-"""What a node writes to its log: the shapes of a line, and the level of each area."""
+"""What a node writes to its log: the formats of a line, and the level of each area."""
 
 import json
 import logging
@@ -57,7 +57,7 @@ LOGGERS = {
 
 
 @pytest.fixture(autouse=True)
-def usual_levels() -> Iterator[None]:
+def restore_levels() -> Iterator[None]:
     """The levels belong to the process, so they are put back."""
     modules = [module for area in logs.AREAS.values() for module in area.modules]
     before = {module: logging.getLogger(module).level for module in modules}
@@ -104,7 +104,7 @@ def test_level_of_an_area_changes_and_comes_back() -> None:
 @pytest.mark.parametrize(
     "value", [None, 5, ["logins"], {"logins": "loud"}, {"logins": ["debug"]}, {"none": "debug"}]
 )
-def test_senseless_levels_are_refused_and_change_nothing(value: Any) -> None:
+def test_invalid_levels_are_refused_and_change_nothing(value: Any) -> None:
     """An import of definitions can bring them all the same."""
     with pytest.raises(PreconditionFailed):
         logs.check_levels(value)

@@ -43,7 +43,7 @@ def test_usable_memory_is_the_machines_when_there_are_no_control_groups(tmp_path
     assert usable_bytes(tmp_path) == MACHINE
 
 
-def test_memory_is_given_back_when_large_messages_are_gone() -> None:
+def test_heap_is_trimmed_when_large_messages_are_gone() -> None:
     """Once for each flood, and not while others of its messages are still there."""
     given: list[int] = []
     slack = HeapTrimmer(lambda: given.append(1))
@@ -77,8 +77,8 @@ print(library.mallinfo2().arena - before)
 @pytest.mark.skipif(not hasattr(ctypes.CDLL(None), "mallinfo2"), reason="this C library does not tell")
 def test_password_checks_leave_no_memory_behind() -> None:
     """Each takes 16 MiB. In a process of its own: what the C library keeps depends on all that was there before."""
-    told = subprocess.run([sys.executable, "-c", KEPT], capture_output=True, check=True, text=True)
-    assert int(told.stdout) < MIB
+    result = subprocess.run([sys.executable, "-c", KEPT], capture_output=True, check=True, text=True)
+    assert int(result.stdout) < MIB
 
 
 GARBAGE = """
@@ -101,7 +101,7 @@ It counts those that Python looks at in one go.
 """
 
 
-def test_search_for_garbage_goes_through_few_objects_at_once() -> None:
+def test_gc_scans_few_objects_at_once() -> None:
     """The clients of the node wait for it."""
     done = subprocess.run([sys.executable, "-c", GARBAGE], capture_output=True, text=True, check=True)
     assert done.stdout == "True True\n"

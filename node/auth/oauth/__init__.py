@@ -1,1 +1,1 @@
-"""Logins with tokens of an OAuth 2 server (JWT): whose keys count, and what a token says."""
+"""Logins with OAuth 2 tokens (JWT): signing keys, verification and claims."""

@@ -1,4 +1,4 @@
-"""What the claims of a verified token say: who the user is, and which scopes the token has, as RabbitMQ reads them."""
+"""Reads user and scopes from the claims of a verified token, as RabbitMQ does."""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
@@ -32,7 +32,7 @@ class ResourceServer:
     def is_audience(self, claims: Mapping[str, Any]) -> bool:
         """Whether the token is meant for this cluster."""
         audience = claims.get("aud")
-        return not self.verify_audience or audience == self.id or self.id in _texts(audience)
+        return not self.verify_audience or audience == self.id or self.id in _strings(audience)
 
     def user(self, claims: Mapping[str, Any]) -> str:
         """The name of the user; "" if the token has none."""
@@ -41,7 +41,7 @@ class ResourceServer:
 
     def scopes(self, claims: Mapping[str, Any]) -> list[str]:
         """All scopes with their prefixes, also those for other services. An alias in an alias is not resolved."""
-        scopes = _texts(claims.get("scope"))
+        scopes = _strings(claims.get("scope"))
         for path in (KEYCLOAK_SCOPES, *self.scope_claims):
             scopes += self._scopes_at(claims, path)
         scopes = list(dict.fromkeys(scopes))
@@ -80,14 +80,14 @@ class ResourceServer:
     def _scopes_in(self, value: object, *, is_in_list: bool) -> list[str]:
         """An object has scopes without a prefix, by resource server. Below a list, each text may hold several."""
         if is_in_list:
-            return [scope for text in _texts(value) for scope in _texts(text)]
+            return [scope for text in _strings(value) for scope in _strings(text)]
         if isinstance(value, dict):
-            return [f"{self.id}.{scope}" for scope in _texts(value.get(self.id))]
-        return _texts(value)
+            return [f"{self.id}.{scope}" for scope in _strings(value.get(self.id))]
+        return _strings(value)
 
 
-def _texts(value: object) -> list[str]:
-    """The texts of a list, or the words of a text."""
+def _strings(value: object) -> list[str]:
+    """The strings in a list, or the words of a string."""
     if isinstance(value, str):
         return value.split()
     return [each for each in value if isinstance(each, str)] if isinstance(value, list) else []

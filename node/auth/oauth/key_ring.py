@@ -1,4 +1,4 @@
-"""The keys that are in use. They are read again when they are old, and when a token names one that is not known."""
+"""A cache of signing keys. It is refreshed when it is old, and when a token names an unknown key."""
 
 import asyncio
 import logging
@@ -14,34 +14,29 @@ from node.auth.oauth.keys import Key, KeysError
 
 logger = logging.getLogger(__name__)
 
-READS_PER_PAUSE_MAX: Final = 3
+READS_PER_INTERVAL_MAX: Final = 3
 """Rate limit for the reads that unknown keys cause. More than one, so that a key is found right after a rotation."""
 BACKOFF_S_MIN: Final = 0.5
-"""After a failed read. It doubles with each further failure, up to the pause of the source."""
+"""After a failed read. It doubles with each further failure, up to the refresh interval of the source."""
 
 
 class KeyRing:
     """The keys of one source.
 
-    Args:
-        source: has the keys.
-        keys: that were read from it already.
-        clock: monotonic, in seconds.
-
     Attributes:
-        keys: as they were read last.
-        complaint: why they could not be read again; "": they could.
+        keys: from the last successful read.
+        error: why the last read failed; "" if it did not.
     """
 
     def __init__(
         self, source: KeySource, keys: Sequence[Key] = (), clock: Callable[[], float] = time.monotonic
     ) -> None:
         self.keys = keys
-        self.complaint = ""
+        self.error = ""
         self._source = source
         self._clock = clock
         self._reads_s = deque(
-            [-math.inf] * READS_PER_PAUSE_MAX, READS_PER_PAUSE_MAX
+            [-math.inf] * READS_PER_INTERVAL_MAX, READS_PER_INTERVAL_MAX
         )  # when the last good ones began
         self._backoff_s = 0.0
         self._retry_s = -math.inf  # no read begins before
@@ -49,19 +44,18 @@ class KeyRing:
         self._thread = ThreadPoolExecutor(1, "oauth-keys")
 
     def close(self) -> None:
-        """Nothing more is read."""
         self._thread.shutdown(wait=False, cancel_futures=True)
 
     async def refresh(self) -> None:
         """Read the keys again if they are older than the source allows. Nobody waits for a source that has failed."""
-        if self._clock() - self._reads_s[-1] >= self._source.fresh_s:
+        if self._clock() - self._reads_s[-1] >= self._source.max_age_s:
             self._begin_read()
-            if not self.complaint:
+            if not self.error:
                 await self._wait()
 
     async def refresh_for_unknown_key(self) -> None:
         """Read the keys again for a token whose key is unknown, unless the rate limit or the backoff forbids it."""
-        if self._clock() - self._reads_s[0] >= self._source.pause_s:
+        if self._clock() - self._reads_s[0] >= self._source.refresh_interval_s:
             self._begin_read()
         await self._wait()
 
@@ -70,7 +64,7 @@ class KeyRing:
             self._reading = asyncio.create_task(self._read())
 
     async def _wait(self) -> None:
-        """All that ask during a read wait for the same answer."""
+        """Concurrent callers share one read."""
         if self._reading is not None:
             await asyncio.shield(self._reading)
 
@@ -79,13 +73,13 @@ class KeyRing:
         try:
             self.keys = await asyncio.get_running_loop().run_in_executor(self._thread, self._source.read)
         except KeysError as error:
-            if str(error) != self.complaint:
+            if str(error) != self.error:
                 logger.warning("no new keys for tokens, the old ones stay: %s", error)
-            self.complaint = str(error)
-            self._backoff_s = min(max(BACKOFF_S_MIN, 2 * self._backoff_s), self._source.pause_s)
+            self.error = str(error)
+            self._backoff_s = min(max(BACKOFF_S_MIN, 2 * self._backoff_s), self._source.refresh_interval_s)
             self._retry_s = self._clock() + self._backoff_s
         else:
-            self.complaint, self._backoff_s = "", 0.0
+            self.error, self._backoff_s = "", 0.0
             self._reads_s.append(began_s)
         finally:
             self._reading = None

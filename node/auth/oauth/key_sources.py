@@ -21,15 +21,16 @@ _TRANSIENT_STATUSES: Final = (408, 429, 500, 502, 503, 504)
 
 
 class KeySource(Protocol):
-    """Has keys.
+    """Supplies signing keys.
 
     Attributes:
-        fresh_s: the keys may be so old when a token is checked. So a key that is gone is refused after that time.
-        pause_s: the same if the token names an unknown key. It limits the reads that made-up keys can cause.
+        max_age_s: how long keys are cached, and so how long a revoked key is still accepted.
+        refresh_interval_s: the same if the token names an unknown key. It limits the reads that forged key ids can
+            cause.
     """
 
-    fresh_s: float
-    pause_s: float
+    max_age_s: float
+    refresh_interval_s: float
 
     def read(self) -> list[Key]:
         """The keys as they are now. Blocks. Raises KeysError."""
@@ -38,13 +39,12 @@ class KeySource(Protocol):
 class KeyFile:
     """A file in PEM, or a JSON Web Key Set."""
 
-    fresh_s = pause_s = 1.0
+    max_age_s = refresh_interval_s = 1.0
 
     def __init__(self, path: Path) -> None:
         self._path = path
 
     def read(self) -> list[Key]:
-        """The keys of the file. Raises KeysError."""
         try:
             with self._path.open("rb") as stream:
                 data = stream.read(KEYS_BYTES_MAX + 1)
@@ -53,23 +53,17 @@ class KeyFile:
         return _read(data, str(self._path))
 
 
-class KeyAddress:
-    """An address with a JSON Web Key Set.
+class JwksUrl:
+    """The https URL of a JSON Web Key Set. Without `ca_file`, the system's CAs are trusted."""
 
-    Args:
-        url: begins with https.
-        authority: of the server's certificate, in PEM; None: those that this machine trusts.
-    """
+    max_age_s = 600.0
+    refresh_interval_s = 30.0
 
-    fresh_s = 600.0
-    pause_s = 30.0
-
-    def __init__(self, url: str, authority: Path | None) -> None:
+    def __init__(self, url: str, ca_file: Path | None) -> None:
         self._url = url
-        self._authority = authority
+        self._ca_file = ca_file
 
     def read(self) -> list[Key]:
-        """The keys that the server names. Raises KeysError."""
         try:
             # In an event loop of its own: the handshake and the certificates must not hold up the clients of the node.
             return asyncio.run(self._fetch_keys())
@@ -77,8 +71,8 @@ class KeyAddress:
             raise KeysError(f"{self._url} does not answer in {FETCH_S_MAX:.0f} s") from None
 
     async def _fetch_keys(self) -> list[Key]:
-        connector = aiohttp.TCPConnector(ssl=trust(self._authority))
-        # A packed answer could be much longer than it seems.
+        connector = aiohttp.TCPConnector(ssl=client_context(self._ca_file))
+        # A compressed response could be much longer than it seems.
         async with aiohttp.ClientSession(connector=connector, auto_decompress=False) as session:
             return await asyncio.wait_for(self._request_keys(session), FETCH_S_MAX)
 
@@ -86,7 +80,7 @@ class KeyAddress:
         return _read(await _fetch(session, self._url), self._url)
 
 
-class Issuer(KeyAddress):
+class Issuer(JwksUrl):
     """An OpenID provider. The URL is that of its discovery document, whose `jwks_uri` is the address of the keys."""
 
     async def _request_keys(self, session: aiohttp.ClientSession) -> list[Key]:
@@ -109,17 +103,17 @@ def discovery_url(*, issuer: str, path: str) -> str:
     return f"{url}{'&' if '?' in path else '?'}{query}" if query else url
 
 
-def trust(authority: Path | None) -> ssl.SSLContext:
+def client_context(ca_file: Path | None) -> ssl.SSLContext:
     """The TLS context for requests to the server. Raises KeysError."""
-    if authority is None:
+    if ca_file is None:
         return ssl.create_default_context()
     try:
-        with as_file(read_pem(authority)) as path:
+        with as_file(read_pem(ca_file)) as path:
             return ssl.create_default_context(cafile=path)
     except TextError as error:
         raise KeysError(str(error)) from None
     except OSError:
-        raise KeysError(f"{authority} is not a certificate in PEM") from None
+        raise KeysError(f"{ca_file} is not a certificate in PEM") from None
 
 
 class _TransientError(KeysError):
@@ -137,14 +131,16 @@ async def _fetch(session: aiohttp.ClientSession, url: str) -> bytes:
 
 async def _request(session: aiohttp.ClientSession, url: str) -> bytes:
     try:
-        async with session.get(url, allow_redirects=False, headers={"Accept-Encoding": "identity"}) as answer:
-            if answer.status != 200:
-                kind = _TransientError if answer.status in _TRANSIENT_STATUSES else KeysError
-                raise kind(f"{url} answers {answer.status}")
+        async with session.get(
+            url, allow_redirects=False, headers={"Accept-Encoding": "identity"}
+        ) as response:
+            if response.status != 200:
+                kind = _TransientError if response.status in _TRANSIENT_STATUSES else KeysError
+                raise kind(f"{url} answers {response.status}")
             try:
-                return await answer.content.readexactly(KEYS_BYTES_MAX + 1)
-            except asyncio.IncompleteReadError as whole:
-                return whole.partial
+                return await response.content.readexactly(KEYS_BYTES_MAX + 1)
+            except asyncio.IncompleteReadError as at_eof:
+                return at_eof.partial
     except (aiohttp.ClientSSLError, ValueError) as error:  # ValueError: it cannot be an address
         raise KeysError(f"cannot fetch {url}: {error}") from None
     except (aiohttp.ClientError, OSError) as error:

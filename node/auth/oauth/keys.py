@@ -1,7 +1,7 @@
 """The public keys that tokens are signed with: from PEM, or from a JSON Web Key Set (RFC 7517).
 
-Each key is bound to the algorithms of its kind. So nobody can have a key taken for something else, such as a public key
-for the secret of HS256. A token without a signature fits no key.
+Each key is bound to the algorithms of its kind. This prevents algorithm confusion, such as a public key used as the
+secret of HS256. A token without a signature fits no key.
 """
 
 import json
@@ -33,18 +33,12 @@ PublicKey: TypeAlias = RSAPublicKey | EllipticCurvePublicKey | Ed25519PublicKey
 
 
 class KeysError(Exception):
-    """There are no keys to be had; the text says why in one line."""
+    """No usable keys; the text is a one-line reason."""
 
 
 @dataclass(slots=True, frozen=True)
 class Key:
-    """A key.
-
-    Args:
-        id: by which tokens name the key; None: it has none.
-        public: the key.
-        algorithms: that a token may have.
-    """
+    """A public key, its `kid` if it has one, and the algorithms that it may verify."""
 
     id: str | None
     public: PublicKey
@@ -82,10 +76,10 @@ def _read_pem(data: bytes) -> list[Key]:
 def _read_set(data: bytes) -> list[Key]:
     try:
         document = json.loads(data)
-        found = [document] if "kty" in document else document["keys"]
+        entries = [document] if "kty" in document else document["keys"]
     except (ValueError, RecursionError, KeyError, TypeError):
         raise KeysError("it is neither PEM nor a JSON Web Key Set") from None
-    members = [each for each in found if isinstance(each, dict)] if isinstance(found, list) else []
+    members = [each for each in entries if isinstance(each, dict)] if isinstance(entries, list) else []
     return [key for each in members if (key := _read_member(each)) is not None]
 
 
@@ -111,7 +105,7 @@ def _public_key(member: dict[str, Any]) -> Any:
 
 
 def _algorithms(public: object) -> tuple[str, ...]:
-    """Those that tokens with this key may have; none: the key is of no use."""
+    """The algorithms that this key may verify; empty if it is unusable."""
     if isinstance(public, RSAPublicKey):
         return RSA_ALGORITHMS if public.key_size in RSA_BITS else ()
     if isinstance(public, EllipticCurvePublicKey):

@@ -17,7 +17,7 @@ def scopes_of_details(details: object, *, server_id: str, server_type: str) -> l
         if not isinstance(entry, dict) or entry.get("type") != server_type:
             continue
         resources = [
-            found for each in _listed(entry.get("locations")) if (found := _resource(each, server_id))
+            resource for each in _listed(entry.get("locations")) if (resource := _resource(each, server_id))
         ]
         actions = _listed(entry.get("actions")) if resources else []
         scopes += [f"{server_id}.tag:{tag}" for tag in _TAGS if tag in actions]

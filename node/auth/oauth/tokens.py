@@ -1,4 +1,4 @@
-"""Checks the tokens that clients log in with: who has signed them, for whom they are, and how long they are valid."""
+"""Verifies the tokens that clients log in with: signature, audience and expiry."""
 
 import asyncio
 import logging
@@ -11,7 +11,7 @@ import jwt
 
 from node.auth.oauth.claims import ResourceServer
 from node.auth.oauth.key_ring import KeyRing
-from node.auth.oauth.key_sources import Issuer, KeyAddress, KeyFile, discovery_url
+from node.auth.oauth.key_sources import Issuer, JwksUrl, KeyFile, discovery_url
 from node.auth.oauth.keys import ALGORITHMS, Key
 from node.config.settings import Config
 from node.session.token_scopes import Identity, read_scopes
@@ -32,7 +32,7 @@ _OPTIONS: Final[Any] = {f"verify_{claim}": False for claim in ("exp", "aud", "ia
 
 
 def make_tokens(config: Config) -> "TokenVerifier | None":
-    """What checks tokens, as the settings say; None: nobody logs in with a token. Raises KeysError."""
+    """None: OAuth 2 is not configured. Raises KeysError."""
     audience, prefix = config.oauth_resource_server_id, config.oauth_scope_prefix
     if not audience:
         return None
@@ -60,7 +60,7 @@ def _make_rings(config: Config) -> list[KeyRing]:
         source = KeyFile(config.oauth_keys_file)
         rings.append(KeyRing(source, source.read()))
     if config.oauth_keys_url:
-        rings.append(KeyRing(KeyAddress(config.oauth_keys_url, config.oauth_ca_file)))
+        rings.append(KeyRing(JwksUrl(config.oauth_keys_url, config.oauth_ca_file)))
     elif config.oauth_issuer:
         url = discovery_url(issuer=config.oauth_issuer, path=config.oauth_discovery_path)
         rings.append(KeyRing(Issuer(url, config.oauth_ca_file)))
@@ -68,14 +68,7 @@ def _make_rings(config: Config) -> list[KeyRing]:
 
 
 class TokenVerifier:
-    """Says who sends a token.
-
-    Args:
-        rings: have the keys.
-        server: reads the claims.
-        algorithms: that tokens may be signed with.
-        leeway_s: by which the clock of the issuer may be ahead.
-    """
+    """Checks a token against each key ring in order. The issuer's clock may be `leeway_s` ahead."""
 
     def __init__(
         self,
@@ -94,38 +87,34 @@ class TokenVerifier:
         self._warned_since_s = time.monotonic()
 
     def close(self) -> None:
-        """Checks that have not begun are never made."""
+        """Cancel the checks that have not begun."""
         self._thread.shutdown(wait=False, cancel_futures=True)
         for ring in self._rings:
             ring.close()
 
     async def check(self, token: str, user: str) -> Identity | str:
-        """Who it is, or why the token is refused, in the words of the log.
-
-        Args:
-            user: the name that counts if the token has none.
-        """
+        """The identity in a token, or the reason for its rejection. `user` counts if the token names none."""
         if len(token) > TOKEN_CHARS_MAX:
             return "its token is too long"
         for ring in self._rings:
-            answer = await self._check_with(ring, token, user)
-            if answer != UNKNOWN_KEY:
-                return answer
+            result = await self._check_with(ring, token, user)
+            if result != UNKNOWN_KEY:
+                return result
         ring = self._rings[-1]
-        if ring.complaint:
-            return f"{UNKNOWN_KEY}, and {ring.complaint}" if ring.keys else ring.complaint
+        if ring.error:
+            return f"{UNKNOWN_KEY}, and {ring.error}" if ring.keys else ring.error
         return UNKNOWN_KEY
 
     async def _check_with(self, ring: KeyRing, token: str, user: str) -> Identity | str:
         before = ring.keys
         await ring.refresh()
         keys = ring.keys
-        answer = await self._verify(token, user, keys)
-        if answer == UNKNOWN_KEY and keys is before:
+        result = await self._verify(token, user, keys)
+        if result == UNKNOWN_KEY and keys is before:
             await ring.refresh_for_unknown_key()
             if ring.keys is not keys:
-                answer = await self._verify(token, user, ring.keys)
-        return answer
+                result = await self._verify(token, user, ring.keys)
+        return result
 
     async def _verify(self, token: str, user: str, keys: Sequence[Key]) -> Identity | str:
         return await asyncio.get_running_loop().run_in_executor(self._thread, self._read, token, user, keys)
@@ -142,7 +131,7 @@ class TokenVerifier:
             return "its token is malformed"
 
     def _claims(self, token: str, keys: Sequence[Key]) -> dict[str, Any] | str:
-        """What a token says that one of the keys has signed, or why it is refused."""
+        """The claims of a token that one of the keys has signed, or the reason for its rejection."""
         # The header alone is enough to choose a key. The library would also decode the rest, which may be long.
         header = jwt.get_unverified_header(f"{token.partition('.')[0]}.e30.")
         name, algorithm = header.get("kid"), header.get("alg")

@@ -25,7 +25,7 @@ from node.management.http.access import AccessGuard, Handler, reject_cross_site
 from node.management.http.page import Page
 from node.management.metrics.endpoints import VISIBLE_VHOSTS, Scrapes
 from node.management.ports import StatusSource
-from node.net.tls.transport import Make, Protect
+from node.net.tls.transport import ProtocolFactory, TlsWrapper
 from node.system.cooperative import filter_cooperatively, map_cooperatively, yield_to_loop
 from node.system.file_descriptors import Budget, budget
 
@@ -65,7 +65,7 @@ class AdminServer:
         self,
         listening: list[socket.socket],
         protected: Sequence[socket.socket] = (),
-        protect: Protect | None = None,
+        protect: TlsWrapper | None = None,
     ) -> None:
         """Begin to serve; the sockets come from `node.net.sockets.listen` and are the server's from now on.
 
@@ -90,7 +90,7 @@ class AdminServer:
             self._sweeping.cancel()
         await self._runner.cleanup()
 
-    def _accept(self, make: Make) -> asyncio.Protocol:
+    def _accept(self, make: ProtocolFactory) -> asyncio.Protocol:
         """At the limit, abort the oldest connection: stalled requests must not lock out a liveness probe."""
         limit = self._share(budget())
         while len(self._connections) >= limit:

@@ -1,4 +1,4 @@
-"""An authority of one's own, and certificates from it: for trying out TLS, and between nodes (`warren certs`)."""
+"""A private CA and its certificates, for trying out TLS and for TLS between nodes (`warren certs`)."""
 
 import datetime as dt
 import ipaddress
@@ -11,17 +11,17 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-AUTHORITY_DAYS = 3650
+CA_DAYS = 3650
 CERTIFICATE_DAYS = 397
 """Some clients refuse certificates that are valid for longer."""
 
 
 class CertificateAuthority:
-    """Signs certificates. Its files, `authority.pem` and `authority.key`, are made if the directory has none.
+    """Signs certificates. Its files, `authority.pem` and `authority.key`, are created if the directory has none.
 
     Raises:
         OSError: the directory cannot be written.
-        ValueError: the files in it are no authority.
+        ValueError: the files in it are not a CA's.
     """
 
     def __init__(self, directory: Path) -> None:
@@ -42,7 +42,7 @@ class CertificateAuthority:
             digital_signature=False, content_commitment=False, key_encipherment=False, data_encipherment=False,
             key_agreement=False, key_cert_sign=True, crl_sign=True, encipher_only=False, decipher_only=False,
         )  # fmt: skip
-        builder = _builder(name, name, self._key.public_key(), AUTHORITY_DAYS)
+        builder = _builder(name, name, self._key.public_key(), CA_DAYS)
         builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         self._certificate = builder.add_extension(usage, critical=True).sign(self._key, hashes.SHA256())
         _write_key(key_file, self._key)
@@ -110,6 +110,6 @@ def _write_key(file: Path, key: ec.EllipticCurvePrivateKey) -> None:
     text = key.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )
-    made = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
-    with open(made, "wb") as stream:
+    descriptor = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
+    with open(descriptor, "wb") as stream:
         stream.write(text)

@@ -1,4 +1,4 @@
-"""The certificate of a node: read from its files, read again when they change, and watched until it expires."""
+"""Loads a node's certificate files into an SSL context, and detects changes and upcoming expiry."""
 
 import datetime as dt
 import ssl
@@ -11,7 +11,7 @@ from node.config.pem import as_file, read_pem
 from node.config.textfile import TextError
 
 WARN_DAYS = 14
-"""An operator is told so long before a certificate expires, but not before two thirds of its time are over."""
+"""The alarm begins so long before a certificate expires, but not before two thirds of its time are over."""
 
 
 class CertificateError(Exception):
@@ -20,12 +20,9 @@ class CertificateError(Exception):
 
 @dataclass(slots=True, frozen=True)
 class CertificateFiles:
-    """Where the certificate is, and who may call.
+    """PEM files: a certificate with its intermediate CAs, and its unencrypted key.
 
-    Args:
-        certificate: of this node, in PEM, with those of the authorities between it and the root.
-        key: its private key, in PEM, without a password.
-        authority: of the certificates that callers show; None: callers show none.
+    `ca` verifies client certificates; without it, none are requested.
     """
 
     certificate: Path
@@ -33,46 +30,46 @@ class CertificateFiles:
     ca: Path | None = None
 
     def stamp(self) -> tuple[tuple[int, int, int], ...]:
-        """Another value as soon as a file is another one. A file that is missing counts as one that has changed."""
-        found = []
+        """Changes whenever a file is modified, replaced or removed."""
+        stamps = []
         for path in (self.certificate, self.key, self.ca):
             if path is not None:
                 try:
                     status = path.stat()
                 except OSError:
-                    found.append((0, 0, 0))
+                    stamps.append((0, 0, 0))
                 else:
-                    found.append((status.st_mtime_ns, status.st_ino, status.st_size))
-        return tuple(found)
+                    stamps.append((status.st_mtime_ns, status.st_ino, status.st_size))
+        return tuple(stamps)
 
 
 def make_context(files: CertificateFiles, *, is_required: bool = False) -> ssl.SSLContext:
-    """The rules of the connections that a node accepts: TLS 1.2 or 1.3, and no renegotiation.
+    """The server context: TLS 1.2 or 1.3, and no renegotiation.
 
     Args:
-        files: if they name an authority, callers are asked for their certificates.
+        files: if they have a CA, client certificates are requested.
         is_required: callers without a certificate are refused.
 
     Raises:
-        CertificateError: a file is missing or is not what it should be.
+        CertificateError: a file is missing or is invalid.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.options |= ssl.OP_NO_RENEGOTIATION | ssl.OP_CIPHER_SERVER_PREFERENCE
-    certificate, key, authority = read_files(files)
+    certificate, key, ca = read_files(files)
     try:
         with as_file(certificate) as certificate_path, as_file(key) as key_path:
             # Without a password given, OpenSSL would ask for one at the terminal.
             context.load_cert_chain(certificate_path, key_path, password="")
     except (OSError, ValueError) as error:
-        reason = "the key belongs to another certificate" if _is_mismatch(error) else _why(error)
+        reason = "the key belongs to another certificate" if _is_mismatch(error) else _reason(error)
         raise CertificateError(f"cannot use {files.certificate} with the key {files.key}: {reason}") from None
     if files.ca is not None:
         try:
-            with as_file(authority) as authority_path:
-                context.load_verify_locations(authority_path)
+            with as_file(ca) as ca_path:
+                context.load_verify_locations(ca_path)
         except OSError as error:
-            raise CertificateError(f"cannot use {files.ca}: {_why(error)}") from None
+            raise CertificateError(f"cannot use {files.ca}: {_reason(error)}") from None
         context.verify_mode = ssl.CERT_REQUIRED if is_required else ssl.CERT_OPTIONAL
     return context
 
@@ -88,26 +85,26 @@ def _is_mismatch(error: Exception) -> bool:
     return isinstance(error, ssl.SSLError) and error.reason == "KEY_VALUES_MISMATCH"
 
 
-def _why(error: Exception) -> str:
+def _reason(error: Exception) -> str:
     reason = error.reason if isinstance(error, ssl.SSLError) else None
     return (reason or "it is not in PEM, or needs a password").replace("_", " ").lower()
 
 
 def read_files(files: CertificateFiles) -> tuple[bytes, bytes, bytes]:
-    """What is in the files: certificate, key and authority. Raises CertificateError."""
+    """The contents of certificate, key and CA. Raises CertificateError."""
     return _read(files.certificate), _read(files.key), _read(files.ca) if files.ca else b""
 
 
 def find_first_to_expire(files: CertificateFiles) -> list[tuple[Path, x509.Certificate]]:
     """The certificates that an operator has to renew first, one of each file. Raises CertificateError.
 
-    Of the node's certificate and those of the authorities between it and the root, each is needed. Of the authorities
-    of the callers, the one that is valid for longest is enough: the old one stays until all callers are renewed.
+    Every certificate of the node's chain is needed. Of the client CAs, the one that is valid for longest is enough:
+    an old one stays in the file until all clients are renewed.
     """
-    found = [(files.certificate, min(_read_all(files.certificate), key=_end))]
+    certificates = [(files.certificate, min(_read_all(files.certificate), key=_end))]
     if files.ca is not None:
-        found.append((files.ca, max(_read_all(files.ca), key=_end)))
-    return found
+        certificates.append((files.ca, max(_read_all(files.ca), key=_end)))
+    return certificates
 
 
 def _read_all(path: Path) -> list[x509.Certificate]:
@@ -122,7 +119,7 @@ def _end(certificate: x509.Certificate) -> dt.datetime:
 
 
 def expiry(certificate: x509.Certificate, now: dt.datetime) -> str | None:
-    """What to tell an operator of a certificate, as the end of a sentence; None while it is valid for long enough."""
+    """The alarm text for a certificate, without its subject; None while it is valid for long enough."""
     begin, end = certificate.not_valid_before_utc, certificate.not_valid_after_utc
     if now >= end:
         return f"has expired on {end:%Y-%m-%d %H:%M} UTC: replace it"

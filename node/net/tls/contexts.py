@@ -1,4 +1,4 @@
-"""TLS as the settings of a node ask for it. It looks after the files of the certificates while the node runs."""
+"""The TLS contexts of a node, reloaded when their certificate files change."""
 
 import datetime as dt
 import logging
@@ -18,7 +18,7 @@ from node.net.tls.certificates import (
 )
 from node.net.tls.handshakes import Handshakes
 from node.net.tls.peer_check import find_faults
-from node.net.tls.transport import Make, TlsTransport
+from node.net.tls.transport import ProtocolFactory, TlsTransport
 from node.net.tls.user_names import NameRule, certified_user
 
 logger = logging.getLogger(__name__)
@@ -28,29 +28,24 @@ CONNECTION_BYTES = 40 << 10
 
 
 class _Watched:
-    """A certificate whose files may change.
-
-    Args:
-        files: of the certificate.
-        take: is called at the beginning and after each change. It raises CertificateError if the files are of no use.
+    """Calls `install` at the start and whenever the files change. It raises CertificateError if they are unusable.
 
     Attributes:
         certificates: that expire first, with their files.
     """
 
-    def __init__(self, files: CertificateFiles, take: Callable[[CertificateFiles], None]) -> None:
+    def __init__(self, files: CertificateFiles, install: Callable[[CertificateFiles], None]) -> None:
         self._files = files
-        self._take = take
-        self._complaint: str | None = None
+        self._install = install
+        self._error: str | None = None
         self._stamp = files.stamp()
         self._load()
 
     def _load(self) -> None:
-        self._take(self._files)
+        self._install(self._files)
         self.certificates = find_first_to_expire(self._files)
 
-    def look(self) -> None:
-        """Take new files, if there are any."""
+    def reload(self) -> None:
         stamp = self._files.stamp()
         if stamp == self._stamp:
             return
@@ -58,26 +53,25 @@ class _Watched:
         try:
             self._load()
         except CertificateError as error:
-            # Perhaps only one of two files is there yet. The next look sees the other one.
-            self._complaint = f"{error}; the node goes on with the old certificate"
+            # Perhaps only one of two files is there yet. The next reload sees the other one.
+            self._error = f"{error}; the node goes on with the old certificate"
         else:
-            self._complaint = None
+            self._error = None
             logger.info("new connections get the new certificate %s", self._files.certificate)
 
     def alarm(self) -> str | None:
-        """What an operator should know; None: all is well."""
-        if self._complaint is not None:
-            return self._complaint
+        if self._error is not None:
+            return self._error
         now = dt.datetime.now(dt.UTC)
-        found = [f"{path} {text}" for path, each in self.certificates if (text := expiry(each, now))]
-        return "; ".join(found) or None
+        texts = [f"{path} {text}" for path, each in self.certificates if (text := expiry(each, now))]
+        return "; ".join(texts) or None
 
 
 class TlsContexts:
-    """Connections that begin after a change of the files get the new certificate. Those that are open go on.
+    """Connections that begin after a change of the files get the new certificate. Open ones are not affected.
 
     Attributes:
-        for_peers: what this node shows to other nodes; None: the nodes speak without TLS.
+        for_peers: the certificate for other nodes; None: the nodes speak without TLS.
         has_user: whether the cluster has a user of this name. The node sets it before it takes clients.
 
     Raises:
@@ -95,28 +89,28 @@ class TlsContexts:
         certificate, key = config.tls_certificate_file, config.tls_key_file
         if certificate is not None and key is not None:
             files = CertificateFiles(certificate, key, config.tls_ca_file)
-            self._watched.append(_Watched(files, self._serve_clients))
-        certificate, key, authority = (
+            self._watched.append(_Watched(files, self._install_for_clients))
+        certificate, key, ca = (
             config.cluster_certificate_file,
             config.cluster_key_file,
             config.cluster_ca_file,
         )
-        if certificate is not None and key is not None and authority is not None:
-            self._watched.append(_Watched(CertificateFiles(certificate, key, authority), self._show_peers))
+        if certificate is not None and key is not None and ca is not None:
+            self._watched.append(_Watched(CertificateFiles(certificate, key, ca), self._install_for_peers))
             # Alarms begin when the node has found its cluster, which it may never do with this certificate.
             if text := self.alarm():
                 logger.error("%s", text)
 
-    def _serve_clients(self, files: CertificateFiles) -> None:
+    def _install_for_clients(self, files: CertificateFiles) -> None:
         amqp = make_context(files, is_required=self._is_required)
         # A browser would ask its user for a certificate.
         http = make_context(CertificateFiles(files.certificate, files.key))
         self._amqp, self._http = amqp, http
 
-    def _show_peers(self, files: CertificateFiles) -> None:
-        make_context(files)  # gRPC is worse at saying what is wrong with them
-        shown = read_files(files)
-        faults = find_faults(shown[0], shown[2])
+    def _install_for_peers(self, files: CertificateFiles) -> None:
+        make_context(files)  # only to validate them: gRPC's errors are less clear
+        contents = read_files(files)
+        faults = find_faults(contents[0], contents[2])
         fault = (
             f"gRPC cannot use {files.certificate} between the nodes: {'; '.join(faults)}" if faults else None
         )
@@ -125,28 +119,28 @@ class TlsContexts:
         # At the start there is no better one, and a node that is alone works with it.
         self._peer_fault = fault
         if self.for_peers is None:
-            self.for_peers = PeerCertificate(*shown)
+            self.for_peers = PeerCertificate(*contents)
         else:
-            self.for_peers.replace(*shown)
+            self.for_peers.replace(*contents)
 
     def _name_of(self, session: ssl.SSLObject) -> str:
         return certified_user(session, self._rule, self.has_user)
 
-    def for_amqp(self, make: Make) -> Make:
-        """Put TLS between a socket and the protocol that `make` makes."""
-        return lambda: TlsTransport(make, self._amqp, self._name_of, self._handshakes)
+    def for_amqp(self, factory: ProtocolFactory) -> ProtocolFactory:
+        """Wrap a protocol factory in TLS."""
+        return lambda: TlsTransport(factory, self._amqp, self._name_of, self._handshakes)
 
-    def for_http(self, make: Make) -> Make:
-        """As `for_amqp`, but nobody is asked for a certificate."""
-        return lambda: TlsTransport(make, self._http, _nobody, self._handshakes)
+    def for_http(self, factory: ProtocolFactory) -> ProtocolFactory:
+        """As `for_amqp`, but no client certificate is requested."""
+        return lambda: TlsTransport(factory, self._http, _nobody, self._handshakes)
 
     def reload(self) -> None:
-        """Take new files, if there are any."""
+        """Load the certificates whose files have changed."""
         for watched in self._watched:
-            watched.look()
+            watched.reload()
 
     def alarm(self) -> str | None:
-        """What an operator should know of the certificates; None: all is well."""
+        """The text of the certificate alarm; None if it is off."""
         texts = [self._peer_fault, *[watched.alarm() for watched in self._watched]]
         return "; ".join(filter(None, texts)) or None
 
@@ -164,7 +158,7 @@ class TlsContexts:
         return self._handshakes.connections * CONNECTION_BYTES
 
     def close(self) -> None:
-        """End the handshakes that are under way."""
+        """Abort the handshakes in flight."""
         self._handshakes.close()
 
 

@@ -1,8 +1,7 @@
-"""Steps of handshakes that wait for a thread, and which of them is next.
+"""A fair queue of TLS handshake steps that wait for a thread.
 
-Each address has its turn. So a crowd from one address keeps only itself waiting. An address that had no step here is
-next, and of the steps of an address the newest one: who came long ago may have given up, and a node that serves those
-first serves nobody.
+Addresses are served round-robin, so a flood from one address delays only itself. A new address goes first. Within an
+address the order is LIFO: old clients may have timed out, and a node that serves those first serves nobody.
 """
 
 from collections import OrderedDict, deque
@@ -19,19 +18,17 @@ class HandshakeStep(NamedTuple):
     """A part of a handshake that the node has to compute.
 
     Args:
-        take: computes it. Returns whether the handshake is done.
-        done: is told what `take` has returned or raised.
+        run: computes it. Returns whether the handshake is done.
+        done: receives what `run` has returned or raised.
         since_s: when the client began to wait.
     """
 
-    take: Callable[[], bool]
+    run: Callable[[], bool]
     done: Callable[[bool | Exception], None]
     since_s: float
 
 
 class HandshakeQueue:
-    """See the module."""
-
     def __init__(self) -> None:
         self._steps: OrderedDict[str, deque[HandshakeStep]] = (
             OrderedDict()
@@ -39,7 +36,7 @@ class HandshakeQueue:
         self._count = 0
 
     def add(self, address: str, step: HandshakeStep) -> HandshakeStep | None:
-        """Let a step wait. Returns the step that has to give way, if there are too many."""
+        """Returns the step that is evicted, if the queue is full."""
         address = network_of(address)
         if address not in self._steps:
             self._steps[address] = deque()
@@ -52,7 +49,6 @@ class HandshakeQueue:
         return self._take(next(reversed(self._steps)) if is_alone else address, is_newest=False)
 
     def take(self) -> HandshakeStep | None:
-        """The next step; None: no step waits."""
         if not self._steps:
             return None
         address = next(iter(self._steps))

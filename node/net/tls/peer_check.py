@@ -1,6 +1,6 @@
 """Finds what keeps gRPC from using a certificate between the nodes.
 
-gRPC has a TLS library of its own (BoringSSL), which takes less than the OpenSSL that serves clients. It reports most
+gRPC has a TLS library of its own (BoringSSL), which accepts less than the OpenSSL that serves clients. It reports most
 of these faults as a closed socket, so they are named here before the first connection.
 """
 
@@ -42,17 +42,17 @@ _UNREADABLE: Final = (
 )
 
 
-def find_faults(certificate: bytes, authority: bytes) -> list[str]:
-    """Why other nodes with the same authority could not talk to this one; empty if nothing is found.
+def find_faults(certificate: bytes, ca: bytes) -> list[str]:
+    """Why other nodes with the same CA could not talk to this one; empty if nothing is found.
 
     Args:
         certificate: of the node, followed by those of intermediate CAs, in PEM.
-        authority: the trusted CAs, in PEM.
+        ca: the trusted CAs, in PEM.
     """
     try:
         own, trusted = (
             x509.load_pem_x509_certificates(certificate),
-            x509.load_pem_x509_certificates(authority),
+            x509.load_pem_x509_certificates(ca),
         )
         return [*_node_faults(own[0]), *_chain_faults(own, trusted)]
     except _UNREADABLE:

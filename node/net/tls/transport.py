@@ -13,42 +13,50 @@ from node.config.addresses import Address
 from node.net.proxy_header import PROXY_SIGNATURES, UNTRUSTED_PROXY
 from node.net.tls.handshakes import TIMEOUT_S, Handshakes, TooBusyError, describe
 
-Make = Callable[[], asyncio.Protocol]
-"""Makes the protocol for a new connection."""
-Protect = Callable[[Make], Make]
-"""Puts TLS between each new connection and its protocol."""
-PIECE_BYTES = 16 << 10
+ProtocolFactory = Callable[[], asyncio.Protocol]
+TlsWrapper = Callable[[ProtocolFactory], ProtocolFactory]
+"""Wraps a protocol factory in TLS."""
+RECORD_BYTES = 16 << 10
 """What is encrypted or decrypted at once, the most that a record of TLS holds. A buffer of OpenSSL never shrinks: with
 larger pieces, each connection would keep the memory of its largest message."""
 ANSWERS_BYTES_MAX = 1 << 10
-"""What TLS may answer by itself to a client that does not read."""
+"""Limit for TLS's own replies, such as key updates, to a client that does not read."""
 HANDSHAKE_RECORD = 0x16
-"""Everything that speaks TLS begins with this octet."""
+"""Everything that speaks TLS begins with this byte."""
 
 
 class TlsTransport(asyncio.Protocol, asyncio.Transport):
     """A protocol towards the socket, and a transport towards the protocol of the client.
 
     Args:
-        make: the protocol that is served once the handshake is done.
-        context: certificate and rules.
+        factory: the protocol that is served once the handshake is done.
         name_of: finds the user whom the client's certificate names.
         handshakes: of the node.
     """
 
     __slots__ = (
-        "_client", "_context", "_handshakes", "_has_ended", "_incoming", "_make", "_name_of", "_outgoing", "_socket",
-        "_tls", "_user", "timeout_s",
+        "_client",
+        "_context",
+        "_factory",
+        "_handshakes",
+        "_has_ended",
+        "_incoming",
+        "_name_of",
+        "_outgoing",
+        "_socket",
+        "_tls",
+        "_user",
+        "timeout_s",
     )  # fmt: skip
 
     def __init__(
         self,
-        make: Make,
+        factory: ProtocolFactory,
         context: ssl.SSLContext,
         name_of: Callable[[ssl.SSLObject], str],
         handshakes: Handshakes,
     ) -> None:
-        self._make = make
+        self._factory = factory
         self._context = context
         self._name_of = name_of
         self._handshakes = handshakes
@@ -60,10 +68,9 @@ class TlsTransport(asyncio.Protocol, asyncio.Transport):
         self._has_ended = False  # True: the end of the stream is sent, what still comes is dropped
         self.timeout_s = TIMEOUT_S
 
-    # What the event loop calls
+    # asyncio.Protocol, towards the socket
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Somebody connected."""
         self._socket = cast(
             "asyncio.Transport", transport
         )  # uvloop's transports do not derive from asyncio's
@@ -71,48 +78,44 @@ class TlsTransport(asyncio.Protocol, asyncio.Transport):
         self._handshakes.wait_for(self)
 
     def data_received(self, data: bytes) -> None:
-        """Encrypted bytes came."""
         if self._has_ended:
             return
         if self._client is not None:
             self._read(self._client, data)
         elif self._socket is not None:
-            self._handshakes.heard(self)
+            self._handshakes.stop_waiting(self)
             if self._tls is None and data[0] != HANDSHAKE_RECORD:
                 without = "it speaks without TLS, and this port is for TLS only"
                 self._refuse(UNTRUSTED_PROXY if data.startswith(PROXY_SIGNATURES) else without)
                 return
             self._socket.pause_reading()  # nobody else may touch `_incoming` while a thread reads it
             self._incoming.write(data)
-            self._handshakes.compute(self.peer.rpartition(":")[0], self._shake_hands, self._take_turn)
+            self._handshakes.compute(self.peer.rpartition(":")[0], self._handshake_step, self._on_step_done)
 
     def eof_received(self) -> bool:
-        """The client sends no more. Many do not say so in TLS before."""
+        """Many clients close without a close_notify."""
         if self._client is not None:
             self._client.eof_received()
         return False
 
     def pause_writing(self) -> None:
-        """The client does not read as fast as it is sent to."""
         if self._client is not None:
             self._client.pause_writing()
 
     def resume_writing(self) -> None:
-        """It has caught up."""
         if self._client is not None:
             self._client.resume_writing()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """The socket is gone."""
         self._socket = None
         self._handshakes.connections -= 1
-        self._handshakes.heard(self)
+        self._handshakes.stop_waiting(self)
         if self._client is not None:
             self._client.connection_lost(exc)
 
     # The handshake
 
-    def _shake_hands(self) -> bool:
+    def _handshake_step(self) -> bool:
         """Take the next step, in a thread. Returns whether it was the last one."""
         if self._socket is None:
             return False  # the client has gone while it waited for the thread
@@ -125,8 +128,8 @@ class TlsTransport(asyncio.Protocol, asyncio.Transport):
         self._user = self._name_of(self._tls)
         return True
 
-    def _take_turn(self, result: bool | Exception) -> None:
-        """A step was taken. Args: result: whether it was the last one, or what went wrong."""
+    def _on_step_done(self, result: bool | Exception) -> None:
+        """`result` is whether the handshake is complete, or the step's exception."""
         if self._socket is None:
             return
         match result:
@@ -145,12 +148,11 @@ class TlsTransport(asyncio.Protocol, asyncio.Transport):
         if not result:
             self._handshakes.wait_for(self)
             return
-        self._client = self._make()
+        self._client = self._factory()
         self._client.connection_made(self)
         self._read(self._client, b"")  # the client may have sent more with its last step
 
     def _refuse(self, reason: str) -> None:
-        """Close the connection, and tell the log why."""
         assert self._socket is not None, "it was open a moment ago"
         self._handshakes.refuse(self, reason)
         self._socket.close()
@@ -164,14 +166,14 @@ class TlsTransport(asyncio.Protocol, asyncio.Transport):
     # Bytes
 
     def _read(self, client: asyncio.Protocol, data: bytes) -> None:
-        """Hand over all that can be decrypted, in one piece."""
+        """Pass all that can be decrypted to the protocol, in one call."""
         tls = self._tls
         assert tls is not None, "the handshake is done"
         chunks: list[bytes] = []
         encrypted, has_ended = memoryview(data), False
         try:
-            for start in range(0, len(data) or 1, PIECE_BYTES):
-                self._incoming.write(encrypted[start : start + PIECE_BYTES])
+            for start in range(0, len(data) or 1, RECORD_BYTES):
+                self._incoming.write(encrypted[start : start + RECORD_BYTES])
                 has_ended = self._decrypt(tls, chunks)
                 if has_ended:
                     break
@@ -190,10 +192,10 @@ class TlsTransport(asyncio.Protocol, asyncio.Transport):
             self.close()
 
     def _decrypt(self, tls: ssl.SSLObject, chunks: list[bytes]) -> bool:
-        """Add what is in `_incoming` to `chunks`. Returns whether the client has said that no more comes."""
+        """Add what is in `_incoming` to `chunks`. Returns whether the client has sent close_notify."""
         try:
             while self._incoming.pending or tls.pending():
-                chunk = tls.read(PIECE_BYTES)
+                chunk = tls.read(RECORD_BYTES)
                 if not chunk:
                     return True
                 chunks.append(chunk)
@@ -202,13 +204,12 @@ class TlsTransport(asyncio.Protocol, asyncio.Transport):
         return False
 
     def write(self, data: bytes | bytearray | memoryview) -> None:
-        """Encrypt and send."""
         if self._tls is None or self._has_ended:
             return
         left = memoryview(data)
         try:
             while left:
-                left = left[self._tls.write(left[:PIECE_BYTES]) :]
+                left = left[self._tls.write(left[:RECORD_BYTES]) :]
                 self._flush()
         except ssl.SSLError:
             self.abort()
@@ -221,7 +222,7 @@ class TlsTransport(asyncio.Protocol, asyncio.Transport):
         if self._socket is not None and self._outgoing.pending:
             self._socket.write(self._outgoing.read())
 
-    # What the protocol of the client asks of its transport
+    # asyncio.Transport, towards the client's protocol
 
     def get_extra_info(self, name: str, default: Any = None) -> Any:
         """As of any transport, and `certified_user`: the user whom the client's certificate names, or ""."""
@@ -231,50 +232,42 @@ class TlsTransport(asyncio.Protocol, asyncio.Transport):
         return default if self._socket is None else self._socket.get_extra_info(name, default)
 
     def is_closing(self) -> bool:
-        """Whether nothing can be sent any more."""
         return self._socket is None or self._socket.is_closing()
 
     def pause_reading(self) -> None:
-        """Read no more for now."""
         if self._socket is not None:
             self._socket.pause_reading()
 
     def resume_reading(self) -> None:
-        """Read again."""
         if self._socket is not None:
             self._socket.resume_reading()
 
     def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
-        """When `pause_writing` and `resume_writing` are called."""
         if self._socket is not None:
             self._socket.set_write_buffer_limits(high, low)
 
     def get_write_buffer_size(self) -> int:
-        """What waits to be sent."""
         return 0 if self._socket is None else self._socket.get_write_buffer_size()
 
     def can_write_eof(self) -> bool:
-        """TLS can tell the client that there is no more, and still receive."""
         return True
 
     def write_eof(self) -> None:
-        """Tell the client that there is no more. What it still sends is dropped."""
+        """Send close_notify and FIN. Further input is dropped."""
         if self._socket is not None and not self._has_ended:
-            self._say_goodbye()
+            self._send_close_notify()
             self._socket.write_eof()
 
     def close(self) -> None:
-        """Close when all has been sent."""
         if self._socket is not None:
-            self._say_goodbye()
+            self._send_close_notify()
             self._socket.close()
 
     def abort(self) -> None:
-        """Close at once."""
         if self._socket is not None:
             self._socket.abort()
 
-    def _say_goodbye(self) -> None:
+    def _send_close_notify(self) -> None:
         if self._client is None or self._tls is None or self._has_ended:
             return
         self._has_ended = True

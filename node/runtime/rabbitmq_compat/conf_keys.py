@@ -17,19 +17,19 @@ class ConfEntry(NamedTuple):
     """One key with its value.
 
     Args:
-        place: the file, or the variable with flags for Erlang; empty for a variable of its own.
+        source: the file, or the variable with flags for Erlang; empty for a variable of its own.
         name: the key as it is written there.
     """
 
     key: str
     value: str
-    place: str
+    source: str
     name: str
 
     @property
     def origin(self) -> str:
         """Names the entry in a message."""
-        return f"{self.place}: {self.name}" if self.place else self.name
+        return f"{self.source}: {self.name}" if self.source else self.name
 
 
 DEFAULT_VARIABLES = {
@@ -62,7 +62,7 @@ _ERLANG_KEYS = {
 """Those that have another name in rabbitmq.conf. The others of the application `rabbit` only lose that prefix."""
 
 
-def from_conf(text: str, place: str, variables: Mapping[str, str]) -> Iterator[ConfEntry]:
+def from_conf(text: str, source: str, variables: Mapping[str, str]) -> Iterator[ConfEntry]:
     """Read rabbitmq.conf or a file of conf.d. `$(NAME)` stands for a variable.
 
     Raises:
@@ -71,33 +71,33 @@ def from_conf(text: str, place: str, variables: Mapping[str, str]) -> Iterator[C
     for number, line in enumerate(text.split("\n"), start=1):
         if not line.strip() or line.lstrip().startswith("#"):
             continue
-        found = _LINE.fullmatch(line.strip())
-        if found is None:
-            raise ConfigError(f"{place}: line {number} is not key = value")
-        value = found["plain"] if found["quoted"] is None else found["quoted"]
+        match = _LINE.fullmatch(line.strip())
+        if match is None:
+            raise ConfigError(f"{source}: line {number} is not key = value")
+        value = match["plain"] if match["quoted"] is None else match["quoted"]
         try:
             value = _REFERENCE.sub(lambda name: variables[name[1]], value)
         except KeyError as error:
-            raise ConfigError(f"{place}: line {number} needs the variable {error.args[0]}") from None
-        yield ConfEntry(found["key"], value, place, found["key"])
+            raise ConfigError(f"{source}: line {number} needs the variable {error.args[0]}") from None
+        yield ConfEntry(match["key"], value, source, match["key"])
 
 
-def from_erlang_config(text: str, place: str) -> Iterator[ConfEntry]:
+def from_erlang_config(text: str, source: str) -> Iterator[ConfEntry]:
     """Read advanced.config or rabbitmq.config. Raises ConfigError."""
-    applications = _pairs(_parsed(text, place))
+    applications = _pairs(_parsed(text, source))
     if applications is None:
-        raise ConfigError(f"{place}: is not a list of applications with their settings")
+        raise ConfigError(f"{source}: is not a list of applications with their settings")
     for application, settings in applications:
         if settings:
-            yield from _flattened(str(application), settings, place)
+            yield from _flattened(str(application), settings, source)
 
 
-def from_erlang_flags(text: str, place: str) -> Iterator[ConfEntry]:
+def from_erlang_flags(text: str, source: str) -> Iterator[ConfEntry]:
     """Read flags such as `-rabbit heartbeat 30 +S 2:2`. Those for Erlang itself become keys that mean nothing."""
     try:
         words = shlex.split(text, posix=False)
     except ValueError as error:
-        raise ConfigError(f"{place}: {error}") from None
+        raise ConfigError(f"{source}: {error}") from None
     flags: list[list[str]] = []
     for word in words:
         if not flags or re.match(r"[-+][A-Za-z]", word):
@@ -105,31 +105,31 @@ def from_erlang_flags(text: str, place: str) -> Iterator[ConfEntry]:
         flags[-1].append(word)
     for flag, *rest in flags:
         if not flag.startswith("-rabbit") or not rest or len(rest) % 2:
-            yield ConfEntry(flag, "", place, flag)
+            yield ConfEntry(flag, "", source, flag)
             continue
         for key, value in zip(rest[::2], rest[1::2], strict=True):
             try:
                 term = parse_term(value.strip("'"))
             except ValueError:
                 term = value  # such as a path whose quotes a shell has taken
-            yield from _flattened(f"{flag[1:]}.{key}", term, place)
+            yield from _flattened(f"{flag[1:]}.{key}", term, source)
 
 
-def plugins_of(text: str, place: str) -> list[str]:
+def plugins_of(text: str, source: str) -> list[str]:
     """Read the file enabled_plugins. Raises ConfigError."""
-    plugins = _parsed(text, place)
+    plugins = _parsed(text, source)
     if not isinstance(plugins, list) or not all(isinstance(each, str) for each in plugins):
-        raise ConfigError(f"{place}: is not a list such as [rabbitmq_management].")
+        raise ConfigError(f"{source}: is not a list such as [rabbitmq_management].")
     return [str(each) for each in plugins]
 
 
-def _parsed(text: str, place: str) -> Term:
+def _parsed(text: str, source: str) -> Term:
     if not re.sub(r"%.*", "", text).strip():
         return []
     try:
         return parse_term(text)
     except ValueError as error:
-        raise ConfigError(f"{place}: is not an Erlang term: {error}") from None
+        raise ConfigError(f"{source}: is not an Erlang term: {error}") from None
 
 
 def _pairs(term: Term) -> list[tuple[Term, Term]] | None:
@@ -138,29 +138,29 @@ def _pairs(term: Term) -> list[tuple[Term, Term]] | None:
     return pairs if isinstance(term, list) and len(pairs) == len(term) else None
 
 
-def _flattened(name: str, term: Term, place: str) -> Iterator[ConfEntry]:
+def _flattened(name: str, term: Term, source: str) -> Iterator[ConfEntry]:
     key = _ERLANG_KEYS.get(name, name.removeprefix("rabbit."))
     if isinstance(term, str):
-        yield ConfEntry(key, term, place, name)
+        yield ConfEntry(key, term, source, name)
     elif not term:
-        yield ConfEntry(key, "none", place, name)
+        yield ConfEntry(key, "none", source, name)
     elif key == "loopback_users":
-        yield ConfEntry(key, "none", place, name)
-        yield from (ConfEntry(f"{key}.{user}", "true", place, name) for user in term)
+        yield ConfEntry(key, "none", source, name)
+        yield from (ConfEntry(f"{key}.{user}", "true", source, name) for user in term)
     elif key in ("auth_backends", "auth_mechanisms"):
         for number, each in enumerate(term, start=1):
             # Of a pair, the first one checks logins.
             first = each[0] if isinstance(each, tuple) and each else each
-            yield ConfEntry(f"{key}.{number}", str(first), place, name)
+            yield ConfEntry(f"{key}.{number}", str(first), source, name)
     elif key.startswith("listeners."):
         for number, each in enumerate(term, start=1):
             address = each if isinstance(each, str) else ":".join(map(_host, each))
-            yield ConfEntry(f"{key}.{number}", address, place, name)
+            yield ConfEntry(f"{key}.{number}", address, source, name)
     elif pairs := _pairs(term):
         for inner, value in pairs:
-            yield from _flattened(f"{name}.{inner}", value, place)
+            yield from _flattened(f"{name}.{inner}", value, source)
     else:
-        yield ConfEntry(name, "", place, name)
+        yield ConfEntry(name, "", source, name)
 
 
 def _host(term: Term) -> str:

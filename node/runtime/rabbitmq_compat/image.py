@@ -48,5 +48,5 @@ def joined_keys(files: Sequence[ConfEntry], root: Path) -> Path:
     try:
         joined.write_text("\n".join(read_text(Path(entry.value)) for entry in files))
     except (TextError, OSError) as error:
-        raise ConfigError(f"{files[0].place}: auth_oauth2.signing_keys: {error}") from None
+        raise ConfigError(f"{files[0].source}: auth_oauth2.signing_keys: {error}") from None
     return joined

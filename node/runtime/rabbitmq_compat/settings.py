@@ -33,85 +33,87 @@ def load_settings(file: Path | None, flags: Mapping[str, str], root: Path = Path
     """
     own = load(file, flags)
     is_image = image.is_image()
-    found = (
+    rabbitmq = (
         sources.read_all(os.environ, root / "etc/rabbitmq")
         if is_image
         else sources.read_variables(os.environ)
     )
-    if not is_image and not found.entries:
+    if not is_image and not rabbitmq.entries:
         return own
-    translation = translate(found.entries)
-    taken = set(own.model_fields_set)
-    notes, defaults = [*found.notes, *translation.notes], {}
+    translation = translate(rabbitmq.entries)
+    explicit = set(own.model_fields_set)
+    notes, defaults = [*rabbitmq.notes, *translation.notes], {}
     if is_image:
         # Images have always set these by variables, which go before the file. A node must not move because of that.
         for name in (*_IMAGE_ADDRESSES, "data"):
-            if name in taken and name not in flags and f"{ENV_PREFIX}{name.upper()}" not in os.environ:
-                taken.remove(name)
+            if name in explicit and name not in flags and f"{ENV_PREFIX}{name.upper()}" not in os.environ:
+                explicit.remove(name)
                 notes.append(f"{file}: {name} has no effect in the image: set {ENV_PREFIX}{name.upper()}")
-        defaults = _image_defaults(own, taken, translation, root, notes)
-    if "rabbitmq_event_exchange" in found.plugins:
+        defaults = _image_defaults(own, explicit, translation, root, notes)
+    if "rabbitmq_event_exchange" in rabbitmq.plugins:
         defaults["events_need_tag"] = "false"  # who enables the plugin shows events to all who may read them
-    followed = {name: each for name, each in translation.settings.items() if name not in taken}
+    translated = {name: each for name, each in translation.settings.items() if name not in explicit}
     notes += [
         f"{each.entry.origin} has no effect: Warren's own setting goes first"
         for name, each in translation.settings.items()
-        if name in taken
+        if name in explicit
     ]
-    values = defaults | {name: each.value for name, each in followed.items()}
+    values = defaults | {name: each.value for name, each in translated.items()}
     try:
         config = load(
-            file, {name: value for name, value in values.items() if name not in taken} | dict(flags)
+            file, {name: value for name, value in values.items() if name not in explicit} | dict(flags)
         )
     except ConfigError as error:
         flag, _, reason = str(error).partition(": ")
-        blamed = followed.get(flag.removeprefix("--").replace("-", "_"))
+        blamed = translated.get(flag.removeprefix("--").replace("-", "_"))
         raise ConfigError(f"{blamed.entry.origin}: {reason}" if blamed else str(error)) from None
-    return config.with_notes([*notes, *_notes_on_unused(translation.unused, found)])
+    return config.with_notes([*notes, *_notes_on_unused(translation.unused, rabbitmq)])
 
 
 def _image_defaults(
-    own: Config, taken: set[str], translation: Translation, root: Path, notes: list[str]
+    own: Config, explicit: set[str], translation: Translation, root: Path, notes: list[str]
 ) -> dict[str, str]:
     """What the image sets where nobody else does. Adds to the notes, and corrects the translation."""
     data = own.data
-    if "data" not in taken:
+    if "data" not in explicit:
         data, on_volume = volume.choose_data(root, os.environ)
         notes += on_volume
     notes += volume.notes_on_rabbitmq_data(root, os.environ)
     defaults = _IMAGE_ADDRESSES | {"data": str(data)}
-    wanted = translation.settings.get("loopback_users")
+    loopback = translation.settings.get("loopback_users")
     if not own.peers and (not has_data(data) or os.access(data / OPEN_TO_GUEST, os.F_OK)):
         defaults["loopback_users"] = ""
-    elif wanted is not None and "guest" not in wanted.value.split(",") and "loopback_users" not in taken:
-        translation.settings["loopback_users"] = wanted._replace(value=f"guest,{wanted.value}")
+    elif (
+        loopback is not None and "guest" not in loopback.value.split(",") and "loopback_users" not in explicit
+    ):
+        translation.settings["loopback_users"] = loopback._replace(value=f"guest,{loopback.value}")
         notes.append(
-            f"{wanted.entry.origin} does not open a cluster, or data that were closed to guest: "
+            f"{loopback.entry.origin} does not open a cluster, or data that were closed to guest: "
             f"to let guest in from other machines, set {ENV_PREFIX}LOOPBACK_USERS to an empty text"
         )
     if "definitions" in translation.settings or not own.peers:
         defaults["definitions_replace_guest"] = "true"
-    if translation.signing_keys and "oauth_keys_file" not in taken:
+    if translation.signing_keys and "oauth_keys_file" not in explicit:
         defaults["oauth_keys_file"] = str(image.joined_keys(translation.signing_keys, root))
     unnamed = root / "etc/rabbitmq/definitions.json"
-    if "definitions" not in {*translation.settings, *taken} and os.access(unnamed, os.F_OK):
+    if "definitions" not in {*translation.settings, *explicit} and os.access(unnamed, os.F_OK):
         notes.append(
             f"{unnamed} is not imported, as by RabbitMQ 4: name it with load_definitions in rabbitmq.conf"
         )
     return defaults
 
 
-def _notes_on_unused(unused: list[ConfEntry], found: Sources) -> Iterator[str]:
+def _notes_on_unused(unused: list[ConfEntry], rabbitmq: Sources) -> Iterator[str]:
     names: dict[str, dict[str, None]] = {}
     for entry in unused:
-        names.setdefault(entry.place or "variables", {})[entry.name] = None
-    for place, each in names.items():
-        yield f"{place}: no effect in Warren: {', '.join(each)}"
+        names.setdefault(entry.source or "variables", {})[entry.name] = None
+    for source, each in names.items():
+        yield f"{source}: no effect in Warren: {', '.join(each)}"
     if any(
         entry.key.startswith(("cluster_formation.", "cluster_nodes", "rabbit.cluster_nodes"))
         for entry in unused
     ):
         yield f"RabbitMQ's peer discovery forms no cluster here: {ENV_PREFIX}PEERS does (docs/operations/containers.md)"
-    missing = [plugin for plugin in found.plugins if plugin not in PLUGINS_BUILT_IN]
+    missing = [plugin for plugin in rabbitmq.plugins if plugin not in PLUGINS_BUILT_IN]
     if missing:
-        yield f"{found.plugins[missing[0]]}: Warren does not have these plugins: {', '.join(missing)}"
+        yield f"{rabbitmq.plugins[missing[0]]}: Warren does not have these plugins: {', '.join(missing)}"

@@ -18,7 +18,7 @@ _SERVICE_LINK = re.compile(r"\w+_(SERVICE_(HOST|PORT\w*)=.*|PORT_\d+_(TCP|UDP)\w
 
 @dataclass(slots=True)
 class Sources:
-    """All that was found.
+    """The RabbitMQ configuration of this container.
 
     Args:
         entries: in rising order of precedence.
@@ -41,19 +41,19 @@ def read_all(environment: Mapping[str, str], folder: Path) -> Sources:
     variables = _variables(environment)
     for name in DATA_VARIABLES:
         variables.pop(name, None)  # `node.runtime.rabbitmq_compat.volume` follows them
-    found = Sources()
+    sources = Sources()
     for file in _config_files(variables, folder):
         if file.suffix == ".config":
-            found.entries += conf_keys.from_erlang_config(_read(file, found.notes), str(file))
+            sources.entries += conf_keys.from_erlang_config(_read(file, sources.notes), str(file))
         else:
-            found.entries += conf_keys.from_conf(_read(file, found.notes), str(file), environment)
+            sources.entries += conf_keys.from_conf(_read(file, sources.notes), str(file), environment)
     for name in ("RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS", "RABBITMQ_SERVER_START_ARGS"):
-        found.entries += conf_keys.from_erlang_flags(variables.pop(name, ""), name)
-    found.plugins = _plugins(variables, folder, found.notes)
-    found.entries += _entries_of(variables, conf_keys.IMAGE_VARIABLES)
+        sources.entries += conf_keys.from_erlang_flags(variables.pop(name, ""), name)
+    sources.plugins = _plugins(variables, folder, sources.notes)
+    sources.entries += _entries_of(variables, conf_keys.IMAGE_VARIABLES)
     if (file := folder / "rabbitmq-env.conf").is_file():
-        found.notes.append(f"{file} is not read: set its variables in the environment of the container")
-    return found
+        sources.notes.append(f"{file} is not read: set its variables in the environment of the container")
+    return sources
 
 
 def _variables(environment: Mapping[str, str]) -> dict[str, str]:
@@ -65,18 +65,18 @@ def _variables(environment: Mapping[str, str]) -> dict[str, str]:
     }
 
 
-def _entries_of(variables: Mapping[str, str], known: Mapping[str, str]) -> Iterator[ConfEntry]:
+def _entries_of(variables: Mapping[str, str], conf_key_of: Mapping[str, str]) -> Iterator[ConfEntry]:
     for name, value in variables.items():
         if name in ("RABBITMQ_DEFAULT_USER_FILE", "RABBITMQ_DEFAULT_PASS_FILE"):
             plain = name.removesuffix("_FILE")
             if plain in variables:
                 raise ConfigError(f"{plain} and {name} are both set: remove one of them")
             try:
-                yield ConfEntry(known[plain], read_secret_file(Path(value)).text, "", name)
+                yield ConfEntry(conf_key_of[plain], read_secret_file(Path(value)).text, "", name)
             except TextError as error:
                 raise ConfigError(f"{name}: {error}") from None
         else:
-            yield ConfEntry(known.get(name, name), value, "", name)
+            yield ConfEntry(conf_key_of.get(name, name), value, "", name)
 
 
 def _config_files(variables: dict[str, str], folder: Path) -> list[Path]:

@@ -1,6 +1,6 @@
-"""Says what the keys of rabbitmq.conf mean for a node: which setting each one becomes, and which have no effect.
+"""Translates the keys of rabbitmq.conf into Warren's settings.
 
-A rule takes the keys that it follows. Whatever is left afterwards has no effect, so no key is dropped in silence.
+A rule consumes the keys that it translates. Whatever is left afterwards has no effect, so no key is dropped silently.
 """
 
 import json
@@ -96,14 +96,14 @@ def translate(entries: Iterable[ConfEntry]) -> Translation:
 
 class _Translator:
     def __init__(self, entries: Iterable[ConfEntry]) -> None:
-        self._left = {entry.key: entry for entry in entries}
+        self._remaining = {entry.key: entry for entry in entries}
         self._result = Translation()
 
     def run(self) -> Translation:
         for key, setting in _SAME.items():
             self._copy(key, setting)
         password = self._result.settings.get("default_password")
-        if password is not None and password.entry.place and password.value.startswith("encrypted:"):
+        if password is not None and password.entry.source and password.value.startswith("encrypted:"):
             raise ConfigError(
                 f"{password.entry.origin}: Warren cannot decrypt it: set RABBITMQ_DEFAULT_PASS_FILE"
             )
@@ -115,7 +115,9 @@ class _Translator:
         self._oauth()
         self._log()
         self._result.unused += [
-            entry for key, entry in self._left.items() if not _TRUE_ALREADY.fullmatch(f"{key}={entry.value}")
+            entry
+            for key, entry in self._remaining.items()
+            if not _TRUE_ALREADY.fullmatch(f"{key}={entry.value}")
         ]
         return self._result
 
@@ -123,61 +125,68 @@ class _Translator:
         self._result.settings[setting] = Setting(str(value), entry)
 
     def _copy(self, key: str, setting: str) -> None:
-        if entry := self._left.pop(key, None):
+        if entry := self._remaining.pop(key, None):
             self._set(setting, entry.value, entry)
 
     def _take(self, pattern: str) -> list[ConfEntry]:
         """Take the entries whose keys match, in the order of their numbers."""
         keys = sorted(
-            (key for key in self._left if re.fullmatch(pattern, key)),
+            (key for key in self._remaining if re.fullmatch(pattern, key)),
             key=lambda key: re.sub(r"\d+", lambda number: number[0].zfill(9), key),
         )
-        return [self._left.pop(key) for key in keys]
+        return [self._remaining.pop(key) for key in keys]
 
     def _limits(self) -> None:
-        for key, (setting, most) in _LIMITS.items():
-            if entry := self._left.pop(key, None):
-                wanted = 0 if entry.value == "infinity" else _size(entry)
-                self._set(setting, min(wanted or most, most), entry)
+        for key, (setting, maximum) in _LIMITS.items():
+            if entry := self._remaining.pop(key, None):
+                value = 0 if entry.value == "infinity" else _size(entry)
+                self._set(setting, min(value or maximum, maximum), entry)
         for entry in self._take(r"disk_free_limit\.absolute"):
             self._set("disk_free_bytes_min", _size(entry), entry)
         for entry in self._take(r"total_memory_available_override_value"):
             self._set("memory_bytes_max", _size(entry), entry)
 
     def _listeners(self) -> None:
-        if (entry := self._left.pop("listeners.tcp", None)) and entry.value == "none":
+        if (entry := self._remaining.pop("listeners.tcp", None)) and entry.value == "none":
             self._set("amqp", "127.0.0.1:5672", entry)  # a node always has this port
         self._listener("amqp", self._take(r"listeners\.tcp\..+"))
         self._listener("amqps", self._take(r"listeners\.ssl\..+"))
-        for setting, prefix, usual in (
+        for setting, prefix, default_port in (
             ("http", "management.tcp", 15672),
             ("metrics", "prometheus.tcp", 15692),
         ):
-            port, host = self._left.pop(f"{prefix}.port", None), self._left.pop(f"{prefix}.ip", None)
+            port, host = (
+                self._remaining.pop(f"{prefix}.port", None),
+                self._remaining.pop(f"{prefix}.ip", None),
+            )
             if entry := port or host:
-                address = f"{host.value if host else _ALL}:{port.value if port else usual}"
+                address = f"{host.value if host else _ALL}:{port.value if port else default_port}"
                 self._set(setting, address, entry)
-        is_tls = (tls := self._left.get("management.listener.ssl")) is not None and tls.value == "true"
+        is_tls = (tls := self._remaining.get("management.listener.ssl")) is not None and tls.value == "true"
         if is_tls:
-            del self._left["management.listener.ssl"]
+            del self._remaining["management.listener.ssl"]
         self._listener("https" if is_tls else "http", self._take(r"management\.listener\.port"))
         self._listener("https", self._take(r"management\.ssl\.port"))
         if (https := self._result.settings.get("https")) and "http" not in self._result.settings:
             # RabbitMQ has no plain port then. A node always has one, which the health checks ask.
             self._set("http", f"127.0.0.1:{15673 if https.value.endswith(':15672') else 15672}", https.entry)
-        if (entry := self._left.get("proxy_protocol")) and entry.value == "true":
-            self._set("proxy_protocol_from", "0.0.0.0/0,::/0", self._left.pop(entry.key))
+        if (entry := self._remaining.get("proxy_protocol")) and entry.value == "true":
+            self._set("proxy_protocol_from", "0.0.0.0/0,::/0", self._remaining.pop(entry.key))
 
     def _listener(self, setting: str, entries: list[ConfEntry]) -> None:
         """A node has one address for each protocol. That of a variable goes first, then that for all interfaces."""
         if entries:
-            first, *others = sorted(entries, key=lambda entry: (bool(entry.place), ":" in entry.value))
+            first, *others = sorted(entries, key=lambda entry: (bool(entry.source), ":" in entry.value))
             self._set(setting, first.value if ":" in first.value else f"{_ALL}:{first.value}", first)
             self._result.unused += others
 
     def _tls(self) -> None:
         settings = self._result.settings
-        if (entry := self._left.get("ssl_options.certfile")) and not entry.place and "amqps" not in settings:
+        if (
+            (entry := self._remaining.get("ssl_options.certfile"))
+            and not entry.source
+            and "amqps" not in settings
+        ):
             self._set("amqps", f"{_ALL}:5671", entry)  # the variable alone opened this port
         if "amqps" not in settings and "https" not in settings:
             return
@@ -188,16 +197,16 @@ class _Translator:
             ]:
                 if settings.setdefault(setting, Setting(entry.value, entry)).value != entry.value:
                     self._result.unused.append(entry)
-        verify = self._left.pop("ssl_options.verify", None)
+        verify = self._remaining.pop("ssl_options.verify", None)
         if verify is None or verify.value != "verify_peer":
             return  # nobody is asked for a certificate
-        required = self._left.pop("ssl_options.fail_if_no_peer_cert", None)
-        authority = self._left.pop("ssl_options.cacertfile", None)
-        if authority is not None:
-            self._set("tls_ca_file", authority.value, authority)
+        required = self._remaining.pop("ssl_options.fail_if_no_peer_cert", None)
+        ca = self._remaining.pop("ssl_options.cacertfile", None)
+        if ca is not None:
+            self._set("tls_ca_file", ca.value, ca)
         if required is not None and required.value == "true":
             self._set("tls_client_certificate", "required", required)
-        login = self._left.pop("ssl_cert_login_from", verify._replace(value="distinguished_name"))
+        login = self._remaining.pop("ssl_cert_login_from", verify._replace(value="distinguished_name"))
         self._set(
             "tls_login_from", login.value.replace("subject_alt_name", "subject_alternative_name"), login
         )
@@ -214,26 +223,28 @@ class _Translator:
 
     def _passwords(self) -> None:
         """A node always takes passwords. Where RabbitMQ took none, the log says so, and guest stays outside."""
-        for prefix, wanted in (("auth_backends.", "internal"), ("auth_mechanisms.", "PLAIN")):
-            entries = [entry for key, entry in self._left.items() if key.startswith(prefix)]
+        for prefix, password_method in (("auth_backends.", "internal"), ("auth_mechanisms.", "PLAIN")):
+            entries = [entry for key, entry in self._remaining.items() if key.startswith(prefix)]
             # A backend for authorization checks no password.
             entries = [entry for entry in entries if not entry.key.endswith(".authz")]
-            if entries and not any(entry.value.endswith(wanted) for entry in entries):
+            if entries and not any(entry.value.endswith(password_method) for entry in entries):
                 before = self._result.settings.get("loopback_users")
                 self._set("loopback_users", f"guest,{before.value if before else ''}", entries[0])
                 self._result.notes.append(
-                    f"{entries[0].place}: {prefix}* cannot turn off logins with the passwords of stored users"
+                    f"{entries[0].source}: {prefix}* cannot turn off logins with the passwords of stored users"
                 )
 
     def _oauth(self) -> None:
         """RabbitMQ takes tokens only if they are one of its backends."""
         backends = [
-            key for key, entry in self._left.items() if "auth_backends" in key and "oauth2" in entry.value
+            key
+            for key, entry in self._remaining.items()
+            if "auth_backends" in key and "oauth2" in entry.value
         ]
-        if not backends or "auth_oauth2.resource_server_id" not in self._left:
+        if not backends or "auth_oauth2.resource_server_id" not in self._remaining:
             return
         for key in backends:
-            del self._left[key]
+            del self._remaining[key]
         for key, setting in _OAUTH.items():
             self._copy(f"auth_oauth2.{key}", setting)
         for key, setting in (
@@ -266,16 +277,16 @@ class _Translator:
 
     def _log(self) -> None:
         for key in ("log.default.level", "log.console.level"):
-            if (entry := self._left.get(key)) and entry.value in _LEVELS:
-                self._set("log_level", _LEVELS[entry.value], self._left.pop(key))
-        if (entry := self._left.get("log.console.formatter")) and entry.value == "json":
-            self._set("log_format", "json", self._left.pop(entry.key))
+            if (entry := self._remaining.get(key)) and entry.value in _LEVELS:
+                self._set("log_level", _LEVELS[entry.value], self._remaining.pop(key))
+        if (entry := self._remaining.get("log.console.formatter")) and entry.value == "json":
+            self._set("log_format", "json", self._remaining.pop(entry.key))
 
 
 def _size(entry: ConfEntry) -> int:
     """Read a number as RabbitMQ does: `1GB` is decimal, `1G` and `1GiB` are binary."""
-    found = re.fullmatch(r"(\d{1,20})\s*(?:([kmgt])(ib?|b)?)?", entry.value.lower())
-    if found is None:
+    match = re.fullmatch(r"(\d{1,20})\s*(?:([kmgt])(ib?|b)?)?", entry.value.lower())
+    if match is None:
         raise ConfigError(f"{entry.origin}: {entry.value!r} is not a number, or a size such as 2GB")
-    unit = _UNITS[found[2] or ""]
-    return int(found[1]) * int(1000 ** (unit.bit_length() // 10) if found[3] == "b" else unit)
+    unit = _UNITS[match[2] or ""]
+    return int(match[1]) * int(1000 ** (unit.bit_length() // 10) if match[3] == "b" else unit)

@@ -29,13 +29,15 @@ def choose_data(root: Path, environment: Mapping[str, str]) -> tuple[Path, list[
         if mount == home or home / "mnesia" in (mount, mount.parent)
     ]
     if mounted:  # a folder inside the volume may not exist yet, and could not be made there
-        named = [place for place in named if place in mounts or not place.is_relative_to(home)]
-    places = [place / FOLDER for place in (*named, *mounted)]
-    used = [place for place in (own, *places, home / "mnesia" / FOLDER) if has_data(place)]
-    data = (used or places or [own])[0]
+        named = [path for path in named if path in mounts or not path.is_relative_to(home)]
+    candidates = [path / FOLDER for path in (*named, *mounted)]
+    used = [path for path in (own, *candidates, home / "mnesia" / FOLDER) if has_data(path)]
+    data = (used or candidates or [own])[0]
     notes = []
-    if data == own and places:
-        notes.append(f"the data stay in {own}, where they are: the volume at {places[0].parent} is not used")
+    if data == own and candidates:
+        notes.append(
+            f"the data stay in {own}, where they are: the volume at {candidates[0].parent} is not used"
+        )
     elif data.is_relative_to(home) and not _is_ours(data):
         _make(data, root)
     return data, notes

@@ -19,7 +19,7 @@ class Answers(HTTPServer):
 
     status = 200
 
-    def __init__(self, authority: CertificateAuthority, body: bytes) -> None:
+    def __init__(self, ca_file: CertificateAuthority, body: bytes) -> None:
         super().__init__(("127.0.0.1", 0), _Handler)
         self.body = body
         self.url = f"https://localhost:{self.server_port}"
@@ -27,7 +27,7 @@ class Answers(HTTPServer):
         self.first_statuses: list[int] = []
         self.requests: list[str] = []
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        context.load_cert_chain(*authority.make("server", ["localhost"]))
+        context.load_cert_chain(*ca_file.make("server", ["localhost"]))
         self.socket = context.wrap_socket(self.socket, server_side=True)
         self._thread = threading.Thread(target=self.serve_forever, args=(0.01,))
 

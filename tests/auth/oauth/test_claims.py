@@ -8,8 +8,8 @@ import pytest
 
 from node.config.settings import ConfigError, load
 from node.session.token_scopes import Grant, Identity
-from tests.auth.oauth.checking import check_with
 from tests.auth.oauth.signer import Signer
+from tests.auth.oauth.verifier import check_with
 
 SIGNER = Signer()
 READ = "rabbitmq.read:*/*"
@@ -55,8 +55,8 @@ def test_name_of_a_claim_may_have_dots(keys: dict[str, Any]) -> None:
 @pytest.mark.parametrize("value", [7, True, [7, [], {}], {"b": None}, [{"b": [7, {"c": 1}], "type": "t"}]])
 def test_claim_of_an_odd_type_is_skipped(keys: dict[str, Any], value: object) -> None:
     keys |= {"scope_claims": ["a", "a.b"], "resource_server_type": "t"}
-    found = grant(keys, scope=[READ], a=value, authorization=value, authorization_details=value)
-    assert len(found.allowed) == 1
+    result = grant(keys, scope=[READ], a=value, authorization=value, authorization_details=value)
+    assert len(result.allowed) == 1
 
 
 def test_user_is_sub_if_the_configured_claim_is_missing(keys: dict[str, Any]) -> None:

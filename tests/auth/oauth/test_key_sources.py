@@ -12,9 +12,9 @@ from node.auth.oauth.key_sources import Issuer, KeyFile, discovery_url
 from node.auth.oauth.keys import Key, KeysError, read_keys
 from node.net.tls.ca import CertificateAuthority
 from node.session.token_scopes import Identity
-from tests.auth.oauth.checking import check_with
 from tests.auth.oauth.server import Answers
 from tests.auth.oauth.signer import Signer, public_pem
+from tests.auth.oauth.verifier import check_with
 
 SIGNER = Signer()
 PEM = public_pem(SIGNER.key).decode()
@@ -29,7 +29,7 @@ def server(tmp_path: Path) -> Iterator[Answers]:
 
 
 def settings(server: Answers, directory: Path) -> dict[str, str]:
-    return {"issuer": f"{server.url}/realm/", "authority_file": str(directory / "authority.pem")}
+    return {"issuer": f"{server.url}/realm/", "ca_file": str(directory / "authority.pem")}
 
 
 def test_keys_are_discovered_by_the_issuer(server: Answers, tmp_path: Path) -> None:
@@ -108,7 +108,7 @@ def test_file_of_keys_is_read_as_windows_saves_it(tmp_path: Path, text: str, enc
 class Flaky:
     """A source, and the clock of its ring. `reads_s`: when it was read."""
 
-    fresh_s, pause_s = 600.0, 30.0
+    max_age_s, refresh_interval_s = 600.0, 30.0
 
     def __init__(self) -> None:
         self.now_s = 0.0
@@ -146,9 +146,9 @@ def test_old_keys_serve_without_a_wait_while_the_source_is_down() -> None:
         await ring.refresh()
         source.now_s, source.is_down = 1.0, False
         await ring.refresh()
-        assert (source.reads_s, ring.complaint, len(ring.keys)) == ([0], "down", 1)
+        assert (source.reads_s, ring.error, len(ring.keys)) == ([0], "down", 1)
         await ring.refresh_for_unknown_key()
-        assert (source.reads_s, ring.complaint) == ([0, 1], "")
+        assert (source.reads_s, ring.error) == ([0, 1], "")
         ring.close()
 
     asyncio.run(main())

@@ -1,4 +1,4 @@
-"""Which keys of a file or of an answer are taken, and what an operator is told of the others."""
+"""Which keys of a file or of an answer are taken, and the errors for the others."""
 
 import asyncio
 import json
@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 
 from node.auth.oauth.key_ring import KeyRing
-from node.auth.oauth.key_sources import KEYS_BYTES_MAX, KeyAddress, KeyFile
+from node.auth.oauth.key_sources import KEYS_BYTES_MAX, JwksUrl, KeyFile
 from node.auth.oauth.keys import KEYS_MAX, KeysError, read_keys
 from node.net.tls.ca import CertificateAuthority
 from tests.auth.oauth.server import Answers
@@ -44,9 +44,9 @@ def test_certificate_has_a_key(tmp_path: Path) -> None:
 )
 def test_key_is_bound_to_its_algorithms(member: dict[str, Any], algorithms: tuple[str, ...]) -> None:
     """A secret is no key here, whatever the set says. One member of no use does not spoil the others."""
-    found = read_keys(json.dumps({"keys": [member, SIGNER.member | {"kid": "last"}]}).encode())
-    assert [key.algorithms for key in found if key.id != "last"] == ([algorithms] if algorithms else [])
-    assert found[-1].id == "last"
+    parsed = read_keys(json.dumps({"keys": [member, SIGNER.member | {"kid": "last"}]}).encode())
+    assert [key.algorithms for key in parsed if key.id != "last"] == ([algorithms] if algorithms else [])
+    assert parsed[-1].id == "last"
 
 
 SHORT = rsa.generate_private_key(65537, 1024)
@@ -79,34 +79,34 @@ def server(tmp_path: Path) -> Iterator[Answers]:
         yield answers
 
 
-def fetch(server: Answers, authority: Path | None, host: str = "localhost") -> str:
+def fetch(server: Answers, ca_file: Path | None, host: str = "localhost") -> str:
     """The id of the key, or why there is none."""
     try:
-        keys = KeyAddress(f"https://{host}:{server.server_port}/keys", authority).read()
+        keys = JwksUrl(f"https://{host}:{server.server_port}/keys", ca_file).read()
     except KeysError as error:
         return str(error)
     return str(keys[0].id)
 
 
 def test_keys_come_from_a_server_that_shows_its_certificate(server: Answers, tmp_path: Path) -> None:
-    """Neither an unknown authority is enough, nor a certificate for another host."""
-    authority = tmp_path / "certs/authority.pem"
-    assert fetch(server, authority) == SIGNER.key_id
+    """Neither an unknown CA is enough, nor a certificate for another host."""
+    ca_file = tmp_path / "certs/authority.pem"
+    assert fetch(server, ca_file) == SIGNER.key_id
     assert "certificate verify failed" in fetch(server, None)
-    assert "not valid for '127.0.0.1'" in fetch(server, authority, "127.0.0.1")
+    assert "not valid for '127.0.0.1'" in fetch(server, ca_file, "127.0.0.1")
 
 
 def test_address_that_is_none_is_named() -> None:
     with pytest.raises(KeysError, match=r"cannot fetch https://a:99999/keys"):
-        KeyAddress("https://a:99999/keys", None).read()
+        JwksUrl("https://a:99999/keys", None).read()
 
 
 def test_answer_of_a_server_is_bounded(server: Answers, tmp_path: Path) -> None:
-    authority = tmp_path / "certs/authority.pem"
+    ca_file = tmp_path / "certs/authority.pem"
     server.body = b" " * (KEYS_BYTES_MAX + 1)
-    assert fetch(server, authority).endswith(f"has more than {KEYS_BYTES_MAX} bytes")
+    assert fetch(server, ca_file).endswith(f"has more than {KEYS_BYTES_MAX} bytes")
     server.status = 302
-    assert fetch(server, authority).endswith("answers 302")
+    assert fetch(server, ca_file).endswith("answers 302")
 
 
 def test_old_keys_stay_if_the_new_ones_are_of_no_use(
@@ -115,7 +115,7 @@ def test_old_keys_stay_if_the_new_ones_are_of_no_use(
     """The log says it once, however many tokens come."""
     path = SIGNER.write(tmp_path / "keys.json")
     source = KeyFile(path)
-    source.fresh_s = 0.0
+    source.max_age_s = 0.0
     ring = KeyRing(source, source.read())
     path.write_text("half a fi")
 
@@ -137,8 +137,8 @@ def test_missing_file_is_named(tmp_path: Path) -> None:
 
 def test_algorithms_are_asymmetric() -> None:
     """With a symmetric algorithm, anybody could sign tokens with the public key."""
-    known = {name for key in read_keys(SIGNER.key_set) for name in key.algorithms}
+    algorithms = {name for key in read_keys(SIGNER.key_set) for name in key.algorithms}
     secret = {
         name for name in jwt.algorithms.get_default_algorithms() if name.startswith("HS") or name == "none"
     }
-    assert secret and known.isdisjoint(secret)
+    assert secret and algorithms.isdisjoint(secret)

@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 
 from node.session.token_scopes import ACTIONS, Grant, Identity
-from tests.auth.oauth.checking import check_with
 from tests.auth.oauth.providers import NAMES, PROVIDERS, ROUTING_KEYS, VHOSTS
 from tests.auth.oauth.signer import Signer
+from tests.auth.oauth.verifier import check_with
 
 SIGNER = Signer()
 _BLOCKS = Path(__file__).with_name("rights_on_rabbitmq.txt").read_text().split("\n\n")[1:]

@@ -13,7 +13,7 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 
 from node.auth.oauth.claims import ResourceServer
-from node.auth.oauth.key_ring import READS_PER_PAUSE_MAX, KeyRing
+from node.auth.oauth.key_ring import READS_PER_INTERVAL_MAX, KeyRing
 from node.auth.oauth.keys import Key, read_keys
 from node.auth.oauth.tokens import TOKEN_CHARS_MAX, UNKNOWN_KEY, TokenVerifier
 from node.session.token_scopes import Identity, is_token, read_scopes
@@ -24,13 +24,13 @@ STRANGER = Signer()
 
 
 class Source:
-    """Keys that can change. `reads`: how often somebody looked."""
+    """Keys that can change. `reads`: how often they were read."""
 
-    fresh_s = 600.0
+    max_age_s = 600.0
 
-    def __init__(self, *data: bytes, pause_s: float = 30.0) -> None:
+    def __init__(self, *data: bytes, refresh_interval_s: float = 30.0) -> None:
         self.data = list(data)
-        self.pause_s = pause_s
+        self.refresh_interval_s = refresh_interval_s
         self.reads = 0
 
     def read(self) -> list[Key]:
@@ -72,7 +72,7 @@ def signed_with_the_public_key(secret: bytes) -> str:
     return f"{token}.{encode(hmac.digest(secret, token.encode(), 'sha256'))}"
 
 
-def test_right_token_names_the_user_and_what_it_allows() -> None:
+def test_valid_token_names_the_user_and_what_it_allows() -> None:
     answer = check(SIGNER.token("rabbitmq.read:*/*", "other.write:*/*", "rabbitmq.tag:monitoring"))
     assert isinstance(answer, Identity) and answer.grant is not None
     expected = read_scopes(["read:*/*", "tag:monitoring"], "", answer.grant.ends_s, {"sub": "anna"})
@@ -170,16 +170,16 @@ def test_new_key_is_found_by_the_first_token_with_it() -> None:
     assert [isinstance(answer, Identity) for answer in answers] == [True, True, False]
 
 
-def test_made_up_keys_do_not_have_the_source_read_again_and_again() -> None:
+def test_reads_for_unknown_keys_are_rate_limited() -> None:
     source = Source(SIGNER.key_set)
     flood = [STRANGER.token(headers={"kid": f"made up {number}"}) for number in range(20)]
     answers = check_all([SIGNER.token(), *flood], source)
     assert isinstance(answers[0], Identity)
     assert answers[1:] == [UNKNOWN_KEY] * len(flood)
-    assert source.reads == READS_PER_PAUSE_MAX
+    assert source.reads == READS_PER_INTERVAL_MAX
 
 
-def test_reason_is_told_while_there_are_no_keys() -> None:
+def test_reason_is_reported_while_there_are_no_keys() -> None:
     assert check_all([SIGNER.token()], Source(b"{}")) == ["it is neither PEM nor a JSON Web Key Set"]
 
 

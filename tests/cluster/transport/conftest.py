@@ -1,4 +1,4 @@
-"""What all tests of the transport share."""
+"""Fixtures of the transport tests."""
 
 from collections.abc import Iterator
 from logging import LogRecord
@@ -11,7 +11,7 @@ def _is_ours(record: LogRecord) -> bool:
 
 
 @pytest.fixture(autouse=True)
-def _grpc_is_not_heard(caplog: pytest.LogCaptureFixture) -> Iterator[None]:
+def _mute_closed_loop_errors(caplog: pytest.LogCaptureFixture) -> Iterator[None]:
     """Keep out of `caplog` that gRPC called a loop which an earlier test had closed. Asyncio logs that."""
     caplog.handler.addFilter(_is_ours)
     yield

@@ -1,4 +1,4 @@
-"""Nodes that show each other certificates: who gets in, what an operator is told, and new certificates."""
+"""Mutual TLS between nodes: who is accepted, what is logged, and certificate rotation."""
 
 import asyncio
 from dataclasses import replace
@@ -53,18 +53,18 @@ class Pair:
             await network.close()
 
 
-def make(authority: CertificateAuthority, name: str, host: str = HOST) -> PeerCertificate:
-    return PeerCertificate(*contents(authority, name, host))
+def make(ca: CertificateAuthority, name: str, host: str = HOST) -> PeerCertificate:
+    return PeerCertificate(*contents(ca, name, host))
 
 
-def contents(authority: CertificateAuthority, name: str, host: str = HOST) -> list[bytes]:
-    return [file.read_bytes() for file in (*authority.make(name, [host]), authority.file)]
+def contents(ca: CertificateAuthority, name: str, host: str = HOST) -> list[bytes]:
+    return [file.read_bytes() for file in (*ca.make(name, [host]), ca.file)]
 
 
-def test_nodes_of_one_authority_find_each_other(tmp_path: Path) -> None:
-    """Also after both have got certificates of another authority: the first one goes on all the time."""
-    authority = CertificateAuthority(tmp_path)
-    one, two = make(authority, "n1"), make(authority, "n2")
+def test_nodes_of_one_ca_connect(tmp_path: Path) -> None:
+    """Also after both have got certificates of another CA: the first one goes on all the time."""
+    ca = CertificateAuthority(tmp_path)
+    one, two = make(ca, "n1"), make(ca, "n2")
 
     async def run() -> None:
         async with Pair(one, two) as pair:
@@ -83,11 +83,11 @@ def test_node_that_cannot_prove_who_it_is_stays_out(
     tmp_path: Path, wrong: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     """Whatever is wrong with it, the log of a node says so."""
-    authority = CertificateAuthority(tmp_path)
-    one = make(authority, "n1")
+    ca = CertificateAuthority(tmp_path)
+    one = make(ca, "n1")
     two = {
         "authority": lambda: make(CertificateAuthority(tmp_path / "other"), "n2"),
-        "host": lambda: make(authority, "n2", "n2.example.com"),
+        "host": lambda: make(ca, "n2", "n2.example.com"),
         "plain": lambda: None,
     }[wrong]()
 

@@ -21,7 +21,7 @@ from cluster.replication.envelope import (
     SnapshotPartReply,
 )
 from cluster.transport.codec import from_bytes, to_bytes
-from cluster.transport.send_queue import merge, part
+from cluster.transport.send_queue import merge, split_by_lane
 from cluster.types import Configuration, Entry, SnapshotMeta
 
 META = SnapshotMeta(10, 3, 1 << 41, Configuration((1, 2, 3), (4,), (2, 3), (3,), auto_leave=True), 2)
@@ -75,9 +75,9 @@ def sent(envelope: Envelope) -> Envelope:
 
 
 def test_every_message_kind_is_tried() -> None:
-    """A kind that is added to Raft, or to what is rare, must be added to the wire."""
+    """A kind that is added to Raft, or to the rare messages, must be added to the wire."""
     assert {message.KIND for message in MESSAGES} == set(rpc.RpcKind)
-    assert {type(said) for said in RARE} == set(get_args(Rare))
+    assert {type(rare) for rare in RARE} == set(get_args(Rare))
 
 
 def test_every_field_is_tried() -> None:
@@ -94,15 +94,15 @@ def test_envelope_survives_the_wire() -> None:
     assert sent(Envelope(1, 77, 0)) == Envelope(1, 77, 0)
 
 
-def test_parting_and_merging_lose_nothing() -> None:
+def test_splitting_and_merging_lose_nothing() -> None:
     """Bulk and control travel apart; together they are the envelope."""
-    parted = part(full_envelope())
-    assert parted.control is not None and parted.bulk is not None
-    assert [message for _, message in parted.bulk.messages] == MESSAGES[:2]
-    assert [message for _, message in parted.control.messages] == MESSAGES[2:]
-    assert parted.bulk_bytes > sum(len(entry.data) for entry in ENTRIES)
-    merge(parted.bulk, parted.control)
+    split = split_by_lane(full_envelope())
+    assert split.control is not None and split.bulk is not None
+    assert [message for _, message in split.bulk.messages] == MESSAGES[:2]
+    assert [message for _, message in split.control.messages] == MESSAGES[2:]
+    assert split.bulk_bytes > sum(len(entry.data) for entry in ENTRIES)
+    merge(split.bulk, split.control)
     whole = full_envelope()
     whole.rare = [*RARE[-4:-1], *RARE[:-4], RARE[-1]]  # what is large goes with the bulk
-    assert parted.bulk == whole
-    assert part(Envelope(1, 77, 78)).bulk is None
+    assert split.bulk == whole
+    assert split_by_lane(Envelope(1, 77, 78)).bulk is None

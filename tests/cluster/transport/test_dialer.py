@@ -29,11 +29,11 @@ class Dns:
 
     def __init__(self) -> None:
         self.names: dict[str, list[str]] = {}
-        self.asked = Counter[str]()
+        self.lookups = Counter[str]()
         self.ended = threading.Event()
 
     def resolve(self, host: str) -> list[str]:
-        self.asked[host] += 1
+        self.lookups[host] += 1
         if self.names.get(host) is NEVER:
             self.ended.wait()
         elif host in self.names:
@@ -43,10 +43,10 @@ class Dns:
 
 @pytest.fixture
 def dns(monkeypatch: pytest.MonkeyPatch) -> Iterator[Dns]:
-    made = Dns()
-    monkeypatch.setattr(resolver, "resolve", made.resolve)
-    yield made
-    made.ended.set()
+    server = Dns()
+    monkeypatch.setattr(resolver, "resolve", server.resolve)
+    yield server
+    server.ended.set()
 
 
 @contextlib.contextmanager
@@ -79,7 +79,7 @@ def test_unknown_name_is_one_line_and_looked_up_again(dns: Dns, caplog: pytest.L
     async def run() -> None:
         one, two = one_way(*free_ports(1))
         async with running(one, two):
-            await until(lambda: dns.asked["n2"] >= 3)
+            await until(lambda: dns.lookups["n2"] >= 3)
             assert not one.downs  # nothing is known of its process
             dns.names["n2"] = [OTHER, HERE]  # nobody listens on the first
             await until(lambda: one.ups == [(2, 22)])
@@ -87,7 +87,7 @@ def test_unknown_name_is_one_line_and_looked_up_again(dns: Dns, caplog: pytest.L
     with caplog.at_level(logging.WARNING):
         asyncio.run(run())
     (text,) = [record.getMessage() for record in caplog.records if record.name == dialer.__name__]
-    assert text.startswith("the name 'n2' of node 2 is not known")
+    assert text.startswith("cannot resolve the name 'n2' of node 2")
 
 
 @pytest.mark.parametrize("addresses", [[OTHER, HERE], [HERE, OTHER]])
@@ -119,7 +119,7 @@ def test_peer_is_not_dead_while_one_of_its_addresses_is_silent(
     async def run() -> None:
         one, _ = one_way(port)
         async with running(one):
-            await until(lambda: dns.asked["n2"] >= 3)
+            await until(lambda: dns.lookups["n2"] >= 3)
         assert one.downs == []
 
     with silent(OTHER, port):
@@ -203,12 +203,12 @@ def test_nodes_without_names_find_each_other_through_a_third(dns: Dns) -> None:
 
 
 @pytest.mark.usefixtures("dns")
-def test_meeting_asks_at_the_address_of_who_has_asked() -> None:
+def test_discovery_queries_the_address_of_a_caller() -> None:
     own, port = free_ports(2)
 
     async def run() -> None:
-        one = Discovery(identity(1, founding=None), {2: ("n2", port)})
-        two = Discovery(identity(2, founding=None), {1: (HERE, own)})
+        one = Discovery(identity(1, record=None), {2: ("n2", port)})
+        two = Discovery(identity(2, record=None), {1: (HERE, own)})
         await one.listen(HERE, own)
         await two.listen(HERE, port)
         assert await one.query() == {2: "does not answer"}
@@ -248,7 +248,7 @@ def test_slow_names_hold_up_no_other_name(dns: Dns) -> None:
     async def run() -> None:
         one = End(1, {2: ("n2", port), **slow}, own, 11, "c")
         async with running(one_way(port)[1], one):
-            await until(lambda: dns.asked["n2"] >= 3)
+            await until(lambda: dns.lookups["n2"] >= 3)
             dns.names["n2"] = [HERE]
             await until(lambda: one.ups == [(2, 22)])
 
@@ -268,7 +268,7 @@ def test_name_has_one_look_up_at_a_time(dns: Dns) -> None:
         await answered.wait()
 
     asyncio.run(run())
-    assert dns.asked == {"n2": 1}
+    assert dns.lookups == {"n2": 1}
 
 
 def test_hints_are_numbers_with_ip_addresses() -> None:

@@ -1,4 +1,4 @@
-"""Nodes ask each other before they take part in anything, and a store that forgot something gets no link."""
+"""Discovery between nodes, and the rejection of stale stores and old releases."""
 
 import asyncio
 from dataclasses import replace
@@ -17,41 +17,41 @@ from cluster.transport.network import Network
 from tests.cluster.transport.caller import SECRET
 from tests.cluster.transport.test_network import free_ports, until
 
-FOUNDING = BootstrapRecord("c1", ("s1", "s2"))
+RECORD = BootstrapRecord("c1", ("s1", "s2"))
 QUIET = LinkEvents(lambda _node, _boot, _version: None, lambda _node, _refused: None)
 
 
 def identity(
-    node: int, *, mark: int = 0, remembers: int = 0, founding: BootstrapRecord | None = FOUNDING
+    node: int, *, mark: int = 0, remembers: int = 0, record: BootstrapRecord | None = RECORD
 ) -> PeerIdentity:
-    standing = DiscoveryReply(f"s{node}", founding, remembers, 5)
-    return PeerIdentity("c", node, 10 + node, lambda: mark, lambda _: standing, secret=SECRET)
+    discovery_reply = DiscoveryReply(f"s{node}", record, remembers, 5)
+    return PeerIdentity("c", node, 10 + node, lambda: mark, lambda _: discovery_reply, secret=SECRET)
 
 
-def test_node_that_asks_hears_what_its_peers_know() -> None:
-    """A member tells the founding and what it remembers of the caller; a silent peer is named as such."""
+def test_discovery_returns_the_reply_of_each_peer() -> None:
+    """A member replies with the bootstrap record and what it remembers of the caller; a silent peer is named."""
 
     async def run() -> None:
         here, there, nowhere = [("127.0.0.1", port) for port in free_ports(3)]
         member = Network(identity(2, remembers=77), there, {1: here}, lambda _: None, QUIET)
-        meeting = Discovery(identity(1, founding=None), {2: there, 3: nowhere})
+        discovery = Discovery(identity(1, record=None), {2: there, 3: nowhere})
         await member.start()
         try:
-            assert await meeting.query() == {2: DiscoveryReply("s2", FOUNDING, 77, 5), 3: "does not answer"}
+            assert await discovery.query() == {2: DiscoveryReply("s2", RECORD, 77, 5), 3: "does not answer"}
         finally:
             await member.close()
 
     asyncio.run(run())
 
 
-def test_nodes_with_empty_stores_hear_of_each_other() -> None:
-    """Both ask and answer, and neither is taken for a member: a link to such a node does not come up."""
+def test_nodes_with_empty_stores_discover_each_other() -> None:
+    """Both query and reply, and neither is taken for a member: a link to such a node does not come up."""
 
     async def run() -> None:
         here, there = [("127.0.0.1", port) for port in free_ports(2)]
         one, two = (
-            Discovery(identity(1, founding=None), {2: there}),
-            Discovery(identity(2, founding=None), {1: here}),
+            Discovery(identity(1, record=None), {2: there}),
+            Discovery(identity(2, record=None), {1: here}),
         )
         await one.listen(*here)
         await two.listen(*there)
@@ -66,7 +66,7 @@ def test_nodes_with_empty_stores_hear_of_each_other() -> None:
 
 
 def test_store_that_is_older_than_its_peer_remembers_gets_no_link() -> None:
-    """The node hears that it was refused, and with which mark; none of its envelopes is taken."""
+    """The node learns that it was rejected, and with which mark; none of its envelopes is taken."""
 
     async def run() -> None:
         here, there = [("127.0.0.1", port) for port in free_ports(2)]
@@ -90,16 +90,14 @@ def test_store_that_is_older_than_its_peer_remembers_gets_no_link() -> None:
 
 
 def test_members_of_two_clusters_of_one_name_refuse_each_other() -> None:
-    """Each was founded by itself; their logs have nothing to do with each other."""
+    """Each was bootstrapped by itself; their logs have nothing to do with each other."""
 
     async def run() -> None:
         here, there = [("127.0.0.1", port) for port in free_ports(2)]
         refusals: list[tuple[int, int]] = []
         events = LinkEvents(QUIET.up, QUIET.down, lambda node, mark: refusals.append((node, mark)))
         one = Network(identity(1), here, {2: there}, lambda _: None, QUIET)
-        two = Network(
-            identity(2, founding=BootstrapRecord("c2", ())), there, {1: here}, lambda _: None, events
-        )
+        two = Network(identity(2, record=BootstrapRecord("c2", ())), there, {1: here}, lambda _: None, events)
         await one.start()
         await two.start()
         try:
@@ -113,7 +111,7 @@ def test_members_of_two_clusters_of_one_name_refuse_each_other() -> None:
 
 
 def test_program_that_is_older_than_the_cluster_gets_no_link() -> None:
-    """Both nodes say why. The node does not hear what others remember of its store, so it will not give that up."""
+    """Both nodes say why. The node does not learn what others remember of its store, so it will not give that up."""
 
     async def run() -> None:
         here, there = [("127.0.0.1", port) for port in free_ports(2)]
@@ -152,7 +150,7 @@ def test_release_without_a_secret_is_named_with_what_to_do(caplog: pytest.LogCap
         member = Network(identity(1), here, {2: there}, lambda _: None, QUIET)
         await member.start()
         try:
-            assert await Discovery(identity(1, founding=None), {2: there}).query() == {2: OLDER_RELEASE}
+            assert await Discovery(identity(1, record=None), {2: there}).query() == {2: OLDER_RELEASE}
             await until(lambda: member.refusals() == {2: OLDER_RELEASE})
         finally:
             await member.close()

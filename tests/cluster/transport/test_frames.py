@@ -74,15 +74,15 @@ def test_split_reads_what_the_generated_parser_reads(raw: bytes) -> None:
 
 
 @given(FRAMES, st.data())
-def test_split_of_a_damaged_frame_is_the_generated_parsers(raw: bytes, chance: st.DataObject) -> None:
+def test_split_of_a_damaged_frame_is_the_generated_parsers(raw: bytes, choices: st.DataObject) -> None:
     """Cut short, or with a byte changed."""
-    at = chance.draw(st.integers(0, len(raw) - 1))
-    changed = raw[:at] + bytes([chance.draw(st.integers(0, 255))]) + raw[at + 1 :]
+    at = choices.draw(st.integers(0, len(raw) - 1))
+    changed = raw[:at] + bytes([choices.draw(st.integers(0, 255))]) + raw[at + 1 :]
     assert by_hand(changed) == generated(changed)
     assert by_hand(raw[:at]) == generated(raw[:at])
 
 
-def test_data_stands_in_the_order_of_the_envelope() -> None:
+def test_data_is_in_the_order_of_the_envelope() -> None:
     """Whoever reads the .proto finds the data of the third entry at the third place."""
     frame = pb.Frame.FromString(to_bytes(full_envelope()))
     assert list(frame.data) == [b"\x00" * 1000, b"", b"batch", b"", b"\x00" * 1000, b"", b"\x00" * 1000]
@@ -112,7 +112,7 @@ def test_a_malformed_frame_is_a_value_error(raw: bytes, why: str) -> None:
 
 
 def test_a_malformed_frame_ends_its_stream_with_one_line(caplog: pytest.LogCaptureFixture) -> None:
-    """What came before it counts, and a stream that is opened anew is served."""
+    """What came before it counts, and a stream that is reopened is served."""
 
     async def stream(channel: grpc.aio.Channel, *rest: bytes) -> None:
         call = await proved_call(channel, node=2, target=1, lane=BULK)

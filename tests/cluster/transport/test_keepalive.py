@@ -1,4 +1,4 @@
-"""A peer that stands still counts as down within seconds. One that is only busy does not."""
+"""A frozen peer counts as down within seconds. One that is only busy does not."""
 
 import asyncio
 import contextlib
@@ -50,10 +50,10 @@ def test_frozen_peer_is_down_and_comes_back_while_a_busy_one_stays_up() -> None:
 async def _be_peer(node: int, port: int, other_port: int) -> None:
     """At SIGUSR1, hold the event loop and the interpreter's lock, and then send an envelope."""
     end = End(node, {1: ("127.0.0.1", other_port)}, port, node, "c")
-    told = asyncio.Event()
-    asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, told.set)
+    signalled = asyncio.Event()
+    asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, signalled.set)
     await end.network.start()
-    await told.wait()
+    await signalled.wait()
     await until(lambda: bool(end.ups))
     ctypes.PyDLL(None).sleep(BUSY_S)
     end.network.send(1, Envelope(node, node, 11, [(0, Heartbeat(node, 1, 1, 1))]))

@@ -31,7 +31,9 @@ class Peer:
         self.streams = 0
         self.gate = PeerAuthenticator(SECRET, 2)
 
-    async def exchange(self, _requests: object, context: grpc.aio.ServicerContext[bytes, pb.Answer]) -> None:
+    async def exchange(
+        self, _requests: object, context: grpc.aio.ServicerContext[bytes, pb.HelloReply]
+    ) -> None:
         headers = dict(context.invocation_metadata() or ())
         if CLAIM_KEY not in headers:
             context.set_trailing_metadata(((CHALLENGE_KEY, self.gate.challenge(context.peer())),))
@@ -42,7 +44,7 @@ class Peer:
         await context.read()
         self.streams += 1
         number = self.streams
-        await context.write(pb.Answer(node=2, boot=number // 3 + 1, refusal=""))
+        await context.write(pb.HelloReply(node=2, boot=number // 3 + 1, rejection=""))
         await asyncio.sleep(0.1)
         if number <= 2 and self.status is not None:
             await context.abort(self.status, "enough")
@@ -52,8 +54,8 @@ class Peer:
 
 async def life_of_a_link(status: grpc.StatusCode | None, ups_wanted: int) -> Link:
     server = grpc.aio.server()
-    exchange: grpc.RpcMethodHandler[bytes, pb.Answer] = grpc.stream_stream_rpc_method_handler(
-        Peer(status).exchange, response_serializer=pb.Answer.SerializeToString
+    exchange: grpc.RpcMethodHandler[bytes, pb.HelloReply] = grpc.stream_stream_rpc_method_handler(
+        Peer(status).exchange, response_serializer=pb.HelloReply.SerializeToString
     )
     server.add_generic_rpc_handlers((grpc.method_handlers_generic_handler(SERVICE, {EXCHANGE: exchange}),))
     port = server.add_insecure_port("127.0.0.1:0")
@@ -94,7 +96,7 @@ def test_an_envelope_that_cannot_be_sent_does_not_end_the_link(monkeypatch: pyte
 
 
 def test_a_commit_index_does_not_overtake_the_entries_before_it() -> None:
-    """An append without entries stands on the ones before it; alone it would be rejected."""
+    """An append without entries depends on the ones before it; alone it would be rejected."""
 
     async def run() -> None:
         async with pair() as (one, two):
@@ -105,7 +107,7 @@ def test_a_commit_index_does_not_overtake_the_entries_before_it() -> None:
                 assert one.network.send(2, Envelope(1, 11, 22, [(1, append)]))
             assert one.network.send(2, Envelope(1, 11, 22, [(1, AppendEntries(1, 2, 1, 8, 1, 8))]))
             await until(lambda: sum(len(envelope.messages) for envelope in two.received) == 9)
-            told = [message for envelope in two.received for _, message in envelope.messages]
-            assert [message.prev_log_index for message in told] == list(range(9))  # type: ignore[union-attr]
+            appends = [message for envelope in two.received for _, message in envelope.messages]
+            assert [message.prev_log_index for message in appends] == list(range(9))  # type: ignore[union-attr]
 
     asyncio.run(run())

@@ -68,8 +68,8 @@ def test_refusal_at_an_old_address_does_not_make_a_peer_dead() -> None:
 def test_a_refusal_counts_as_soon_as_the_peer_is_silent(monkeypatch: pytest.MonkeyPatch) -> None:
     """A killed process's address may refuse before the last of its streams has ended here; whoever waits for it
     need not wait until the address is tried the next time."""
-    monkeypatch.setattr(link, "RETRY_MS_MIN", 60_000)
-    monkeypatch.setattr(link, "RETRY_MS_MAX", 60_000)
+    monkeypatch.setattr(link, "BACKOFF_MS_MIN", 60_000)
+    monkeypatch.setattr(link, "BACKOFF_MS_MAX", 60_000)
 
     async def run() -> None:
         moved = Moved()
@@ -84,8 +84,9 @@ def test_a_refusal_counts_as_soon_as_the_peer_is_silent(monkeypatch: pytest.Monk
 
 @pytest.mark.parametrize("encrypted", [False, True])
 def test_peer_is_reached_where_it_calls_from(tmp_path: Path, encrypted: bool) -> None:
-    """DNS may tell the old address of a pod for half a minute. Meanwhile a rolling restart stops the next node, and the
-    rest must be a majority. The certificate still has to name what stands in `peers`."""
+    """DNS may return the old address of a pod for half a minute. Meanwhile a rolling restart stops the next node, and
+    the rest must be a majority. The certificate still has to name the host in `peers`.
+    """
     old_host = "127.0.0.2"  # nobody listens there
 
     def certificate(name: str, host: str) -> PeerCertificate | None:

@@ -18,15 +18,15 @@ from cluster.replication.envelope import Batch, Envelope
 from cluster.transport.hello import PeerIdentity, TransportError
 from cluster.transport.link import LinkEvents
 from cluster.transport.network import Network
-from cluster.transport.query import Answers, no_answers
-from cluster.transport.send_queue import LinkLane, merge, part
+from cluster.transport.query import QueryHandler, ignore_query
+from cluster.transport.send_queue import SendQueue, merge, split_by_lane
 from tests.cluster.transport.caller import SECRET
 
 ROOT = Path(__file__).parents[3]
 
 
 class End:
-    """One node's network, and what it was told."""
+    """One node's network, and the events that it reported."""
 
     def __init__(
         self,
@@ -38,7 +38,7 @@ class End:
         *,
         secret: bytes = SECRET,
         former_secret: bytes = b"",
-        answers: Answers = no_answers,
+        on_query: QueryHandler = ignore_query,
     ) -> None:
         self.received: list[Envelope] = []
         self.ups: list[tuple[int, int]] = []
@@ -49,17 +49,17 @@ class End:
         )
         identity = PeerIdentity(cluster, node, boot, secret=secret, former_secret=former_secret)
         self.network = Network(
-            identity, ("127.0.0.1", port), peers, self.received.append, events, answers=answers
+            identity, ("127.0.0.1", port), peers, self.received.append, events, on_query=on_query
         )
 
 
 def free_ports(count: int) -> list[int]:
     sockets = [socket.socket() for _ in range(count)]
-    for made in sockets:
-        made.bind(("127.0.0.1", 0))
-    ports = [int(made.getsockname()[1]) for made in sockets]
-    for made in sockets:
-        made.close()
+    for sock in sockets:
+        sock.bind(("127.0.0.1", 0))
+    ports = [int(sock.getsockname()[1]) for sock in sockets]
+    for sock in sockets:
+        sock.close()
     return ports
 
 
@@ -72,10 +72,10 @@ async def until(condition: Callable[[], bool], timeout_s: float = 30) -> float:
 
 
 @asynccontextmanager
-async def pair(cluster_2: str = "c", answers: Answers = no_answers) -> AsyncIterator[tuple[End, End]]:
+async def pair(cluster_2: str = "c", on_query: QueryHandler = ignore_query) -> AsyncIterator[tuple[End, End]]:
     ports = free_ports(2)
-    one = End(1, {2: ("127.0.0.1", ports[1])}, ports[0], 11, "c", answers=answers)
-    two = End(2, {1: ("127.0.0.1", ports[0])}, ports[1], 22, cluster_2, answers=answers)
+    one = End(1, {2: ("127.0.0.1", ports[1])}, ports[0], 11, "c", on_query=on_query)
+    two = End(2, {1: ("127.0.0.1", ports[0])}, ports[1], 22, cluster_2, on_query=on_query)
     await one.network.start()
     await two.network.start()
     try:
@@ -130,20 +130,20 @@ def test_control_overtakes_bulk() -> None:
 
 
 def test_mark_of_the_store_travels_on_both_lanes_and_never_falls() -> None:
-    """What an envelope acknowledges was durable by its mark, however the envelope is parted and joined."""
-    parted = part(Envelope(1, 11, 22, [(0, Heartbeat(1, 2, 1, 5))], [Batch(1, b"x")], mark=7))
-    assert parted.control is not None and parted.bulk is not None
-    assert (parted.control.mark, parted.bulk.mark) == (7, 7)
-    merge(parted.bulk, Envelope(1, 11, 22, mark=9))
-    merge(parted.bulk, Envelope(1, 11, 22, mark=8))
-    assert parted.bulk.mark == 9
+    """What an envelope acknowledges was durable by its mark, however the envelope is split and merged."""
+    split = split_by_lane(Envelope(1, 11, 22, [(0, Heartbeat(1, 2, 1, 5))], [Batch(1, b"x")], mark=7))
+    assert split.control is not None and split.bulk is not None
+    assert (split.control.mark, split.bulk.mark) == (7, 7)
+    merge(split.bulk, Envelope(1, 11, 22, mark=9))
+    merge(split.bulk, Envelope(1, 11, 22, mark=8))
+    assert split.bulk.mark == 9
 
 
 def test_full_lane_drops_instead_of_growing() -> None:
     """Sending never waits, and memory is bounded; a single envelope always fits."""
 
     async def run() -> None:
-        lane = LinkLane(bytes_max=1000)
+        lane = SendQueue(bytes_max=1000)
         assert lane.put(Envelope(1, 1, 1), 5000)
         assert not lane.put(Envelope(1, 1, 1), 1)
         await lane.take()
@@ -157,20 +157,20 @@ def test_full_lane_drops_instead_of_growing() -> None:
 def test_mismatch_is_refused_with_one_line(caplog: pytest.LogCaptureFixture) -> None:
     """Nodes of two clusters that share an address list must not mix."""
 
-    def said() -> list[str]:
+    def logged() -> list[str]:
         records = [record for record in caplog.records if record.name.startswith("cluster.")]
         return sorted(record.getMessage().replace("127.0.0.1", "HOST") for record in records)
 
     async def run() -> None:
         async with pair(cluster_2="other") as (one, two):
-            await until(lambda: len(said()) >= 4)
+            await until(lambda: len(logged()) >= 4)
             await asyncio.sleep(0.4)
             assert not one.ups and not two.ups
             assert not one.network.send(2, Envelope(1, 11, 22))
 
     with caplog.at_level(logging.WARNING):
         asyncio.run(run())
-    texts = said()
+    texts = logged()
     assert len(texts) == 4, texts
     assert any("refuses this node: it is of cluster 'c', this is 'other'" in text for text in texts)
     assert any("refused node 1" in text and "it is of cluster 'c', this is 'other'" in text for text in texts)
@@ -186,7 +186,7 @@ def test_end_of_a_process_is_known_by_its_refusal() -> None:
         for boot in (100, 101):
             command = [sys.executable, __file__, str(ports[1]), str(ports[0]), str(boot)]
             process = subprocess.Popen(command, env={"PYTHONPATH": str(ROOT)})
-            await until(functools.partial(lambda wanted: (2, wanted) in one.ups, boot))
+            await until(functools.partial(lambda expected: (2, expected) in one.ups, boot))
             one.downs.clear()
             process.kill()
             await until(lambda: (2, False) in one.downs)

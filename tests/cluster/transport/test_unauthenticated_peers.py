@@ -1,4 +1,4 @@
-"""What the cluster port tells and takes: to a stranger a challenge and no more, of a peer what it has proved."""
+"""The cluster port gives an unauthenticated caller only a challenge, and holds a peer to its claim."""
 
 import asyncio
 import logging
@@ -38,25 +38,25 @@ async def node() -> AsyncIterator[tuple[End, grpc.aio.Channel, int]]:
         await one.network.close()
 
 
-def said_by(module: ModuleType, caplog: pytest.LogCaptureFixture) -> list[str]:
+def logged_by(module: ModuleType, caplog: pytest.LogCaptureFixture) -> list[str]:
     """What a module logged."""
     return [record.getMessage() for record in caplog.records if record.name == module.__name__]
 
 
-async def said_to(call: grpc.aio.StreamStreamCall[bytes, bytes], *frames: bytes) -> list[object]:
-    """All that a node says to a caller who sends these frames."""
-    said: list[object] = []
+async def replies_to(call: grpc.aio.StreamStreamCall[bytes, bytes], *frames: bytes) -> list[object]:
+    """All that a node replies to a caller who sends these frames."""
+    replies: list[object] = []
     try:
         for frame in frames:
             await call.write(frame)
         while (answer := await call.read()) is not grpc.aio.EOF:
-            said.append(answer)
+            replies.append(answer)
     except (grpc.aio.AioRpcError, asyncio.InvalidStateError):
         pass
-    return said
+    return replies
 
 
-def test_a_stranger_learns_nothing_and_is_heard_by_nobody(caplog: pytest.LogCaptureFixture) -> None:
+def test_unauthenticated_caller_learns_and_delivers_nothing(caplog: pytest.LogCaptureFixture) -> None:
     """Without a proof, with one under another secret, and with one that was good before."""
 
     async def run() -> None:
@@ -75,14 +75,14 @@ def test_a_stranger_learns_nothing_and_is_heard_by_nobody(caplog: pytest.LogCapt
                 call_with(channel, b"", b""),
             ]
             for call in calls:
-                assert await said_to(call, HELLO, ENVELOPE) == []
+                assert await replies_to(call, HELLO, ENVELOPE) == []
                 assert not await call.initial_metadata()
             assert one.received == []
 
     with caplog.at_level(logging.WARNING):
         asyncio.run(run())
-    (text,) = said_by(servicer, caplog)
-    assert text.startswith("turned away a stranger at ipv4:127.0.0.1:")
+    (text,) = logged_by(servicer, caplog)
+    assert text.startswith("rejected an unauthenticated peer at ipv4:127.0.0.1:")
 
 
 def test_a_peer_cannot_speak_for_a_node_that_it_did_not_prove_to_be(caplog: pytest.LogCaptureFixture) -> None:
@@ -92,20 +92,20 @@ def test_a_peer_cannot_speak_for_a_node_that_it_did_not_prove_to_be(caplog: pyte
         async with node() as (one, channel, _):
             for node_claimed, lane in ((3, BULK), (2, CONTROL)):
                 call = await proved_call(channel, node=node_claimed, target=1, lane=lane)
-                assert await said_to(call, HELLO, ENVELOPE) == []
+                assert await replies_to(call, HELLO, ENVELOPE) == []
             assert one.received == []
 
     with caplog.at_level(logging.WARNING):
         asyncio.run(run())
-    (text,) = said_by(servicer, caplog)
+    (text,) = logged_by(servicer, caplog)
     assert text.endswith(": a hello of another node than the one that proved to know the secret")
 
 
-def test_who_asks_and_does_not_answer_is_logged(
+def test_unanswered_challenge_is_logged(
     caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A scanner does not know that a second call is wanted."""
-    monkeypatch.setattr(servicer, "ANSWER_S_MAX", 0.01)
+    monkeypatch.setattr(servicer, "CHALLENGE_TIMEOUT_S", 0.01)
 
     async def run() -> None:
         async with node() as (_, channel, _port):
@@ -117,14 +117,14 @@ def test_who_asks_and_does_not_answer_is_logged(
     assert caplog.messages[0].endswith(": it did not answer the challenge")
 
 
-def test_who_is_cut_off_by_the_end_of_the_server_is_no_stranger(caplog: pytest.LogCaptureFixture) -> None:
-    """A node that has found its place closes the server of its first meeting, while peers may be calling it."""
+def test_handshake_interrupted_by_shutdown_is_not_logged(caplog: pytest.LogCaptureFixture) -> None:
+    """After discovery a node closes its discovery server, while peers may be calling it."""
 
     async def run() -> None:
         async with node() as (_, channel, _port):
             await challenge(channel)
         loop = asyncio.get_running_loop()
-        later_s = loop.time() + servicer.ANSWER_S_MAX
+        later_s = loop.time() + servicer.CHALLENGE_TIMEOUT_S
         loop.time = lambda: later_s
         for _ in range(2):
             await asyncio.sleep(0)
@@ -148,11 +148,11 @@ def test_silent_connections_are_few_and_short(monkeypatch: pytest.MonkeyPatch) -
         async with node() as (_, _channel, port):
             ends = [await asyncio.open_connection("127.0.0.1", port) for _ in range(5)]
             async with asyncio.timeout(30):
-                said = [await reader.read() for reader, _ in ends]
+                replies = [await reader.read() for reader, _ in ends]
             for _, writer in ends:
                 writer.close()
                 await writer.wait_closed()
-            assert said.count(b"") == 3
+            assert replies.count(b"") == 3
 
     asyncio.run(run())
 
@@ -189,9 +189,9 @@ def test_nodes_with_different_secrets_say_what_to_do(caplog: pytest.LogCaptureFi
 
     with caplog.at_level(logging.WARNING):
         asyncio.run(run())
-    wanted = "has another cluster_secret than this node: give the same one to every node"
-    assert sum(text.endswith(wanted) for text in caplog.messages) == 2
-    assert sum("turned away a stranger at" in text for text in caplog.messages) == 2
+    expected = "has another cluster_secret than this node: give the same one to every node"
+    assert sum(text.endswith(expected) for text in caplog.messages) == 2
+    assert sum("rejected an unauthenticated peer at" in text for text in caplog.messages) == 2
 
 
 def test_a_node_talks_to_one_that_counts_the_byte_order_mark_of_the_secret() -> None:
@@ -213,11 +213,11 @@ def test_a_node_talks_to_one_that_counts_the_byte_order_mark_of_the_secret() -> 
     asyncio.run(run())
 
 
-def test_a_peer_that_talks_nonsense_is_cut_off_and_tries_again_later(
+def test_a_peer_that_breaks_the_protocol_is_disconnected_and_backs_off(
     caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """One line says why. It may say the same each time: without a pause both would do nothing else."""
-    monkeypatch.setattr(link, "RETRY_MS_MIN", 80)
+    """One line says why. It may send the same each time: without backoff both would do nothing else."""
+    monkeypatch.setattr(link, "BACKOFF_MS_MIN", 80)
     times: list[float] = []
     ups: list[int] = []
 
@@ -248,7 +248,7 @@ def test_a_peer_that_talks_nonsense_is_cut_off_and_tries_again_later(
 
     with caplog.at_level(logging.WARNING):
         asyncio.run(run())
-    (text,) = said_by(servicer, caplog)
+    (text,) = logged_by(servicer, caplog)
     assert text.startswith("ended a stream of node 1 at ipv4:127.0.0.1:")
     assert text.endswith(": there is no group 9")
     assert times[1] - times[0] >= 0.08
@@ -265,12 +265,12 @@ def test_an_address_of_another_node_is_named(caplog: pytest.LogCaptureFixture) -
         await one.network.start()
         await three.network.start()
         try:
-            await until(lambda: bool(said_by(link, caplog) and said_by(servicer, caplog)))
+            await until(lambda: bool(logged_by(link, caplog) and logged_by(servicer, caplog)))
         finally:
             await one.network.close()
             await three.network.close()
 
     with caplog.at_level(logging.WARNING):
         asyncio.run(run())
-    assert said_by(link, caplog)[0].endswith(" is node 3: correct the addresses in peers")
-    assert said_by(servicer, caplog)[0].endswith(": it looks for node 2")
+    assert logged_by(link, caplog)[0].endswith(" is node 3: correct the addresses in peers")
+    assert logged_by(servicer, caplog)[0].endswith(": it looks for node 2")

@@ -1,4 +1,4 @@
-"""What operators are told of certificates, and which user a certificate names."""
+"""Certificate alarms and errors, and which user a certificate names."""
 
 import datetime as dt
 import re
@@ -48,8 +48,8 @@ def certificate(begin: dt.datetime, end: dt.datetime) -> x509.Certificate:
 )
 def test_alarm_comes_in_time(begin: dt.datetime, end: dt.datetime, words: str | None) -> None:
     """Two weeks before the end, but in the last third for a certificate of a few days."""
-    found = expiry(certificate(begin, end), NOW)
-    assert found == words or (words is not None and found is not None and found.startswith(words))
+    alarm = expiry(certificate(begin, end), NOW)
+    assert alarm == words or (words is not None and alarm is not None and alarm.startswith(words))
 
 
 class Session:
@@ -78,10 +78,10 @@ def test_user_is_named_as_in_rabbitmq(login_from: str, user: str) -> None:
     assert certified_user(cast("ssl.SSLObject", Session(None)), NameRule(login_from), lambda _: False) == ""
 
 
-def test_complaint_names_the_file(tmp_path: Path) -> None:
-    authority = CertificateAuthority(tmp_path)
-    good, key = authority.make("n1", ["localhost"])
-    _, other_key = authority.make("n2", ["localhost"])
+def test_error_names_the_file(tmp_path: Path) -> None:
+    ca = CertificateAuthority(tmp_path)
+    good, key = ca.make("n1", ["localhost"])
+    _, other_key = ca.make("n2", ["localhost"])
     garbage = tmp_path / "garbage.pem"
     garbage.write_text("no certificate")
     (tmp_path / "der").write_bytes(ssl.PEM_cert_to_DER_cert(good.read_text()))
@@ -97,7 +97,7 @@ def test_complaint_names_the_file(tmp_path: Path) -> None:
             make_context(files)
 
 
-def test_authority_is_made_once_and_keys_are_private(tmp_path: Path) -> None:
+def test_ca_is_made_once_and_keys_are_private(tmp_path: Path) -> None:
     CertificateAuthority(tmp_path)
     first = (tmp_path / "authority.pem").read_bytes()
     _, key = CertificateAuthority(tmp_path).make("n1", ["localhost"])

@@ -12,13 +12,13 @@ def step(number: int) -> HandshakeStep:
 
 def take_all(waiting: HandshakeQueue) -> list[float]:
     taken = []
-    while found := waiting.take():
-        taken.append(found.since_s)
+    while next_step := waiting.take():
+        taken.append(next_step.since_s)
     return taken
 
 
-def test_crowd_keeps_only_itself_waiting() -> None:
-    """Another address is next, and has its turn again after one step of the crowd. The newest step is taken first."""
+def test_flood_from_one_address_delays_only_itself() -> None:
+    """Another address is next, and has its turn again after one step of the flood. The newest step is taken first."""
     waiting = HandshakeQueue()
     for number in range(4):
         waiting.add("crowd", step(number))
@@ -44,7 +44,7 @@ def test_machine_with_many_addresses_has_one_turn() -> None:
     assert take_all(waiting) == [10, 2, 1, 0]
 
 
-def test_oldest_steps_give_way_when_there_are_too_many(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_oldest_steps_are_evicted_when_there_are_too_many(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(handshake_queue, "STEPS_MAX", 2)
     waiting = HandshakeQueue()
     given_up = [waiting.add("crowd", step(number)) for number in range(4)]

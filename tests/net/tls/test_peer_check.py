@@ -45,7 +45,7 @@ def files(
     intermediate: tuple[x509.ExtensionType, ...] = (CA,),
     is_chained: bool = True,
 ) -> Files:
-    """Certificate, key and authority of a node whose certificate an intermediate CA has signed."""
+    """Certificate, key and CA of a node whose certificate an intermediate CA has signed."""
     own = sign(
         "n1", key, "middle", P384, x509.SubjectAlternativeName([x509.DNSName("localhost")]), *extensions
     )
@@ -54,18 +54,16 @@ def files(
     return chain, private, sign("root", root_key, "root", root_key, CA)
 
 
-def grpc_connects(certificate: bytes, key: bytes, authority: bytes) -> bool:
+def grpc_connects(certificate: bytes, key: bytes, ca: bytes) -> bool:
     """Whether gRPC gets through a handshake with these files at both ends."""
     with ThreadPoolExecutor(1) as threads:
         server = grpc.server(threads)
         try:
-            credentials = grpc.ssl_server_credentials(
-                [(key, certificate)], authority, require_client_auth=True
-            )
+            credentials = grpc.ssl_server_credentials([(key, certificate)], ca, require_client_auth=True)
             port = server.add_secure_port("127.0.0.1:0", credentials)
             server.start()
             options = [("grpc.ssl_target_name_override", "localhost"), ("grpc.enable_http_proxy", 0)]
-            trusted = grpc.ssl_channel_credentials(authority, key, certificate)
+            trusted = grpc.ssl_channel_credentials(ca, key, certificate)
             with grpc.secure_channel(f"127.0.0.1:{port}", trusted, options) as channel:
                 call: grpc.UnaryUnaryMultiCallable[bytes, bytes] = channel.unary_unary("/no/method")
                 return call.future(b"").code() == grpc.StatusCode.UNIMPLEMENTED
@@ -100,44 +98,44 @@ CASES = {
 @pytest.mark.parametrize("case", CASES)
 def test_fault_is_named_exactly_where_grpc_fails(case: str) -> None:
     """If a new gRPC takes more, this test shows which rule can go."""
-    (certificate, key, authority), words = CASES[case]
-    faults = find_faults(certificate, authority)
+    (certificate, key, ca), words = CASES[case]
+    faults = find_faults(certificate, ca)
     assert [fault[: len(words)] for fault in faults] == ([words] if words else [])
-    assert grpc_connects(certificate, key, authority) == (not faults)
+    assert grpc_connects(certificate, key, ca) == (not faults)
 
 
 def write(directory: Path, content: Files) -> dict[str, str]:
-    paths = {f"cluster_{name}_file": directory / name for name in ("certificate", "key", "authority")}
+    paths = {f"cluster_{name}_file": directory / name for name in ("certificate", "key", "ca")}
     for path, data in zip(paths.values(), content, strict=True):
         path.write_bytes(data)
     return {name: str(path) for name, path in paths.items()}
 
 
 def test_node_names_the_fault_at_its_start(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
-    guard = TlsContexts(load(None, write(tmp_path, files(key=ED25519))))
+    contexts = TlsContexts(load(None, write(tmp_path, files(key=ED25519))))
     line = f"gRPC cannot use {tmp_path}/certificate between the nodes: {CASES['Ed25519'][1]}"
-    assert (caplog.messages, guard.alarm()) == ([line], line)
+    assert (caplog.messages, contexts.alarm()) == ([line], line)
     write(tmp_path, files())
-    guard.reload()
-    assert guard.alarm() is None
-    guard.close()
+    contexts.reload()
+    assert contexts.alarm() is None
+    contexts.close()
 
 
 def test_old_certificate_stays_if_grpc_cannot_use_the_new_one(tmp_path: Path) -> None:
     good = files()
-    guard = TlsContexts(load(None, write(tmp_path, good)))
+    contexts = TlsContexts(load(None, write(tmp_path, good)))
     write(tmp_path, files(SERVER_ONLY))
-    guard.reload()
-    assert guard.for_peers is not None and guard.for_peers.content == good
-    assert "clientAuth" in (guard.alarm() or "")
-    guard.close()
+    contexts.reload()
+    assert contexts.for_peers is not None and contexts.for_peers.content == good
+    assert "clientAuth" in (contexts.alarm() or "")
+    contexts.close()
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "latin-1"])
 def test_files_are_read_as_people_save_them(tmp_path: Path, encoding: str) -> None:
-    certificate, key, authority = (
+    certificate, key, ca = (
         f"friendlyName: Zürich\n{each.decode()}\n".replace("\n", "\r\n").encode(encoding) for each in files()
     )
-    guard = TlsContexts(load(None, write(tmp_path, (certificate, key, authority))))
-    assert guard.for_peers is not None and grpc_connects(*guard.for_peers.content)
-    guard.close()
+    contexts = TlsContexts(load(None, write(tmp_path, (certificate, key, ca))))
+    assert contexts.for_peers is not None and grpc_connects(*contexts.for_peers.content)
+    contexts.close()

@@ -1,4 +1,4 @@
-"""Sockets with TLS, on both event loops: bytes, ends, strangers who never finish, and certificates that change."""
+"""Sockets with TLS, on both event loops: bytes, ends, stalled handshakes, and certificates that change."""
 
 import asyncio
 import contextlib
@@ -42,29 +42,29 @@ async def leave(writer: asyncio.StreamWriter) -> None:
 
 
 class Server:
-    """A guard before an echo, and what clients need to trust it."""
+    """An echo server behind TLS, and what clients need to trust it."""
 
     def __init__(self, directory: Path, **settings: str) -> None:
         self.directory = directory
-        self.authority = CertificateAuthority(directory)
+        self.ca = CertificateAuthority(directory)
         self.renew()
         given = {"amqps": "5671", "tls_certificate_file": "n1.pem", "tls_key_file": "n1.key"} | settings
         files = {name: str(directory / text) if "file" in name else text for name, text in given.items()}
-        self.guard = TlsContexts(load(None, files))
+        self.contexts = TlsContexts(load(None, files))
         Echo.users = []
 
     def renew(self) -> None:
-        self.authority.make("n1", [HOST])
+        self.ca.make("n1", [HOST])
 
     async def start(self) -> None:
         loop = asyncio.get_running_loop()
-        self.server = await loop.create_server(self.guard.for_amqp(Echo), HOST, 0)
+        self.server = await loop.create_server(self.contexts.for_amqp(Echo), HOST, 0)
         self.port = self.server.sockets[0].getsockname()[1]
 
     def context(self, user: str = "") -> ssl.SSLContext:
-        context = ssl.create_default_context(cafile=self.authority.file)
+        context = ssl.create_default_context(cafile=self.ca.file)
         if user:
-            context.load_cert_chain(*self.authority.make(user))
+            context.load_cert_chain(*self.ca.make(user))
         return context
 
     async def connect(
@@ -81,7 +81,7 @@ class Server:
 
     def close(self) -> None:
         self.server.close()
-        self.guard.close()
+        self.contexts.close()
 
 
 async def _bytes_go_both_ways(directory: Path) -> None:
@@ -146,12 +146,12 @@ async def _new_certificate_is_taken(directory: Path) -> None:
     server.renew()
     new_key = (directory / "n1.key").read_bytes()
     (directory / "n1.key").write_bytes(old_key)
-    server.guard.reload()
-    assert "the key belongs to another certificate" in (server.guard.alarm() or "")
+    server.contexts.reload()
+    assert "the key belongs to another certificate" in (server.contexts.alarm() or "")
     assert await _shown(server) == before
     (directory / "n1.key").write_bytes(new_key)
-    server.guard.reload()
-    assert server.guard.alarm() is None
+    server.contexts.reload()
+    assert server.contexts.alarm() is None
     assert await _shown(server) != before
     writer.write(b"still here")
     assert await reader.readexactly(10) == b"still here"
@@ -166,14 +166,14 @@ async def _shown(server: Server) -> bytes:
     return cast("bytes", certificate)
 
 
-async def _strangers_keep_nobody_out(directory: Path) -> None:
+async def _stalled_handshakes_block_no_client(directory: Path) -> None:
     """The longest silent ones are cut if there are too many, and each after its time."""
     server = Server(directory)
     await server.start()
-    strangers = [await asyncio.open_connection(HOST, server.port) for _ in range(20)]
+    stalled = [await asyncio.open_connection(HOST, server.port) for _ in range(20)]
     assert await server.echo() == b"hello"
-    assert [await reader.read() for reader, _ in strangers] == [b""] * 20
-    for _, writer in strangers:
+    assert [await reader.read() for reader, _ in stalled] == [b""] * 20
+    for _, writer in stalled:
         await leave(writer)
     server.close()
 
@@ -184,7 +184,7 @@ SCENARIOS = [
     _certificate_names_the_user,
     _certificate_can_be_required,
     _new_certificate_is_taken,
-    _strangers_keep_nobody_out,
+    _stalled_handshakes_block_no_client,
 ]
 
 

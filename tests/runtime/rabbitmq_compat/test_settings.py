@@ -15,7 +15,7 @@ HTTPS = "management.ssl.certfile = /c\nmanagement.ssl.keyfile = /k\n"
 CLUSTER = {"WARREN_PEERS": "n1=n1:7672,n2=n2:7672,n3=n3:7672", "WARREN_CLUSTER_SECRET": "s" * 16}
 
 
-def test_image_listens_everywhere_and_has_nothing_to_say(container: Container) -> None:
+def test_image_listens_everywhere_and_logs_no_notes(container: Container) -> None:
     config = container.load()
     ports = [str(each) for each in (config.amqp, config.http, config.metrics, config.cluster)]
     assert ports == ["0.0.0.0:5672", "0.0.0.0:15672", "0.0.0.0:15692", "0.0.0.0:7672"]
@@ -231,7 +231,7 @@ def test_toml_file_moves_no_data_in_the_image(container: Container) -> None:
         ([IDENTITY], CLUSTER | {"WARREN_LOOPBACK_USERS": ""}, True),
     ],
 )
-def test_guest_gets_in_from_afar_only_at_a_single_node_that_began_so(
+def test_guest_gets_in_remotely_only_at_a_single_node_that_began_so(
     container: Container, conf: str, files: list[str], variables: dict[str, str], is_open: bool
 ) -> None:
     for name in files:

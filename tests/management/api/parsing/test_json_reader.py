@@ -58,7 +58,7 @@ def test_depth_has_a_bound(text: str) -> None:
 
 
 def test_others_have_their_turn_while_a_long_text_is_read(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(cooperative, "PIECE_S", -1.0)
+    monkeypatch.setattr(cooperative, "TIME_SLICE_S", -1.0)
 
     async def count() -> int:
         reading = asyncio.ensure_future(read_json(b"[" + b"0," * 1000 + b"0]"))

@@ -49,17 +49,17 @@ has_switch = pytest.mark.skipif(
 @has_switch
 def test_the_event_engine_is_off() -> None:
     """Each of the two ways to read a socket traces itself under its own name."""
-    said = stderr_of(GRPC_VERBOSITY="DEBUG", GRPC_TRACE="tcp,event_engine_endpoint")
-    assert "tcp_posix.cc" in said
-    assert "posix_endpoint.cc" not in said
+    stderr = stderr_of(GRPC_VERBOSITY="DEBUG", GRPC_TRACE="tcp,event_engine_endpoint")
+    assert "tcp_posix.cc" in stderr
+    assert "posix_endpoint.cc" not in stderr
 
 
 @has_switch
 def test_an_operator_can_turn_it_on() -> None:
-    """What is set already stands."""
-    said = stderr_of(GRPC_VERBOSITY="DEBUG", GRPC_TRACE="tcp,event_engine_endpoint", GRPC_EXPERIMENTS="")
-    assert "posix_endpoint.cc" in said
-    assert "tcp_posix.cc" not in said
+    """An existing variable is not overwritten."""
+    stderr = stderr_of(GRPC_VERBOSITY="DEBUG", GRPC_TRACE="tcp,event_engine_endpoint", GRPC_EXPERIMENTS="")
+    assert "posix_endpoint.cc" in stderr
+    assert "tcp_posix.cc" not in stderr
 
 
 def test_the_settings_are_known_to_this_release() -> None:
