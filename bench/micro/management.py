@@ -22,7 +22,7 @@ from node.broker.metadata import changes
 from node.management.http.server import build
 from node.protocols.amqp091.wire.methods import BasicConsume
 from node.system.memory import tune_gc
-from tests.management.api.client import Asking
+from tests.management.api.client import ApiDriver
 
 QUEUES = 10_000
 BINDINGS = 100_000
@@ -61,22 +61,22 @@ REQUESTS = {
 def main() -> None:
     """Fill a node and time the requests. The arguments select requests by words of their titles."""
     gc.disable()  # as a node does while it restores its state
-    asking = Asking()
-    _fill(asking)
+    api = ApiDriver()
+    _fill(api)
     tune_gc()
     for number in range(CONNECTIONS):  # clients come to a node that runs
-        asking.connect().send(1, BasicConsume(queue=f"queue-{number}"))
-    asking.tell_the_truth()
+        api.connect().send(1, BasicConsume(queue=f"queue-{number}"))
+    api.use_real_status()
     wanted = {title: path for title, path in REQUESTS.items() if _is_selected(title, sys.argv[1:])}
-    uvloop.run(_ask_all(asking, wanted))
+    uvloop.run(_ask_all(api, wanted))
 
 
 def _is_selected(title: str, words: list[str]) -> bool:
     return not words or any(word in title for word in words)
 
 
-def _fill(asking: Asking) -> None:
-    core, alone = asking.core, asking.alone
+def _fill(api: ApiDriver) -> None:
+    core, alone = api.core, api.alone
     exchange = changes.declare_exchange(
         0, "/", "x", "topic", durable=True, auto_delete=False, internal=False, arguments={}
     )
@@ -92,8 +92,8 @@ def _fill(asking: Asking) -> None:
     alone.turn()
 
 
-async def _ask_all(asking: Asking, questions: dict[str, str]) -> None:
-    server = TestServer(build(asking.node.status, asking.node))
+async def _ask_all(api: ApiDriver, questions: dict[str, str]) -> None:
+    server = TestServer(build(api.node.status, api.node))
     await server.start_server()
     print(f"{'':<36}{'processor ms':>14}{'longest held ms':>17}{'KiB sent':>10}")
     for title, path in questions.items():

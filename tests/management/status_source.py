@@ -1,4 +1,4 @@
-"""A node that tells made-up things about itself."""
+"""A fake `StatusSource`."""
 
 from dataclasses import dataclass, field
 
@@ -40,7 +40,7 @@ QUEUES = [QueueStatus("/", "jobs", 1, None, 10, 2, 1), QueueStatus("/", "mine", 
 
 
 @dataclass
-class MadeUp:
+class FakeStatusSource:
     """A StatusSource; the password of everybody is `right`."""
 
     reason: str | None = None

@@ -1,4 +1,4 @@
-"""Whoever is no AMQP client changes something through a group, and learns what came of it."""
+"""Administrative changes go through a Raft group, and return its reply."""
 
 import asyncio
 from typing import Any
@@ -57,8 +57,8 @@ def test_log_names_no_more_than_the_beginning_of_a_long_change(caplog: pytest.Lo
     assert len(caplog.text) < 1000
 
 
-def test_change_without_a_majority_is_said_to_be_unanswered() -> None:
-    """Whoever asks must not wait for ever."""
+def test_change_without_a_quorum_times_out() -> None:
+    """The caller must not wait forever."""
     alone = SingleNode()
 
     def pass_the_deadline() -> None:
@@ -87,7 +87,7 @@ def test_arguments_do_not_change_while_nodes_run_an_older_release() -> None:
         asyncio.run(administration.change_queue(ADMIN, "/", "jobs", {"x-max-length": 5}))
 
 
-def test_request_waits_until_the_nodes_of_a_new_cluster_have_met() -> None:
+def test_request_waits_for_the_behaviour_version_of_a_new_cluster() -> None:
     """All of them run this release, but the cluster has not come to its version yet."""
     alone = SingleNode(NEWEST)
     alone.declare("jobs")
@@ -149,7 +149,7 @@ def set_policy(alone: SingleNode, definition: dict[str, Any]) -> None:
     asyncio.run(made)
 
 
-def test_policy_alters_the_messages_that_are_there() -> None:
+def test_policy_applies_to_existing_messages() -> None:
     """As if the queues' own arguments had changed; it is in force when the answer comes."""
     alone = SingleNode(NEWEST)
     for name in ("jobs", "other"):
@@ -173,8 +173,8 @@ def test_policy_alters_the_messages_that_are_there() -> None:
     assert [machine.counts(uid)[0] for uid in uids] == [6, 8]
 
 
-def test_shard_hears_of_a_policy_though_nobody_tells_it() -> None:
-    """Who set it may have died in between; each queue is told once."""
+def test_reconciler_syncs_a_policy_to_the_shard() -> None:
+    """The node that set it may have died since; each queue is synced once."""
     alone = SingleNode(NEWEST)
     alone.declare("jobs", "jars")
     alone.wait(40)

@@ -1,4 +1,4 @@
-"""What a node says about itself: when it is ready, and which clocks are wrong."""
+"""A node's readiness and alarms."""
 
 import asyncio
 from collections.abc import Mapping
@@ -61,7 +61,7 @@ def test_node_is_not_ready_without_a_majority(
     assert status_of(cluster, 1, refusals).unready_reason() == reason
 
 
-def test_node_is_not_ready_until_it_has_back_what_its_disk_lost() -> None:
+def test_recovering_node_is_not_ready() -> None:
     """A rolling restart would otherwise take the next node away; the alarm names whom the node needs."""
     cluster = SimCluster(1, shards=1)
     cluster.world.run(until_ms=cluster.world.now_ms + 2_000)
@@ -97,7 +97,7 @@ def test_guest_logs_in_from_the_own_machine_only(
 
 
 class DamagedMessage:
-    """A client of node 1 consumes a message that is damaged on some disks, and a whole one behind it."""
+    """A client of node 1 consumes a message that is damaged on some disks, and an intact one behind it."""
 
     def __init__(self, *damaged: int) -> None:
         self.cluster = SimCluster(1, shards=1)
@@ -128,7 +128,7 @@ class DamagedMessage:
         return [event.body for event in self.client.events if isinstance(event, Received)]
 
 
-def test_alarm_names_queue_and_count_of_damaged_messages_that_no_node_gives_back() -> None:
+def test_alarm_names_queue_and_count_of_unrepaired_messages() -> None:
     """And the node that may have intact copies; with it the consumer gets them, and the alarm is over."""
     damaged = DamagedMessage(1, 2)
     damaged.cluster.crash(3)
@@ -157,8 +157,8 @@ def test_queues_are_searched_once_for_a_damaged_entry(monkeypatch: pytest.Monkey
     assert len(searched) == 1
 
 
-def test_alarm_names_queue_and_count_of_messages_that_were_given_up() -> None:
-    """No disk has a whole copy: the consumer goes on with the next message, and an operator learns of the loss."""
+def test_alarm_names_queue_and_count_of_lost_messages() -> None:
+    """No disk has an intact copy: the consumer goes on with the next message, and an operator learns of the loss."""
     damaged = DamagedMessage(1, 2, 3)
     damaged.run(5_000)
     assert [alarm.name for alarm in damaged.status.alarms()] == ["damaged_messages"]
@@ -195,7 +195,7 @@ def test_log_that_is_ahead_is_an_alarm_on_its_leader() -> None:
 
 
 def test_groups_without_a_leader_are_one_alarm() -> None:
-    """What one lost majority causes is told once, with all groups and the voters that are missing."""
+    """What one lost majority causes is reported once, with all groups and the voters that are missing."""
     cluster = SimCluster(1, shards=3)
     status = status_of(cluster, 1, {})
     for node in (2, 3):
@@ -209,8 +209,8 @@ def test_groups_without_a_leader_are_one_alarm() -> None:
     ]
 
 
-def test_leader_tells_which_copies_are_behind_once_their_node_is_back() -> None:
-    """Nobody knows how far a node is that is down."""
+def test_leader_reports_lagging_replicas_of_reachable_nodes() -> None:
+    """The lag of a node that is down is unknown."""
     cluster = SimCluster(1, shards=1)
     world = cluster.world
     world.run(until_ms=world.now_ms + 2_000)

@@ -12,7 +12,7 @@ from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods as m
 from node.protocols.amqp091.wire.fields import all_methods
 from node.session.publishing import directives
-from tests.management.api.odd_values import nested
+from tests.management.api.stored_state import nested
 from tests.session.client import Client
 from tests.session.loopback import Loopback
 from tests.session.ready import declare, ready

@@ -1,4 +1,4 @@
-"""The API of a node that is its own cluster, over real HTTP. Everybody's password is `right`."""
+"""A single-node cluster behind real HTTP. Every user's password is `right`."""
 
 import asyncio
 import datetime as dt
@@ -29,7 +29,7 @@ from node.protocols.amqp091.session.session import AmqpSession
 from node.session.ports import CheckLogin, Output, Write
 from node.session.token_scopes import Identity
 from node.system.log_buffer import LogBuffer
-from tests.management.status_source import MadeUp
+from tests.management.status_source import FakeStatusSource
 from tests.node.single_node import SingleNode
 from tests.session.client import Client
 
@@ -38,8 +38,8 @@ FIRST_CLIENT = 1000
 
 
 @dataclass
-class Answered:
-    """What came back. `json`: None if the body is empty."""
+class Response:
+    """`json` is None if the body is empty."""
 
     status: int
     body: bytes
@@ -50,8 +50,8 @@ class Answered:
         return json.loads(self.body) if self.body else None
 
 
-class Serving(SingleNode):
-    """A node whose clients come from inside of it. Whoever logs in is let in."""
+class InProcessNode(SingleNode):
+    """A node with in-process clients. Every login succeeds."""
 
     def __init__(self) -> None:
         self.listener: Listener | None = None
@@ -60,7 +60,7 @@ class Serving(SingleNode):
         self.listener = Listener(self.core.frontend, self.turn, self._let_in, 10, new_session=AmqpSession)
 
     def connect(self) -> Client:
-        """A client without a socket that has said nothing yet."""
+        """A client without a socket, before its handshake."""
         client = Client(FIRST_CLIENT + len(self.clients), self._receive)
         self.clients[client.conn] = client
         self.core.frontend.connect(AmqpSession, client.conn, "127.0.0.1", loopback=True)
@@ -86,16 +86,16 @@ class Serving(SingleNode):
         asyncio.get_running_loop().call_soon(self.turn)
 
 
-async def _no_answer(_node: int, _question: bytes) -> None:
+async def _no_answer(_node: int, _query: bytes) -> None:
     return None
 
 
-class Asking:
-    """A node, and the ways to ask it."""
+class ApiDriver:
+    """A node, and an HTTP client for it."""
 
-    def __init__(self, *silent: str) -> None:
-        """Args: silent: names of other nodes, which do not answer."""
-        self.alone = Serving()
+    def __init__(self, *unreachable: str) -> None:
+        """`unreachable`: names of peers that never respond."""
+        self.alone = InProcessNode()
         self.core = self.alone.core
         administration = Administration(self.core, self.alone.turn)
         process = ProcessStats(
@@ -116,15 +116,15 @@ class Asking:
             describe=process.row,
             lines=self.lines,
         )
-        facts = ClusterStats(self.here, dict(enumerate(silent, start=2)), _no_answer)
+        stats = ClusterStats(self.here, dict(enumerate(unreachable, start=2)), _no_answer)
         self.node = ManagedNode(
             self.core,
-            MadeUp(),
+            FakeStatusSource(),
             administration,
             {1: "n1"},
             self.alone.listener.accept,
             [OpenPort("amqp", "h", 5672)],
-            facts,
+            stats,
             lambda: [(Path("n1.pem"), dt.datetime.now(dt.UTC) + dt.timedelta(days=40))],
         )
 
@@ -152,14 +152,14 @@ class Asking:
 
     def __call__(
         self, method: str, path: str, body: Any = None, *, user: str | None = "guest", **headers: str
-    ) -> Answered:
-        """Ask for a path below /api, which is encoded already. Args: body: bytes, or what becomes JSON."""
-        return asyncio.run(self.ask(method, path, body, user=user, **headers))
+    ) -> Response:
+        """Request an already encoded path below /api. `body` is bytes, or is encoded as JSON."""
+        return asyncio.run(self.request(method, path, body, user=user, **headers))
 
-    async def ask(
+    async def request(
         self, method: str, path: str, body: Any = None, *, user: str | None = "guest", **headers: str
-    ) -> Answered:
-        """The same in a loop that runs."""
+    ) -> Response:
+        """The same inside a running event loop."""
         if user is not None and "Authorization" not in headers:
             headers["Authorization"] = f"Basic {b64encode(f'{user}:right'.encode()).decode()}"
         data = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
@@ -168,10 +168,10 @@ class Asking:
         ) as client:
             url = URL(f"/api/{path}", encoded=True)
             async with client.request(method, url, data=data, headers=headers) as answer:
-                return Answered(answer.status, await answer.read(), dict(answer.headers))
+                return Response(answer.status, await answer.read(), dict(answer.headers))
 
     async def read(self, path: str) -> str:
-        """The text that anybody gets for a path."""
+        """GET a path without a login."""
         async with (
             TestClient[web.Request, web.Application](
                 TestServer(build(self.node.status, self.node))
@@ -181,8 +181,8 @@ class Asking:
             assert answer.status == 200
             return await answer.text()
 
-    def tell_the_truth(self) -> None:
-        """From here on, the status is that of the node, and not made up."""
+    def use_real_status(self) -> None:
+        """Replace the fake status source with the node's own."""
 
         async def identify(user: str, _password: str, _address: str) -> Identity:
             return Identity(user)

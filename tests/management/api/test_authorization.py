@@ -1,11 +1,11 @@
-"""Who may do what over HTTP: each kind of request, asked by a user of each tag."""
+"""Authorization: each kind of request, by a user of each tag."""
 
 from typing import Any
 
 import pytest
 
 from node.broker.metadata import changes
-from tests.management.api.client import Asking
+from tests.management.api.client import ApiDriver
 
 OK = ""
 VHOST = "User not authorised to access virtual host"
@@ -56,23 +56,23 @@ REQUESTS: list[tuple[str, str, Any, tuple[str, ...]]] = [
 
 
 @pytest.fixture(scope="module")
-def ask() -> Asking:
+def api() -> ApiDriver:
     """Each user is called as its tag, and may do everything in `/`."""
-    asking = Asking()
-    asking.add_vhost("other")
+    api_client = ApiDriver()
+    api_client.add_vhost("other")
     queue = changes.declare_queue(
         0, "other", "q", durable=True, exclusive=False, auto_delete=False, arguments={}, group=1, session=1
     )
-    asking.core.submit(0, queue)
-    asking.add_user("nobody", vhost="/")  # this also carries out what was submitted
+    api_client.core.submit(0, queue)
+    api_client.add_user("nobody", vhost="/")  # this also carries out what was submitted
     for tag in (*TAGS, "impersonator"):
-        asking.add_user(tag, tag, vhost="/")
-    return asking
+        api_client.add_user(tag, tag, vhost="/")
+    return api_client
 
 
-def refusal(ask: Asking, user: str, method: str, path: str, body: Any) -> str:
+def refusal(api: ApiDriver, user: str, method: str, path: str, body: Any) -> str:
     """Why the user may not do it; "" if it is done."""
-    answer = ask(method, path, body, user=user)
+    answer = api(method, path, body, user=user)
     if answer.status < 300:
         return OK
     assert (answer.status, answer.json["error"]) == (401, "not_authorised"), answer
@@ -81,9 +81,9 @@ def refusal(ask: Asking, user: str, method: str, path: str, body: Any) -> str:
 
 @pytest.mark.parametrize(("method", "path", "body", "expected"), REQUESTS)
 def test_request_needs_its_tag(
-    ask: Asking, method: str, path: str, body: Any, expected: tuple[str, ...]
+    api: ApiDriver, method: str, path: str, body: Any, expected: tuple[str, ...]
 ) -> None:
-    """Who may not do a thing gets 401 with RabbitMQ's words, and never 403."""
-    assert tuple(refusal(ask, tag, method, path, body) for tag in TAGS) == expected
+    """An unauthorized user gets 401 with RabbitMQ's text, never 403."""
+    assert tuple(refusal(api, tag, method, path, body) for tag in TAGS) == expected
     for user in ("nobody", "impersonator"):
-        assert refusal(ask, user, method, path, body) == "Not management user"
+        assert refusal(api, user, method, path, body) == "Not management user"

@@ -17,7 +17,7 @@ from node.config.addresses import Address
 from node.management.http.server import AdminServer, build
 from node.net.sockets import listen
 from tests.leftovers import nothing_left_of
-from tests.management.api.client import Asking
+from tests.management.api.client import ApiDriver
 
 LOGIN = f"Authorization: Basic {b64encode(b'guest:right').decode()}\r\n"
 PUBLISH = "POST /api/exchanges/%2F/amq.default/publish HTTP/1.1\r\nHost: here\r\n"
@@ -104,13 +104,13 @@ async def sends_garbage_after_a_request(client: Client) -> None:
         sends_garbage_after_a_request,
     ],
 )
-def test_nothing_is_left(
+def test_broken_request_leaks_nothing(
     behave: Callable[[Client], Awaitable[None]], is_reset: bool, caplog: pytest.LogCaptureFixture
 ) -> None:
-    ask = Asking()
-    ask.alone.declare("jobs")
-    ask.connect().publish("jobs", *BODIES)
-    assert ask("GET", "queues/%2F/jobs").json["messages"] == len(BODIES)
+    api = ApiDriver()
+    api.alone.declare("jobs")
+    api.connect().publish("jobs", *BODIES)
+    assert api("GET", "queues/%2F/jobs").json["messages"] == len(BODIES)
 
     async def visit(port: int) -> None:
         client = Client(port)
@@ -121,7 +121,7 @@ def test_nothing_is_left(
 
     async def measure() -> None:
         (listening,) = listen(Address("127.0.0.1", 0), "http")
-        server = AdminServer(build(ask.node.status, ask.node))
+        server = AdminServer(build(api.node.status, api.node))
         await server.start([listening])
         try:
             with nothing_left_of("aiohttp.web_request", "aiohttp.web_protocol"):

@@ -16,7 +16,7 @@ from node.management.definitions.definitions import FOR_RABBITMQ
 from node.management.definitions.export_notes import REFUSED
 from node.management.definitions.topology import BindingSection
 from tests.broker.metadata.driver import MetadataDriver
-from tests.management.api.client import Asking
+from tests.management.api.client import ApiDriver
 
 RABBITMQ = Path(__file__).parents[2] / "golden/definitions/rabbitmq-3.10.8.json"
 QUEUE = {
@@ -75,14 +75,14 @@ DEFINITIONS: dict[str, Any] = {
 
 
 @pytest.fixture
-def ask() -> Asking:
-    return Asking()
+def api() -> ApiDriver:
+    return ApiDriver()
 
 
-def test_export_is_what_was_imported(ask: Asking) -> None:
+def test_export_is_what_was_imported(api: ApiDriver) -> None:
     """A second import changes nothing."""
-    assert ask("POST", "definitions", DEFINITIONS).status == 200
-    exported = ask("GET", "definitions").json
+    assert api("POST", "definitions", DEFINITIONS).status == 200
+    exported = api("GET", "definitions").json
     guest = exported["users"].pop(0)
     own = [each for each in exported["permissions"] if each["user"] == guest["name"] == "guest"]
     assert [each["vhost"] for each in own] == ["/", "v"]  # whoever makes a vhost may use it, as in RabbitMQ
@@ -90,34 +90,34 @@ def test_export_is_what_was_imported(ask: Asking) -> None:
     assert {key: exported[key] for key in DEFINITIONS if key != "rabbit_version"} == {
         key: value for key, value in DEFINITIONS.items() if key != "rabbit_version"
     }
-    planned = ask("POST", "definitions?dry_run=true", exported).json
+    planned = api("POST", "definitions?dry_run=true", exported).json
     assert (planned["changes"], planned["left_out"]) == ([], [])
-    assert ask("GET", "queues/%2F/jobs").json["operator_policy"] == "o"
+    assert api("GET", "queues/%2F/jobs").json["operator_policy"] == "o"
 
 
-def test_users_keep_their_passwords(ask: Asking) -> None:
+def test_users_keep_their_passwords(api: ApiDriver) -> None:
     """Hashes of RabbitMQ are taken as they are. A plain password that is right already changes nothing."""
-    ask("POST", "definitions", DEFINITIONS)
-    assert verify_password(ask.core.metadata.accounts.user("anna"), "test12")
+    api("POST", "definitions", DEFINITIONS)
+    assert verify_password(api.core.metadata.accounts.user("anna"), "test12")
     plain = {"users": [{"name": "anna", "tags": "management", "password": "test12"}]}
-    assert ask("POST", "definitions?dry_run=true", plain).json["changes"] == []
+    assert api("POST", "definitions?dry_run=true", plain).json["changes"] == []
     plain["users"][0]["password"] = "other"
-    assert ask("POST", "definitions", plain).status == 204
-    assert verify_password(ask.core.metadata.accounts.user("anna"), "other")
-    assert ask("POST", "definitions", {"users": [{"name": "anna", "tags": ["monitoring"]}]}).status == 204
-    assert ask.core.metadata.accounts.user("anna").tags == ("monitoring",)
-    assert verify_password(ask.core.metadata.accounts.user("anna"), "other")
-    assert ask.core.metadata.limits.of(Scope.USER, "anna") == {"max-channels": 5}
+    assert api("POST", "definitions", plain).status == 204
+    assert verify_password(api.core.metadata.accounts.user("anna"), "other")
+    assert api("POST", "definitions", {"users": [{"name": "anna", "tags": ["monitoring"]}]}).status == 204
+    assert api.core.metadata.accounts.user("anna").tags == ("monitoring",)
+    assert verify_password(api.core.metadata.accounts.user("anna"), "other")
+    assert api.core.metadata.limits.of(Scope.USER, "anna") == {"max-channels": 5}
 
 
-def test_definitions_of_rabbitmq_are_imported(ask: Asking) -> None:
+def test_definitions_of_rabbitmq_are_imported(api: ApiDriver) -> None:
     """The file comes from a RabbitMQ that used all of its features."""
     wanted = json.loads(RABBITMQ.read_text())
-    assert ask("POST", "definitions", wanted).status == 200
-    plan = ask("POST", "definitions?dry_run=true", wanted).json
+    assert api("POST", "definitions", wanted).status == 200
+    plan = api("POST", "definitions?dry_run=true", wanted).json
     assert plan["changes"] == []
     assert {each["name"] for each in plan["left_out"]} == {"q stream"}
-    topology = ask.core.metadata
+    topology = api.core.metadata
     for user, password in (
         ("anna", "old secret"),
         ("cy", "pä$$ wörd"),
@@ -127,19 +127,19 @@ def test_definitions_of_rabbitmq_are_imported(ask: Asking) -> None:
         assert verify_password(topology.accounts.user(user), password)
 
 
-def test_the_length_of_a_hash_tells_its_algorithm(ask: Asking) -> None:
+def test_the_length_of_a_hash_tells_its_algorithm(api: ApiDriver) -> None:
     """RabbitMQ's files need not name it."""
     stored = b64encode(b"salt" + sha512(b"salt" + b"secret").digest()).decode()
-    ask("POST", "definitions", {"users": [{"name": "di", "tags": "", "password_hash": stored}]})
-    assert verify_password(ask.core.metadata.accounts.user("di"), "secret")
-    ask("DELETE", "users/di")
+    api("POST", "definitions", {"users": [{"name": "di", "tags": "", "password_hash": stored}]})
+    assert verify_password(api.core.metadata.accounts.user("di"), "secret")
+    api("DELETE", "users/di")
 
 
-def test_export_says_whose_password_rabbitmq_cannot_check(ask: Asking) -> None:
+def test_export_says_whose_password_rabbitmq_cannot_check(api: ApiDriver) -> None:
     """There, no password is right for such a user. Warren reads its own hash beside."""
     users = [{"name": name, "tags": "", "password": password} for name, password in (("bo", "b"), ("cy", ""))]
-    ask("POST", "definitions", {"users": users})
-    exported = ask("GET", "definitions").json
+    api("POST", "definitions", {"users": users})
+    exported = api("GET", "definitions").json
     guest, bo, cy = exported["users"]
     assert [user["hashing_algorithm"] for user in exported["users"]] == [SHA256] * 3
     assert (
@@ -148,39 +148,39 @@ def test_export_says_whose_password_rabbitmq_cannot_check(ask: Asking) -> None:
     )
     assert (bo["password_hash"], cy["password_hash"]) == ("", "")
     assert exported["notes"] == [f"{FOR_RABBITMQ} bo"]
-    ask("DELETE", "users/bo")
-    assert ask("POST", "definitions", exported).status == 204
-    assert verify_password(ask.core.metadata.accounts.user("bo"), "b")
-    assert ask("POST", "definitions?dry_run=true", exported).json["changes"] == []
+    api("DELETE", "users/bo")
+    assert api("POST", "definitions", exported).status == 204
+    assert verify_password(api.core.metadata.accounts.user("bo"), "b")
+    assert api("POST", "definitions?dry_run=true", exported).json["changes"] == []
 
 
-def test_export_says_what_rabbitmq_would_refuse(ask: Asking) -> None:
+def test_export_says_what_rabbitmq_would_refuse(api: ApiDriver) -> None:
     """It stays in the file, because Warren must get it back."""
     policy, user = (
         POLICY | {"definition": {"ha-mode": "all", "expires": 9}},
         ANNA | {"limits": {"max-publish-rate": 5}},
     )
-    ask("POST", "definitions", {"policies": [policy], "users": [user]})
-    assert ask("GET", "definitions").json["notes"] == [
+    api("POST", "definitions", {"policies": [policy], "users": [user]})
+    assert api("GET", "definitions").json["notes"] == [
         f"{REFUSED} ha-mode from the policy 'p' in the vhost '/'",
         f"{REFUSED} max-publish-rate from the limits of the user 'anna'",
     ]
 
 
-def test_export_of_a_vhost_fits_into_another(ask: Asking) -> None:
-    ask("POST", "definitions", DEFINITIONS)
-    exported = ask("GET", "definitions/%2F").json
+def test_export_of_a_vhost_fits_into_another(api: ApiDriver) -> None:
+    api("POST", "definitions", DEFINITIONS)
+    exported = api("GET", "definitions/%2F").json
     assert exported["queues"] == [{key: value for key, value in QUEUE.items() if key != "vhost"}]
     assert {"vhosts", "users", "permissions"}.isdisjoint(exported)
-    assert ask("POST", "definitions/v", exported).status == 200
-    assert ask("GET", "definitions/v").json == exported
-    assert ask("POST", "definitions/none", exported).status == 404
+    assert api("POST", "definitions/v", exported).status == 200
+    assert api("GET", "definitions/v").json == exported
+    assert api("POST", "definitions/none", exported).status == 404
 
 
-def test_dry_run_shows_the_difference_and_changes_nothing(ask: Asking) -> None:
-    ask("POST", "definitions", DEFINITIONS)
+def test_dry_run_shows_the_difference_and_changes_nothing(api: ApiDriver) -> None:
+    api("POST", "definitions", DEFINITIONS)
     wanted = {"policies": [POLICY | {"priority": 2}], "queues": [QUEUE, QUEUE | {"name": "new"}]}
-    planned = ask("POST", "definitions?dry_run=true", wanted).json
+    planned = api("POST", "definitions?dry_run=true", wanted).json
     assert planned["same"] == {"queue": 1}
     assert planned["changes"] == [
         {
@@ -200,7 +200,7 @@ def test_dry_run_shows_the_difference_and_changes_nothing(ask: Asking) -> None:
             "after": QUEUE | {"name": "new"},
         },
     ]
-    assert ask("GET", "queues/%2F/new").status == 404
+    assert api("GET", "queues/%2F/new").status == 404
 
 
 @pytest.mark.parametrize(
@@ -237,18 +237,18 @@ def test_dry_run_shows_the_difference_and_changes_nothing(ask: Asking) -> None:
     ],
 )
 def test_what_cannot_be_here_is_left_out_with_the_reason(
-    ask: Asking, wanted: Any, reason: str, caplog: pytest.LogCaptureFixture
+    api: ApiDriver, wanted: Any, reason: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     """The rest is imported, and answer and log name what is missing."""
-    ask("POST", "definitions", DEFINITIONS)
+    api("POST", "definitions", DEFINITIONS)
     wanted = {**wanted, "global_parameters": [{"name": "g", "value": 1}]}
-    planned = ask("POST", "definitions?dry_run=true", wanted).json
+    planned = api("POST", "definitions?dry_run=true", wanted).json
     assert [each["reason"] for each in planned["left_out"]] == [reason]
     assert len(planned["changes"]) == 1
-    answer = ask("POST", "definitions", wanted)
+    answer = api("POST", "definitions", wanted)
     assert (answer.status, answer.json) == (200, {"left_out": planned["left_out"], "no_effect": []})
     assert reason in caplog.text
-    assert ask("GET", "global-parameters/g").status == 200
+    assert api("GET", "global-parameters/g").status == 200
 
 
 @pytest.mark.parametrize(
@@ -286,26 +286,26 @@ def test_what_cannot_be_here_is_left_out_with_the_reason(
         ),
     ],
 )
-def test_definitions_that_make_no_sense_change_nothing(ask: Asking, wanted: Any, reason: str) -> None:
-    answer = ask("POST", "definitions", {**wanted, "exchanges": [EXCHANGE]})
+def test_definitions_that_make_no_sense_change_nothing(api: ApiDriver, wanted: Any, reason: str) -> None:
+    answer = api("POST", "definitions", {**wanted, "exchanges": [EXCHANGE]})
     assert answer.status == (400 if reason else 204)
     if reason:
         assert reason in answer.json["reason"]
-        assert ask("GET", "exchanges/%2F/news").status == 404
+        assert api("GET", "exchanges/%2F/news").status == 404
 
 
 @pytest.mark.parametrize("body", [b"", b"{", b"[]"])
-def test_import_of_what_is_no_object_is_refused(ask: Asking, body: bytes) -> None:
-    answer = ask("POST", "definitions", body)
+def test_import_of_what_is_no_object_is_refused(api: ApiDriver, body: bytes) -> None:
+    answer = api("POST", "definitions", body)
     assert (answer.status, answer.json["reason"]) == (400, "failed_to_parse_json")
 
 
-def test_only_administrators_see_definitions(ask: Asking) -> None:
+def test_only_administrators_see_definitions(api: ApiDriver) -> None:
     """They hold the hashes of passwords."""
-    ask.add_user("mia", "policymaker", "monitoring", vhost="/")
+    api.add_user("mia", "policymaker", "monitoring", vhost="/")
     for path in ("definitions", "definitions/%2F"):
-        assert ask("GET", path, user="mia").status == 401
-        assert ask("POST", path, {}, user="mia").status == 401
+        assert api("GET", path, user="mia").status == 401
+        assert api("POST", path, {}, user="mia").status == 401
 
 
 def test_no_binding_is_exported_whose_queue_was_deleted_meanwhile() -> None:
@@ -323,9 +323,9 @@ def test_no_binding_is_exported_whose_queue_was_deleted_meanwhile() -> None:
     assert list(found) == []
 
 
-def test_import_adds_no_queue_while_memory_is_low(ask: Asking) -> None:
-    ask.core.frontend.set_shortage("low on memory", is_low_on_memory=True)
-    answer = ask("POST", "definitions", {"queues": [QUEUE | {"name": "new"}]})
+def test_import_adds_no_queue_while_memory_is_low(api: ApiDriver) -> None:
+    api.core.frontend.set_shortage("low on memory", is_low_on_memory=True)
+    answer = api("POST", "definitions", {"queues": [QUEUE | {"name": "new"}]})
     assert (answer.status, answer.json["reason"][:13]) == (503, "low on memory")
-    assert ask("GET", "queues/%2F/new").status == 404
-    assert ask("POST", "definitions", {"policies": [POLICY]}).status == 204
+    assert api("GET", "queues/%2F/new").status == 404
+    assert api("POST", "definitions", {"policies": [POLICY]}).status == 204

@@ -13,20 +13,20 @@ from aiohttp.test_utils import TestServer
 
 from node.cli.main import main
 from node.management.http.server import build
-from tests.management.api.client import Asking
+from tests.management.api.client import ApiDriver
 
 PAGES = Path(__file__).parents[3] / "docs/operations"
 COMMAND = re.compile(r'(?:echo "(?P<said>[^"]*)" \| )?warren (?P<arguments>.*)')
 
 
 @pytest.fixture
-def served(monkeypatch: pytest.MonkeyPatch) -> Iterator[Asking]:
+def served(monkeypatch: pytest.MonkeyPatch) -> Iterator[ApiDriver]:
     """A node that serves in a thread, and that the commands of this one ask."""
-    asking = Asking()
+    api = ApiDriver()
     loop = asyncio.new_event_loop()
 
     async def start() -> TestServer:
-        server = TestServer(build(asking.node.status, asking.node))
+        server = TestServer(build(api.node.status, api.node))
         await server.start_server()
         return server
 
@@ -34,7 +34,7 @@ def served(monkeypatch: pytest.MonkeyPatch) -> Iterator[Asking]:
     thread.start()
     server = asyncio.run_coroutine_threadsafe(start(), loop).result()
     monkeypatch.setenv("WARREN_URL", f"http://guest:right@127.0.0.1:{server.port}")
-    yield asking
+    yield api
     asyncio.run_coroutine_threadsafe(server.close(), loop).result()
     loop.call_soon_threadsafe(loop.stop)
     thread.join()
@@ -42,7 +42,7 @@ def served(monkeypatch: pytest.MonkeyPatch) -> Iterator[Asking]:
 
 
 @pytest.mark.parametrize("page", ["users.md"])
-def test_commands_of_a_page_run(served: Asking, monkeypatch: pytest.MonkeyPatch, page: str) -> None:
+def test_commands_of_a_page_run(served: ApiDriver, monkeypatch: pytest.MonkeyPatch, page: str) -> None:
     """All of them succeed, and leave nothing behind."""
     before = list(served.core.metadata.accounts.users()), served.core.metadata.vhosts.names()
     blocks = re.findall(r"^```sh\n(.*?)^```$", (PAGES / page).read_text(), re.DOTALL | re.MULTILINE)

@@ -1,6 +1,6 @@
-"""No question holds up the clients of the node for long, however much there is to tell.
+"""No request blocks the event loop for long, however large the response.
 
-How fast the machine is does not matter: a clock that counts calls of functions says when a piece of work is over.
+The result is independent of the machine's speed: time slices are measured by a clock that counts function calls.
 """
 
 import asyncio
@@ -20,7 +20,7 @@ from node.management.http.server import build
 from node.management.stats import cluster
 from node.protocols.amqp091.wire.methods import BasicConsume
 from node.system import cooperative
-from tests.management.api.client import Asking
+from tests.management.api.client import ApiDriver
 
 THINGS = 1000
 """So many queues, bindings, consumers and connections there are."""
@@ -37,7 +37,7 @@ ANSWERS = (200, 404, 503)
 
 
 def _paths() -> Iterator[str]:
-    """All that can be asked for, and some questions more."""
+    """Every GET resource, and some variants with queries."""
     for resource in Resource.registered:
         names = {part[1:-1] for part in resource.parts if part.startswith("{")}
         path = "/".join(resource.parts)
@@ -57,10 +57,10 @@ def _paths() -> Iterator[str]:
 
 
 @pytest.fixture(scope="module")
-def large() -> Asking:
-    """A node with much to tell."""
-    ask = Asking()
-    core = ask.core
+def large() -> ApiDriver:
+    """A node with many entities."""
+    api = ApiDriver()
+    core = api.core
     core.submit(
         0,
         changes.declare_exchange(
@@ -68,15 +68,15 @@ def large() -> Asking:
         ),
     )
     names = [f"q{number}" for number in range(THINGS)]
-    ask.alone.declare(*names)
+    api.alone.declare(*names)
     for name in names:
         core.submit(0, changes.bind_queue(0, "/", name, "x", name, {}, 0))
-    ask.alone.wait(40)
-    ask.connect().send(1, *[BasicConsume(queue=name, consumer_tag=name) for name in names])
+    api.alone.wait(40)
+    api.connect().send(1, *[BasicConsume(queue=name, consumer_tag=name) for name in names])
     for _ in range(THINGS):
-        ask.connect()
-    ask.tell_the_truth()
-    return ask
+        api.connect()
+    api.use_real_status()
+    return api
 
 
 class _Meter:
@@ -93,17 +93,17 @@ class _Meter:
     def count(self, _frame: Any, event: str, _: Any) -> None:
         self.calls += event in ("call", "c_call")
 
-    def look(self) -> None:
+    def on_loop_iteration(self) -> None:
         """Called in each round of the event loop."""
         if self._before is not None:
             self.most = max(self.most, self.calls - self._before)
         self._before = self.calls
-        asyncio.get_running_loop().call_soon(self.look)
+        asyncio.get_running_loop().call_soon(self.on_loop_iteration)
 
 
 @pytest.mark.parametrize("path", [*_paths()])
-def test_no_question_takes_the_event_loop_for_long(
-    path: str, large: Asking, monkeypatch: pytest.MonkeyPatch
+def test_no_request_blocks_the_event_loop(
+    path: str, large: ApiDriver, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Each round of the event loop has a bounded number of steps."""
     meter = _Meter()
@@ -113,13 +113,13 @@ def test_no_question_takes_the_event_loop_for_long(
     )  # the second answer is not made of the counters of the first one
     headers = {"Authorization": f"Basic {b64encode(b'guest:right').decode()}"}
 
-    async def ask() -> int:
+    async def api() -> int:
         app = build(large.node.status, large.node)
         async with TestClient[web.Request, web.Application](TestServer(app)) as client:
             url = URL(f"/{path}", encoded=True)
             async with client.get(url, headers=headers) as answer:  # the first one loads what Python needs
                 await answer.read()
-            meter.look()
+            meter.on_loop_iteration()
             sys.setprofile(meter.count)
             try:
                 async with client.get(url, headers=headers) as answer:
@@ -128,5 +128,5 @@ def test_no_question_takes_the_event_loop_for_long(
                 sys.setprofile(None)
             return answer.status
 
-    assert asyncio.run(ask()) in ANSWERS
+    assert asyncio.run(api()) in ANSWERS
     assert meter.most < CALLS_MAX

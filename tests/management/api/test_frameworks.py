@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from node.protocols.amqp091.wire import methods as m
-from tests.management.api.client import Asking
+from tests.management.api.client import ApiDriver
 from tests.node.single_node import SHARD
 from tests.session.client import Client
 
@@ -29,11 +29,11 @@ def queue(client: Client, name: str, arguments: dict[str, Any], source: str = ""
 
 def test_nservicebus_finds_its_requirements() -> None:
     """Versions 10 and 11 read the answers into classes with required members."""
-    ask = Asking()
-    overview = ask("GET", "overview").json
+    api = ApiDriver()
+    overview = api("GET", "overview").json
     assert overview["disable_stats"] is False
     assert tuple(map(int, overview["rabbitmq_version"].split("."))) >= (3, 10, 0)
-    assert {flag["name"]: flag["state"] for flag in ask("GET", "feature-flags").json}[
+    assert {flag["name"]: flag["state"] for flag in api("GET", "feature-flags").json}[
         "stream_queue"
     ] == "enabled"
 
@@ -42,16 +42,16 @@ def test_nservicebus_finds_no_delivery_limit_to_lift() -> None:
     """It waits a minute for a policy definition that is null. With any `delivery_limit`, even "unlimited", it wants
     to set a policy, and stops because the version is below 4.
     """
-    ask = Asking()
-    queue(ask.connect(), "Sales", QUORUM)
-    shown = ask("GET", "queues/%2F/Sales").json
+    api = ApiDriver()
+    queue(api.connect(), "Sales", QUORUM)
+    shown = api("GET", "queues/%2F/Sales").json
     assert (shown["type"], shown["arguments"], shown["effective_policy_definition"]) == ("quorum", QUORUM, {})
     assert "delivery_limit" not in shown
 
 
 def test_nservicebus_builds_its_levels_of_delay() -> None:
     """28 queues, whose TTLs double up to four years. A routing key has a bit for each."""
-    client, key = Asking().connect(), "0." * 27 + "1.Sales"
+    client, key = ApiDriver().connect(), "0." * 27 + "1.Sales"
     exchange(client, "delivery", "topic")
     below = "delivery"
     for level in range(28):
@@ -127,7 +127,7 @@ def test_framework_declares_its_topology_twice_and_gets_a_message(
     kind: str, of_exchange: dict[str, Any], of_queue: dict[str, Any], of_consumer: dict[str, Any]
 ) -> None:
     """None of them asks the HTTP API or reads the server's version: they only declare."""
-    client = Asking().connect()
+    client = ApiDriver().connect()
     for _ in range(2):
         exchange(client, "events", kind, of_exchange)
         queue(client, "worker", of_queue, "events", "key")
@@ -138,7 +138,7 @@ def test_framework_declares_its_topology_twice_and_gets_a_message(
 
 def test_topology_operator_reconciles_its_resources_twice() -> None:
     """The bodies are those of its client, rabbit-hole, which writes empty values out."""
-    ask = Asking()
+    api = ApiDriver()
     bodies = {
         "vhosts/shop": {"description": "", "tags": None, "default_queue_type": "quorum", "tracing": False},
         "vhost-limits/shop/max-queues": {"value": 10},
@@ -172,20 +172,20 @@ def test_topology_operator_reconciles_its_resources_twice() -> None:
     }
     binding = {"source": "orders", "vhost": "shop", "destination": "new", "destination_type": "queue"}
     for _ in range(2):
-        answers = {path: ask("PUT", path, body) for path, body in bodies.items()}
+        answers = {path: api("PUT", path, body) for path, body in bodies.items()}
         assert {path: answer.body for path, answer in answers.items() if answer.status >= 300} == {}
         body = {**binding, "routing_key": "a.#", "arguments": {}, "properties_key": ""}
-        assert ask("POST", "bindings/shop/e/orders/q/new", body).status == 201
-    (bound,) = ask("GET", "bindings/shop/e/orders/q/new").json
+        assert api("POST", "bindings/shop/e/orders/q/new", body).status == 201
+    (bound,) = api("GET", "bindings/shop/e/orders/q/new").json
     assert bound["properties_key"] == "a.%23"
-    assert ask("DELETE", "queues/shop/new?if-empty=true&if-unused=true").status == 204
+    assert api("DELETE", "queues/shop/new?if-empty=true&if-unused=true").status == 204
 
 
 def test_cluster_operator_probes_without_a_login() -> None:
-    """Its other questions come with one."""
-    ask = Asking()
-    assert ask("GET", "health/checks/reached-target-cluster-size", user=None).json == {"status": "ok"}
-    assert ask("GET", "health/checks/node-is-quorum-critical").json == {"status": "ok"}
+    """Its other requests are authenticated."""
+    api = ApiDriver()
+    assert api("GET", "health/checks/reached-target-cluster-size", user=None).json == {"status": "ok"}
+    assert api("GET", "health/checks/node-is-quorum-critical").json == {"status": "ok"}
 
 
 @pytest.mark.parametrize(
@@ -193,36 +193,36 @@ def test_cluster_operator_probes_without_a_login() -> None:
     ["metadata-store/initialized", "metadata-store/initialized/with-data", "below-node-connection-limit"],
 )
 def test_health_check_of_rabbitmq_4_passes(check: str) -> None:
-    assert Asking()("GET", f"health/checks/{check}").json == {"status": "ok"}
+    assert ApiDriver()("GET", f"health/checks/{check}").json == {"status": "ok"}
 
 
 def test_health_check_fails_at_the_limit_of_connections() -> None:
-    ask = Asking()
+    api = ApiDriver()
     for _ in range(10):
-        ask.connect()
-    assert ask("GET", "health/checks/below-node-connection-limit").status == 503
+        api.connect()
+    assert api("GET", "health/checks/below-node-connection-limit").status == 503
 
 
 def test_health_check_takes_several_protocols() -> None:
-    answer = Asking()("GET", "health/checks/protocol-listener/amqp091,mqtt")
+    answer = ApiDriver()("GET", "health/checks/protocol-listener/amqp091,mqtt")
     assert (answer.status, answer.json["missing"]) == (503, ["mqtt"])
 
 
 def test_health_check_names_queues_without_a_leader() -> None:
-    ask, check = Asking(), "health/checks/quorum-queues-without-elected-leaders"
-    ask.alone.declare("jobs")
-    assert ask("GET", f"{check}/all-vhosts").status == 200
-    ask.core.host.groups[SHARD].raft.leader = 0
-    assert ask("GET", f"{check}/vhost/%2F").json["queues"] == [{"name": "jobs", "virtual_host": "/"}]
-    assert ask("GET", f"{check}/all-vhosts/pattern/other").status == 200
+    api, check = ApiDriver(), "health/checks/quorum-queues-without-elected-leaders"
+    api.alone.declare("jobs")
+    assert api("GET", f"{check}/all-vhosts").status == 200
+    api.core.host.groups[SHARD].raft.leader = 0
+    assert api("GET", f"{check}/vhost/%2F").json["queues"] == [{"name": "jobs", "virtual_host": "/"}]
+    assert api("GET", f"{check}/all-vhosts/pattern/other").status == 200
 
 
 def test_policy_keys_about_placement_are_taken_from_both_kinds_of_policy() -> None:
     """They have no effect here. The operator's value counts where both have one."""
-    ask = Asking()
-    ask.alone.declare("jobs")
+    api = ApiDriver()
+    api.alone.declare("jobs")
     for kind, locator in (("policies", "client-local"), ("operator-policies", "min-masters")):
         definition = {"queue-master-locator": locator, "target-group-size": 3}
-        assert ask("PUT", f"{kind}/%2F/p", {"pattern": "", "definition": definition}).status == 201
-    effective = ask("GET", "queues/%2F/jobs").json["effective_policy_definition"]
+        assert api("PUT", f"{kind}/%2F/p", {"pattern": "", "definition": definition}).status == 201
+    effective = api("GET", "queues/%2F/jobs").json["effective_policy_definition"]
     assert effective == {"queue-master-locator": "min-masters", "target-group-size": 3}

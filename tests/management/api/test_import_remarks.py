@@ -12,7 +12,7 @@ from node.broker.metadata.accounts.passwords import verify_password
 from node.broker.version import Behaviour
 from node.management.api.parsing.multipart import PARTS_MAX
 from node.management.definitions.definitions import Definitions
-from tests.management.api.client import Asking
+from tests.management.api.client import ApiDriver
 from tests.management.api.test_definitions import ANNA, BINDING, EXCHANGE, OLD, OPERATOR, POLICY, QUEUE
 from tests.management.api.test_own_export import at_the_start, by_command
 
@@ -22,8 +22,8 @@ FORM = {"Content-Type": "multipart/form-data; boundary=cut"}
 
 
 @pytest.fixture
-def ask() -> Asking:
-    return Asking()
+def api() -> ApiDriver:
+    return ApiDriver()
 
 
 def queue(**arguments: Any) -> dict[str, Any]:
@@ -77,16 +77,16 @@ def form(*fields: tuple[str, bytes]) -> bytes:
     ],
 )
 def test_what_has_no_effect_is_imported_and_named(
-    ask: Asking, wanted: Any, reason: str, caplog: pytest.LogCaptureFixture
+    api: ApiDriver, wanted: Any, reason: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     """In the answer and the log, and by a dry run, also when it is there already."""
-    answer = ask("POST", "definitions", wanted)
+    answer = api("POST", "definitions", wanted)
     (remark,) = answer.json["no_effect"]
     assert (answer.status, answer.json["left_out"]) == (200, [])
     assert reason in remark["reason"]
     assert reason in caplog.text
     assert "hush" not in caplog.text
-    plan = ask("POST", "definitions?dry_run=true", wanted).json
+    plan = api("POST", "definitions?dry_run=true", wanted).json
     assert (plan["changes"], plan["no_effect"]) == ([], [remark])
 
 
@@ -118,66 +118,66 @@ def test_what_has_no_effect_is_imported_and_named(
         {"policies": [POLICY | {"priority": 1.0}]},
     ],
 )
-def test_a_file_that_does_all_it_says_gets_204(ask: Asking, wanted: Any) -> None:
+def test_a_file_that_does_all_it_says_gets_204(api: ApiDriver, wanted: Any) -> None:
     """Scripts compare the status with RabbitMQ's."""
-    assert ask("POST", "definitions", wanted).status == 204
+    assert api("POST", "definitions", wanted).status == 204
 
 
-def test_a_queue_without_a_type_is_the_same_as_a_classic_one(ask: Asking) -> None:
+def test_a_queue_without_a_type_is_the_same_as_a_classic_one(api: ApiDriver) -> None:
     """RabbitMQ exports a type for every queue."""
-    ask("POST", "definitions", queue())
-    assert ask("POST", "definitions", queue(x_queue_type="classic")).status == 204
+    api("POST", "definitions", queue())
+    assert api("POST", "definitions", queue(x_queue_type="classic")).status == 204
 
 
-def test_what_rabbitmq_nests_in_users_and_vhosts_is_imported(ask: Asking) -> None:
+def test_what_rabbitmq_nests_in_users_and_vhosts_is_imported(api: ApiDriver) -> None:
     """Also a hash with a line break, and the flag from before there were tags."""
     wrapped = {"password_hash": f"{OLD['password_hash']}\n", "hashing_algorithm": None}
     user = {"name": "bo", **wrapped, "administrator": True, "permissions": {"v": ALL}}
     vhost = {"name": "v", "metadata": {"protected_from_deletion": True}}
-    assert ask("POST", "definitions", {"users": [user], "vhosts": [vhost]}).status == 204
-    assert verify_password(ask.core.metadata.accounts.user("bo"), "test12")
-    assert ask("GET", "users/bo").json["tags"] == ["administrator"]
-    assert ask("GET", "permissions/v/bo").json["write"] == ".*"
-    assert ask("DELETE", "vhosts/v").status == 412
+    assert api("POST", "definitions", {"users": [user], "vhosts": [vhost]}).status == 204
+    assert verify_password(api.core.metadata.accounts.user("bo"), "test12")
+    assert api("GET", "users/bo").json["tags"] == ["administrator"]
+    assert api("GET", "permissions/v/bo").json["write"] == ".*"
+    assert api("DELETE", "vhosts/v").status == 412
 
 
-def test_whoever_imports_gets_only_the_permissions_that_the_file_names_for_them(ask: Asking) -> None:
+def test_whoever_imports_gets_only_the_permissions_that_the_file_names_for_them(api: ApiDriver) -> None:
     """And none in a vhost that was there before."""
-    ask.add_vhost("old")
+    api.add_vhost("old")
     own = ALL | {"user": "guest", "vhost": "new", "write": ""}
-    ask("POST", "definitions", {"vhosts": [{"name": "old"}, {"name": "new"}], "permissions": [own]})
-    assert (ask("GET", "permissions/old/guest").status, ask("GET", "permissions/new/guest").json) == (
+    api("POST", "definitions", {"vhosts": [{"name": "old"}, {"name": "new"}], "permissions": [own]})
+    assert (api("GET", "permissions/old/guest").status, api("GET", "permissions/new/guest").json) == (
         404,
         own,
     )
 
 
-def test_import_into_a_vhost_names_the_sections_that_it_does_not_read(ask: Asking) -> None:
-    answer = ask("POST", "definitions/%2F", {"users": [ANNA], "vhosts": [], "queues": [QUEUE]})
+def test_import_into_a_vhost_names_the_sections_that_it_does_not_read(api: ApiDriver) -> None:
+    answer = api("POST", "definitions/%2F", {"users": [ANNA], "vhosts": [], "queues": [QUEUE]})
     assert [(each["kind"], each["name"]) for each in answer.json["left_out"]] == [("section", "users")]
 
 
 @pytest.mark.parametrize("padding", [0, 40_000])
 @pytest.mark.parametrize(
-    "way", [at_the_start, by_command, lambda ask, file: ask("POST", "definitions", file.read_bytes())]
+    "way", [at_the_start, by_command, lambda api, file: api("POST", "definitions", file.read_bytes())]
 )
 def test_a_section_that_stands_twice_is_named(
-    ask: Asking, tmp_path: Path, caplog: pytest.LogCaptureFixture, way: Any, padding: int
+    api: ApiDriver, tmp_path: Path, caplog: pytest.LogCaptureFixture, way: Any, padding: int
 ) -> None:
     """RabbitMQ takes the first one, and drops the other in silence. Long bodies have a parser of their own."""
     file = tmp_path / "d.json"
     file.write_text(f'{{"queues": {json.dumps([QUEUE])}, "_": 1, "_": 2,{" " * padding}"queues": []}}')
-    way(ask, file)
+    way(api, file)
     assert [line for line in caplog.messages if "left out" in line] == [
         "definitions: left out: member ['queues']: an object has it twice, and only the first one counts"
     ]
-    assert ask.core.metadata.topology.queue("/", "jobs") is not None
+    assert api.core.metadata.topology.queue("/", "jobs") is not None
 
 
-def test_a_refusal_by_the_cluster_names_everything(ask: Asking) -> None:
+def test_a_refusal_by_the_cluster_names_everything(api: ApiDriver) -> None:
     """RabbitMQ answers 400 too if the limit of queues is reached."""
-    ask("PUT", "vhost-limits/%2F/max-queues", {"value": 0})
-    answer = ask("POST", "definitions", {"queues": [QUEUE, QUEUE | {"name": "b"}], "parameters": [SHOVEL]})
+    api("PUT", "vhost-limits/%2F/max-queues", {"value": 0})
+    answer = api("POST", "definitions", {"queues": [QUEUE, QUEUE | {"name": "b"}], "parameters": [SHOVEL]})
     assert answer.status == 400
     assert list(answer.json["fields"]) == [
         "queue ['/', 'jobs']", "queue ['/', 'b']", "parameter ['/', 'shovel', 'mover']",
@@ -192,18 +192,18 @@ def test_a_refusal_by_the_cluster_names_everything(ask: Asking) -> None:
         ({"permissions": [ALL | {"user": "guest", "vhost": "/", "read": r"\bx"}]}, Behaviour.RABBITMQ_4),
     ],
 )
-def test_a_plan_knows_what_older_nodes_would_misread(ask: Asking, wanted: Any, version: Behaviour) -> None:
+def test_a_plan_knows_what_older_nodes_would_misread(api: ApiDriver, wanted: Any, version: Behaviour) -> None:
     """Such an import waits for the end of a rolling upgrade."""
-    assert asyncio.run(asyncio.run(Definitions(ask.core).plan(wanted)).version()) == version
+    assert asyncio.run(asyncio.run(Definitions(api.core).plan(wanted)).version()) == version
 
 
 def test_the_command_names_remarks_and_does_not_count_what_is_left_out(
-    ask: Asking, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    api: ApiDriver, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     file = tmp_path / "d.json"
     stream = QUEUE | {"name": "s", "arguments": {"x-queue-type": "stream"}}
     file.write_text(json.dumps({"queues": [QUEUE, stream], "parameters": [SHOVEL], "other": [1]}), "utf-16")
-    by_command(ask, file)
+    by_command(api, file)
     out, err = capsys.readouterr()
     assert out == "imported: 1 queues, 1 parameters\n"
     assert [line.split(": ")[1:3] for line in io.StringIO(err)] == [
@@ -215,11 +215,11 @@ def test_the_command_names_remarks_and_does_not_count_what_is_left_out(
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-be", "utf-32"])
 @pytest.mark.parametrize("path", ["definitions", "definitions/%2F"])
-def test_a_form_is_imported(ask: Asking, path: str, encoding: str) -> None:
+def test_a_form_is_imported(api: ApiDriver, path: str, encoding: str) -> None:
     """RabbitMQ's own page sends the field `redirect` with it, which must not send anybody anywhere."""
     file = json.dumps({"queues": [QUEUE]}, indent=1).replace("\n", "\r\n").encode(encoding)
-    answer = ask("POST", path, form(("redirect", b"//elsewhere"), ("file", file), ("empty", b"")), **FORM)
-    assert (answer.status, ask("GET", "queues/%2F/jobs").status) == (204, 200)
+    answer = api("POST", path, form(("redirect", b"//elsewhere"), ("file", file), ("empty", b"")), **FORM)
+    assert (answer.status, api("GET", "queues/%2F/jobs").status) == (204, 200)
 
 
 @pytest.mark.parametrize(
@@ -233,8 +233,8 @@ def test_a_form_is_imported(ask: Asking, path: str, encoding: str) -> None:
     ],
     ids=range(5),
 )
-def test_a_damaged_form_is_refused(ask: Asking, body: bytes, reason: str) -> None:
-    answer = ask("POST", "definitions", body, **FORM)
+def test_a_damaged_form_is_refused(api: ApiDriver, body: bytes, reason: str) -> None:
+    answer = api("POST", "definitions", body, **FORM)
     assert answer.status == 400
     assert reason in answer.json["reason"]
 
@@ -242,11 +242,11 @@ def test_a_damaged_form_is_refused(ask: Asking, body: bytes, reason: str) -> Non
 @pytest.mark.parametrize(
     "headers", [{"Origin": "http://evil.example"}, {"Origin": "null"}, {"Sec-Fetch-Site": "cross-site"}]
 )
-def test_a_form_of_another_site_is_refused(ask: Asking, headers: dict[str, str]) -> None:
+def test_a_form_of_another_site_is_refused(api: ApiDriver, headers: dict[str, str]) -> None:
     """A browser adds the password that it remembers to such a form."""
     body = form(("file", json.dumps({"queues": [QUEUE]}).encode()))
-    assert ask("POST", "definitions", body, **FORM, **headers).status == 401
-    assert ask("GET", "queues/%2F/jobs").status == 404
+    assert api("POST", "definitions", body, **FORM, **headers).status == 401
+    assert api("GET", "queues/%2F/jobs").status == 404
 
 
 @pytest.mark.parametrize(
@@ -257,8 +257,8 @@ def test_a_form_of_another_site_is_refused(ask: Asking, headers: dict[str, str])
         (b"", "the file is empty"),
     ],
 )
-def test_a_file_that_is_no_json_gets_its_cause(ask: Asking, body: bytes, cause: str) -> None:
+def test_a_file_that_is_no_json_gets_its_cause(api: ApiDriver, body: bytes, cause: str) -> None:
     """Beside RabbitMQ's reason."""
-    answer = ask("POST", "definitions", body).json
+    answer = api("POST", "definitions", body).json
     assert answer["reason"] == "failed_to_parse_json"
     assert answer["fields"]["file"].startswith(cause)

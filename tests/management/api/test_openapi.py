@@ -1,4 +1,4 @@
-"""The description of the API for programs is complete, and says what the API does."""
+"""The OpenAPI description is complete, and matches what the API does."""
 
 import re
 from pathlib import Path
@@ -8,7 +8,7 @@ import pytest
 
 from node.management.api.resource import METHODS, Resource
 from node.management.api.resources.openapi import describe
-from tests.management.api.client import Asking
+from tests.management.api.client import ApiDriver
 
 PATHS = describe()["paths"]
 NAMES = {
@@ -26,16 +26,16 @@ def fill(path: str) -> str:
 
 
 @pytest.fixture(scope="module")
-def ask() -> Asking:
-    asking = Asking()
-    asking.alone.declare("jobs")
-    asking.add_user("anna", vhost="/")
-    return asking
+def api() -> ApiDriver:
+    api_client = ApiDriver()
+    api_client.alone.declare("jobs")
+    api_client.add_user("anna", vhost="/")
+    return api_client
 
 
-def test_each_resource_is_described_with_all_its_methods(ask: Asking) -> None:
-    described = ask("GET", "openapi.json").json["paths"]
-    assert {path: {method.upper() for method in told} & set(METHODS) for path, told in described.items()} == {
+def test_each_resource_is_described_with_all_its_methods(api: ApiDriver) -> None:
+    described = api("GET", "openapi.json").json["paths"]
+    assert {path: {method.upper() for method in item} & set(METHODS) for path, item in described.items()} == {
         f"/{'/'.join(each.parts)}": set(each.allowed) & set(METHODS) for each in Resource.registered
     }
 
@@ -44,10 +44,10 @@ def schema_of(answer: dict[str, Any]) -> Any:
     return answer["content"]["application/json"]["schema"]
 
 
-@pytest.mark.parametrize("path", [path for path, told in PATHS.items() if "get" in told])
-def test_answer_is_as_described(ask: Asking, path: str) -> None:
+@pytest.mark.parametrize("path", [path for path, item in PATHS.items() if "get" in item])
+def test_response_matches_the_description(api: ApiDriver, path: str) -> None:
     """Its status is among those that are named, and its JSON is a list or an object, as it says."""
-    answer = ask("GET", fill(path))
+    answer = api("GET", fill(path))
     described = PATHS[path]["get"]["responses"][str(answer.status)]
     if answer.status == 200:
         schema = schema_of(described)
@@ -57,15 +57,15 @@ def test_answer_is_as_described(ask: Asking, path: str) -> None:
 
 NEEDS = [
     (method, path)
-    for path, told in PATHS.items()
+    for path, item in PATHS.items()
     for method in ("put", "post", "patch")
-    if method in told and "requestBody" in told[method] and schema_of(told[method]["requestBody"])["required"]
+    if method in item and "requestBody" in item[method] and schema_of(item[method]["requestBody"])["required"]
 ]
 
 
 @pytest.mark.parametrize(("method", "path"), NEEDS)
-def test_body_without_what_it_needs_is_refused(ask: Asking, method: str, path: str) -> None:
-    assert ask(method.upper(), fill(path), {}).status == 400
+def test_body_without_required_keys_is_rejected(api: ApiDriver, method: str, path: str) -> None:
+    assert api(method.upper(), fill(path), {}).status == 400
 
 
 VALUES = {"string": LONG, "integer": 1 << 70, "object": {LONG: 1 << 70}, "array": [LONG]}
@@ -84,8 +84,8 @@ def large(schema: Any) -> Any:
 
 LARGE = [
     (method, path, name)
-    for path, told in PATHS.items()
-    for method in told
+    for path, item in PATHS.items()
+    for method in item
     if method.upper() in METHODS
     for name in ("", LONG, "%FF")
     if name or method != "delete"  # the other requests need what is there
@@ -93,13 +93,13 @@ LARGE = [
 
 
 @pytest.mark.parametrize(("method", "path", "name"), LARGE)
-def test_large_request_is_no_fault_of_the_node(ask: Asking, method: str, path: str, name: str) -> None:
-    """Args: name: what stands in the path for all names; "": things that are there."""
-    told = PATHS[path][method]
-    body = large(schema_of(told["requestBody"])) if "requestBody" in told else None
+def test_oversized_request_gets_no_500(api: ApiDriver, method: str, path: str, name: str) -> None:
+    """Args: name: what stands in the path for all names; "": entities that exist."""
+    operation = PATHS[path][method]
+    body = large(schema_of(operation["requestBody"])) if "requestBody" in operation else None
     filled = re.sub(r"{\w+}", name, path).removeprefix("/") if name else fill(path)
-    answer = ask(method.upper(), filled, body)
-    assert str(answer.status) in told["responses"].keys() - {"401"}
+    answer = api(method.upper(), filled, body)
+    assert str(answer.status) in operation["responses"].keys() - {"401"}
 
 
 def test_operation_ids_are_stable_and_unique() -> None:
@@ -129,12 +129,12 @@ TYPED_FIELDS = [
 @pytest.mark.parametrize(("method", "path", "name"), TYPED_FIELDS)
 def test_each_described_field_is_validated(method: str, path: str, name: str) -> None:
     """A handler parses the same model that it registers with `takes`."""
-    ask = Asking()
-    ask.alone.declare("jobs")
-    ask.add_user("anna", vhost="/")
+    api = ApiDriver()
+    api.alone.declare("jobs")
+    api.add_user("anna", vhost="/")
     schema = schema_of(PATHS[path][method]["requestBody"])
     body = {key: large(schema["properties"][key]) for key in schema["required"]} | {name: 2.5}
     if "tags" in body and name != "tags":
         body["tags"] = []
-    answer = ask(method.upper(), fill(path), body)
+    answer = api(method.upper(), fill(path), body)
     assert answer.status == 400 and answer.json["reason"].startswith(f"{name} must be ")

@@ -31,8 +31,8 @@ from node.message import field_types as p
 from node.net.sockets import listen
 from node.protocols.amqp091.wire import methods as m
 from node.runtime import load_definitions
-from tests.management.api.client import Asking
-from tests.management.api.odd_values import assert_export_imports, nested, stored
+from tests.management.api.client import ApiDriver
+from tests.management.api.stored_state import assert_export_imports, nested, stored
 
 VALUES: list[Any] = [
     None, True, False, 0, 1, 1.0, -0.0, "1", "True", "nan", "", "\0é\U0001f407", b"", b"1", b"\xff", b"\xfe",
@@ -44,10 +44,10 @@ NAMES = ["n", " ", "\0", "a/b%2F", "..", "é" * 127, "x" * 255, '"\\', "\U0001f4
 PATH_NAMES = ["n", "%FF", "%00%0A", "%ED%A0%80", "%C3%A9" * 255, "a%2Cb"]
 
 
-def filled(seed: int) -> Asking:
+def filled(seed: int) -> ApiDriver:
     """A node with odd things, each of which came by AMQP or by HTTP."""
-    chance, ask = random.Random(seed), Asking()
-    client = ask.connect()
+    chance, api = random.Random(seed), ApiDriver()
+    client = api.connect()
 
     def table() -> dict[str, Any]:
         return {chance.choice(NAMES): chance.choice(VALUES) for _ in range(chance.randrange(3))}
@@ -63,7 +63,7 @@ def filled(seed: int) -> Asking:
     largest = {"text": "x" * 120_000, "wide": [None] * (ARGUMENT_VALUES_MAX - 2)}
     client.call(m.QueueDeclare(queue="large", arguments=largest), m.QueueDeclareOk)
     client.call(m.QueueDeclare(queue="", arguments={"x-name-prefix": "made-"}), m.QueueDeclareOk)
-    assert ask("PATCH", "queues/%2F/large", {"arguments": {"x-max-length": 7}}).status == 204
+    assert api("PATCH", "queues/%2F/large", {"arguments": {"x-max-length": 7}}).status == 204
     name = chance.choice(PATH_NAMES)
     policy = {"pattern": "é", "definition": {"ha-params": [float("nan"), "\udc80", 1 << 40]}, "priority": -5}
     for path, body in (
@@ -75,25 +75,25 @@ def filled(seed: int) -> Asking:
         (f"parameters/{name}/{name}/{name}", {"value": nested(PARAMETER_DEPTH_MAX, "\ud800")}),
         (f"global-parameters/{name}", {"value": [10**400, 1.0, True, None]}),
     ):
-        assert ask("PUT", path, body).status == 201, path
-    return ask
+        assert api("PUT", path, body).status == 201, path
+    return api
 
 
-def by_http(ask: Asking, file: Path) -> None:
-    answer = ask("POST", "definitions", file.read_bytes())
+def by_http(api: ApiDriver, file: Path) -> None:
+    answer = api("POST", "definitions", file.read_bytes())
     assert answer.status == 204 or answer.json["left_out"] == []
 
 
-def at_the_start(ask: Asking, file: Path) -> None:
-    administration = Administration(ask.core, ask.alone.turn)
-    asyncio.run(load_definitions.load(ask.core, administration, load_definitions.read_definitions(file)))
+def at_the_start(api: ApiDriver, file: Path) -> None:
+    administration = Administration(api.core, api.alone.turn)
+    asyncio.run(load_definitions.load(api.core, administration, load_definitions.read_definitions(file)))
 
 
-def by_command(ask: Asking, file: Path) -> None:
+def by_command(api: ApiDriver, file: Path) -> None:
     """The real command, against the node on a free port."""
 
     async def serve() -> None:
-        async with http_server(ask) as url:
+        async with http_server(api) as url:
             options = argparse.Namespace(file=file, vhost=None, dry_run=False)
             await asyncio.to_thread(command._import, ApiClient(url), options)
 
@@ -101,9 +101,9 @@ def by_command(ask: Asking, file: Path) -> None:
 
 
 @asynccontextmanager
-async def http_server(ask: Asking) -> AsyncIterator[str]:
+async def http_server(api: ApiDriver) -> AsyncIterator[str]:
     (listening,) = listen(Address("127.0.0.1", 0), "http")
-    server = http.AdminServer(http.build(ask.node.status, ask.node))
+    server = http.AdminServer(http.build(api.node.status, api.node))
     await server.start([listening])
     try:
         yield f"http://guest:right@127.0.0.1:{listening.getsockname()[1]}"
@@ -111,9 +111,9 @@ async def http_server(ask: Asking) -> AsyncIterator[str]:
         await server.close()
 
 
-def exported(ask: Asking, folder: Path) -> Path:
+def exported(api: ApiDriver, folder: Path) -> Path:
     file = folder / "definitions.json"
-    file.write_bytes(ask("GET", "definitions").body)
+    file.write_bytes(api("GET", "definitions").body)
     return file
 
 
@@ -122,72 +122,72 @@ WAYS = [by_http, at_the_start, by_command]
 
 @pytest.mark.parametrize("seed", range(int(os.environ.get("ODD_SEEDS", "1"))))
 def test_odd_things_come_back_the_same(seed: int, tmp_path: Path) -> None:
-    ask = filled(seed)
-    file = exported(ask, tmp_path)
+    api = filled(seed)
+    file = exported(api, tmp_path)
     json.loads(file.read_bytes(), parse_constant=pytest.fail)  # NaN is no JSON
     for way in WAYS:
-        other = Asking()
+        other = ApiDriver()
         way(other, file)
-        assert stored(other) == stored(ask), way.__name__
-    assert_export_imports(ask)
+        assert stored(other) == stored(api), way.__name__
+    assert_export_imports(api)
 
 
 def test_what_a_release_stored_above_the_limits_comes_back() -> None:
-    ask, wide = Asking(), {"k": [None] * 20_000}
+    api, wide = ApiDriver(), {"k": [None] * 20_000}
     declare = changes.declare_queue(
         0, "/", "q", durable=True, exclusive=False, auto_delete=False, arguments=wide, group=1, session=0
     )
-    ask.core.submit(0, declare)
-    ask.core.submit(0, changes.bind_queue(0, "/", "q", "amq.headers", "", wide, 0))
+    api.core.submit(0, declare)
+    api.core.submit(0, changes.bind_queue(0, "/", "q", "amq.headers", "", wide, 0))
     for depth in (PARAMETER_DEPTH_MAX + 1, 985):
-        ask.core.submit(0, changes.set_parameter(0, "", "", str(depth), JsonText("[" * depth + "]" * depth)))
-    ask.alone.turn()
-    assert len(ask("GET", "global-parameters").json) == 2
-    assert_export_imports(ask)
-    ask.connect().call(m.QueueUnbind(queue="q", exchange="amq.headers", arguments=wide), m.QueueUnbindOk)
-    assert stored(ask)["bindings"] == []
+        api.core.submit(0, changes.set_parameter(0, "", "", str(depth), JsonText("[" * depth + "]" * depth)))
+    api.alone.turn()
+    assert len(api("GET", "global-parameters").json) == 2
+    assert_export_imports(api)
+    api.connect().call(m.QueueUnbind(queue="q", exchange="amq.headers", arguments=wide), m.QueueUnbindOk)
+    assert stored(api)["bindings"] == []
 
 
 @pytest.mark.parametrize("way", [by_http, by_command])
 def test_export_above_the_limits_of_a_body_imports(
-    way: Callable[[Asking, Path], None], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    way: Callable[[ApiDriver, Path], None], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    ask, other = filled(0), Asking()
-    file = exported(ask, tmp_path)
+    api, other = filled(0), ApiDriver()
+    file = exported(api, tmp_path)
     monkeypatch.setattr(http, "BODY_BYTES_MAX", 1000)
     monkeypatch.setattr(request_body, "VALUES_OF_ADMINISTRATOR_MAX", 10)
     monkeypatch.setattr(split_definitions, "UNSPLIT_VALUES_MAX", 10)
     monkeypatch.setattr(split_definitions, "PART_VALUES_MAX", 100)
     way(other, file)
-    assert stored(other) == stored(ask)
+    assert stored(other) == stored(api)
 
 
 def test_parts_follow_the_order_of_an_import() -> None:
     assert (
         list(split_definitions.ORDER)
         == list(DefinitionsBody.model_fields)
-        == [name for name in Asking()("GET", "definitions").json if name in DefinitionsBody.model_fields]
+        == [name for name in ApiDriver()("GET", "definitions").json if name in DefinitionsBody.model_fields]
     )
 
 
 def test_file_without_exact_types_adds_no_second_binding() -> None:
-    ask = Asking()
-    ask.alone.declare("q")
-    ask.connect().call(
+    api = ApiDriver()
+    api.alone.declare("q")
+    api.connect().call(
         m.QueueBind(queue="q", exchange="amq.headers", arguments={"k": p.Long(1)}), m.QueueBindOk
     )
-    export, before = ask("GET", "definitions").json, stored(ask)
+    export, before = api("GET", "definitions").json, stored(api)
     del export["bindings"][0]["warren_arguments"]
-    assert ask("POST", "definitions", export).status == 204
-    assert stored(ask) == before
+    assert api("POST", "definitions", export).status == 204
+    assert stored(api) == before
 
 
 def test_edited_arguments_beside_exact_ones_are_refused() -> None:
-    ask = Asking()
-    ask.connect().call(m.QueueDeclare(queue="q", arguments={"x-max-length": p.Long(1)}), m.QueueDeclareOk)
-    export = ask("GET", "definitions").json
+    api = ApiDriver()
+    api.connect().call(m.QueueDeclare(queue="q", arguments={"x-max-length": p.Long(1)}), m.QueueDeclareOk)
+    export = api("GET", "definitions").json
     export["queues"][0]["arguments"]["x-max-length"] = 2
-    answer = Asking()("POST", "definitions", export)
+    answer = ApiDriver()("POST", "definitions", export)
     assert (answer.status, "remove warren_arguments" in answer.json["reason"]) == (400, True)
 
 
@@ -196,14 +196,14 @@ def test_deep_file_is_refused_in_one_line(depth: int, tmp_path: Path) -> None:
     file = tmp_path / "deep.json"
     file.write_text('{"a":' * depth + "1" + "}" * depth)
     with pytest.raises(ConfigError, match=r"deep|recursion"):
-        at_the_start(Asking(), file)
+        at_the_start(ApiDriver(), file)
     with pytest.raises(RequestError, match="nested deeper than 100"):
-        by_command(Asking(), file)
+        by_command(ApiDriver(), file)
 
 
 def test_import_outlasts_the_time_limit_of_other_requests(monkeypatch: pytest.MonkeyPatch) -> None:
     async def visit() -> bytes:
-        async with http_server(Asking()) as url:
+        async with http_server(ApiDriver()) as url:
             port = int(url.rpartition(":")[2])
             login = b64encode(b"guest:right").decode()
             reader, writer = await asyncio.open_connection("127.0.0.1", port)
@@ -230,18 +230,18 @@ def test_import_outlasts_the_time_limit_of_other_requests(monkeypatch: pytest.Mo
 
 
 def test_every_value_can_be_shown() -> None:
-    ask = Asking()
-    client, table = ask.connect(), {str(number): value for number, value in enumerate(VALUES)}
+    api = ApiDriver()
+    client, table = api.connect(), {str(number): value for number, value in enumerate(VALUES)}
     client.call(m.QueueDeclare(queue="q", arguments=table), m.QueueDeclareOk)
     client.call(m.ExchangeDeclare(exchange="e", type="headers", arguments=table), m.ExchangeDeclareOk)
     client.call(m.QueueBind(queue="q", exchange="e", arguments=table), m.QueueBindOk)
     client.publish("q", b"one", b"two", headers=table)
-    got = ask("POST", "queues/%2F/q/get", {"count": 1, "ackmode": "ack_requeue_false", "encoding": "auto"})
+    got = api("POST", "queues/%2F/q/get", {"count": 1, "ackmode": "ack_requeue_false", "encoding": "auto"})
     client.send(1, m.BasicConsume(queue="q", arguments=table))
     paths = ["queues/%2F/q", "queues/%2F/q/messages", "exchanges/%2F/e", "vhosts/%2F/topology"]
     for name in ("queues", "exchanges", "bindings", "consumers"):
         paths += [f"{name}?sort=arguments", f"{name}?format=csv&columns=arguments"]
-    answers = {"get": got} | {path: ask("GET", path) for path in paths}
+    answers = {"get": got} | {path: api("GET", path) for path in paths}
     assert [path for path, answer in answers.items() if answer.status != 200] == []
     for path in [path for path in answers if "csv" not in path]:
         json.loads(answers[path].body, parse_constant=pytest.fail)

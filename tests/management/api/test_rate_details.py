@@ -13,26 +13,26 @@ from node.management.api.responses.pagination import column_value
 from node.management.stats.cluster import ClusterStats, answer_peer
 from node.management.stats.sampler import sample
 from node.protocols.amqp091.wire import methods as m
-from tests.management.api.client import Asking
+from tests.management.api.client import ApiDriver
 
 START_S = 1_800_000_000
 RANGES = "lengths_age=10&lengths_incr=5&msg_rates_age=10&msg_rates_incr=5&node_stats_age=10&node_stats_incr=5"
 
 
-def _filled() -> Asking:
+def _filled() -> ApiDriver:
     """At the three samples, `jobs` has 0, 10 and 30 messages and `own` 0, 5 and 10. Then `jobs` gets one more."""
-    asking = Asking()
-    client = asking.connect()
+    api_client = ApiDriver()
+    client = api_client.connect()
     client.send(1, m.QueueDeclare(queue="jobs"), m.QueueDeclare(queue="own", exclusive=True))
     for second, jobs, own in ((0, 10, 5), (5, 20, 5), (10, 1, 0)):
-        asyncio.run(sample(asking.core, asking.here, START_S + second))
+        asyncio.run(sample(api_client.core, api_client.here, START_S + second))
         client.publish("jobs", *[b"x"] * jobs)
         client.publish("own", *[b"x"] * own)
-    return asking
+    return api_client
 
 
 @pytest.fixture(scope="module")
-def ask() -> Iterator[Asking]:
+def api() -> Iterator[ApiDriver]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(rate_details, "time", SimpleNamespace(time=lambda: START_S + 12))
         yield _filled()
@@ -54,13 +54,13 @@ def values(shown: Any, column: str) -> list[int]:
         ("overview", "queue_totals.messages", 5.0),
     ],
 )
-def test_number_of_messages_has_a_rate(ask: Asking, path: str, column: str, rate: float) -> None:
-    assert column_value(ask("GET", path).json, f"{column}_details") == {"rate": rate}
+def test_number_of_messages_has_a_rate(api: ApiDriver, path: str, column: str, rate: float) -> None:
+    assert column_value(api("GET", path).json, f"{column}_details") == {"rate": rate}
 
 
-def test_newest_length_of_a_queue_is_that_of_now(ask: Asking) -> None:
+def test_newest_length_of_a_queue_is_that_of_now(api: ApiDriver) -> None:
     """It has the time of the next increment. Counters end with the last one."""
-    queue = ask("GET", f"queues/%2F/jobs?{RANGES}").json
+    queue = api("GET", f"queues/%2F/jobs?{RANGES}").json
     assert queue["messages_details"] == {
         "rate": 4.0,
         "avg": 71 / 3,
@@ -90,32 +90,32 @@ def test_newest_length_of_a_queue_is_that_of_now(ask: Asking) -> None:
         ("nodes/n1", "queue_declared", [2, 2, 2]),
     ],
 )
-def test_range_brings_samples(ask: Asking, path: str, column: str, expected: list[int]) -> None:
-    assert values(ask("GET", f"{path}?{RANGES}").json, column) == expected
+def test_range_brings_samples(api: ApiDriver, path: str, column: str, expected: list[int]) -> None:
+    assert values(api("GET", f"{path}?{RANGES}").json, column) == expected
 
 
-def test_counters_of_all_nodes_are_added_and_replicas_count_once(ask: Asking) -> None:
+def test_counters_of_all_nodes_are_added_and_replicas_count_once(api: ApiDriver) -> None:
     """The other node has the same replica of `jobs`, and has counted as many publishes of its own."""
-    other, asking = ask, _filled()
+    other, api_client = api, _filled()
 
     async def ask_other(_node: int, question: bytes) -> list[bytes]:
         return [part async for part in answer_peer(other.here, question)]
 
-    asking.node = replace(asking.node, stats=ClusterStats(asking.here, {2: "n2"}, ask_other))
-    queue = asking("GET", f"queues/%2F/jobs?{RANGES}").json
+    api_client.node = replace(api_client.node, stats=ClusterStats(api_client.here, {2: "n2"}, ask_other))
+    queue = api_client("GET", f"queues/%2F/jobs?{RANGES}").json
     assert (values(queue, "message_stats.publish"), values(queue, "messages")) == ([60, 20, 0], [31, 30, 10])
 
 
-def test_queues_are_sorted_by_growth(ask: Asking) -> None:
-    assert [queue["name"] for queue in ask("GET", "queues?sort=messages_details.rate").json] == [
+def test_queues_are_sorted_by_growth(api: ApiDriver) -> None:
+    assert [queue["name"] for queue in api("GET", "queues?sort=messages_details.rate").json] == [
         "own",
         "jobs",
     ]
 
 
 @pytest.mark.parametrize(("age", "increment"), [(501, 1), (0, 5), (5, 0), (-5, 5)])
-def test_invalid_range_is_refused(ask: Asking, age: int, increment: int) -> None:
-    answer = ask("GET", f"queues?lengths_age={age}&lengths_incr={increment}")
+def test_invalid_range_is_refused(api: ApiDriver, age: int, increment: int) -> None:
+    answer = api("GET", f"queues?lengths_age={age}&lengths_incr={increment}")
     assert (answer.status, answer.json["reason"]) == (
         400,
         f"Invalid range parameters: age {age}, incr {increment}",
@@ -123,11 +123,13 @@ def test_invalid_range_is_refused(ask: Asking, age: int, increment: int) -> None
 
 
 @pytest.mark.parametrize("query", ["lengths_age=60", "lengths_age=x&lengths_incr=5"])
-def test_half_a_range_is_none(ask: Asking, query: str) -> None:
-    assert ask("GET", f"queues/%2F/jobs?{query}").json["messages_details"] == {"rate": 4.0}
+def test_incomplete_range_is_ignored(api: ApiDriver, query: str) -> None:
+    assert api("GET", f"queues/%2F/jobs?{query}").json["messages_details"] == {"rate": 4.0}
 
 
-def test_too_many_samples_are_refused_but_a_page_is_not(ask: Asking, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_too_many_samples_are_refused_but_a_page_is_not(
+    api: ApiDriver, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(rate_details, "SAMPLES_MAX", 5)
-    assert "ask for a page" in ask("GET", f"queues?{RANGES}").json["reason"]
-    assert ask("GET", f"queues?{RANGES}&page=1&page_size=1").status == 200
+    assert "ask for a page" in api("GET", f"queues?{RANGES}").json["reason"]
+    assert api("GET", f"queues?{RANGES}&page=1&page_size=1").status == 200

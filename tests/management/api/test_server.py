@@ -1,4 +1,4 @@
-"""Who is let in, how paths and bodies are read, and what every answer looks like."""
+"""Authentication, parsing of paths and bodies, and what all responses have in common."""
 
 import asyncio
 import gzip
@@ -9,33 +9,33 @@ import pytest
 from node.management.api import request
 from node.net.listener import Listener
 from node.protocols.amqp091.session.session import AmqpSession
-from tests.management.api.client import Asking
+from tests.management.api.client import ApiDriver
 
 
 @pytest.fixture(scope="module")
-def ask() -> Asking:
-    asking = Asking()
-    asking.add_user("nobody")
-    asking.add_user("mia", "management")
-    asking.add_vhost("pr/obe")
-    asking.alone.declare("a+b")
-    return asking
+def api() -> ApiDriver:
+    api_client = ApiDriver()
+    api_client.add_user("nobody")
+    api_client.add_user("mia", "management")
+    api_client.add_vhost("pr/obe")
+    api_client.alone.declare("a+b")
+    return api_client
 
 
-def test_caller_learns_who_he_is(ask: Asking) -> None:
-    answer = ask("GET", "whoami")
+def test_whoami_names_the_caller(api: ApiDriver) -> None:
+    answer = api("GET", "whoami")
     assert (answer.status, answer.json) == (200, {"name": "guest", "tags": ["administrator"]})
 
 
-def test_without_login_the_body_is_empty_and_the_realm_is_named(ask: Asking) -> None:
+def test_without_login_the_body_is_empty_and_the_realm_is_named(api: ApiDriver) -> None:
     """Browsers and Go's clients ask for a password then."""
-    answer = ask("GET", "whoami", user=None)
+    answer = api("GET", "whoami", user=None)
     assert (answer.status, answer.json) == (401, None)
     assert answer.headers["WWW-Authenticate"] == 'Basic realm="RabbitMQ Management"'
 
 
-def test_wrong_password_is_told_in_json(ask: Asking) -> None:
-    answer = ask("GET", "whoami", Authorization="Basic Z3Vlc3Q6d3Jvbmc=")
+def test_wrong_password_gets_a_json_error(api: ApiDriver) -> None:
+    answer = api("GET", "whoami", Authorization="Basic Z3Vlc3Q6d3Jvbmc=")
     assert (answer.status, answer.json) == (401, {"error": "not_authorized", "reason": "Login failed"})
 
 
@@ -47,21 +47,23 @@ def test_wrong_password_is_told_in_json(ask: Asking) -> None:
         ("mia", "GET", "queues/%2F", "User not authorised to access virtual host"),
     ],
 )
-def test_who_may_not_do_a_thing_gets_401(ask: Asking, user: str, method: str, path: str, reason: str) -> None:
+def test_unauthorized_user_gets_401(api: ApiDriver, user: str, method: str, path: str, reason: str) -> None:
     """Never 403: rabbitmqadmin ends with a traceback on it. And no realm: another login was not asked for."""
-    answer = ask(method, path, user=user)
+    answer = api(method, path, user=user)
     assert (answer.status, answer.json) == (401, {"error": "not_authorised", "reason": reason})
     assert "WWW-Authenticate" not in answer.headers
 
 
-def test_caller_is_told_when_no_majority_answers_a_login(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_login_without_quorum_gets_a_reason(monkeypatch: pytest.MonkeyPatch) -> None:
     """Before the node ends a connection that was not opened in time: it gives no reason."""
     monkeypatch.setattr(request, "OPEN_S_MAX", 0.01)
-    asking = Asking()
-    alone = asking.alone
-    alone.listener = Listener(asking.core.frontend, alone.turn, lambda _: None, 10, new_session=AmqpSession)
-    asking.node = replace(asking.node, accept=alone.listener.accept)
-    answer = asking("PUT", "queues/%2F/q", {})
+    api_client = ApiDriver()
+    alone = api_client.alone
+    alone.listener = Listener(
+        api_client.core.frontend, alone.turn, lambda _: None, 10, new_session=AmqpSession
+    )
+    api_client.node = replace(api_client.node, accept=alone.listener.accept)
+    answer = api_client("PUT", "queues/%2F/q", {})
     assert (answer.status, answer.json["reason"]) == (
         503,
         "no quorum responded; the change may still be applied",
@@ -69,48 +71,48 @@ def test_caller_is_told_when_no_majority_answers_a_login(monkeypatch: pytest.Mon
 
 
 @pytest.mark.parametrize("path", ["nothing", "queues/%2F/none", "queues/none", "queues/%2F/a%20b"])
-def test_absent_thing_is_404(ask: Asking, path: str) -> None:
-    answer = ask("GET", path)
+def test_missing_resource_is_404(api: ApiDriver, path: str) -> None:
+    answer = api("GET", path)
     assert (answer.status, answer.json) == (404, {"error": "Object Not Found", "reason": "Not Found"})
 
 
 @pytest.mark.parametrize("path", ["queues/%2F/a+b", "queues/%2f/a%2Bb", "queues/%2F/a+b/"])
-def test_path_is_decoded_once(ask: Asking, path: str) -> None:
+def test_path_is_decoded_once(api: ApiDriver, path: str) -> None:
     """A plus stays a plus; a slash at the end says nothing."""
-    assert ask("GET", path).json["name"] == "a+b"
+    assert api("GET", path).json["name"] == "a+b"
 
 
-def test_dots_can_be_a_name_if_the_path_is_encoded_twice(ask: Asking) -> None:
+def test_dots_can_be_a_name_if_the_path_is_encoded_twice(api: ApiDriver) -> None:
     """Browsers leave out such parts of a path, also if they are encoded once."""
     path = "queues/%252F/%252E%252E"
-    assert ask("PUT", f"{path}?encoded=twice", {"durable": True}).status == 201
-    assert ask("GET", f"{path}?encoded=twice").json["name"] == ".."
-    assert ask("GET", path).status == 404
+    assert api("PUT", f"{path}?encoded=twice", {"durable": True}).status == 201
+    assert api("GET", f"{path}?encoded=twice").json["name"] == ".."
+    assert api("GET", path).status == 404
 
 
-def test_name_may_hold_a_line_break(ask: Asking) -> None:
-    assert ask("PUT", "users/a%0Ab", {"tags": ""}).status == 201
-    assert ask("GET", "users/a%0Ab").json["name"] == "a\nb"
+def test_name_may_hold_a_line_break(api: ApiDriver) -> None:
+    assert api("PUT", "users/a%0Ab", {"tags": ""}).status == 201
+    assert api("GET", "users/a%0Ab").json["name"] == "a\nb"
 
 
-def test_condition_that_makes_no_sense_is_refused(ask: Asking) -> None:
-    """The queue would be deleted, although the caller has doubts."""
-    answer = ask("DELETE", "queues/%2F/a+b?if-empty=1")
+def test_invalid_delete_condition_is_rejected(api: ApiDriver) -> None:
+    """Ignoring it would delete the queue unconditionally."""
+    answer = api("DELETE", "queues/%2F/a+b?if-empty=1")
     assert (answer.status, answer.json["reason"]) == (400, "if-empty must be true or false, not '1'")
 
 
-def test_vhost_may_hold_a_slash(ask: Asking) -> None:
-    assert ask("GET", "queues/pr%2Fobe").json == []
+def test_vhost_may_hold_a_slash(api: ApiDriver) -> None:
+    assert api("GET", "queues/pr%2Fobe").json == []
 
 
-def test_wrong_method_names_the_right_ones(ask: Asking) -> None:
-    answer = ask("POST", "whoami")
+def test_wrong_method_names_the_right_ones(api: ApiDriver) -> None:
+    answer = api("POST", "whoami")
     assert (answer.status, answer.headers["Allow"]) == (405, "HEAD, GET, OPTIONS")
 
 
-def test_options_and_head_are_answered(ask: Asking) -> None:
-    assert ask("OPTIONS", "whoami", user=None).headers["Allow"] == "HEAD, GET, OPTIONS"
-    assert ask("HEAD", "whoami").status == 200
+def test_options_and_head_are_answered(api: ApiDriver) -> None:
+    assert api("OPTIONS", "whoami", user=None).headers["Allow"] == "HEAD, GET, OPTIONS"
+    assert api("HEAD", "whoami").status == 200
 
 
 @pytest.mark.parametrize(
@@ -131,14 +133,14 @@ def test_options_and_head_are_answered(ask: Asking) -> None:
     ],
     ids=["text", "list", "false", "too deep", "string", "empty string", "null", "empty list", "none"],
 )
-def test_wrong_body_is_told(ask: Asking, body: bytes, reason: str) -> None:
-    answer = ask("PATCH", "queues/%2F/a+b", body)
+def test_invalid_body_gets_a_reason(api: ApiDriver, body: bytes, reason: str) -> None:
+    answer = api("PATCH", "queues/%2F/a+b", body)
     assert (answer.status, answer.json) == (400, {"error": "bad_request", "reason": reason})
 
 
-def test_packed_body_is_refused(ask: Asking) -> None:
+def test_compressed_body_is_rejected(api: ApiDriver) -> None:
     """A megabyte can become a gigabyte."""
-    answer = ask("PUT", "users/zoe", gzip.compress(b"{}"), **{"Content-Encoding": "gzip"})
+    answer = api("PUT", "users/zoe", gzip.compress(b"{}"), **{"Content-Encoding": "gzip"})
     assert (answer.status, answer.json["reason"]) == (415, "the body must not be compressed")
 
 
@@ -162,12 +164,10 @@ def test_packed_body_is_refused(ask: Asking) -> None:
         ({}, 201),
     ],
 )
-def test_page_of_another_site_may_not_change_anything(
-    ask: Asking, headers: dict[str, str], status: int
-) -> None:
+def test_cross_site_change_is_rejected(api: ApiDriver, headers: dict[str, str], status: int) -> None:
     """The browser would add the password that it remembers."""
-    ask("DELETE", "users/zoe")
-    assert ask("PUT", "users/zoe", {"tags": ""}, **headers).status == status
+    api("DELETE", "users/zoe")
+    assert api("PUT", "users/zoe", {"tags": ""}, **headers).status == status
 
 
 @pytest.mark.parametrize(
@@ -183,42 +183,42 @@ def test_page_of_another_site_may_not_change_anything(
         ("my-machine:15672", 200),
     ],
 )
-def test_site_that_leads_its_name_here_cannot_be_guest(host: str, status: int) -> None:
+def test_dns_rebinding_cannot_log_in_as_guest(host: str, status: int) -> None:
     """Everybody knows the password of guest. Only the machine of the node is let in with it, and no site."""
-    asking = Asking()
-    asking.tell_the_truth()
-    asking.add_user("mia", "management")
-    assert asking("GET", "whoami", Host=host).status == status
-    assert asking("GET", "whoami", user="mia", Host=host).status == 200
+    api_client = ApiDriver()
+    api_client.use_real_status()
+    api_client.add_user("mia", "management")
+    assert api_client("GET", "whoami", Host=host).status == status
+    assert api_client("GET", "whoami", user="mia", Host=host).status == 200
 
 
-def test_no_browser_takes_an_answer_for_a_page(ask: Asking) -> None:
+def test_responses_forbid_content_sniffing(api: ApiDriver) -> None:
     """Names may hold scripts."""
-    ask("PUT", "users/%3Cscript%3E", {"tags": ""})
+    api("PUT", "users/%3Cscript%3E", {"tags": ""})
     for path in ("users/%3Cscript%3E", "users/%3Cscript%3Enone", "%3Cscript%3E"):
-        headers = ask("GET", path).headers
+        headers = api("GET", path).headers
         assert headers["Content-Type"].startswith("application/json")
         assert headers["X-Content-Type-Options"] == "nosniff"
 
 
-def test_infinite_number_is_a_text(ask: Asking) -> None:
+def test_infinite_number_becomes_a_string(api: ApiDriver) -> None:
     """Clients of AMQP can send it. It is no JSON, so nobody's tool could read the list of queues any more."""
-    assert ask("PUT", "queues/%2F/endless", b'{"arguments": {"x-much": 1e400}}').status == 201
-    assert ask("GET", "queues/%2F/endless").json["arguments"]["x-much"] == "inf"
-    assert "Infinity" not in str(ask("GET", "queues").json)
+    assert api("PUT", "queues/%2F/endless", b'{"arguments": {"x-much": 1e400}}').status == 201
+    assert api("GET", "queues/%2F/endless").json["arguments"]["x-much"] == "inf"
+    assert "Infinity" not in str(api("GET", "queues").json)
 
 
 def test_request_is_unanswered_if_the_node_closes_its_clients_meanwhile() -> None:
     """As when it is cut off. 400 would tell the caller that another node cannot help."""
-    asking = Asking()
+    api_client = ApiDriver()
 
     def force(_request: object) -> None:
-        asking.core.frontend.close_all("this node is cut off")
-        asyncio.get_running_loop().call_soon(asking.alone.turn)
+        api_client.core.frontend.close_all("this node is cut off")
+        asyncio.get_running_loop().call_soon(api_client.alone.turn)
 
-    listener = asking.alone.listener = Listener(
-        asking.core.frontend, asking.alone.turn, force, 10, new_session=AmqpSession
+    listener = api_client.alone.listener = Listener(
+        api_client.core.frontend, api_client.alone.turn, force, 10, new_session=AmqpSession
     )
-    asking.node = replace(asking.node, accept=listener.accept)
-    answer = asking("GET", "aliveness-test/%2F")
+    api_client.node = replace(api_client.node, accept=listener.accept)
+    answer = api_client("GET", "aliveness-test/%2F")
     assert (answer.status, answer.json["error"]) == (503, "unanswered")

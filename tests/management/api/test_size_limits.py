@@ -9,8 +9,8 @@ import pytest
 from node import limits
 from node.cli.arguments import pair
 from node.message.field_types import TABLE_DEPTH_MAX
-from tests.management.api.client import Asking
-from tests.management.api.odd_values import nested
+from tests.management.api.client import ApiDriver
+from tests.management.api.stored_state import nested
 
 
 def policy(value: Any) -> dict[str, Any]:
@@ -65,22 +65,22 @@ CASES: list[tuple[str, int, Callable[[int], Any]]] = [
 
 @pytest.mark.parametrize(("request_line", "limit", "body"), CASES)
 def test_limit_is_exact_and_named(request_line: str, limit: int, body: Callable[[int], Any]) -> None:
-    ask = Asking()
+    api = ApiDriver()
     method, path = request_line.split()
-    refused = ask(method, path, body(limit + 1))
+    refused = api(method, path, body(limit + 1))
     assert refused.status == 400
     assert str(limit) in refused.json["reason"]
-    assert ask(method, path, body(limit)).status in (200, 201)
+    assert api(method, path, body(limit)).status in (200, 201)
 
 
 @pytest.mark.parametrize("name", ["", "x" * 256])
 def test_import_leaves_out_a_queue_that_no_client_could_name(name: str) -> None:
-    plan = Asking()("POST", "definitions?dry_run=true", {"queues": [{"vhost": "/", "name": name}]}).json
+    plan = ApiDriver()("POST", "definitions?dry_run=true", {"queues": [{"vhost": "/", "name": name}]}).json
     assert (len(plan["changes"]), len(plan["left_out"])) == (0, 1)
 
 
 def test_reason_does_not_repeat_a_long_value() -> None:
-    answer = Asking()("PUT", "queues/%2F/q", {"durable": "x" * 1_000_000})
+    answer = ApiDriver()("PUT", "queues/%2F/q", {"durable": "x" * 1_000_000})
     assert (answer.status, len(answer.body) < 3000) == (400, True)
 
 

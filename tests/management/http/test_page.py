@@ -12,12 +12,12 @@ from aiohttp.test_utils import TestServer
 from node.management.http import access
 from node.management.http import server as http
 from node.management.http.page import Page
-from tests.management.api.client import Asking
-from tests.management.status_source import MadeUp
+from tests.management.api.client import ApiDriver
+from tests.management.status_source import FakeStatusSource
 
 
 def get(folder: Path, path: str, **headers: str) -> tuple[int, Mapping[str, str], bytes]:
-    async def ask() -> tuple[int, Mapping[str, str], bytes]:
+    async def api() -> tuple[int, Mapping[str, str], bytes]:
         app = web.Application()
         Page(folder).add_to(app)
         async with (
@@ -27,7 +27,7 @@ def get(folder: Path, path: str, **headers: str) -> tuple[int, Mapping[str, str]
         ):
             return answer.status, answer.headers, await answer.read()
 
-    return asyncio.run(ask())
+    return asyncio.run(api())
 
 
 @pytest.fixture
@@ -50,12 +50,12 @@ def test_scripts_and_frames_of_others_are_forbidden(folder: Path) -> None:
     assert "unsafe" not in policy
 
 
-def test_file_is_packed_for_those_who_can_read_it(folder: Path) -> None:
+def test_file_is_gzipped_if_accepted(folder: Path) -> None:
     _, headers, body = get(folder, "/main.js", **{"Accept-Encoding": "br, gzip"})
     assert (headers["Content-Encoding"], gzip.decompress(body)) == ("gzip", b"let a;")
 
 
-def test_known_file_is_not_sent_again(folder: Path) -> None:
+def test_matching_etag_gets_304(folder: Path) -> None:
     etag = get(folder, "/main.js")[1]["ETag"]
     status, _, body = get(folder, "/main.js", **{"If-None-Match": etag})
     assert (status, body) == (304, b"")
@@ -71,19 +71,19 @@ def test_node_without_the_page_says_how_to_get_it(tmp_path: Path) -> None:
     assert b"make page" in body
 
 
-def test_page_needs_no_login_from_afar(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_page_needs_no_login_from_a_remote_host(monkeypatch: pytest.MonkeyPatch) -> None:
     """The browser asks for it before anybody could log in."""
     monkeypatch.setattr(access, "is_loopback", lambda _remote: False)
 
-    async def ask() -> list[int]:
-        async with TestServer(http.build(MadeUp())) as server, ClientSession() as session:
+    async def api() -> list[int]:
+        async with TestServer(http.build(FakeStatusSource())) as server, ClientSession() as session:
             return [(await session.get(server.make_url(path))).status for path in ("/", "/status")]
 
-    page, status = asyncio.run(ask())
+    page, status = asyncio.run(api())
     assert page != 401 and status == 401
 
 
 def test_status_has_shards_and_alarms() -> None:
-    answer = Asking()("GET", "status")
+    answer = ApiDriver()("GET", "status")
     assert answer.status == 200
     assert {"shards", "alarms", "members"} <= set(answer.json)

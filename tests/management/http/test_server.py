@@ -1,4 +1,4 @@
-"""The HTTP of a node, over a real socket: who may see what, and in which shape."""
+"""A node's HTTP server, over a real socket: access control, probes and connection limits."""
 
 import asyncio
 import contextlib
@@ -24,11 +24,13 @@ from node.management.http.server import AdminServer, build, build_metrics
 from node.net.sockets import listen
 from node.system import file_descriptors
 from tests.leftovers import nothing_left_of
-from tests.management.status_source import MadeUp
+from tests.management.status_source import FakeStatusSource
 
 
 async def serve(
-    source: MadeUp, use: Callable[[str], Awaitable[None]], make: Callable[[MadeUp], Application] = build
+    source: FakeStatusSource,
+    use: Callable[[str], Awaitable[None]],
+    make: Callable[[FakeStatusSource], Application] = build,
 ) -> None:
     with socket.create_server(("127.0.0.1", 0)) as probe:
         port = probe.getsockname()[1]
@@ -41,11 +43,11 @@ async def serve(
 
 
 def get(
-    source: MadeUp,
+    source: FakeStatusSource,
     path: str,
     login: tuple[str, str] | None = None,
     host: str = "",
-    make: Callable[[MadeUp], Application] = build,
+    make: Callable[[FakeStatusSource], Application] = build,
 ) -> tuple[int, str]:
     answers: list[tuple[int, str]] = []
 
@@ -61,34 +63,34 @@ def get(
 
 
 @pytest.fixture
-def from_afar(monkeypatch: pytest.MonkeyPatch) -> None:
+def remote_caller(monkeypatch: pytest.MonkeyPatch) -> None:
     """All requests count as coming from another machine."""
     monkeypatch.setattr(access, "is_loopback", lambda _remote: False)
 
 
-def test_live_is_always_so() -> None:
-    assert get(MadeUp(reason="store is slow"), "/health/live") == (200, "live\n")
+def test_liveness_probe_always_passes() -> None:
+    assert get(FakeStatusSource(reason="store is slow"), "/health/live") == (200, "live\n")
 
 
-def test_change_is_refused_for_now_while_the_node_waits_for_its_place() -> None:
+def test_api_returns_503_during_bootstrap() -> None:
     """503, not 404: the queue may well be there."""
-    status, text = get(MadeUp(reason="waits for n2"), "/api/queues/%2F/jobs")
+    status, text = get(FakeStatusSource(reason="waits for n2"), "/api/queues/%2F/jobs")
     assert (status, json.loads(text)["reason"]) == (503, "this node waits for n2")
 
 
 def test_ready_says_why_not() -> None:
-    assert get(MadeUp(), "/health/ready") == (200, "ready\n")
-    assert get(MadeUp(reason="store is opening"), "/health/ready") == (503, "store is opening\n")
+    assert get(FakeStatusSource(), "/health/ready") == (200, "ready\n")
+    assert get(FakeStatusSource(reason="store is opening"), "/health/ready") == (503, "store is opening\n")
 
 
-@pytest.mark.usefixtures("from_afar")
+@pytest.mark.usefixtures("remote_caller")
 def test_stoppable_says_why_not_without_a_login() -> None:
-    assert get(MadeUp(), "/health/stoppable") == (200, "stoppable\n")
-    assert get(MadeUp(unstoppable="n2 is down"), "/health/stoppable") == (503, "n2 is down\n")
+    assert get(FakeStatusSource(), "/health/stoppable") == (200, "stoppable\n")
+    assert get(FakeStatusSource(unstoppable="n2 is down"), "/health/stoppable") == (503, "n2 is down\n")
 
 
-def test_wrong_request_leaves_nothing_when_it_is_answered() -> None:
-    """Whoever asks for what is not there, again and again, must not fill the memory."""
+def test_unroutable_request_leaves_no_reference_cycle() -> None:
+    """Repeated 404s must not fill the memory."""
 
     async def ask(url: str) -> None:
         port = int(url.rpartition(":")[2])
@@ -105,42 +107,42 @@ def test_wrong_request_leaves_nothing_when_it_is_answered() -> None:
         with nothing_left_of("aiohttp.web_request", "aiohttp.web_protocol"):
             await ask(url)
 
-    asyncio.run(serve(MadeUp(), measure))
+    asyncio.run(serve(FakeStatusSource(), measure))
 
 
-@pytest.mark.usefixtures("from_afar")
-def test_status_asks_for_a_password_from_afar() -> None:
-    source = MadeUp()
+@pytest.mark.usefixtures("remote_caller")
+def test_status_needs_a_login_from_a_remote_host() -> None:
+    source = FakeStatusSource()
     assert get(source, "/status")[0] == 401
     assert get(source, "/status", ("ann", "wrong"))[0] == 401
     assert get(source, "/status", ("ann", "right"))[0] == 200
     assert source.asked == ["ann", "ann"]
 
 
-@pytest.mark.usefixtures("from_afar")
+@pytest.mark.usefixtures("remote_caller")
 @pytest.mark.parametrize("path", ["/health/live", "/health/ready", "/metrics", "/metrics/queues"])
-def test_health_and_metrics_ask_for_nothing(path: str) -> None:
-    assert get(MadeUp(), path)[0] == 200
+def test_health_and_metrics_need_no_login(path: str) -> None:
+    assert get(FakeStatusSource(), path)[0] == 200
 
 
 @pytest.mark.parametrize("path", ["/status", "/metrics", "/metrics/queues", "/other"])
-def test_site_that_leads_its_name_here_reads_nothing(path: str) -> None:
+def test_dns_rebinding_reads_nothing(path: str) -> None:
     """A browser on this machine takes the node for a part of that site. Users may still ask by such a name."""
-    assert get(MadeUp(), path, host="evil.example:15672")[0] == 401
-    assert get(MadeUp(), path, ("ann", "right"), "evil.example:15672")[0] != 401
-    assert get(MadeUp(), path, host="localhost:15672")[0] != 401
+    assert get(FakeStatusSource(), path, host="evil.example:15672")[0] == 401
+    assert get(FakeStatusSource(), path, ("ann", "right"), "evil.example:15672")[0] != 401
+    assert get(FakeStatusSource(), path, host="localhost:15672")[0] != 401
 
 
-def test_port_for_metrics_tells_a_site_nothing() -> None:
-    assert get(MadeUp(), "/metrics", host="evil.example", make=build_metrics)[0] == 403
-    assert get(MadeUp(), "/metrics", make=build_metrics)[0] == 200
+def test_metrics_port_rejects_dns_rebinding() -> None:
+    assert get(FakeStatusSource(), "/metrics", host="evil.example", make=build_metrics)[0] == 403
+    assert get(FakeStatusSource(), "/metrics", make=build_metrics)[0] == 200
 
 
 @pytest.mark.parametrize(
     ("name", "status"),
     [("box.example.org", 200), ("BOX.example.org.", 200), ("seen.example", 403), ("old.example.org", 403)],
 )
-def test_prometheus_may_ask_by_the_name_of_the_machine(
+def test_prometheus_may_scrape_by_hostname(
     name: str, status: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Debian leads it to 127.0.1.1. Other names in that file may be those of sites that somebody keeps out."""
@@ -149,28 +151,28 @@ def test_prometheus_may_ask_by_the_name_of_the_machine(
         f"127.0.0.1 seen.example\n127.0.1.1\tbox.example.org {socket.gethostname()} # old.example.org\n"
     )
     monkeypatch.setattr(login, "HOSTS", hosts)
-    assert get(MadeUp(), "/metrics", host=f"{name}:15692", make=build_metrics)[0] == status
-    assert get(MadeUp(), "/metrics", host=f"{name}:15672")[0] == (200 if status == 200 else 401)
+    assert get(FakeStatusSource(), "/metrics", host=f"{name}:15692", make=build_metrics)[0] == status
+    assert get(FakeStatusSource(), "/metrics", host=f"{name}:15672")[0] == (200 if status == 200 else 401)
     # A proxy on the machine of the node may have passed it on.
-    assert get(MadeUp(), "/status", host=f"{name}:15672")[0] == 401
+    assert get(FakeStatusSource(), "/status", host=f"{name}:15672")[0] == 401
 
 
-def test_probe_may_ask_by_any_name() -> None:
-    assert get(MadeUp(), "/health/live", host="n1.example")[0] == 200
+def test_probe_may_use_any_host_header() -> None:
+    assert get(FakeStatusSource(), "/health/live", host="n1.example")[0] == 200
 
 
-@pytest.mark.usefixtures("from_afar")
-def test_unknown_path_tells_a_stranger_nothing() -> None:
-    assert get(MadeUp(), "/other")[0] == 401
+@pytest.mark.usefixtures("remote_caller")
+def test_unknown_path_reveals_nothing_without_a_login() -> None:
+    assert get(FakeStatusSource(), "/other")[0] == 401
 
 
 @pytest.mark.parametrize("query", ["queues=x", "start=-1", "queues=10001"])
 def test_status_refuses_bad_numbers(query: str) -> None:
-    assert get(MadeUp(), f"/status?{query}")[0] == 400
+    assert get(FakeStatusSource(), f"/status?{query}")[0] == 400
 
 
 def test_metrics_name_totals_and_not_queues() -> None:
-    text = get(MadeUp(), "/metrics")[1]
+    text = get(FakeStatusSource(), "/metrics")[1]
     assert 'warren_messages_published_total{vhost="/"} 12.0' in text
     assert 'warren_replica_lag_entries{member="n2",shard="0"} 4.0' in text
     assert 'warren_shard_has_leader{shard="1"} 0.0' in text
@@ -188,7 +190,7 @@ def test_status_is_shown_as_tables() -> None:
         assert "... and 1 more queues (--json shows the first 1)" in lines
         assert lines[-1] == "  disk: little space left"
 
-    asyncio.run(serve(MadeUp(), ask))
+    asyncio.run(serve(FakeStatusSource(), ask))
 
 
 def test_fetch_names_what_went_wrong() -> None:
@@ -198,7 +200,7 @@ def test_fetch_names_what_went_wrong() -> None:
         with pytest.raises(RequestError, match="no node answers"):
             await asyncio.to_thread(fetch, url, "/health/live", timeout_s=5.0)
 
-    asyncio.run(serve(MadeUp(), ask))
+    asyncio.run(serve(FakeStatusSource(), ask))
 
 
 @pytest.mark.parametrize(
@@ -222,8 +224,8 @@ def test_login_in_a_header_is_read(header: str, login: tuple[str, str] | None) -
 HALF = b"GET /health/live HTTP/1.1\r\nHost: n1\r\n"
 
 
-def test_half_a_request_is_cut_off_in_time(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Whoever sends no more holds a connection for a bounded time, with half a head or half a body."""
+def test_incomplete_request_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A stalled client holds its connection for a bounded time, in the headers or in the body."""
     monkeypatch.setattr(http, "CONNECTION_S_MAX", 0.05)
     monkeypatch.setattr(http, "SWEEP_S", 0.01)
 
@@ -237,10 +239,10 @@ def test_half_a_request_is_cut_off_in_time(monkeypatch: pytest.MonkeyPatch) -> N
                     await reader.read()
             writer.close()
 
-    asyncio.run(serve(MadeUp(), ask))
+    asyncio.run(serve(FakeStatusSource(), ask))
 
 
-def test_half_requests_do_not_keep_out_a_probe(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_incomplete_requests_do_not_lock_out_a_probe(monkeypatch: pytest.MonkeyPatch) -> None:
     """There is a bound, and beyond it the oldest connection goes."""
     monkeypatch.setattr(file_descriptors, "HTTP_CONNECTIONS_MAX", 3)
 
@@ -258,7 +260,7 @@ def test_half_requests_do_not_keep_out_a_probe(monkeypatch: pytest.MonkeyPatch) 
         for _, writer in opened:
             writer.close()
 
-    asyncio.run(serve(MadeUp(), ask))
+    asyncio.run(serve(FakeStatusSource(), ask))
 
 
 def fetch_text(url: str) -> str:

@@ -7,7 +7,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from node.management.metrics.queues import BATCH_LINES, CONSUMERS, READY, lines
 from node.protocols.amqp091.wire import methods as m
-from tests.management.api.client import Asking
+from tests.management.api.client import ApiDriver
 
 Series = dict[tuple[str, frozenset[tuple[str, str]]], float]
 
@@ -44,8 +44,8 @@ def _series(text: str) -> Series:
     return found
 
 
-def _scrape(asking: Asking, path: str = "/metrics") -> Series:
-    return _series(asyncio.run(asking.read(path)))
+def _scrape(api: ApiDriver, path: str = "/metrics") -> Series:
+    return _series(asyncio.run(api.read(path)))
 
 
 def _value(series: Series, name: str, **labels: str) -> float:
@@ -54,34 +54,34 @@ def _value(series: Series, name: str, **labels: str) -> float:
 
 
 @pytest.fixture
-def asking() -> Asking:
+def api() -> ApiDriver:
     """A node whose client has published three messages, and has taken and acked one of two that it was sent."""
-    asking = Asking()
-    asking.tell_the_truth()
-    client = asking.connect()
+    api = ApiDriver()
+    api.use_real_status()
+    client = api.connect()
     client.send(1, m.ConfirmSelect())
     client.send(1, m.QueueDeclare(queue="q", durable=True))
     client.publish("q", b"a", b"b", b"c" * 2000)
     client.send(1, m.BasicQos(prefetch_count=2))
     client.send(1, m.BasicConsume(queue="q", consumer_tag="t"))
     client.send(1, m.BasicAck(delivery_tag=1))
-    return asking
+    return api
 
 
-def test_official_dashboards_and_alert_rules_find_their_metrics(asking: Asking) -> None:
-    names = {name for name, _ in _scrape(asking)}
+def test_official_dashboards_and_alert_rules_find_their_metrics(api: ApiDriver) -> None:
+    names = {name for name, _ in _scrape(api)}
     wanted = [*OVERVIEW, *RAFT, *ALERTS, *[f"global_messages_{name}_total" for name in MESSAGES]]
     assert [name for name in wanted if f"rabbitmq_{name}" not in names] == []
 
 
-def test_identity_says_whose_metrics_these_are(asking: Asking) -> None:
+def test_identity_says_whose_metrics_these_are(api: ApiDriver) -> None:
     """Dashboards join everything with this one metric, and choose by the endpoint."""
     for path, endpoint in (
         ("/metrics", "aggregated"),
         ("/metrics/per-object", "per-object"),
         ("/metrics/detailed?family=queue_metrics", "detailed"),
     ):
-        found = [dict(labels) for name, labels in _scrape(asking, path) if name == "rabbitmq_identity_info"]
+        found = [dict(labels) for name, labels in _scrape(api, path) if name == "rabbitmq_identity_info"]
         assert found == [
             {
                 "rabbitmq_node": "n1",
@@ -92,13 +92,13 @@ def test_identity_says_whose_metrics_these_are(asking: Asking) -> None:
         ]
 
 
-def test_messages_are_counted_where_they_go(asking: Asking) -> None:
-    series = _scrape(asking)
-    told = {
+def test_messages_are_counted_where_they_go(api: ApiDriver) -> None:
+    series = _scrape(api)
+    exported = {
         name: _value(series, f"rabbitmq_global_messages_{name}_total")
         for name in ("received", "received_confirm", "confirmed", "routed", "delivered", "acknowledged")
     }
-    assert told == {
+    assert exported == {
         "received": 3, "received_confirm": 3, "confirmed": 3, "routed": 3, "delivered": 3, "acknowledged": 1,
     }  # fmt: skip
     assert _value(series, "rabbitmq_queue_messages_unacked") == 2
@@ -108,51 +108,51 @@ def test_messages_are_counted_where_they_go(asking: Asking) -> None:
 
 
 def test_publisher_counts_until_its_channel_ends() -> None:
-    asking = Asking()
-    client = asking.connect()
-    assert _value(_scrape(asking), "rabbitmq_global_publishers") == 0
+    api = ApiDriver()
+    client = api.connect()
+    assert _value(_scrape(api), "rabbitmq_global_publishers") == 0
     client.publish("nowhere", b"a")
     client.publish("nowhere", b"b")
-    assert _value(_scrape(asking), "rabbitmq_global_publishers") == 1
+    assert _value(_scrape(api), "rabbitmq_global_publishers") == 1
     client.send(1, m.ChannelClose(reply_code=200))
-    assert _value(_scrape(asking), "rabbitmq_global_publishers") == 0
+    assert _value(_scrape(api), "rabbitmq_global_publishers") == 0
 
 
-def test_queues_have_lines_of_their_own_where_they_are_asked_for(asking: Asking) -> None:
-    asking.add_vhost('a "b"')
-    asking.add_user("eve", vhost='a "b"')
-    asking.connect("eve", 'a "b"').send(1, m.QueueDeclare(queue="x\\y", durable=True))
+def test_per_queue_series_are_on_their_endpoints(api: ApiDriver) -> None:
+    api.add_vhost('a "b"')
+    api.add_user("eve", vhost='a "b"')
+    api.connect("eve", 'a "b"').send(1, m.QueueDeclare(queue="x\\y", durable=True))
     strange = {"vhost": 'a "b"', "queue": "x\\y"}
     for path, prefix in (
         ("/metrics/per-object", "rabbitmq_"),
         ("/metrics/detailed?family=queue_coarse_metrics&family=queue_metrics", "rabbitmq_detailed_"),
         ("/metrics/queues", "warren_"),
     ):
-        series = _scrape(asking, path)
+        series = _scrape(api, path)
         assert _value(series, f"{prefix}queue_messages_unacked", vhost="/", queue="q") == 2
         assert series[f"{prefix}queue_consumers", frozenset(strange.items())] == 0
-    only = _scrape(asking, "/metrics/detailed?family=queue_coarse_metrics&vhost=%2F")
+    only = _scrape(api, "/metrics/detailed?family=queue_coarse_metrics&vhost=%2F")
     assert {dict(labels).get("vhost", "/") for _, labels in only} == {"/"}
 
 
-def test_latencies_are_histograms_in_seconds(asking: Asking) -> None:
-    series = _scrape(asking)
+def test_latencies_are_histograms_in_seconds(api: ApiDriver) -> None:
+    series = _scrape(api)
     for name in ("confirm", "commit"):
         assert _value(series, f"warren_{name}_seconds_count") > 0
         assert _value(series, f"warren_{name}_seconds_bucket", le="10.0") > 0
     assert _value(series, "warren_flush_seconds_count") == 0
 
 
-def test_event_loop_goes_on_between_a_few_queues() -> None:
-    asking = Asking()
-    client = asking.connect()
+def test_per_queue_metrics_yield_to_the_event_loop() -> None:
+    api = ApiDriver()
+    client = api.connect()
     for number in range(2 * BATCH_LINES):
         client.send(1, m.QueueDeclare(queue=f"q{number}", durable=True))
     turns = 0
 
     async def count_turns() -> None:
         nonlocal turns
-        async for _ in lines(asking.core, "x_", (READY, CONSUMERS)):
+        async for _ in lines(api.core, "x_", (READY, CONSUMERS)):
             turns += 1
 
     asyncio.run(count_turns())

@@ -1,4 +1,4 @@
-"""docs/operations/monitoring.md, the dashboard and the alert rules name what a node really tells."""
+"""docs/operations/monitoring.md, the dashboard and the alert rules name only what a node exports."""
 
 import asyncio
 import re
@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from node.management.ports import MemberStatus
-from tests.management.api.client import Asking
+from tests.management.api.client import ApiDriver
 
 ROOT = Path(__file__).parents[3]
 PAGE = ROOT / "docs/operations/monitoring.md"
@@ -22,8 +22,8 @@ def _rows(page: Path, heading: str) -> list[str]:
 
 
 def test_page_says_what_each_alarm_asks_for() -> None:
-    told = {name for file in (ROOT / "node").rglob("*.py") for name in _alarms(file)}
-    assert sorted(_rows(ALARMS_PAGE, "Alarms")) == sorted(told)
+    exported = {name for file in (ROOT / "node").rglob("*.py") for name in _alarms(file)}
+    assert sorted(_rows(ALARMS_PAGE, "Alarms")) == sorted(exported)
 
 
 def _alarms(file: Path) -> list[str]:
@@ -38,10 +38,10 @@ def test_page_names_a_few_metrics_to_watch() -> None:
     "file", [PAGE, ALARMS_PAGE, *sorted((ROOT / "deploy/grafana").iterdir())], ids=lambda file: file.name
 )
 def test_metrics_exist(file: Path) -> None:
-    asking = Asking()
-    asking.tell_the_truth()
-    told = asyncio.run(asking.read("/metrics")) + asyncio.run(asking.read("/metrics/queues"))
-    known = set(re.findall(r"^# TYPE (\w+)", told, re.MULTILINE))
+    api = ApiDriver()
+    api.use_real_status()
+    exported = asyncio.run(api.read("/metrics")) + asyncio.run(api.read("/metrics/queues"))
+    known = set(re.findall(r"^# TYPE (\w+)", exported, re.MULTILINE))
     named = set(re.findall(r"\b(?:warren|rabbitmq)_\w+", file.read_text()))
     assert named
     assert {name for name in named if name.removesuffix("_bucket") not in known} == set()
@@ -49,15 +49,15 @@ def test_metrics_exist(file: Path) -> None:
 
 def test_lost_peer_shows_in_the_metrics_that_rabbitmqs_rules_read(monkeypatch: pytest.MonkeyPatch) -> None:
     """The nodes that still run report it: a node that is gone has no metrics."""
-    asking = Asking()
-    own = asking.node.status.status()
+    api = ApiDriver()
+    own = api.node.status.status()
     members = [
         MemberStatus(1, own.node, "", is_up=True),
         MemberStatus(2, "b", "", is_up=True),
         MemberStatus(3, "c", "", is_up=False),
     ]
-    monkeypatch.setattr(asking.node.status, "status", lambda: replace(own, members=tuple(members)))
-    lines = asyncio.run(asking.read("/metrics")).splitlines()
+    monkeypatch.setattr(api.node.status, "status", lambda: replace(own, members=tuple(members)))
+    lines = asyncio.run(api.read("/metrics")).splitlines()
     assert [line for line in lines if line.startswith(("erlang_vm", "rabbitmq_unreachable"))] == [
         "rabbitmq_unreachable_cluster_peers_count 1.0",
         'erlang_vm_dist_node_state{peer="b"} 3.0',

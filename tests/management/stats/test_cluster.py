@@ -1,4 +1,4 @@
-"""What one node finds out by asking the others."""
+"""Scatter-gather of statistics over the nodes."""
 
 import asyncio
 from collections.abc import Callable
@@ -7,7 +7,7 @@ import pytest
 
 from node.management.stats import cluster as cluster_stats
 from node.management.stats.cluster import ClusterStats
-from tests.management.api.client import Asking
+from tests.management.api.client import ApiDriver
 
 
 class Peer:
@@ -17,23 +17,23 @@ class Peer:
         self.thaw = asyncio.Event()
         self.asked = 0
 
-    async def query(self, _node: int, question: bytes) -> list[bytes] | None:
+    async def query(self, _node: int, query: bytes) -> list[bytes] | None:
         self.asked += 1
         await self.thaw.wait()
-        return [b'[["open", "channels", 1]]' if b"traffic" in question else b'[{"name": "n2"}]']
+        return [b'[["open", "channels", 1]]' if b"traffic" in query else b'[{"name": "n2"}]']
 
 
 def _with_peer(use: Callable[[ClusterStats, Peer], object]) -> None:
     async def run() -> None:
         peer = Peer()
-        asking = Asking()
-        await use(ClusterStats(asking.here, {2: "n2"}, peer.query), peer)  # type: ignore[misc]
+        api_client = ApiDriver()
+        await use(ClusterStats(api_client.here, {2: "n2"}, peer.query), peer)  # type: ignore[misc]
 
     asyncio.run(run())
 
 
 def test_frozen_node_is_waited_for_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The first question waits for it, the next ones hardly do, and once it answers it counts again."""
+    """The first query waits for it, later ones hardly do, until it responds again."""
     monkeypatch.setattr(cluster_stats, "TIMEOUT_S", 0.05)
     monkeypatch.setattr(cluster_stats, "RETRY_TIMEOUT_S", 0)
 
@@ -50,7 +50,7 @@ def test_frozen_node_is_waited_for_once(monkeypatch: pytest.MonkeyPatch) -> None
     _with_peer(use)
 
 
-def test_counters_are_asked_for_once_by_all_who_want_them_at_the_same_time() -> None:
+def test_concurrent_traffic_queries_are_coalesced() -> None:
     async def use(cluster: ClusterStats, peer: Peer) -> None:
         peer.thaw.set()
         first, second = await asyncio.gather(cluster.traffic(), cluster.traffic())
@@ -59,14 +59,14 @@ def test_counters_are_asked_for_once_by_all_who_want_them_at_the_same_time() -> 
     _with_peer(use)
 
 
-def test_a_question_about_one_connection_is_not_answered_with_all() -> None:
+def test_query_for_one_connection_returns_only_it() -> None:
     """A page that shows one of 5,000 connections asks every few seconds."""
 
-    async def ask() -> list[str]:
-        asking = Asking()
-        asking.connect()
-        asking.connect()
-        reported = await asking.node.stats.clients("channels", "client 1")
+    async def api() -> list[str]:
+        api_client = ApiDriver()
+        api_client.connect()
+        api_client.connect()
+        reported = await api_client.node.stats.clients("channels", "client 1")
         return [row["name"] for row in reported.rows]
 
-    assert asyncio.run(ask()) == ["client 1 (1)"]
+    assert asyncio.run(api()) == ["client 1 (1)"]

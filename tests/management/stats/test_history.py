@@ -1,4 +1,4 @@
-"""The nodes remember what went on in the cluster, and outlive each other's memory."""
+"""The cluster's history is downsampled with age, and survives the restart of a node."""
 
 import asyncio
 import json
@@ -10,13 +10,13 @@ import pytest
 from node.management.stats import recorder
 from node.management.stats.cluster import ClusterStats
 from node.management.stats.history import STEP_S, History, Row
-from tests.management.api.client import Asking
+from tests.management.api.client import ApiDriver
 
 DAY_S = 24 * 3600
 
 
-def test_older_rows_stand_for_a_longer_time() -> None:
-    """A week takes no more memory than that of some hours with all rows. What is older is forgotten."""
+def test_older_rows_are_downsampled() -> None:
+    """A week takes no more memory than a few hours at full resolution. Older rows are dropped."""
     history = History()
     for number in range(9 * DAY_S // STEP_S):
         history.add(Row(number * STEP_S, (float(number % 60), 1.0)))
@@ -28,7 +28,7 @@ def test_older_rows_stand_for_a_longer_time() -> None:
     assert rows[0].values == (29.5, 1.0)
 
 
-def test_memory_of_another_node_stands_before_the_own_one() -> None:
+def test_peer_history_precedes_local_history() -> None:
     history = History()
     history.take_over([Row(5.0, (1.0,)), Row(15.0, (2.0,)), Row(25.0, (3.0,))])
     assert [row.at_s for row in history.rows()] == [5, 15, 25]
@@ -36,7 +36,7 @@ def test_memory_of_another_node_stands_before_the_own_one() -> None:
     assert [row.values for row in history.rows()] == [(1,), (2,), (7,)]
 
 
-def test_node_that_starts_learns_from_the_longest_memory(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_starting_node_adopts_the_longest_history(monkeypatch: pytest.MonkeyPatch) -> None:
     """One of the others does not answer yet, and is asked again."""
     asked: list[int] = []
     now_s = time.time()
@@ -50,19 +50,19 @@ def test_node_that_starts_learns_from_the_longest_memory(monkeypatch: pytest.Mon
             rows = [["n3", now_s - DAY_S, [9, 0, 0, 0, 0]]]
         return None if node == 3 and asked.count(3) == 1 else [json.dumps(rows).encode()]
 
-    async def run() -> Asking:
-        asking = Asking()
-        asking.alone.declare("jobs")
-        facts = ClusterStats(asking.here, {2: "n2", 3: "n3"}, answer)
-        task = asyncio.create_task(recorder.record(asking.core, facts))
-        while [row.at_s for row in asking.here.history.rows()][:1] != [now_s - DAY_S]:
+    async def run() -> ApiDriver:
+        api = ApiDriver()
+        api.alone.declare("jobs")
+        stats = ClusterStats(api.here, {2: "n2", 3: "n3"}, answer)
+        task = asyncio.create_task(recorder.record(api.core, stats))
+        while [row.at_s for row in api.here.history.rows()][:1] != [now_s - DAY_S]:
             await asyncio.sleep(0)
         task.cancel()
-        return asking
+        return api
 
     monkeypatch.setattr(recorder, "STEP_S", 0)
-    asking = asyncio.run(run())
-    first, *_, last = asking("GET", "history").json["rows"]
+    api = asyncio.run(run())
+    first, *_, last = api("GET", "history").json["rows"]
     assert first == [now_s - DAY_S, 9, 0, 0, 0, 0]
     assert last[1:] == [1.5, 2, 3, 4, 5]
     assert set(asked) == {2, 3}

@@ -53,7 +53,7 @@ def test_backlog_at_the_start_of_a_node_has_not_grown_but_a_later_one_has() -> N
     assert (samples.rates(KEY), samples.rates(later)) == ({}, {"messages_ready": 2.0})
 
 
-def test_samples_begin_anew_when_the_clock_is_set_back() -> None:
+def test_samples_restart_when_the_clock_is_set_back() -> None:
     samples = Samples()
     run(samples, START_S, {KEY: 1})
     run(samples, START_S - 60, {KEY: 2})

@@ -30,12 +30,12 @@ def read(text: str | bytes) -> Any:
 
 
 @given(VALUES, st.sampled_from([None, 1]), st.booleans())
-def test_long_text_is_read_as_by_python(value: Any, indent: int | None, is_ascii: bool) -> None:
+def test_long_body_parses_like_json_loads(value: Any, indent: int | None, is_ascii: bool) -> None:
     assert read(json.dumps(value, indent=indent, ensure_ascii=is_ascii)) == value
 
 
 @given(st.text('[]{},:"1a \\', max_size=12))
-def test_what_is_no_json_is_refused_as_by_python(text: str) -> None:
+def test_invalid_json_is_rejected_like_json_loads(text: str) -> None:
     try:
         expected = json.loads(text)
     except ValueError:
@@ -57,7 +57,7 @@ def test_depth_has_a_bound(text: str) -> None:
         read(text)
 
 
-def test_others_have_their_turn_while_a_long_text_is_read(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_long_body_yields_to_the_event_loop(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cooperative, "TIME_SLICE_S", -1.0)
 
     async def count() -> int:

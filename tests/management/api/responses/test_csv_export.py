@@ -8,7 +8,7 @@ import pytest
 
 from node.broker.metadata import changes
 from node.management.api.responses.csv_export import make_csv
-from tests.management.api.client import Asking
+from tests.management.api.client import ApiDriver
 
 
 def cells(rows: list[dict[str, Any]], columns: str = "") -> list[list[str]]:
@@ -41,8 +41,8 @@ def test_columns_are_those_of_the_caller_or_all_that_the_rows_have() -> None:
         ('two "cups", one;pot', 'two "cups", one;pot'),
     ],
 )
-def test_no_name_is_a_formula(name: str, cell: str) -> None:
-    """Also not for a spreadsheet that takes another letter for the border of two cells. Other names are as they are."""
+def test_formula_injection_is_escaped(name: str, cell: str) -> None:
+    """Also not for a spreadsheet that uses another separator. Other names are as they are."""
     assert cells([{name: name}]) == [[cell], [cell]]
 
 
@@ -51,23 +51,23 @@ def test_negative_number_stays_a_number() -> None:
 
 
 @pytest.fixture(scope="module")
-def ask() -> Asking:
-    asking = Asking()
+def api() -> ApiDriver:
+    api_client = ApiDriver()
     for name in [f"jobs {number}" for number in range(600)] + ["=letters"]:
-        asking.core.submit(0, changes.add_vhost(0, name))
-    asking.alone.turn()
-    return asking
+        api_client.core.submit(0, changes.add_vhost(0, name))
+    api_client.alone.turn()
+    return api_client
 
 
-def test_file_has_all_rows_that_match(ask: Asking) -> None:
+def test_export_has_all_matching_rows(api: ApiDriver) -> None:
     """A page would have 500 at most."""
-    answer = ask("GET", "vhosts?format=csv&name=JOBS&sort=name&sort_reverse=true&columns=name")
+    answer = api("GET", "vhosts?format=csv&name=JOBS&sort=name&sort_reverse=true&columns=name")
     assert answer.headers["Content-Type"] == "text/csv; charset=utf-8"
     lines = answer.body.decode().split("\r\n")
     assert (len(lines), *lines[:2]) == (602, '"name"', '"jobs 99"')
-    assert ask("GET", "vhosts?format=json&name=letters&columns=name").json == [{"name": "=letters"}]
+    assert api("GET", "vhosts?format=json&name=letters&columns=name").json == [{"name": "=letters"}]
 
 
-def test_unknown_format_is_refused(ask: Asking) -> None:
-    answer = ask("GET", "vhosts?format=xls")
+def test_unknown_format_is_refused(api: ApiDriver) -> None:
+    answer = api("GET", "vhosts?format=xls")
     assert (answer.status, answer.json["reason"]) == (400, "format must be one of csv, json")

@@ -8,7 +8,7 @@ import pytest
 
 from node.broker.metadata import changes
 from tests.counting import counted
-from tests.management.api.client import Asking
+from tests.management.api.client import ApiDriver
 
 ROWS = 10_000
 CONNECTIONS = 5_000
@@ -21,18 +21,18 @@ CONNECTIONS_LINES_MAX = 200 * CONNECTIONS
 
 
 @pytest.fixture(scope="module")
-def large() -> Asking:
+def large() -> ApiDriver:
     """A node with long lists."""
-    ask = Asking()
-    ask.alone.declare(*[f"orders.{number}" for number in range(ROWS)])
+    api = ApiDriver()
+    api.alone.declare(*[f"orders.{number}" for number in range(ROWS)])
     for number in range(ROWS):
         exchange = changes.declare_exchange(
             0, "/", f"news.{number}", "fanout", durable=True, auto_delete=False, internal=False, arguments={}
         )
-        ask.core.submit(0, exchange)
+        api.core.submit(0, exchange)
     for _ in range(CONNECTIONS):
-        ask.alone.connect().login()
-    return ask
+        api.alone.connect().login()
+    return api
 
 
 @pytest.mark.parametrize(
@@ -47,10 +47,8 @@ def large() -> Asking:
         ("connections?name=client 77", 11, CONNECTIONS_LINES_MAX),
     ],
 )
-def test_page_of_a_long_list_is_there_at_once(
-    large: Asking, question: str, found: int, lines_max: int
-) -> None:
-    """Only the rows of the page are made in full, and a search does little more than look at the names."""
+def test_page_of_a_long_list_is_cheap(large: ApiDriver, question: str, found: int, lines_max: int) -> None:
+    """Only the rows of the page are rendered, and a search reads little more than the names."""
     with counted() as work:
         page = large("GET", f"{question.replace(' ', '%20')}&page=1&page_size={PAGE_SIZE}").json
     assert (page["filtered_count"], len(page["items"])) == (found, min(found, PAGE_SIZE))

@@ -48,7 +48,7 @@ def names(query: str) -> list[str]:
         ("page=1&name=none", ""),
     ],
 )
-def test_list_is_ordered_filtered_and_cut_into_pages(query: str, expected: str) -> None:
+def test_list_is_sorted_filtered_and_paginated(query: str, expected: str) -> None:
     """Without `page`, `name` is ignored, as in RabbitMQ."""
     assert names(query) == expected.split()
 
@@ -81,7 +81,7 @@ def test_page_comes_with_its_counts() -> None:
         ("page=1&use_regex=true&name=(a)\\1", "bad_request"),
     ],
 )
-def test_senseless_page_is_refused(query: str, error: str) -> None:
+def test_invalid_page_is_rejected(query: str, error: str) -> None:
     """A pattern that could take for ever is refused, too."""
     with pytest.raises(ApiError) as refused:
         answer(query)

@@ -1,4 +1,4 @@
-"""Long lists are put in order piece by piece, with the same result as at once."""
+"""The cooperative sort equals `sorted`."""
 
 import asyncio
 from random import Random
@@ -6,14 +6,14 @@ from random import Random
 import pytest
 
 from node.management.api.responses.sorting import RUN, sorted_cooperatively
-from tests.management.api.client import Asking
+from tests.management.api.client import ApiDriver
 
 
 @pytest.mark.parametrize("count", [0, 1, RUN, 5 * RUN + 1])
 @pytest.mark.parametrize("kinds", [1, 50, 1_000_000])
 @pytest.mark.parametrize("wanted", [slice(None), slice(100), slice(990, 1010), slice(5000, 6000)])
 def test_order_is_that_of_sorted(count: int, kinds: int, wanted: slice) -> None:
-    """Rows that are equal stay as they were. Only a part may be wanted."""
+    """It is stable, also for a window."""
     random = Random(count)
     rows = [(random.randrange(kinds), number) for number in range(count)]
     found = asyncio.run(sorted_cooperatively(rows, lambda row: row[0], wanted))
@@ -28,19 +28,19 @@ COLUMNS = (
 
 def test_queues_can_be_sorted_by_each_number() -> None:
     """Also by those that are read without showing the rows."""
-    ask = Asking()
+    api = ApiDriver()
     for name, count in (("a", 2), ("b", 0), ("c", 3), ("d", 1)):
-        ask.alone.declare(name)
+        api.alone.declare(name)
         for _ in range(count):
             body = {"properties": {}, "routing_key": name, "payload": "", "payload_encoding": "string"}
-            ask("POST", "exchanges/%2F/amq.default/publish", body)
+            api("POST", "exchanges/%2F/amq.default/publish", body)
     got = {"count": 1, "ackmode": "ack_requeue_true", "encoding": "auto"}
-    ask("POST", "queues/%2F/d/get", got)
+    api("POST", "queues/%2F/d/get", got)
     orders = {
         column: "".join(
             [
                 row["name"]
-                for row in ask("GET", f"queues?page=1&sort={column}&sort_reverse=true").json["items"]
+                for row in api("GET", f"queues?page=1&sort={column}&sort_reverse=true").json["items"]
             ]
         )
         for column in COLUMNS

@@ -5,7 +5,7 @@ import pytest
 from node.broker.version import Behaviour
 from node.errors import PreconditionFailed
 from node.protocols.amqp091.wire import methods as m
-from tests.management.api.client import Asking
+from tests.management.api.client import ApiDriver
 
 NO_DLQ = "^((?!dlq).)*$"
 
@@ -13,12 +13,12 @@ NO_DLQ = "^((?!dlq).)*$"
 @pytest.mark.parametrize(
     "pattern", [NO_DLQ, "^(" + "|".join(f"jobs{number or ''}" for number in range(100)) + ")$"]
 )
-def test_permission_with_new_syntax_counts(pattern: str) -> None:
+def test_permission_with_new_syntax_is_enforced(pattern: str) -> None:
     """So does one of more than 255 characters."""
-    ask = Asking()
-    ask.add_user("app")
-    assert ask("PUT", "permissions/%2F/app", {"configure": pattern, "write": "", "read": ""}).status == 201
-    client = ask.connect("app")
+    api = ApiDriver()
+    api.add_user("app")
+    assert api("PUT", "permissions/%2F/app", {"configure": pattern, "write": "", "read": ""}).status == 201
+    client = api.connect("app")
     client.call(m.QueueDeclare(queue="jobs"), m.QueueDeclareOk)
     assert client.call(m.QueueDeclare(queue="jobs.dlq"), m.ChannelClose).reply_code == 403
 
@@ -31,8 +31,8 @@ def test_new_syntax_is_refused_during_an_upgrade(path: str, monkeypatch: pytest.
         if version > Behaviour.BLOCKS:
             raise PreconditionFailed("a node runs an older release")
 
-    ask = Asking()
-    monkeypatch.setattr(ask.node.changes, "require", require)
+    api = ApiDriver()
+    monkeypatch.setattr(api.node.changes, "require", require)
     body = {"exchange": "amq.topic", "configure": "", "write": ""}
-    assert ask("PUT", path, body | {"read": NO_DLQ}).json["reason"] == "a node runs an older release"
-    assert ask("PUT", path, body | {"read": "^(?!dlq)"}).status in (201, 204)
+    assert api("PUT", path, body | {"read": NO_DLQ}).json["reason"] == "a node runs an older release"
+    assert api("PUT", path, body | {"read": "^(?!dlq)"}).status in (201, 204)

@@ -1,4 +1,4 @@
-"""Looking for messages over HTTP: what is found, page by page, and who may look."""
+"""Browsing and searching a queue over HTTP: results, pagination and permissions."""
 
 from base64 import b64encode
 from typing import Any
@@ -6,19 +6,19 @@ from typing import Any
 import pytest
 
 from node.protocols.amqp091.wire import methods as m
-from tests.management.api.client import Asking
+from tests.management.api.client import ApiDriver
 
 JOBS = "queues/%2F/jobs/messages"
 
 
 @pytest.fixture
-def ask() -> Asking:
-    asking = Asking()
-    asking.alone.declare("jobs")
-    return asking
+def api() -> ApiDriver:
+    api_client = ApiDriver()
+    api_client.alone.declare("jobs")
+    return api_client
 
 
-def publish(ask: Asking, text: str, key: str = "jobs", **headers: Any) -> None:
+def publish(api: ApiDriver, text: str, key: str = "jobs", **headers: Any) -> None:
     """Publish to the queue, and let its shard have the message."""
     body = {
         "properties": {"headers": headers},
@@ -26,18 +26,18 @@ def publish(ask: Asking, text: str, key: str = "jobs", **headers: Any) -> None:
         "payload": text,
         "payload_encoding": "string",
     }
-    assert ask("POST", "exchanges/%2F/amq.default/publish", body).json["routed"] is True
+    assert api("POST", "exchanges/%2F/amq.default/publish", body).json["routed"] is True
 
 
-def texts(ask: Asking, query: str = "") -> list[str]:
-    return [message["payload"] for message in ask("GET", f"{JOBS}?{query}").json["messages"]]
+def texts(api: ApiDriver, query: str = "") -> list[str]:
+    return [message["payload"] for message in api("GET", f"{JOBS}?{query}").json["messages"]]
 
 
-def test_message_is_shown_and_stays_as_it_is(ask: Asking) -> None:
-    publish(ask, "two cups", customer="anna")
-    ask.alone.wait(20)
+def test_message_is_shown_and_stays_as_it_is(api: ApiDriver) -> None:
+    publish(api, "two cups", customer="anna")
+    api.alone.wait(20)
     for _ in range(2):
-        answer = ask("GET", JOBS).json
+        answer = api("GET", JOBS).json
         (message,) = answer["messages"]
         assert message.pop("id").count("-") == 2
         assert message == {
@@ -55,12 +55,12 @@ def test_message_is_shown_and_stays_as_it_is(ask: Asking) -> None:
         assert (answer["next"], answer["unreadable"]) == (None, 0)
 
 
-def test_pages_show_each_message_once(ask: Asking) -> None:
+def test_pages_show_each_message_once(api: ApiDriver) -> None:
     for number in range(5):
-        publish(ask, str(number))
+        publish(api, str(number))
     found, place = [], ""
     while place is not None:
-        page = ask("GET", f"{JOBS}?count=2&from={place}").json
+        page = api("GET", f"{JOBS}?count=2&from={place}").json
         found += [(message["payload"], message["position"]) for message in page["messages"]]
         place = page["next"]
     assert found == [("0", 1), ("1", 2), ("2", 3), ("3", 4), ("4", 5)]
@@ -80,26 +80,29 @@ def test_pages_show_each_message_once(ask: Asking) -> None:
         ("state=delayed", []),
     ],
 )
-def test_search_finds_what_is_asked_for(ask: Asking, query: str, expected: list[str]) -> None:
-    publish(ask, "old")
-    ask.alone.wait(20)
-    publish(ask, "small", size=1)
-    publish(ask, "large", size=9)
-    assert texts(ask, query) == expected
+def test_search_applies_its_criteria(api: ApiDriver, query: str, expected: list[str]) -> None:
+    publish(api, "old")
+    api.alone.wait(20)
+    publish(api, "small", size=1)
+    publish(api, "large", size=9)
+    assert texts(api, query) == expected
 
 
-def test_messages_are_found_by_their_ids(ask: Asking) -> None:
+def test_messages_are_found_by_their_ids(api: ApiDriver) -> None:
     for text in "abc":
-        publish(ask, text)
-    ids = [message["id"] for message in ask("GET", JOBS).json["messages"]]
-    assert texts(ask, f"ids={ids[2]},{ids[0]}") == ["a", "c"]
+        publish(api, text)
+    ids = [message["id"] for message in api("GET", JOBS).json["messages"]]
+    assert texts(api, f"ids={ids[2]},{ids[0]}") == ["a", "c"]
 
 
-def test_message_of_a_consumer_names_it(ask: Asking) -> None:
-    publish(ask, "x")
-    ask.connect().send(1, m.BasicConsume(queue="jobs", consumer_tag="t"))
-    (message,) = ask("GET", JOBS).json["messages"]
+def test_unacked_message_names_its_consumer(api: ApiDriver) -> None:
+    publish(api, "x")
+    api.connect().send(1, m.BasicConsume(queue="jobs", consumer_tag="t"))
+    (message,) = api("GET", JOBS).json["messages"]
     assert (message["state"], message["held_since_ms"]) == ("held", None)
+    for state in ("unacked", "held"):
+        found = api("GET", f"queues/%2F/jobs/messages?state={state}").json["messages"]
+        assert [each["id"] for each in found] == [message["id"]]
     assert message["holder"] == {
         "node": "n1",
         "consumer_tag": "t",
@@ -108,9 +111,9 @@ def test_message_of_a_consumer_names_it(ask: Asking) -> None:
     }
 
 
-def test_long_payloads_are_cut_between_characters(ask: Asking) -> None:
-    publish(ask, "caffè")
-    (message,) = ask("GET", f"{JOBS}?truncate=5").json["messages"]
+def test_long_payloads_are_truncated_between_characters(api: ApiDriver) -> None:
+    publish(api, "caffè")
+    (message,) = api("GET", f"{JOBS}?truncate=5").json["messages"]
     assert (message["payload"], message["payload_bytes"], message["payload_encoding"]) == (
         "caff",
         6,
@@ -118,32 +121,32 @@ def test_long_payloads_are_cut_between_characters(ask: Asking) -> None:
     )
 
 
-def test_page_has_a_bounded_size(ask: Asking) -> None:
+def test_page_has_a_bounded_size(api: ApiDriver) -> None:
     for _ in range(3):
-        publish(ask, 600_000 * "x")
-    page = ask("GET", JOBS).json
+        publish(api, 600_000 * "x")
+    page = api("GET", JOBS).json
     assert len(page["messages"]) == 1
-    assert len(ask("GET", f"{JOBS}?from={page['next']}").json["messages"]) == 1
+    assert len(api("GET", f"{JOBS}?from={page['next']}").json["messages"]) == 1
 
 
-def test_only_who_may_read_the_queue_may_look(ask: Asking) -> None:
-    ask.add_user("ada", "administrator")
-    assert ask("GET", JOBS, user="ada").status == 401
+def test_browsing_requires_read_permission(api: ApiDriver) -> None:
+    api.add_user("ada", "administrator")
+    assert api("GET", JOBS, user="ada").status == 401
 
 
-def test_exclusive_queue_is_closed(ask: Asking) -> None:
-    ask.connect().send(1, m.QueueDeclare(queue="own", exclusive=True))
-    answer = ask("GET", "queues/%2F/own/messages")
+def test_exclusive_queue_cannot_be_browsed(api: ApiDriver) -> None:
+    api.connect().send(1, m.QueueDeclare(queue="own", exclusive=True))
+    answer = api("GET", "queues/%2F/own/messages")
     assert (answer.status, "exclusive" in answer.json["reason"]) == (400, True)
 
 
 @pytest.mark.parametrize("query", ["state=x", "from=1.2", "count=-1", "from=9.1.0.0.0.0.0.0", "age_s_min=x"])
-def test_senseless_search_is_refused(ask: Asking, query: str) -> None:
-    assert ask("GET", f"{JOBS}?{query}").status == 400
+def test_invalid_search_is_rejected(api: ApiDriver, query: str) -> None:
+    assert api("GET", f"{JOBS}?{query}").status == 400
 
 
-def test_payload_is_sent_whole_as_its_bytes(ask: Asking) -> None:
-    """A list cuts long ones. No browser takes the bytes for a page."""
+def test_payload_is_downloaded_in_full(api: ApiDriver) -> None:
+    """Lists truncate long payloads. A browser must not render the download."""
     payload = b"\x00<html>\xff" * 20_000
     body = {
         "properties": {},
@@ -151,11 +154,11 @@ def test_payload_is_sent_whole_as_its_bytes(ask: Asking) -> None:
         "payload": b64encode(payload).decode(),
         "payload_encoding": "base64",
     }
-    ask("POST", "exchanges/%2F/amq.default/publish", body)
-    (message,) = ask("GET", f"{JOBS}?truncate=1").json["messages"]
-    answer = ask("GET", f"{JOBS}/{message['id']}/payload")
+    api("POST", "exchanges/%2F/amq.default/publish", body)
+    (message,) = api("GET", f"{JOBS}?truncate=1").json["messages"]
+    answer = api("GET", f"{JOBS}/{message['id']}/payload")
     assert (answer.status, answer.body) == (200, payload)
     assert answer.headers["Content-Type"] == "application/octet-stream"
     assert answer.headers["Content-Disposition"] == "attachment"
-    assert ask("GET", f"{JOBS}/{message['id']}1/payload").status == 404
-    assert ask("GET", f"{JOBS}/1/payload").status == 400
+    assert api("GET", f"{JOBS}/{message['id']}1/payload").status == 404
+    assert api("GET", f"{JOBS}/1/payload").status == 400

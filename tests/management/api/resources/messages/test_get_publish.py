@@ -1,34 +1,34 @@
-"""Messages over HTTP: published, looked at, taken."""
+"""Publishing and getting messages over HTTP."""
 
 from typing import Any
 
 import pytest
 
-from tests.management.api.client import Asking
+from tests.management.api.client import ApiDriver
 
 PUBLISH = {"properties": {}, "routing_key": "jobs", "payload": "aGk=", "payload_encoding": "base64"}
 GET = {"count": 5, "ackmode": "ack_requeue_true", "encoding": "auto"}
 
 
 @pytest.fixture
-def ask() -> Asking:
-    asking = Asking()
-    asking.alone.declare("jobs")
-    return asking
+def api() -> ApiDriver:
+    api_client = ApiDriver()
+    api_client.alone.declare("jobs")
+    return api_client
 
 
-def publish(ask: Asking, **changed: Any) -> Any:
-    return ask("POST", "exchanges/%2F/amq.default/publish", PUBLISH | changed).json
+def publish(api: ApiDriver, **changed: Any) -> Any:
+    return api("POST", "exchanges/%2F/amq.default/publish", PUBLISH | changed).json
 
 
-def get(ask: Asking, **changed: Any) -> Any:
-    return ask("POST", "queues/%2F/jobs/get", GET | changed).json
+def get(api: ApiDriver, **changed: Any) -> Any:
+    return api("POST", "queues/%2F/jobs/get", GET | changed).json
 
 
-def test_message_goes_in_and_comes_out(ask: Asking) -> None:
+def test_published_message_can_be_fetched(api: ApiDriver) -> None:
     properties = {"delivery_mode": 2, "headers": {"a": 1}, "type": "t"}
-    assert publish(ask, properties=properties) == {"routed": True}
-    assert get(ask) == [
+    assert publish(api, properties=properties) == {"routed": True}
+    assert get(api) == [
         {
             "payload_bytes": 2,
             "redelivered": False,
@@ -42,16 +42,16 @@ def test_message_goes_in_and_comes_out(ask: Asking) -> None:
     ]
 
 
-def test_message_stays_or_goes_as_the_mode_says(ask: Asking) -> None:
-    publish(ask)
-    assert len(get(ask)) == 1
-    assert len(get(ask, ackmode="ack_requeue_false")) == 1
-    assert get(ask) == []
+def test_ackmode_decides_whether_the_message_stays(api: ApiDriver) -> None:
+    publish(api)
+    assert len(get(api)) == 1
+    assert len(get(api, ackmode="ack_requeue_false")) == 1
+    assert get(api) == []
 
 
-def test_payload_that_is_no_text_is_in_base64(ask: Asking) -> None:
-    publish(ask, payload="/wEC")
-    (message,) = get(ask, truncate=2)
+def test_binary_payload_is_base64(api: ApiDriver) -> None:
+    publish(api, payload="/wEC")
+    (message,) = get(api, truncate=2)
     assert (message["payload"], message["payload_encoding"], message["payload_bytes"]) == (
         "/wE=",
         "base64",
@@ -59,14 +59,14 @@ def test_payload_that_is_no_text_is_in_base64(ask: Asking) -> None:
     )
 
 
-def test_long_message_takes_several_frames(ask: Asking) -> None:
+def test_long_message_takes_several_frames(api: ApiDriver) -> None:
     payload = 300_000 * "x"
-    publish(ask, payload=payload, payload_encoding="string")
-    assert get(ask)[0]["payload"] == payload
+    publish(api, payload=payload, payload_encoding="string")
+    assert get(api)[0]["payload"] == payload
 
 
-def test_unrouted_message_is_told(ask: Asking) -> None:
-    assert publish(ask, routing_key="none") == {"routed": False}
+def test_unrouted_message_is_reported(api: ApiDriver) -> None:
+    assert publish(api, routing_key="none") == {"routed": False}
 
 
 @pytest.mark.parametrize(
@@ -94,14 +94,14 @@ def test_unrouted_message_is_told(ask: Asking) -> None:
         ("queues/%2F/jobs/get", GET | {"count": -1}, None),
     ],
 )
-def test_senseless_request_is_refused(ask: Asking, path: str, body: Any, reason: str | None) -> None:
-    answer = ask("POST", path, body)
+def test_invalid_request_is_rejected(api: ApiDriver, path: str, body: Any, reason: str | None) -> None:
+    answer = api("POST", path, body)
     assert answer.status == 400
     assert reason is None or answer.json["reason"] == reason
 
 
-def test_permissions_of_amqp_count(ask: Asking) -> None:
+def test_amqp_permissions_apply(api: ApiDriver) -> None:
     """An administrator without permissions sees the queue, and gets nothing out of it."""
-    ask.add_user("ada", "administrator")
-    answer = ask("POST", "queues/%2F/jobs/get", GET, user="ada")
+    api.add_user("ada", "administrator")
+    answer = api("POST", "queues/%2F/jobs/get", GET, user="ada")
     assert (answer.status, answer.json["reason"]) == (401, "Access refused.")

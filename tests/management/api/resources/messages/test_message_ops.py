@@ -7,24 +7,24 @@ import pytest
 
 from node.broker.queues import commands
 from node.protocols.amqp091.wire import methods as m
-from tests.management.api.client import Asking
+from tests.management.api.client import ApiDriver
 
 MESSAGES = "queues/%2F/jobs/messages"
 
 
 @pytest.fixture
-def ask() -> Asking:
+def api() -> ApiDriver:
     """Two queues; the dead letters of `jobs` go to `dead`."""
-    asking = Asking()
+    api_client = ApiDriver()
     for name, arguments in (
         ("jobs", {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}),
         ("dead", {}),
     ):
-        asking("PUT", f"queues/%2F/{name}", {"durable": True, "arguments": arguments})
-    return asking
+        api_client("PUT", f"queues/%2F/{name}", {"durable": True, "arguments": arguments})
+    return api_client
 
 
-def publish(ask: Asking, *texts: str, queue: str = "jobs", **headers: Any) -> None:
+def publish(api: ApiDriver, *texts: str, queue: str = "jobs", **headers: Any) -> None:
     for text in texts:
         body = {
             "properties": {"headers": headers},
@@ -32,159 +32,161 @@ def publish(ask: Asking, *texts: str, queue: str = "jobs", **headers: Any) -> No
             "payload": text,
             "payload_encoding": "string",
         }
-        assert ask("POST", "exchanges/%2F/amq.default/publish", body).json["routed"] is True
+        assert api("POST", "exchanges/%2F/amq.default/publish", body).json["routed"] is True
 
 
-def reject(ask: Asking, count: int) -> None:
+def reject(api: ApiDriver, count: int) -> None:
     """Messages of `jobs` become dead letters."""
     asked = {"count": count, "ackmode": "reject_requeue_false", "encoding": "auto"}
-    assert len(ask("POST", "queues/%2F/jobs/get", asked).json) == count
-    ask.alone.wait(3)
+    assert len(api("POST", "queues/%2F/jobs/get", asked).json) == count
+    api.alone.wait(3)
 
 
-def look(ask: Asking, queue: str = "jobs") -> list[dict[str, Any]]:
-    messages: list[dict[str, Any]] = ask("GET", f"queues/%2F/{queue}/messages").json["messages"]
+def browse(api: ApiDriver, queue: str = "jobs") -> list[dict[str, Any]]:
+    messages: list[dict[str, Any]] = api("GET", f"queues/%2F/{queue}/messages").json["messages"]
     return messages
 
 
-def texts(ask: Asking, queue: str = "jobs") -> list[str]:
-    return [message["payload"] for message in look(ask, queue)]
+def texts(api: ApiDriver, queue: str = "jobs") -> list[str]:
+    return [message["payload"] for message in browse(api, queue)]
 
 
-def do(ask: Asking, deed: str, body: dict[str, Any], queue: str = "jobs", user: str = "guest") -> Any:
-    answer = ask("POST", f"queues/%2F/{queue}/messages/{deed}", body, user=user)
-    ask.alone.wait(3)
+def operate(
+    api: ApiDriver, action: str, body: dict[str, Any], queue: str = "jobs", user: str = "guest"
+) -> Any:
+    answer = api("POST", f"queues/%2F/{queue}/messages/{action}", body, user=user)
+    api.alone.wait(3)
     return answer.json if answer.status == 200 else answer.status
 
 
-def test_messages_are_deleted_by_their_ids(ask: Asking) -> None:
+def test_messages_are_deleted_by_their_ids(api: ApiDriver) -> None:
     """One of them is gone already."""
-    publish(ask, "a", "b", "c", "d")
-    ids = [message["id"] for message in look(ask)]
-    assert do(ask, "delete", {"ids": ids[1:2]}) == {"deleted": 1, "next": None, "unreadable": 0}
-    assert do(ask, "delete", {"ids": ids[1:3]})["deleted"] == 1
-    assert texts(ask) == ["a", "d"]
+    publish(api, "a", "b", "c", "d")
+    ids = [message["id"] for message in browse(api)]
+    assert operate(api, "delete", {"ids": ids[1:2]}) == {"deleted": 1, "next": None, "unreadable": 0}
+    assert operate(api, "delete", {"ids": ids[1:3]})["deleted"] == 1
+    assert texts(api) == ["a", "d"]
 
 
 def test_messages_are_deleted_by_a_search_up_to_a_limit(
-    ask: Asking, caplog: pytest.LogCaptureFixture
+    api: ApiDriver, caplog: pytest.LogCaptureFixture
 ) -> None:
     """The next request goes on behind the last message, though messages before it are gone."""
-    publish(ask, "a1", "b", "a2", "a3", "c", "a4")
+    publish(api, "a1", "b", "a2", "a3", "c", "a4")
     with caplog.at_level(logging.INFO):
-        answer = do(ask, "delete", {"text": "a", "limit": 2})
+        answer = operate(api, "delete", {"text": "a", "limit": 2})
     assert "user 'guest' requested a change: queue 'jobs' in vhost '/': delete 2 messages" in caplog.messages
-    assert (answer["deleted"], texts(ask)) == (2, ["b", "a3", "c", "a4"])
-    assert do(ask, "delete", {"text": "a", "from": answer["next"]})["deleted"] == 2
-    assert texts(ask) == ["b", "c"]
+    assert (answer["deleted"], texts(api)) == (2, ["b", "a3", "c", "a4"])
+    assert operate(api, "delete", {"text": "a", "from": answer["next"]})["deleted"] == 2
+    assert texts(api) == ["b", "c"]
 
 
-def test_message_of_a_consumer_is_not_deleted(ask: Asking) -> None:
-    publish(ask, "a")
-    ask.connect().send(1, m.BasicConsume(queue="jobs"))
-    assert do(ask, "delete", {"all": True})["deleted"] == 0
-    assert do(ask, "delete", {"all": True, "state": "held"}) == 400
+def test_unacked_message_is_not_deleted(api: ApiDriver) -> None:
+    publish(api, "a")
+    api.connect().send(1, m.BasicConsume(queue="jobs"))
+    assert operate(api, "delete", {"all": True})["deleted"] == 0
+    assert operate(api, "delete", {"all": True, "state": "held"}) == 400
 
 
-def test_message_is_moved_as_it_is(ask: Asking) -> None:
-    publish(ask, "a", "b", customer="anna")
-    assert do(ask, "move", {"text": "b", "to": "dead"})["moved"] == 1
-    (message,) = look(ask, "dead")
+def test_message_is_moved_as_it_is(api: ApiDriver) -> None:
+    publish(api, "a", "b", customer="anna")
+    assert operate(api, "move", {"text": "b", "to": "dead"})["moved"] == 1
+    (message,) = browse(api, "dead")
     assert (message["payload"], message["routing_key"], message["properties"]) == (
         "b",
         "jobs",
         {"headers": {"customer": "anna"}},
     )
-    assert texts(ask) == ["a"]
+    assert texts(api) == ["a"]
 
 
-def test_moved_message_does_not_bring_the_death_that_a_client_has_made_up(ask: Asking) -> None:
-    """In its new queue it looks like a dead letter, whose x-death is believed. This one would end the node."""
-    publish(ask, "a", queue="dead", **{"x-death": "?"})
-    do(ask, "move", {"all": True, "to": "jobs"}, queue="dead")
-    reject(ask, 1)
-    (message,) = look(ask, "dead")
+def test_move_drops_a_forged_x_death(api: ApiDriver) -> None:
+    """In its new queue it counts as a dead letter, whose x-death is trusted. This one would crash the node."""
+    publish(api, "a", queue="dead", **{"x-death": "?"})
+    operate(api, "move", {"all": True, "to": "jobs"}, queue="dead")
+    reject(api, 1)
+    (message,) = browse(api, "dead")
     headers = message["properties"]["headers"]
     assert [death["queue"] for death in headers["x-death"]] == ["jobs"]
     assert headers["x-first-death-queue"] == "jobs"
 
 
-def test_dead_letter_goes_back_to_where_it_came_from(ask: Asking) -> None:
+def test_redrive_returns_a_dead_letter_to_its_origin(api: ApiDriver) -> None:
     """With the key that it had. What did not die elsewhere stays."""
-    ask("POST", "bindings/%2F/e/amq.topic/q/jobs", {"routing_key": "job.*"})
+    api("POST", "bindings/%2F/e/amq.topic/q/jobs", {"routing_key": "job.*"})
     body = {"properties": {}, "routing_key": "job.new", "payload": "a", "payload_encoding": "string"}
-    ask("POST", "exchanges/%2F/amq.topic/publish", body)
-    reject(ask, 1)
-    publish(ask, "b", queue="dead")
-    answer = do(ask, "redrive", {"all": True}, queue="dead")
-    assert (answer["redriven"], answer["left"], texts(ask, "dead")) == (1, 1, ["b"])
-    (message,) = look(ask)
+    api("POST", "exchanges/%2F/amq.topic/publish", body)
+    reject(api, 1)
+    publish(api, "b", queue="dead")
+    answer = operate(api, "redrive", {"all": True}, queue="dead")
+    assert (answer["redriven"], answer["left"], texts(api, "dead")) == (1, 1, ["b"])
+    (message,) = browse(api)
     assert (message["exchange"], message["routing_key"]) == ("amq.topic", "job.new")
 
 
-def test_moved_message_comes_back_if_its_target_is_gone(ask: Asking) -> None:
+def test_moved_message_comes_back_if_its_target_is_gone(api: ApiDriver) -> None:
     """The target refuses it at first, and then is deleted."""
-    ask(
+    api(
         "PUT",
         "queues/%2F/full",
         {"durable": True, "arguments": {"x-max-length": 0, "x-overflow": "reject-publish"}},
     )
-    publish(ask, "a")
-    assert do(ask, "move", {"all": True, "to": "full"})["moved"] == 1
-    assert (texts(ask), texts(ask, "full")) == ([], [])
-    ask("DELETE", "queues/%2F/full")
-    ask.alone.wait(30)
-    assert texts(ask) == ["a"]
+    publish(api, "a")
+    assert operate(api, "move", {"all": True, "to": "full"})["moved"] == 1
+    assert (texts(api), texts(api, "full")) == ([], [])
+    api("DELETE", "queues/%2F/full")
+    api.alone.wait(30)
+    assert texts(api) == ["a"]
 
 
-def test_moved_message_waits_while_its_target_is_half_deleted(ask: Asking) -> None:
+def test_moved_message_waits_while_its_target_is_half_deleted(api: ApiDriver) -> None:
     """The group of the target has deleted it, but who wanted that has died. Then the queue is made again."""
-    publish(ask, "a")
-    publish(ask, "b", queue="dead")
-    record = ask.core.metadata.topology.queue("/", "dead")
+    publish(api, "a")
+    publish(api, "b", queue="dead")
+    record = api.core.metadata.topology.queue("/", "dead")
     assert record is not None
-    ask.core.submit(record.group, commands.delete_queue(0, record.uid, if_unused=False, if_empty=False))
-    assert do(ask, "move", {"all": True, "to": "dead"})["moved"] == 1
-    ask.alone.wait(60)
-    assert texts(ask, "dead") == ["a"]
+    api.core.submit(record.group, commands.delete_queue(0, record.uid, if_unused=False, if_empty=False))
+    assert operate(api, "move", {"all": True, "to": "dead"})["moved"] == 1
+    api.alone.wait(60)
+    assert texts(api, "dead") == ["a"]
 
 
-def test_delayed_message_is_rescheduled_and_cancelled(ask: Asking) -> None:
-    publish(ask, "a", "b", **{"x-delay": 60_000})
-    assert do(ask, "reschedule", {"text": "a", "delay_ms": 100})["rescheduled"] == 1
-    ask.alone.wait(3)
-    assert [(each["payload"], each["state"]) for each in look(ask)] == [("a", "ready"), ("b", "delayed")]
-    assert do(ask, "delete", {"all": True, "state": "delayed"})["deleted"] == 1
-    assert texts(ask) == ["a"]
+def test_delayed_message_is_rescheduled_and_cancelled(api: ApiDriver) -> None:
+    publish(api, "a", "b", **{"x-delay": 60_000})
+    assert operate(api, "reschedule", {"text": "a", "delay_ms": 100})["rescheduled"] == 1
+    api.alone.wait(3)
+    assert [(each["payload"], each["state"]) for each in browse(api)] == [("a", "ready"), ("b", "delayed")]
+    assert operate(api, "delete", {"all": True, "state": "delayed"})["deleted"] == 1
+    assert texts(api) == ["a"]
 
 
-def test_who_moves_messages_may_read_here_and_write_there(ask: Asking) -> None:
-    publish(ask, "a")
+def test_move_needs_read_on_source_and_write_on_target(api: ApiDriver) -> None:
+    publish(api, "a")
     for name, write, read in (("ada", "jobs", "jobs"), ("bob", "dead", "dead")):
-        ask.add_user(name, "management")
+        api.add_user(name, "management")
         permissions = {"configure": "", "write": write, "read": read}
-        assert ask("PUT", f"permissions/%2F/{name}", permissions).status == 201
-        assert do(ask, "move", {"all": True, "to": "dead"}, user=name) == 401
-    assert do(ask, "delete", {"all": True}, user="bob") == 401
-    reject(ask, 1)
-    assert do(ask, "redrive", {"all": True}, queue="dead", user="bob") == 401
-    assert texts(ask, "dead") == ["a"]
+        assert api("PUT", f"permissions/%2F/{name}", permissions).status == 201
+        assert operate(api, "move", {"all": True, "to": "dead"}, user=name) == 401
+    assert operate(api, "delete", {"all": True}, user="bob") == 401
+    reject(api, 1)
+    assert operate(api, "redrive", {"all": True}, queue="dead", user="bob") == 401
+    assert texts(api, "dead") == ["a"]
 
 
 @pytest.mark.parametrize(
     ("write", "read", "status"), [("", "jobs", 401), ("jobs", "", 401), ("jobs", "jobs", 200)]
 )
-def test_reschedule_needs_read_and_write(ask: Asking, write: str, read: str, status: int) -> None:
-    publish(ask, "a")
-    ask.add_user("ada", "management")
-    assert ask("PUT", "permissions/%2F/ada", {"configure": ".*", "write": write, "read": read}).status == 201
+def test_reschedule_needs_read_and_write(api: ApiDriver, write: str, read: str, status: int) -> None:
+    publish(api, "a")
+    api.add_user("ada", "management")
+    assert api("PUT", "permissions/%2F/ada", {"configure": ".*", "write": write, "read": read}).status == 201
     body = {"all": True, "state": "ready", "delay_ms": 60_000}
-    assert ask("POST", "queues/%2F/jobs/messages/reschedule", body, user="ada").status == status
-    assert len(ask("GET", "queues/%2F/jobs/messages?state=delayed").json["messages"]) == (status == 200)
+    assert api("POST", "queues/%2F/jobs/messages/reschedule", body, user="ada").status == status
+    assert len(api("GET", "queues/%2F/jobs/messages?state=delayed").json["messages"]) == (status == 200)
 
 
 @pytest.mark.parametrize(
-    ("deed", "body"),
+    ("action", "body"),
     [
         ("delete", {}),
         ("delete", {"ids": ["1"]}),
@@ -194,7 +196,7 @@ def test_reschedule_needs_read_and_write(ask: Asking, write: str, read: str, sta
         ("reschedule", {"all": True, "deliver_at_ms": 1 << 62}),
     ],
 )
-def test_senseless_request_changes_nothing(ask: Asking, deed: str, body: dict[str, Any]) -> None:
-    publish(ask, "a")
-    assert do(ask, deed, body) == 400
-    assert texts(ask) == ["a"]
+def test_invalid_request_changes_nothing(api: ApiDriver, action: str, body: dict[str, Any]) -> None:
+    publish(api, "a")
+    assert operate(api, action, body) == 400
+    assert texts(api) == ["a"]

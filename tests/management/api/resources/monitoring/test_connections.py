@@ -6,22 +6,22 @@ from urllib.parse import quote
 import pytest
 
 from node.protocols.amqp091.wire import methods as m
-from tests.management.api.client import Asking
+from tests.management.api.client import ApiDriver
 from tests.session.client import Client
 
 
 @pytest.fixture
-def asking() -> Asking:
-    asking = Asking()
-    asking.add_user("monitor", "monitoring")
-    asking.add_user("ann", "management", vhost="/")
-    asking.add_user("bob", "management", vhost="/")
-    return asking
+def api() -> ApiDriver:
+    api = ApiDriver()
+    api.add_user("monitor", "monitoring")
+    api.add_user("ann", "management", vhost="/")
+    api.add_user("bob", "management", vhost="/")
+    return api
 
 
-def _busy(asking: Asking) -> Client:
+def _busy(api: ApiDriver) -> Client:
     """A client of ann with a queue, a consumer and three messages."""
-    client = asking.connect("ann")
+    client = api.connect("ann")
     client.send(1, m.QueueDeclare(queue="q"))
     client.publish("q", b"a", b"b", b"c")
     client.send(1, m.BasicConsume(queue="q", consumer_tag="t"))
@@ -29,26 +29,26 @@ def _busy(asking: Asking) -> Client:
     return client
 
 
-def _names(asking: Asking, path: str, user: str, name: str = "name") -> list[Any]:
-    return [row[name] for row in asking("GET", path, user=user).json]
+def _names(api: ApiDriver, path: str, user: str, name: str = "name") -> list[Any]:
+    return [row[name] for row in api("GET", path, user=user).json]
 
 
-def test_everybody_sees_what_is_their_own_and_monitors_see_all(asking: Asking) -> None:
-    _busy(asking)
-    asking.connect("guest").send(1, m.BasicConsume(queue="q", consumer_tag="t"))
+def test_everybody_sees_what_is_their_own_and_monitors_see_all(api: ApiDriver) -> None:
+    _busy(api)
+    api.connect("guest").send(1, m.BasicConsume(queue="q", consumer_tag="t"))
     for user, seen in (("ann", [0]), ("bob", []), ("monitor", [0, 1]), ("guest", [0, 1])):
-        assert _names(asking, "connections", user) == [f"client {number}" for number in seen]
-        assert _names(asking, "channels", user) == [f"client {number} (1)" for number in seen]
-    assert _names(asking, "consumers", "ann", "consumer_tag") == ["t"]
-    assert _names(asking, "consumers", "guest", "consumer_tag") == ["t", "t"]
-    refused = asking("GET", "connections/client%200", user="bob")
+        assert _names(api, "connections", user) == [f"client {number}" for number in seen]
+        assert _names(api, "channels", user) == [f"client {number} (1)" for number in seen]
+    assert _names(api, "consumers", "ann", "consumer_tag") == ["t"]
+    assert _names(api, "consumers", "guest", "consumer_tag") == ["t", "t"]
+    refused = api("GET", "connections/client%200", user="bob")
     assert (refused.status, refused.json["reason"]) == (401, "User not authorised to access object")
-    assert asking("GET", "connections/client%207").status == 404
+    assert api("GET", "connections/client%207").status == 404
 
 
-def test_rows_have_what_tools_read(asking: Asking) -> None:
-    _busy(asking)
-    row = asking("GET", "connections/client%200").json
+def test_rows_have_what_tools_read(api: ApiDriver) -> None:
+    _busy(api)
+    row = api("GET", "connections/client%200").json
     assert {
         "user": "ann",
         "vhost": "/",
@@ -56,82 +56,82 @@ def test_rows_have_what_tools_read(asking: Asking) -> None:
         "channels": 1,
         "type": "network",
     }.items() <= row.items()
-    row = asking("GET", "channels/client%200%20(1)").json
+    row = api("GET", "channels/client%200%20(1)").json
     assert row["connection_details"] == {"name": "client 0", "peer_host": "127.0.0.1", "peer_port": 0}
     assert (row["messages_unacknowledged"], row["consumer_count"]) == (2, 1)
     stats = row["message_stats"]
     assert (stats["publish"], stats["deliver"], stats["deliver_get"], stats["ack"]) == (3, 3, 3, 1)
     assert stats["publish_details"]["rate"] > 0
-    (row,) = asking("GET", "consumers/%2F").json
+    (row,) = api("GET", "consumers/%2F").json
     assert (row["queue"], row["channel_details"]["name"]) == ({"name": "q", "vhost": "/"}, "client 0 (1)")
     for path in ("connections/client%200/channels", "vhosts/%2F/channels", "vhosts/%2F/connections"):
-        assert len(asking("GET", path).json) == 1
+        assert len(api("GET", path).json) == 1
 
 
-def test_only_the_owner_and_administrators_close_a_connection(asking: Asking) -> None:
-    client = _busy(asking)
+def test_only_the_owner_and_administrators_close_a_connection(api: ApiDriver) -> None:
+    client = _busy(api)
     for user in ("bob", "monitor"):
-        assert asking("DELETE", "connections/client%200", user=user).status == 401
+        assert api("DELETE", "connections/client%200", user=user).status == 401
     assert not client.is_closed
-    assert asking("DELETE", "connections/client%200", user="ann").status == 204
+    assert api("DELETE", "connections/client%200", user="ann").status == 204
     close = client.received[-1].method
     assert (close.reply_code, close.reply_text) == (320, "CONNECTION_FORCED - Closed via management plugin")
-    assert asking("DELETE", "connections/client%200").status == 404
+    assert api("DELETE", "connections/client%200").status == 404
 
 
 @pytest.mark.parametrize("reason", ["go home", "x" * 5000, "ü" * 200])
-def test_client_is_told_the_reason(asking: Asking, reason: str) -> None:
-    """A reply text has room for 255 bytes: whatever the header holds, the client gets a whole frame."""
-    client = _busy(asking)
-    assert asking("DELETE", "connections/username/ann", **{"X-Reason": reason}).status == 204
+def test_closed_client_gets_the_reason(api: ApiDriver, reason: str) -> None:
+    """A reply text holds 255 bytes: whatever the header contains, the client gets a valid frame."""
+    client = _busy(api)
+    assert api("DELETE", "connections/username/ann", **{"X-Reason": reason}).status == 204
     assert client.received[-1].method.reply_text.startswith(f"CONNECTION_FORCED - {reason[:7]}")
 
 
-def test_node_that_does_not_answer_is_named() -> None:
-    asking = Asking("n2")
-    asking.add_user("monitor", "monitoring")
-    asking.add_user("ann", "management")
-    nodes = asking("GET", "nodes", user="monitor").json
+def test_unreachable_node_is_listed() -> None:
+    api = ApiDriver("n2")
+    api.add_user("monitor", "monitoring")
+    api.add_user("ann", "management")
+    nodes = api("GET", "nodes", user="monitor").json
     assert [(node["name"], node["running"]) for node in nodes] == [("n1", True), ("n2", False)]
-    assert asking("GET", "nodes/n2").json["running"] is False
-    assert asking("GET", "nodes/rabbit%40n2").json["name"] == "n2"
-    assert asking("GET", "nodes/n9").status == 404
-    assert asking("GET", "nodes", user="ann").json["reason"] == "Not monitor user"
-    assert asking("GET", "nodes/n1/memory").json["memory"]["total"]["rss"] > 0
+    assert api("GET", "nodes/n2").json["running"] is False
+    assert api("GET", "nodes/rabbit%40n2").json["name"] == "n2"
+    assert api("GET", "nodes/n9").status == 404
+    assert api("GET", "nodes", user="ann").json["reason"] == "Not monitor user"
+    assert api("GET", "nodes/n1/memory").json["memory"]["total"]["rss"] > 0
 
 
-def test_names_may_hold_anything(asking: Asking) -> None:
+def test_names_may_hold_anything(api: ApiDriver) -> None:
     """Nothing in a path is more than a name."""
     for name in ("../../x", "a/b", "%", "\udcff", "' or 1=1"):
-        assert asking("GET", f"connections/{quote(name, safe='', errors='surrogateescape')}").status == 404
+        assert api("GET", f"connections/{quote(name, safe='', errors='surrogateescape')}").status == 404
 
 
-def test_connection_names_its_consumers_and_what_they_hold(asking: Asking) -> None:
+def test_connection_names_its_consumers_and_what_they_hold(api: ApiDriver) -> None:
     """And not those of others."""
-    _busy(asking)
-    asking.connect("guest").send(1, m.BasicConsume(queue="q", consumer_tag="other"))
-    (row,) = asking("GET", "connections/client%200/consumers").json
+    _busy(api)
+    api.connect("guest").send(1, m.BasicConsume(queue="q", consumer_tag="other"))
+    (row,) = api("GET", "connections/client%200/consumers").json
     assert (row["consumer_tag"], row["messages_unacknowledged"]) == ("t", 2)
     assert row["held_since_ms"] > 0
-    assert asking("GET", "connections/client%200/consumers", user="bob").status == 401
+    assert api("GET", "connections/client%200/consumers", user="bob").status == 401
 
 
-def test_queue_and_channel_tell_their_consumers(asking: Asking) -> None:
-    """Scripts look there for who reads a queue, because RabbitMQ has them nowhere else for one queue."""
-    _busy(asking)
-    (listed,) = asking("GET", "consumers").json
-    queue = asking("GET", "queues/%2F/q").json
-    channel = asking("GET", "channels/client%200%20(1)").json
+def test_queue_and_channel_list_their_consumers(api: ApiDriver) -> None:
+    """Scripts read a queue's consumers there, because RabbitMQ lists them nowhere else."""
+    _busy(api)
+    (listed,) = api("GET", "consumers").json
+    queue = api("GET", "queues/%2F/q").json
+    channel = api("GET", "channels/client%200%20(1)").json
     assert [queue["consumer_details"], channel["consumer_details"]] == [[listed], [listed]]
 
 
-def test_queue_names_its_consumers_only(asking: Asking) -> None:
+def test_queue_names_its_consumers_only(api: ApiDriver) -> None:
     """Those of others are no business of a user without a tag for it."""
-    _busy(asking)
-    guest = asking.connect("guest")
+    _busy(api)
+    guest = api.connect("guest")
     guest.send(1, m.QueueDeclare(queue="other"))
     guest.send(1, m.BasicConsume(queue="other", consumer_tag="o"))
-    assert _names(asking, "queues/%2F/q/consumers", "guest", "consumer_tag") == ["t"]
-    assert _names(asking, "queues/%2F/other/consumers", "guest", "consumer_tag") == ["o"]
-    assert _names(asking, "queues/%2F/other/consumers", "ann", "consumer_tag") == []
-    assert asking("GET", "queues/%2F/none/consumers").status == 404
+    assert _names(api, "queues/%2F/q/consumers", "guest", "consumer_tag") == ["t"]
+    assert _names(api, "queues/%2F/other/consumers", "guest", "consumer_tag") == ["o"]
+    assert _names(api, "queues/%2F/other/consumers", "ann", "consumer_tag") == []
+    assert api("GET", "queues/%2F/none/consumers").status == 404

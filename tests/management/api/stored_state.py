@@ -1,9 +1,9 @@
-"""What the tests of limits share."""
+"""Helpers for the tests of limits and exports."""
 
 from typing import Any
 
 from node.broker.argument_tables import encode_table
-from tests.management.api.client import Asking
+from tests.management.api.client import ApiDriver
 
 
 def nested(depth: int, inner: Any = 1) -> Any:
@@ -13,9 +13,9 @@ def nested(depth: int, inner: Any = 1) -> Any:
     return inner
 
 
-def stored(ask: Asking) -> dict[str, Any]:
+def stored(api: ApiDriver) -> dict[str, Any]:
     """What a node has stored, with every table as its bytes. This does not use the export, which is under test."""
-    metadata = ask.core.metadata
+    metadata = api.core.metadata
     vhosts = sorted(metadata.vhosts.names())
     return {
         "vhosts": {vhost: metadata.vhosts.metadata(vhost) for vhost in vhosts},
@@ -52,11 +52,11 @@ def stored(ask: Asking) -> dict[str, Any]:
     }
 
 
-def assert_export_imports(ask: Asking) -> None:
+def assert_export_imports(api: ApiDriver) -> None:
     """An empty node that imports the export stores the same, and the node itself would change nothing."""
-    export, other = ask("GET", "definitions").body, Asking()
+    export, other = api("GET", "definitions").body, ApiDriver()
     answer = other("POST", "definitions", export)
     assert answer.status == 204 or (answer.status, answer.json["left_out"]) == (200, []), answer.json
-    assert stored(other) == stored(ask)
-    plan = ask("POST", "definitions?dry_run=true", export).json
+    assert stored(other) == stored(api)
+    plan = api("POST", "definitions?dry_run=true", export).json
     assert (plan["changes"], plan["left_out"]) == ([], [])

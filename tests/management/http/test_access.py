@@ -8,7 +8,7 @@ from aiohttp.test_utils import TestServer
 
 from node.management.http.server import build
 from node.management.metrics.endpoints import QUEUE_PATHS
-from tests.management.api.client import Asking
+from tests.management.api.client import ApiDriver
 
 NAMING = ["/status", *[f"{path}?family=queue_coarse_metrics" for path in sorted(QUEUE_PATHS)]]
 LOCAL = "Host: localhost"
@@ -17,9 +17,9 @@ PLAIN_NGINX = "Host: 127.0.0.1:15672\r\nConnection: close"
 
 
 @pytest.fixture(scope="module")
-def asking() -> Asking:
-    made = Asking()
-    made.tell_the_truth()
+def api() -> ApiDriver:
+    made = ApiDriver()
+    made.use_real_status()
     for vhost, queue in (("bank", "salaries"), ("shop", "orders")):
         made.add_vhost(vhost)
         made("PUT", f"permissions/{vhost}/guest", dict.fromkeys(["configure", "write", "read"], ".*"))
@@ -33,14 +33,14 @@ def asking() -> Asking:
 
 
 def send(
-    asking: Asking, path: str, headers: str, user: str = "", *, method: str = "GET", version: str = "1.1"
+    api: ApiDriver, path: str, headers: str, user: str = "", *, method: str = "GET", version: str = "1.1"
 ) -> tuple[int, str]:
     """The status and the whole answer. The request is sent as it is written, which no library would do."""
     login = f"Authorization: Basic {b64encode(f'{user}:right'.encode()).decode()}" if user else ""
     lines = [f"{method} {path} HTTP/{version}", headers, login]
 
     async def run() -> str:
-        async with TestServer(build(asking.node.status, asking.node)) as server:
+        async with TestServer(build(api.node.status, api.node)) as server:
             reader, writer = await asyncio.open_connection(server.host, server.port)
             writer.write("\r\n".join([*filter(None, lines), "", ""]).encode())
             try:
@@ -67,36 +67,36 @@ def send(
     ],
 )
 def test_user_sees_the_queues_that_the_api_shows(
-    asking: Asking, path: str, user: str, status: int, queues: list[str]
+    api: ApiDriver, path: str, user: str, status: int, queues: list[str]
 ) -> None:
-    found, answer = send(asking, path, PROXIED, user)
+    found, answer = send(api, path, PROXIED, user)
     assert (found, [name for name in ("salaries", "orders") if name in answer]) == (status, queues)
 
 
-def test_query_does_not_widen_what_a_user_sees(asking: Asking) -> None:
+def test_query_does_not_widen_what_a_user_sees(api: ApiDriver) -> None:
     path = "/metrics/detailed?family=queue_coarse_metrics&vhost=bank"
-    assert "salaries" not in send(asking, path, PROXIED, "watcher")[1]
-    assert "salaries" in send(asking, path, PROXIED, "boss")[1]
+    assert "salaries" not in send(api, path, PROXIED, "watcher")[1]
+    assert "salaries" in send(api, path, PROXIED, "boss")[1]
 
 
-def test_status_counts_and_pages_only_what_the_user_sees(asking: Asking) -> None:
-    answer = send(asking, "/status?queues=1", PROXIED, "watcher")[1]
+def test_status_counts_and_pages_only_what_the_user_sees(api: ApiDriver) -> None:
+    answer = send(api, "/status?queues=1", PROXIED, "watcher")[1]
     assert '"orders"' in answer
     assert '"queue_count":1,' in answer.replace(" ", "")
 
 
 @pytest.mark.parametrize("path", NAMING)
-def test_this_machine_sees_all_without_a_login(asking: Asking, path: str) -> None:
-    assert "salaries" in send(asking, path, LOCAL)[1]
+def test_this_machine_sees_all_without_a_login(api: ApiDriver, path: str) -> None:
+    assert "salaries" in send(api, path, LOCAL)[1]
 
 
 @pytest.mark.parametrize("path", ["/metrics", "/health/live"])
-def test_sums_and_probes_need_no_login_through_a_proxy(asking: Asking, path: str) -> None:
-    assert send(asking, path, PROXIED)[0] == 200
+def test_aggregates_and_probes_need_no_login_through_a_proxy(api: ApiDriver, path: str) -> None:
+    assert send(api, path, PROXIED)[0] == 200
 
 
-def test_site_gains_nothing_by_a_forwarding_header(asking: Asking) -> None:
-    assert send(asking, "/metrics", "Host: evil.example\r\nX-Forwarded-For: 127.0.0.1")[0] == 401
+def test_site_gains_nothing_by_a_forwarding_header(api: ApiDriver) -> None:
+    assert send(api, "/metrics", "Host: evil.example\r\nX-Forwarded-For: 127.0.0.1")[0] == 401
 
 
 @pytest.mark.parametrize(
@@ -115,10 +115,10 @@ def test_site_gains_nothing_by_a_forwarding_header(asking: Asking) -> None:
     ],
 )
 def test_request_through_a_proxy_is_not_from_this_machine(
-    asking: Asking, version: str, headers: str, status: int
+    api: ApiDriver, version: str, headers: str, status: int
 ) -> None:
-    assert send(asking, "/status", headers, version=version)[0] == status
-    assert send(asking, "/api/whoami", headers, "guest", version=version)[0] == status
+    assert send(api, "/status", headers, version=version)[0] == status
+    assert send(api, "/api/whoami", headers, "guest", version=version)[0] == status
 
 
 @pytest.mark.parametrize(
@@ -133,8 +133,8 @@ def test_request_through_a_proxy_is_not_from_this_machine(
     ],
 )
 def test_proxy_that_hides_the_host_passes_only_what_no_other_site_can_send(
-    asking: Asking, method: str, header: str, is_refused: bool
+    api: ApiDriver, method: str, header: str, is_refused: bool
 ) -> None:
     path = "/api/definitions" if method == "POST" else "/api/users/absent"
     headers = f"{PLAIN_NGINX}\r\nOrigin: http://somewhere.example\r\n{header}"
-    assert (send(asking, path, headers, "boss", method=method, version="1.0")[0] == 401) == is_refused
+    assert (send(api, path, headers, "boss", method=method, version="1.0")[0] == 401) == is_refused

@@ -14,8 +14,8 @@ from aiohttp.test_utils import TestClient, TestServer
 from yarl import URL
 
 from node.management.http.server import build
-from tests.management.api.client import Asking
-from tests.management.api.odd_values import assert_export_imports, nested
+from tests.management.api.client import ApiDriver
+from tests.management.api.stored_state import assert_export_imports, nested
 
 LOGIN = {"Authorization": f"Basic {b64encode(b'guest:right').decode()}"}
 SEEDS = int(os.environ.get("ODD_SEEDS", "1"))
@@ -57,26 +57,26 @@ USUAL: dict[str, Any] = {
 """What lets a request get past its first checks, by the name of the part or member."""
 
 
-def with_one_odd(chance: random.Random, value: Any, name: str = "") -> Any:
+def with_one_odd(rng: random.Random, value: Any, name: str = "") -> Any:
     """A copy of a JSON value in which one member, at any depth, is odd."""
-    if isinstance(value, list) and value and chance.random() < 0.9:
-        at = chance.randrange(len(value))
-        return [*value[:at], with_one_odd(chance, value[at]), *value[at + 1 :]]
-    if isinstance(value, dict) and chance.random() < 0.9:
+    if isinstance(value, list) and value and rng.random() < 0.9:
+        at = rng.randrange(len(value))
+        return [*value[:at], with_one_odd(rng, value[at]), *value[at + 1 :]]
+    if isinstance(value, dict) and rng.random() < 0.9:
         keys = {
             "arguments": TABLE_KEYS,
             "definition": TABLE_KEYS,
             "headers": TABLE_KEYS,
             "properties": PROPERTIES,
         }
-        key = chance.choice(keys.get(name) or list(value) or ["k"])
-        return {**value, key: with_one_odd(chance, value.get(key, {} if key == "headers" else None), key)}
-    return chance.choice(ODD_VALUES)
+        key = rng.choice(keys.get(name) or list(value) or ["k"])
+        return {**value, key: with_one_odd(rng, value.get(key, {} if key == "headers" else None), key)}
+    return rng.choice(ODD_VALUES)
 
 
-def requests(chance: random.Random, api: Any, definitions: Any) -> Iterator[tuple[str, str, Any]]:
-    """Method, path and body: for each operation of the API some requests that are right but for one thing."""
-    for template, operations in api["paths"].items():
+def requests(rng: random.Random, openapi: Any, definitions: Any) -> Iterator[tuple[str, str, Any]]:
+    """Method, path and body: for each operation of the API some requests that are right but for one value."""
+    for template, operations in openapi["paths"].items():
         for method in ("get", "put", "post", "patch", "delete"):
             if method not in operations or template in ("/watch", "/news"):  # a stream, which does not end
                 continue
@@ -89,17 +89,17 @@ def requests(chance: random.Random, api: Any, definitions: Any) -> Iterator[tupl
             for _ in range(12 if schema else 2):
                 parts = {name: USUAL.get(name, "n") for name in names}
                 query, body = "", usual_body(schema, definitions)
-                where = chance.choice(
+                where = rng.choice(
                     ["path"] * bool(names) + ["query"] * bool(words) + ["body"] * 4 * bool(schema) or [""]
                 )
                 if where == "path":
-                    parts[chance.choice(names)] = chance.choice(ODD_PARTS)
+                    parts[rng.choice(names)] = rng.choice(ODD_PARTS)
                 elif where == "query":
-                    query = f"?{chance.choice(words)}={chance.choice(ODD_PARTS)}&use_regex=true&page=1"
+                    query = f"?{rng.choice(words)}={rng.choice(ODD_PARTS)}&use_regex=true&page=1"
                 elif where == "body":
-                    body = with_one_odd(chance, body)
-                    if isinstance(body, dict) and chance.random() < 0.3 and schema.get("properties"):
-                        body = {**body, chance.choice(list(schema["properties"])): chance.choice(ODD_VALUES)}
+                    body = with_one_odd(rng, body)
+                    if isinstance(body, dict) and rng.random() < 0.3 and schema.get("properties"):
+                        body = {**body, rng.choice(list(schema["properties"])): rng.choice(ODD_VALUES)}
                 if method != "delete" or where:
                     yield method.upper(), template.format(**parts) + query, body
 
@@ -115,9 +115,9 @@ def usual_body(schema: Any, definitions: Any) -> Any:
     }
 
 
-def prepared() -> Asking:
-    ask = Asking()
-    ask.tell_the_truth()
+def prepared() -> ApiDriver:
+    api = ApiDriver()
+    api.use_real_status()
     for path, body in (
         ("vhosts/v", {}),
         ("users/anna", {"tags": [], "password_hash": ""}),
@@ -130,23 +130,23 @@ def prepared() -> Asking:
         ("parameters/n/v/n", {"value": 1}),
         ("global-parameters/n", {"value": 1}),
     ):
-        assert ask("PUT", path, body).status == 201
-    assert ask("POST", "bindings/v/e/e/q/q", {}).status == 201
-    ask.connect(vhost="v").publish("q", b"one", b"two", headers={"k": b"\xff"})
-    return ask
+        assert api("PUT", path, body).status == 201
+    assert api("POST", "bindings/v/e/e/q/q", {}).status == 201
+    api.connect(vhost="v").publish("q", b"one", b"two", headers={"k": b"\xff"})
+    return api
 
 
 @pytest.mark.parametrize("seed", range(SEEDS))
 def test_no_request_gets_a_500(seed: int, caplog: pytest.LogCaptureFixture) -> None:
-    ask, chance = prepared(), random.Random(seed)
-    api, definitions = ask("GET", "openapi.json").json, ask("GET", "definitions").json
+    api, rng = prepared(), random.Random(seed)
+    openapi, definitions = api("GET", "openapi.json").json, api("GET", "definitions").json
     definitions["users"] = [user for user in definitions["users"] if user["name"] != "guest"]
     definitions["permissions"] = [each for each in definitions["permissions"] if each["user"] != "guest"]
-    sent = list(requests(chance, api, definitions))
-    chance.shuffle(sent)
+    sent = list(requests(rng, openapi, definitions))
+    rng.shuffle(sent)
     sent.sort(key=lambda request: request[0] == "DELETE")
     lists = [
-        ("GET", path, None) for path, known in api["paths"].items() if "get" in known and "{" not in path
+        ("GET", path, None) for path, known in openapi["paths"].items() if "get" in known and "{" not in path
     ]
     reads = [each for each in lists if each[1] not in ("/watch", "/news")] + [
         ("GET", "/../metrics", None),
@@ -157,18 +157,18 @@ def test_no_request_gets_a_500(seed: int, caplog: pytest.LogCaptureFixture) -> N
     async def failures(some: list[tuple[str, str, Any]]) -> list[str]:
         found = []
         async with TestClient[web.Request, web.Application](
-            TestServer(build(ask.node.status, ask.node))
+            TestServer(build(api.node.status, api.node))
         ) as client:
             for method, path, body in some:
                 url = URL(f"/api{path}".replace("/api/..", ""), encoded=True)
                 data = None if body is None else json.dumps(body).encode()
                 async with client.request(method, url, data=data, headers=LOGIN) as answer:
-                    told = await answer.read()
-                    if answer.status == 500 or b"INTERNAL_ERROR" in told:
+                    response_body = await answer.read()
+                    if answer.status == 500 or b"INTERNAL_ERROR" in response_body:
                         found.append(f"{method} {path[:200]} {(data or b'')[:300]!r}")
         return found
 
     assert asyncio.run(failures(sent[:first_delete] + reads)) == []
-    assert_export_imports(ask)
+    assert_export_imports(api)
     assert asyncio.run(failures(sent[first_delete:])) == []
     assert [record.getMessage() for record in caplog.records if record.exc_info] == []

@@ -1,4 +1,4 @@
-"""What a node says of itself to people."""
+"""The text of the alarm about diverged replicas."""
 
 from typing import Any
 
@@ -38,20 +38,20 @@ def status(topology: MetadataDriver) -> CoreStatus:
     )
 
 
-def test_alarm_names_who_is_wrong_and_the_queues() -> None:
+def test_alarm_names_the_diverged_node_and_queues() -> None:
     """By their names; what the metadata does not know is only counted."""
     topology = MetadataDriver()
     uids = tuple(topology.queue(f"q{number}").uid for number in range(7))
-    found = Divergence(3, 66, ((1, 3), (2,)), (2,), (*uids, 1 << 60), 0)
-    assert status(topology).format_divergence(found) == (
+    divergence = Divergence(3, 66, ((1, 3), (2,)), (2,), (*uids, 1 << 60), 0)
+    assert status(topology).format_divergence(divergence) == (
         "the replicas of group 3 differ in queue 'q0' of vhost '/', 'q1' of vhost '/', 'q2' of vhost '/' and 5 more "
         "as of entry 66: n2 against the majority (n1 and n3); n2 resyncs from the others"
     )
 
 
-def test_alarm_says_so_where_nobody_is_known_to_be_right() -> None:
+def test_alarm_says_when_there_is_no_majority() -> None:
     """Only the logs differ, and a node is down."""
-    found = Divergence(0, 9, ((1,), (2,)), (), (), 0)
-    assert status(MetadataDriver()).format_divergence(found) == (
+    divergence = Divergence(0, 9, ((1,), (2,)), (), (), 0)
+    assert status(MetadataDriver()).format_divergence(divergence) == (
         "the replicas of group 0 differ as of entry 9: n1 against n2; there is no majority that shows which is right"
     )

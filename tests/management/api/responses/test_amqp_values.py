@@ -4,7 +4,7 @@ import pytest
 
 from node.management.api.responses.json_writer import dump
 from node.message.field_types import LongstrBytes
-from tests.management.api.client import Asking
+from tests.management.api.client import ApiDriver
 
 
 @pytest.mark.parametrize(
@@ -22,9 +22,9 @@ def test_bytes_are_shown_without_loss(value: object, shown: bytes) -> None:
 
 
 def test_queues_are_not_internal_and_classic_by_default() -> None:
-    ask = Asking()
-    ask.alone.declare("jobs")
-    queue, vhost = ask("GET", "queues/%2F/jobs").json, ask("GET", "vhosts/%2F").json
+    api = ApiDriver()
+    api.alone.declare("jobs")
+    queue, vhost = api("GET", "queues/%2F/jobs").json, api("GET", "vhosts/%2F").json
     assert (queue["internal"], queue["type"]) == (False, "classic")
     assert vhost["default_queue_type"] == vhost["metadata"]["default_queue_type"] == "classic"
-    assert ask("GET", "overview").json["default_queue_type"] == "classic"
+    assert api("GET", "overview").json["default_queue_type"] == "classic"
