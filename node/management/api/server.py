@@ -17,8 +17,8 @@ from node.auth.http_login import address_of, is_from_other_site, parse_login
 from node.errors import AccessRefused, AmqpError, ConnectionForced, NotAllowed, NotFound, ResourceError
 from node.management.api import errors
 from node.management.api.parsing.json_reader import SHORT_BYTES
-from node.management.api.parsing.request_body import read_content
 from node.management.api.request import ApiRequest, ManagedNode, Tag
+from node.management.api.request_body import read_content
 from node.management.api.resource import (
     Created,
     EventStream,

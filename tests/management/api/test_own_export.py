@@ -23,8 +23,8 @@ from node.config.addresses import Address
 from node.config.settings import ConfigError
 from node.limits import ARGUMENT_VALUES_MAX, DESCRIPTION_SIZE_MAX, PARAMETER_DEPTH_MAX
 from node.management.administration import Administration
+from node.management.api import request_body
 from node.management.api import server as api_server
-from node.management.api.parsing import request_body
 from node.management.api.resources.config.definitions import DefinitionsBody
 from node.management.http import server as http
 from node.message import field_types as p

@@ -8,8 +8,8 @@ from node.broker.version import Behaviour
 from node.errors import ResourceError
 from node.management.api import errors
 from node.management.api.parsing.models import Flag, Model, takes
-from node.management.api.parsing.request_body import NOT_JSON
 from node.management.api.request import ApiRequest, Tag
+from node.management.api.request_body import NOT_JSON
 from node.management.api.resource import Resource
 from node.management.definitions.definitions import Definitions
 from node.management.definitions.importer import run_import

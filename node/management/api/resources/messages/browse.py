@@ -14,8 +14,8 @@ from node.management.api import errors
 from node.management.api.parsing.models import Count, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Payload, Resource
+from node.management.api.resources.connections import visible_consumers
 from node.management.api.resources.messages.search import Cursor, Filters, FoundMessage, Search, SearchParams
-from node.management.api.resources.monitoring.connections import visible_consumers
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.session.stats import shown
 from node.session.access_control import access_error

@@ -1,1 +1,1 @@
-"""Read-only views of the cluster, health checks, and client connections."""
+"""Read-only views of the cluster, and health checks."""

@@ -17,7 +17,7 @@ from node.management.api.rate_details import SampleRange, show_lengths
 from node.management.api.request import ApiRequest, ManagedNode, Tag
 from node.management.api.resource import Created, Resource
 from node.management.api.resources.config.policies import effective_settings, queue_policy_fields
-from node.management.api.resources.monitoring.connections import consumers_of
+from node.management.api.resources.connections import consumers_of
 from node.management.api.responses.pagination import PAGE_SIZE_MAX, Listing
 from node.management.stats.cluster import ClusterTraffic
 from node.management.stats.message_stats import counter, message_stats
