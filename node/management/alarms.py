@@ -8,9 +8,7 @@ from cluster.clock import CLOSE_MS
 from cluster.replication.checksums import Divergence
 from node.core import NodeCore
 from node.management.health import ClusterHealth
-from node.management.ports import (
-    AlarmStatus,
-)
+from node.management.ports import AlarmStatus
 
 LEADERLESS_MS_MAX = 5_000
 """A group without a leader for this long is an alarm, not an election."""

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
 
 from node.broker.metadata.changes import Parts
+from node.broker.metadata.machine import MetadataMachine
 from node.broker.version import Behaviour
 from node.core import NodeCore
 from node.limits import HANDSHAKE_TIMEOUT_MS
@@ -98,6 +99,10 @@ class ApiRequest:
     def __getitem__(self, name: str) -> str:
         """A path parameter."""
         return self.path[name]
+
+    @property
+    def metadata(self) -> MetadataMachine:
+        return self.node.core.metadata
 
     @property
     def vhost(self) -> str:

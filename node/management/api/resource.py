@@ -1,6 +1,7 @@
 """The base class of resources, the results that their handlers return, and path routing."""
 
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from typing import Any, ClassVar, TypeAlias
 
 from node.management.api.request import Tag
@@ -9,49 +10,39 @@ from node.management.api.responses.pagination import Listing
 METHODS = ("GET", "PUT", "POST", "DELETE", "PATCH")
 
 
+@dataclass(slots=True)
 class Created:
     """201, with a Location header if one is given."""
 
-    __slots__ = ("location",)
-
-    def __init__(self, location: str | None = None) -> None:
-        self.location = location
+    location: str | None = None
 
 
+@dataclass(slots=True)
 class Failed:
     """503 from a health check, with a JSON body."""
 
-    __slots__ = ("body",)
-
-    def __init__(self, body: dict[str, Any]) -> None:
-        self.body = body
+    body: dict[str, Any]
 
 
+@dataclass(slots=True)
 class Payload:
     """200 with a message's raw bytes, as an attachment, so that a browser never renders them."""
 
-    __slots__ = ("body",)
-
-    def __init__(self, body: bytes) -> None:
-        self.body = body
+    body: bytes
 
 
+@dataclass(slots=True)
 class LargeRows:
     """200 with a JSON list that is streamed row by row, because each row can take megabytes."""
 
-    __slots__ = ("rows",)
-
-    def __init__(self, rows: Iterator[Any]) -> None:
-        self.rows = rows
+    rows: Iterator[Any]
 
 
+@dataclass(slots=True)
 class EventStream:
     """200 with server-sent events: the responses for `paths`, whenever they change."""
 
-    __slots__ = ("paths",)
-
-    def __init__(self, paths: Sequence[str]) -> None:
-        self.paths = paths
+    paths: Sequence[str]
 
 
 Result: TypeAlias = (

@@ -6,6 +6,7 @@ requires loopback or a login with the tag `monitoring`; such a user sees the que
 """
 
 from collections.abc import Awaitable, Callable, Set
+from dataclasses import dataclass
 
 from aiohttp import web
 from aiohttp.typedefs import Middleware
@@ -29,6 +30,7 @@ async def reject_cross_site(request: web.Request, handler: Handler) -> web.Strea
     return await handler(request)
 
 
+@dataclass(slots=True)
 class AccessGuard:
     """Requires a login where one is needed.
 
@@ -37,17 +39,10 @@ class AccessGuard:
         managed: None during bootstrap, when there are neither users nor queues.
     """
 
-    def __init__(
-        self,
-        source: StatusSource,
-        failed_logins: FailedLoginLog,
-        public_paths: Set[str],
-        managed: ManagedNode | None,
-    ) -> None:
-        self._source = source
-        self._failed_logins = failed_logins
-        self._public_paths = public_paths
-        self._managed = managed
+    source: StatusSource
+    failed_logins: FailedLoginLog
+    public_paths: Set[str]
+    managed: ManagedNode | None
 
     @property
     def check(self) -> Middleware:
@@ -62,7 +57,7 @@ class AccessGuard:
 
     def _is_public(self, request: web.Request) -> bool:
         path = request.path
-        if path in self._public_paths or (self._managed is not None and path.startswith("/api/")):
+        if path in self.public_paths or (self.managed is not None and path.startswith("/api/")):
             return True
         if is_loopback(address_of(request)):
             return True
@@ -77,15 +72,15 @@ class AccessGuard:
         login, address = parse_login(request.headers.get("Authorization", "")), address_of(request)
         if login is None:
             return _challenge()
-        identity = await self._source.identify(*login, address)
+        identity = await self.source.identify(*login, address)
         if isinstance(identity, str):
-            self._failed_logins.note(login[0], f"{address} (HTTP)", identity)
+            self.failed_logins.note(login[0], f"{address} (HTTP)", identity)
             return _challenge()
-        if self._managed is None:
+        if self.managed is None:
             return None
-        caller = self._managed.changes.caller(identity)
+        caller = self.managed.changes.caller(identity)
         api_request = ApiRequest(
-            self._managed, "GET", caller, login[1], address, {}, request.query, request.headers
+            self.managed, "GET", caller, login[1], address, {}, request.query, request.headers
         )
         if not api_request.has_tag(Tag.MONITORING):
             return web.Response(status=401, text="the user needs the tag monitoring or administrator\n")

@@ -5,9 +5,7 @@ import sys
 from cluster.replication.histogram import LATENCIES_MS, Histogram
 from cluster.types import METADATA_GROUP
 from node.core import NodeCore
-from node.management.ports import (
-    Metric,
-)
+from node.management.ports import Metric
 
 
 def core_metrics(core: NodeCore, flushes_ms: Histogram) -> list[Metric]:
@@ -17,34 +15,34 @@ def core_metrics(core: NodeCore, flushes_ms: Histogram) -> list[Metric]:
     led = sum(1 for gid, group in groups.items() if gid != METADATA_GROUP and group.leads)
     return [
         Metric("entries_applied", "Log entries applied, by group.", "counter", applied),
-        Metric(
+        _gauge(
             "memory_blocks",
             "Blocks allocated by Python; growth over hours indicates a leak.",
-            "gauge",
-            [({}, float(sys.getallocatedblocks()))],
+            sys.getallocatedblocks(),
         ),
-        Metric(
+        _gauge(
             "unfinished_message_bytes",
             "Size of the messages that are partially received from clients.",
-            "gauge",
-            [({}, float(core.frontend.partial_bytes))],
+            core.frontend.partial_bytes,
         ),
-        Metric(
+        _gauge(
             "unread_bytes",
             "Output buffered for clients, not counting connections with 64 KiB or less.",
-            "gauge",
-            [({}, float(core.frontend.unread_bytes))],
+            core.frontend.unread_bytes,
         ),
-        Metric(
+        _gauge(
             "connections_waiting",
             "Connections paused because partially received messages fill the input budget.",
-            "gauge",
-            [({}, float(core.frontend.waiting_count))],
+            core.frontend.waiting_count,
         ),
-        Metric("shards_led", "Shards that this node leads.", "gauge", [({}, float(led))]),
+        _gauge("shards_led", "Shards that this node leads.", led),
         Metric("snapshots_installed", "Snapshots installed from other nodes.", "counter", [({}, installs)]),
         *_latencies(core, flushes_ms),
     ]
+
+
+def _gauge(name: str, text: str, value: int) -> Metric:
+    return Metric(name, text, "gauge", [({}, float(value))])
 
 
 def _latencies(core: NodeCore, flushes_ms: Histogram) -> list[Metric]:
@@ -53,19 +51,9 @@ def _latencies(core: NodeCore, flushes_ms: Histogram) -> list[Metric]:
     for group in groups:
         confirms.join(group.latencies.answers.spread)
         commits.join(group.latencies.commits.spread)
-    return [
-        Metric(
-            "confirm_seconds",
-            "Latency from a publish on this node to its confirm.",
-            "histogram", [], confirms,
-        ),
-        Metric(
-            "commit_seconds",
-            "Latency from append to commit, in the shards that this node leads.",
-            "histogram", [], commits,
-        ),
-        Metric(
-            "flush_seconds", "Latency of writing and syncing a WAL record.",
-            "histogram", [], flushes_ms,
-        ),
-    ]  # fmt: skip
+    histograms = (
+        ("confirm_seconds", "Latency from a publish on this node to its confirm.", confirms),
+        ("commit_seconds", "Latency from append to commit, in the shards that this node leads.", commits),
+        ("flush_seconds", "Latency of writing and syncing a WAL record.", flushes_ms),
+    )
+    return [Metric(name, text, "histogram", [], histogram) for name, text, histogram in histograms]

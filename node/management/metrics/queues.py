@@ -32,9 +32,7 @@ UNACKED: Final = Column(
     "queue_messages_unacked", "Messages delivered and not yet acknowledged.", lambda m, uid: m.counts(uid)[1]
 )
 MESSAGES: Final = Column(
-    "queue_messages",
-    "Ready and unacknowledged messages.",
-    lambda m, uid: sum(m.counts(uid)[:2]),
+    "queue_messages", "Ready and unacknowledged messages.", lambda m, uid: sum(m.counts(uid)[:2])
 )
 CONSUMERS: Final = Column("queue_consumers", "Consumers.", lambda m, uid: m.counts(uid)[2])
 DELAYED: Final = Column(

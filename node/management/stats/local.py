@@ -1,6 +1,7 @@
 """Serves statistics queries about this node's clients, counters and log, as batches of rows."""
 
 from collections.abc import AsyncIterator, Callable, Iterator
+from dataclasses import dataclass, field
 from typing import Any, Final
 
 from cluster.types import transient_group_of
@@ -19,48 +20,33 @@ CLOSED: Final = "Closed via management plugin"
 """RabbitMQ's text for a connection closed without a reason."""
 
 
+@dataclass
 class LocalStats:
     """This node's side of `ClusterStats`.
 
     Args:
-        name: of the node.
-        core: of the node.
         socket_of: the socket statistics of a connection; None if it is closed.
         name_of: only its name, which takes much less time.
         wake: makes the driver process what was submitted.
-        describe: the statistics of the process and its machine. Also an attribute.
-        lines: of the log.
-
-    Attributes:
+        describe: the statistics of the process and its machine.
         history: of the cluster's totals.
         samples: the time series of what it counts itself.
     """
 
-    def __init__(
-        self,
-        name: str,
-        core: NodeCore,
-        *,
-        socket_of: Callable[[int], Row | None],
-        name_of: Callable[[int], str],
-        wake: Callable[[], None],
-        describe: Callable[[], Row],
-        lines: LogBuffer,
-    ) -> None:
-        self._name = name
-        self._core = core
-        self._socket_of = socket_of
-        self._name_of = name_of
-        self._wake = wake
-        self.describe = describe
-        self._lines = lines
-        self.history = History()
-        self.samples = Samples()
+    name: str
+    core: NodeCore
+    socket_of: Callable[[int], Row | None]
+    name_of: Callable[[int], str]
+    wake: Callable[[], None]
+    describe: Callable[[], Row]
+    lines: LogBuffer
+    history: History = field(default_factory=History)
+    samples: Samples = field(default_factory=Samples)
 
     async def answer(self, query: dict[str, Any]) -> AsyncIterator[list[Any]]:
         """The rows for a query, in batches. A query that this release does not know yields none."""
         if query == {"about": "totals"}:
-            yield [await own_totals(self._core)]
+            yield [await own_totals(self.core)]
             return
         part: list[Any] = []
         for row in self._rows(query):
@@ -86,18 +72,18 @@ class LocalStats:
             case {"about": "samples", "keys": list(keys), "times": list(times_s)}:
                 return self._changes(keys, times_s)
             case {"about": "history"}:
-                return iter([(self._name, *row) for row in self.history.rows()])
+                return iter([(self.name, *row) for row in self.history.rows()])
             case {"about": "log", "node": node, "wanted": criteria}:
-                lines = self._lines.find(LogQuery(*criteria)) if node in ("", self._name) else []
-                return iter([{"node": self._name, **line} for line in lines])
+                lines = self.lines.find(LogQuery(*criteria)) if node in ("", self.name) else []
+                return iter([{"node": self.name, **line} for line in lines])
             case {"close": str(name), "reason": str(reason)}:
                 return self._close(name, reason)
         return iter(())
 
     def _node(self) -> Row:
-        rates = self.samples.rates(("node", self._name))
+        rates = self.samples.rates(("node", self.name))
         details = {f"{name}_details": {"rate": round(rates.get(name, 0.0), 2)} for name in PROCESS}
-        churn = self._core.frontend.counters.churn.counted(self._core.now_ms())
+        churn = self.core.frontend.counters.churn.counted(self.core.now_ms())
         return self.describe() | details | churn_rates(churn)
 
     def _changes(self, keys: list[Any], times_s: list[int]) -> Iterator[Any]:
@@ -111,12 +97,12 @@ class LocalStats:
         self, kind: Kind, connection: str | None = None, queue: dict[str, str] | None = None
     ) -> Iterator[Row | None]:
         """Optionally only the rows of one `connection`, or the consumers of one `queue`."""
-        for session in self._core.frontend.sessions():
+        for session in self.core.frontend.sessions():
             yield None  # thousands of sessions may have no row
-            if connection is not None and self._name_of(session.conn) != connection:
+            if connection is not None and self.name_of(session.conn) != connection:
                 continue
             # As in RabbitMQ, a connection is listed only once it has opened a vhost.
-            socket = self._socket_of(session.conn)
+            socket = self.socket_of(session.conn)
             if session.ended or not session.vhost or socket is None:
                 continue
             for row in session.rows(kind):
@@ -127,24 +113,24 @@ class LocalStats:
         name = socket["name"]
         peer = {"peer_host": socket["peer_host"], "peer_port": socket["peer_port"]}
         if kind == "connections":
-            return {**row, **socket, "node": self._name, "type": "network"}
+            return {**row, **socket, "node": self.name, "type": "network"}
         if kind == "channels":
             name_of_channel = f"{name} ({row['number']})"
             return {
                 **row,
                 "name": name_of_channel,
-                "node": self._name,
+                "node": self.name,
                 "connection_details": {"name": name, **peer},
             }
         number = row.pop("channel_number")
         details = {"name": f"{name} ({number})", "number": number, "connection_name": name, **peer}
-        return {**row, "channel_details": {**details, "node": self._name, "user": row.pop("user")}}
+        return {**row, "channel_details": {**details, "node": self.name, "user": row.pop("user")}}
 
     def _traffic(self, uids: list[int] | None) -> Iterator[Any]:
         """All counters that have counted something, each with what it belongs to. Args: uids: only of these queues."""
-        counters, now_ms = self._core.frontend.counters, self._core.now_ms()
+        counters, now_ms = self.core.frontend.counters, self.core.now_ms()
         yield ["churn", "", counters.churn.counted(now_ms)]
-        frontend = self._core.frontend
+        frontend = self.core.frontend
         yield ["open", "connections", frontend.connection_count]
         yield ["open", "channels", frontend.channel_count]
         queues = counters.queues
@@ -155,11 +141,11 @@ class LocalStats:
                 counted = traffic.counted(now_ms)
                 yield [kind, key, counted] if counted else None
         # The other nodes know of the exclusive queues of this one, but not what is in them.
-        machine = self._core.queues[transient_group_of(self._core.node_id)]
+        machine = self.core.queues[transient_group_of(self.core.node_id)]
         for uid in list(machine.queue_uids()):
             yield ["held", uid, machine.counts(uid)]
             yield from self._growth(("exclusive queue", uid))
-        for vhost in list(self._core.metadata.vhosts.names()):
+        for vhost in list(self.core.metadata.vhosts.names()):
             yield from self._growth(("exclusive vhost", vhost))
 
     def _growth(self, key: Key) -> Iterator[Any]:
@@ -169,10 +155,10 @@ class LocalStats:
 
     def _close(self, name: str, reason: str) -> Iterator[bool | None]:
         """Close a connection by name. Yields True if it was on this node."""
-        for session in self._core.frontend.sessions():
-            if self._name_of(session.conn) == name:
-                self._core.frontend.close(session.conn, reason or CLOSED)
-                self._wake()
+        for session in self.core.frontend.sessions():
+            if self.name_of(session.conn) == name:
+                self.core.frontend.close(session.conn, reason or CLOSED)
+                self.wake()
                 yield True
             else:
                 yield None

@@ -5,6 +5,7 @@ import os
 import resource
 import time
 from collections.abc import Callable
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
@@ -28,45 +29,36 @@ PLUGINS: Final = (
 """RabbitMQ plugins whose features are built in. Tools check this list for what they need."""
 
 
+@dataclass(slots=True)
 class ProcessStats:
     """This node's row in `/api/nodes`: resource usage, and the configured limits that it is given."""
 
-    def __init__(
-        self,
-        name: str,
-        core: NodeCore,
-        *,
-        sockets_max: int,
-        memory_bytes_max: int,
-        disk_bytes_min: int,
-        disk_free_bytes: Callable[[], int],
-    ) -> None:
-        self._name = name
-        self._core = core
-        self._sockets_max = sockets_max
-        self._memory_bytes_max = memory_bytes_max
-        self._disk_bytes_min = disk_bytes_min
-        self._disk_free_bytes = disk_free_bytes
-        self._started_s = time.monotonic()
+    name: str
+    core: NodeCore
+    sockets_max: int
+    memory_bytes_max: int
+    disk_bytes_min: int
+    disk_free_bytes: Callable[[], int]
+    started_s: float = field(default_factory=time.monotonic)
 
     def row(self) -> Row:
-        frontend, disk_free_bytes = self._core.frontend, self._disk_free_bytes()
-        shortage = self._core.host.shortage
+        frontend, disk_free_bytes = self.core.frontend, self.disk_free_bytes()
+        shortage = self.core.host.shortage
         return {
-            "name": self._name,
+            "name": self.name,
             "type": "disc",
             "running": True,
             "being_drained": False,
-            "uptime": int((time.monotonic() - self._started_s) * 1000),
+            "uptime": int((time.monotonic() - self.started_s) * 1000),
             "os_pid": str(os.getpid()),
             "fd_total": resource.getrlimit(resource.RLIMIT_NOFILE)[0],
             "fd_used": len(os.listdir(_PROC / "fd")),
-            "sockets_total": self._sockets_max,
+            "sockets_total": self.sockets_max,
             "sockets_used": frontend.connection_count,
-            "mem_limit": self._memory_bytes_max,
+            "mem_limit": self.memory_bytes_max,
             "mem_used": resident_bytes(),
             "mem_alarm": frontend.waiting_count > 0 or Health.LOW_ON_MEMORY in shortage,
-            "disk_free_limit": self._disk_bytes_min,
+            "disk_free_limit": self.disk_bytes_min,
             "disk_free": disk_free_bytes,
             "disk_free_alarm": Health.LOW_ON_DISK in shortage,
             "proc_total": threads_max(resource.getrlimit(resource.RLIMIT_NPROC)[0]),

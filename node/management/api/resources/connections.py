@@ -176,7 +176,7 @@ def _consumers(request: ApiRequest, rows: list[Row]) -> Listing[Row]:
 
 def _timeout_ms(request: ApiRequest, consumer: Row) -> int:
     """The consumer's own timeout, or else its queue's; 0: none."""
-    queue = request.node.core.metadata.topology.queue(_vhost_of(consumer), consumer["queue"]["name"])
+    queue = request.metadata.topology.queue(_vhost_of(consumer), consumer["queue"]["name"])
     if queue is None:  # it has gone, or its messages are direct replies
         return 0
     timeout_ms: int = consumer["arguments"].get("x-consumer-timeout") or queue.settings.consumer_timeout_ms

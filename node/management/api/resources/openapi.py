@@ -29,10 +29,7 @@ LIST_PARAMETERS: Final = COLUMNS | {
     "use_regex": STRING | {"description": "`true`: the name is a regular expression."},
     "sort": STRING,
     "sort_reverse": STRING | {"description": "`true`: descending order."},
-    "format": {
-        "enum": list(FORMATS),
-        "description": "Export all rows that match `name`, unpaginated.",
-    },
+    "format": {"enum": list(FORMATS), "description": "Export all rows that match `name`, unpaginated."},
 }
 COUNTS: Final = ("page", "page_count", "page_size", "item_count", "filtered_count", "total_count")
 PAGE: Final = OBJECT | {
@@ -195,13 +192,7 @@ def _responses(kinds: list[Any]) -> Iterator[tuple[str, Any]]:
         elif kind is Payload:
             yield "200", {"description": "Bytes.", "content": {"application/octet-stream": {}}}
         elif kind is EventStream:
-            yield (
-                "200",
-                {
-                    "description": "Server-sent events.",
-                    "content": {"text/event-stream": {}},
-                },
-            )
+            yield ("200", {"description": "Server-sent events.", "content": {"text/event-stream": {}}})
         elif kind is Created:
             yield "201", {"description": "Created."}
         elif kind is NoneType:

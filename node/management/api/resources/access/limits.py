@@ -24,7 +24,7 @@ class UserLimits(Resource, path="user-limits", read_tag=ADMIN):
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List the limits of all users that have any."""
-        return _list(Scope.USER, request.node.core.metadata.limits.all(Scope.USER))
+        return _list(Scope.USER, request.metadata.limits.all(Scope.USER))
 
 
 class LimitsOfUser(Resource, path="user-limits/{user}"):
@@ -55,7 +55,7 @@ class VhostLimits(Resource, path="vhost-limits", read_tag=ADMIN):
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List the limits of all virtual hosts that have any."""
-        return _list(Scope.VHOST, request.node.core.metadata.limits.all(Scope.VHOST))
+        return _list(Scope.VHOST, request.metadata.limits.all(Scope.VHOST))
 
 
 class LimitsOfVhost(Resource, path="vhost-limits/{vhost}"):
@@ -89,7 +89,7 @@ async def _set(request: ApiRequest, scope: Scope, name: str, value: int | None) 
 
 
 def _list_one(request: ApiRequest, scope: Scope, name: str) -> Listing[Any]:
-    limits = request.node.core.metadata.limits.of(scope, name)
+    limits = request.metadata.limits.of(scope, name)
     return _list(scope, {name: limits} if limits else {})
 
 

@@ -54,7 +54,7 @@ def _patterns(request: ApiRequest, vhost: str) -> dict[str, str] | None:
     if grant is not None:
         patterns = {action: grant.pattern(action, vhost) for action in ACTIONS}
         return {"vhost": vhost, **patterns} if grant.may_enter(vhost) else None
-    permission = request.node.core.metadata.accounts.permission(request.caller.name, vhost)
+    permission = request.metadata.accounts.permission(request.caller.name, vhost)
     if permission is None:
         return None
     return {"vhost": vhost, **{action: getattr(permission, action) for action in ACTIONS}}

@@ -30,7 +30,7 @@ class Permissions(Resource, path="permissions", read_tag=ADMIN):
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List those of all users in all virtual hosts."""
-        return _list(request.node.core.metadata.accounts.permissions())
+        return _list(request.metadata.accounts.permissions())
 
 
 class PermissionsOfUser(Resource, path="users/{user}/permissions", read_tag=ADMIN):
@@ -39,7 +39,7 @@ class PermissionsOfUser(Resource, path="users/{user}/permissions", read_tag=ADMI
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List them for all virtual hosts."""
         name = find_user(request).name
-        return _list(row for row in request.node.core.metadata.accounts.permissions() if row[0] == name)
+        return _list(row for row in request.metadata.accounts.permissions() if row[0] == name)
 
 
 class PermissionsOfVhost(Resource, path="vhosts/{vhost}/permissions", read_tag=ADMIN):
@@ -48,7 +48,7 @@ class PermissionsOfVhost(Resource, path="vhosts/{vhost}/permissions", read_tag=A
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List them for all users."""
         vhost = request.vhost
-        return _list(row for row in request.node.core.metadata.accounts.permissions() if row[1] == vhost)
+        return _list(row for row in request.metadata.accounts.permissions() if row[1] == vhost)
 
 
 class OnePermission(Resource, path="permissions/{vhost}/{user}", read_tag=ADMIN, write_tag=ADMIN):
@@ -65,7 +65,7 @@ class OnePermission(Resource, path="permissions/{vhost}/{user}", read_tag=ADMIN,
         patterns = body.configure, body.write, body.read
         user, vhost = user_and_vhost(request)
         await check_patterns(request, patterns)
-        is_new = request.node.core.metadata.accounts.permission(user, vhost) is None
+        is_new = request.metadata.accounts.permission(user, vhost) is None
         await request.change(
             f"user {user!r} in vhost {vhost!r}: {Permission(*patterns)}",
             lambda request_id: changes.set_permissions(request_id, user, vhost, *patterns),
@@ -92,15 +92,14 @@ async def check_patterns(request: ApiRequest, patterns: Sequence[str]) -> None:
 
 def user_and_vhost(request: ApiRequest) -> tuple[str, str]:
     """From the path. Raises 400, not 404, if either does not exist, as RabbitMQ does."""
-    metadata = request.node.core.metadata
     user, vhost = request["user"], request["vhost"]
-    if metadata.accounts.user(user) is None or metadata.topology.exchange(vhost, "") is None:
+    if request.metadata.accounts.user(user) is None or request.metadata.topology.exchange(vhost, "") is None:
         raise errors.bad_request("vhost_or_user_not_found")
     return user, vhost
 
 
 def _find(request: ApiRequest) -> Permission:
-    permission = request.node.core.metadata.accounts.permission(request["user"], request["vhost"])
+    permission = request.metadata.accounts.permission(request["user"], request["vhost"])
     if permission is None:
         raise errors.not_found()
     return permission

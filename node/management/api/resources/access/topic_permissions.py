@@ -104,7 +104,7 @@ class OneTopicPermission(
 
 
 def _rows(request: ApiRequest, matches: Callable[[Row], bool]) -> list[Row]:
-    return [row for row in request.node.core.metadata.accounts.topic_permissions() if matches(row)]
+    return [row for row in request.metadata.accounts.topic_permissions() if matches(row)]
 
 
 def _of_user_in_vhost(request: ApiRequest) -> list[Row]:

@@ -52,7 +52,7 @@ class Users(Resource, path="users", read_tag=ADMIN):
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List them with their tags, limits and password hashes."""
-        return _list(request, list(request.node.core.metadata.accounts.users()))
+        return _list(request, list(request.metadata.accounts.users()))
 
 
 class UsersWithoutPermissions(Resource, path="users/without-permissions", read_tag=ADMIN):
@@ -60,10 +60,13 @@ class UsersWithoutPermissions(Resource, path="users/without-permissions", read_t
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List them."""
-        metadata = request.node.core.metadata
         return _list(
             request,
-            [user for user in metadata.accounts.users() if not metadata.accounts.vhosts_of(user.name)],
+            [
+                user
+                for user in request.metadata.accounts.users()
+                if not request.metadata.accounts.vhosts_of(user.name)
+            ],
         )
 
 
@@ -74,11 +77,7 @@ class BulkDelete(Resource, path="users/bulk-delete", write_tag=ADMIN):
     async def post(self, request: ApiRequest) -> None:
         """Delete the users named in `users`. Unknown names are ignored."""
         names = request.body(BulkDeleteBody).users
-        existing = [
-            name
-            for name in dict.fromkeys(names)
-            if request.node.core.metadata.accounts.user(name) is not None
-        ]
+        existing = [name for name in dict.fromkeys(names) if request.metadata.accounts.user(name) is not None]
         for name in existing:
             await _delete(request, name)
 
@@ -98,7 +97,7 @@ class OneUser(Resource, path="users/{user}", read_tag=ADMIN, write_tag=ADMIN):
             Behaviour.RELEASE_0_3
         )  # older nodes cannot check a password that was hashed here
         salt, password_hash = await read_password(body)
-        is_new = request.node.core.metadata.accounts.user(name) is None
+        is_new = request.metadata.accounts.user(name) is None
         await request.change(
             f"user {name!r}: {'added' if is_new else 'changed'}, with the tags {list(body.tags)}",
             lambda request_id: changes.add_user(request_id, name, salt, password_hash, body.tags),
@@ -112,7 +111,7 @@ class OneUser(Resource, path="users/{user}", read_tag=ADMIN, write_tag=ADMIN):
 
 def find_user(request: ApiRequest) -> UserRecord:
     """The user of the path. Raises 404."""
-    user = request.node.core.metadata.accounts.user(request["user"])
+    user = request.metadata.accounts.user(request["user"])
     if user is None:
         raise errors.not_found()
     return user
@@ -130,15 +129,14 @@ async def read_password(body: UserBody) -> tuple[bytes, bytes]:
 
 
 def show_user(request: ApiRequest, user: UserRecord) -> dict[str, Any]:
-    metadata = request.node.core.metadata
     password_hash, algorithm = export_hash(user)
     return {
         "name": user.name,
         "password_hash": password_hash,
         "hashing_algorithm": algorithm,
         "tags": list(user.tags),
-        "limits": dict(metadata.limits.of(Scope.USER, user.name)),
-        "vhosts": sorted(metadata.accounts.vhosts_of(user.name)),
+        "limits": dict(request.metadata.limits.of(Scope.USER, user.name)),
+        "vhosts": sorted(request.metadata.accounts.vhosts_of(user.name)),
     }
 
 

@@ -42,9 +42,7 @@ class Vhosts(Resource, path="vhosts"):
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List those that the caller can access; with the `monitoring` tag, all of them."""
         sees_all = request.has_tag(Tag.MONITORING)
-        names = [
-            name for name in request.node.core.metadata.vhosts.names() if sees_all or request.may_enter(name)
-        ]
+        names = [name for name in request.metadata.vhosts.names() if sees_all or request.may_enter(name)]
         return Listing(await _with_samples(request, names))
 
 
@@ -63,9 +61,8 @@ class OneVhost(Resource, path="vhosts/{vhost}", read_tag=Tag.ADMINISTRATOR, writ
         body = request.body(VhostBody)
         if body.tracing:
             raise errors.bad_request("tracing must be false: Warren cannot trace messages")
-        metadata = request.node.core.metadata
-        is_new = name not in metadata.vhosts.names()
-        before = metadata.vhosts.metadata(name)
+        is_new = name not in request.metadata.vhosts.names()
+        before = request.metadata.vhosts.metadata(name)
         description = before.description if body.description is None else body.description
         tags = before.tags if body.tags is None else body.tags
         if description != before.description and len(description) > DESCRIPTION_SIZE_MAX:

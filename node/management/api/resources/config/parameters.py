@@ -37,11 +37,7 @@ class Parameters(Resource, path="parameters", read_tag=POLICYMAKER):
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List those of all virtual hosts that the caller can access."""
         return _list(
-            [
-                one
-                for vhost in request.open_vhosts()
-                for one in request.node.core.metadata.parameters.in_vhost(vhost)
-            ]
+            [one for vhost in request.open_vhosts() for one in request.metadata.parameters.in_vhost(vhost)]
         )
 
 
@@ -87,7 +83,7 @@ class GlobalParameters(Resource, path="global-parameters", read_tag=POLICYMAKER)
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List them."""
-        return _list(request.node.core.metadata.parameters.in_vhost(""))
+        return _list(request.metadata.parameters.in_vhost(""))
 
 
 class OneGlobalParameter(
@@ -114,9 +110,7 @@ class OneGlobalParameter(
 
 def _of_component(request: ApiRequest, vhost: str) -> list[Parameter]:
     return [
-        one
-        for one in request.node.core.metadata.parameters.in_vhost(vhost)
-        if one.component == request["component"]
+        one for one in request.metadata.parameters.in_vhost(vhost) if one.component == request["component"]
     ]
 
 
@@ -125,7 +119,7 @@ def _list(parameters: Iterable[Parameter]) -> Listing[Parameter]:
 
 
 def _find(request: ApiRequest, vhost: str, component: str) -> Parameter:
-    parameter = request.node.core.metadata.parameters.get(vhost, component, request["name"])
+    parameter = request.metadata.parameters.get(vhost, component, request["name"])
     if parameter is None:
         raise errors.not_found()
     return parameter

@@ -41,10 +41,11 @@ class Matches(Resource, path="matches/{vhost}"):
         vhost, params = request.vhost, request.params(PatternParams)
         pattern, apply_to = params.pattern, params.apply_to
         automaton = await _compile(pattern)
-        metadata = request.node.core.metadata
-        queues = ((record.type, record.name) for record in metadata.topology.queues(vhost))
+        queues = ((record.type, record.name) for record in request.metadata.topology.queues(vhost))
         records = (
-            each for each in metadata.topology.exchanges(vhost) if apply_to is None or each.policy_lookup
+            each
+            for each in request.metadata.topology.exchanges(vhost)
+            if apply_to is None or each.policy_lookup
         )
         exchanges = (("exchange", record.name) for record in records)
         if apply_to is None:
@@ -69,7 +70,7 @@ class MatchingKeys(Resource, path="matches/{vhost}/{exchange}"):
         vhost, exchange, params = request.vhost, request["exchange"], request.params(TopicPatternParams)
         pattern = expand_variables(params.pattern, params.user, vhost)
         await _compile(pattern)
-        bindings = request.node.core.metadata.topology.bindings_at(vhost, exchange, is_exchange=True)
+        bindings = request.metadata.topology.bindings_at(vhost, exchange, is_exchange=True)
         keys = ((each.source, each.routing_key) for each in bindings)
         matched = await _summarize(keys, lambda each: each[0] == exchange and allows(pattern, each[1]))
         return {"routing_keys": matched}

@@ -43,8 +43,9 @@ class Policies(Resource, path="policies"):
         return self._list(request, request.open_vhosts())
 
     def _list(self, request: ApiRequest, vhosts: list[str]) -> Listing[Any]:
-        metadata = request.node.core.metadata
-        by_vhost = [metadata.policies.in_vhost(vhost, is_operator=self.is_operator) for vhost in vhosts]
+        by_vhost = [
+            request.metadata.policies.in_vhost(vhost, is_operator=self.is_operator) for vhost in vhosts
+        ]
         return Listing(
             [policy for policies in by_vhost for policy in policies],
             show_policy,
@@ -120,8 +121,7 @@ class OnePolicy(
         return "operator policy" if self.is_operator else "policy"
 
     def _find(self, request: ApiRequest) -> Policy:
-        metadata = request.node.core.metadata
-        policy = metadata.policies.get(request.vhost, request["policy"], is_operator=self.is_operator)
+        policy = request.metadata.policies.get(request.vhost, request["policy"], is_operator=self.is_operator)
         if policy is None:
             raise errors.not_found()
         return policy

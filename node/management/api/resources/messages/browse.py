@@ -80,7 +80,7 @@ async def open_queue(request: ApiRequest, *, action: str = "read", name: str | N
         AccessRefused: the caller has no such permission.
         ResourceLocked: the queue is exclusive. Only the node of its client has its messages.
     """
-    vhost, metadata = request.vhost, request.node.core.metadata
+    vhost, metadata = request.vhost, request.metadata
     name = request["queue"] if name is None else name
     identity = Identity(request.caller.name, request.caller.grant)
     error = access_error(request.node.core, identity, vhost, action, kind="queue", name=name)

@@ -90,10 +90,9 @@ class RedriveMessages(Resource, path="queues/{vhost}/{queue}/messages/redrive"):
         for each in matches:
             origin = origin_of(each.record.properties, record.name) if each.is_dead_letter else None
             by_origin.setdefault(origin[0] if origin is not None else "", []).append(each)
-        metadata = request.node.core.metadata
         targets: list[tuple[QueueRecord, list[FoundMessage]]] = []
         for name, dead_letters in by_origin.items():
-            target = metadata.topology.queue(record.vhost, name)
+            target = request.metadata.topology.queue(record.vhost, name)
             if target is not None and not target.exclusive:
                 # All permissions are checked before anything is sent.
                 targets.append((await open_queue(request, action="write", name=name), dead_letters))

@@ -82,13 +82,12 @@ class Overview(Resource, path="overview"):
 
 async def _totals(request: ApiRequest, traffic: ClusterTraffic) -> dict[str, Any]:
     """Count what the caller may see."""
-    metadata = request.node.core.metadata
     vhosts = request.open_vhosts()
     counted = [await count_vhost(request.node, vhost, traffic) for vhost in vhosts]
     ready, unacked, consumers, queues = [
         sum(column) for column in zip(Totals(0, 0, 0, 0), *counted, strict=True)
     ]
-    exchanges = sum([sum(1 for _ in metadata.topology.exchanges(vhost)) for vhost in vhosts])
+    exchanges = sum([sum(1 for _ in request.metadata.topology.exchanges(vhost)) for vhost in vhosts])
     keys = lengths_keys(vhosts)
     lengths = show_lengths(ready, unacked, [request.node.stats.growth(key, traffic) for key in keys])
     return {

@@ -34,8 +34,9 @@ class AllBindings(Resource, path="bindings"):
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List those of all virtual hosts that the caller can access."""
-        metadata = request.node.core.metadata
-        return list_bindings(chain.from_iterable(map(metadata.topology.bindings, request.open_vhosts())))
+        return list_bindings(
+            chain.from_iterable(map(request.metadata.topology.bindings, request.open_vhosts()))
+        )
 
 
 class BindingsOfVhost(Resource, path="bindings/{vhost}"):
@@ -43,7 +44,7 @@ class BindingsOfVhost(Resource, path="bindings/{vhost}"):
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List them."""
-        return list_bindings(request.node.core.metadata.topology.bindings(request.vhost))
+        return list_bindings(request.metadata.topology.bindings(request.vhost))
 
 
 class BindingsOfQueue(Resource, path="queues/{vhost}/{queue}/bindings"):
@@ -52,7 +53,7 @@ class BindingsOfQueue(Resource, path="queues/{vhost}/{queue}/bindings"):
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List them, including the implicit one from the default exchange."""
         vhost, name = request.vhost, find_queue(request).name
-        explicit = request.node.core.metadata.topology.bindings_at(vhost, name, is_exchange=False)
+        explicit = request.metadata.topology.bindings_at(vhost, name, is_exchange=False)
         return list_bindings(chain([_implicit(vhost, name)], explicit))
 
 
@@ -61,7 +62,7 @@ class BindingsFromExchange(Resource, path="exchanges/{vhost}/{exchange}/bindings
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List them."""
-        vhost, name, metadata = request.vhost, find_exchange(request).name, request.node.core.metadata
+        vhost, name, metadata = request.vhost, find_exchange(request).name, request.metadata
         if not name:
             return list_bindings(_implicit(vhost, queue.name) for queue in metadata.topology.queues(vhost))
         candidates = metadata.topology.bindings_at(vhost, name, is_exchange=True)
@@ -74,7 +75,7 @@ class BindingsToExchange(Resource, path="exchanges/{vhost}/{exchange}/bindings/d
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List them."""
         name = find_exchange(request).name
-        candidates = request.node.core.metadata.topology.bindings_at(request.vhost, name, is_exchange=True)
+        candidates = request.metadata.topology.bindings_at(request.vhost, name, is_exchange=True)
         return list_bindings(
             await filter_cooperatively(lambda each: each.to_exchange and each.destination == name, candidates)
         )
@@ -145,7 +146,7 @@ def _leads_to_exchange(request: ApiRequest) -> bool:
 
 
 async def _between(request: ApiRequest) -> list[BindingRecord]:
-    vhost, metadata, to_exchange = request.vhost, request.node.core.metadata, _leads_to_exchange(request)
+    vhost, metadata, to_exchange = request.vhost, request.metadata, _leads_to_exchange(request)
     source, target = exchange_name(request), request["destination"]
     if not source:
         exists = not to_exchange and metadata.topology.queue(vhost, target) is not None

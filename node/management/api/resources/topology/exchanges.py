@@ -38,10 +38,11 @@ class AllExchanges(Resource, path="exchanges"):
     @takes(ranges=("msg_rates",))
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List those of all virtual hosts that the caller can access."""
-        metadata = request.node.core.metadata
         return await _list(
             request,
-            chain.from_iterable([metadata.topology.exchanges(vhost) for vhost in request.open_vhosts()]),
+            chain.from_iterable(
+                [request.metadata.topology.exchanges(vhost) for vhost in request.open_vhosts()]
+            ),
         )
 
 
@@ -51,7 +52,7 @@ class ExchangesOfVhost(Resource, path="exchanges/{vhost}"):
     @takes(ranges=("msg_rates",))
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List them."""
-        return await _list(request, request.node.core.metadata.topology.exchanges(request.vhost))
+        return await _list(request, request.metadata.topology.exchanges(request.vhost))
 
 
 class OneExchange(Resource, path="exchanges/{vhost}/{exchange}"):
@@ -69,7 +70,7 @@ class OneExchange(Resource, path="exchanges/{vhost}/{exchange}"):
     async def put(self, request: ApiRequest) -> Created | None:
         """Declare it. The default type is `direct`."""
         body = request.body(ExchangeBody)
-        is_new = request.node.core.metadata.topology.exchange(request.vhost, exchange_name(request)) is None
+        is_new = request.metadata.topology.exchange(request.vhost, exchange_name(request)) is None
         declare = ExchangeDeclare(exchange=exchange_name(request), **dict(body))
         async with request.amqp(request.vhost) as client:
             await client.request(declare)
@@ -93,7 +94,7 @@ def exchange_name(request: ApiRequest) -> str:
 
 def find_exchange(request: ApiRequest) -> ExchangeRecord:
     """The exchange of the path. Raises 404 if there is none."""
-    record = request.node.core.metadata.topology.exchange(request.vhost, exchange_name(request))
+    record = request.metadata.topology.exchange(request.vhost, exchange_name(request))
     if record is None:
         raise errors.not_found()
     return record

@@ -62,9 +62,9 @@ class AllQueues(Resource, path="queues"):
     @takes(ranges=RANGES)
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List those of all virtual hosts that the caller can access."""
-        metadata = request.node.core.metadata
         return await _list(
-            request, chain.from_iterable([metadata.topology.queues(vhost) for vhost in request.open_vhosts()])
+            request,
+            chain.from_iterable([request.metadata.topology.queues(vhost) for vhost in request.open_vhosts()]),
         )
 
 
@@ -78,7 +78,7 @@ class QueuesOfVhost(Resource, path="queues/{vhost}"):
     @takes(ranges=RANGES)
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List them."""
-        return await _list(request, request.node.core.metadata.topology.queues(request.vhost))
+        return await _list(request, request.metadata.topology.queues(request.vhost))
 
 
 class OneQueue(Resource, path="queues/{vhost}/{queue}"):
@@ -88,7 +88,8 @@ class OneQueue(Resource, path="queues/{vhost}/{queue}"):
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Get its counts, rates and consumers. `settings` gives the source of each effective setting."""
         record = find_queue(request)
-        shown = show_queue(request.node, record, await request.node.stats.traffic([record.uid]))
+        traffic = await request.node.stats.traffic([record.uid])
+        shown = _show(request.node, record, traffic, _placement(request.node, record.group))
         await SampleRange(request, "lengths", ends_ahead=True).fill(shown, [_lengths_key(record)])
         await SampleRange(request, "msg_rates").fill(shown["message_stats"], [("queue", record.uid)])
         consumers = await (await consumers_of(request, record)).answer({})
@@ -97,7 +98,7 @@ class OneQueue(Resource, path="queues/{vhost}/{queue}"):
     @takes(QueueBody)
     async def put(self, request: ApiRequest) -> Created | None:
         """Declare it."""
-        is_new = request.node.core.metadata.topology.queue(request.vhost, request["queue"]) is None
+        is_new = request.metadata.topology.queue(request.vhost, request["queue"]) is None
         declare = QueueDeclare(queue=request["queue"], **dict(request.body(QueueBody)))
         async with request.amqp(request.vhost) as client:
             await client.request(declare)
@@ -138,7 +139,7 @@ class QueueContents(Resource, path="queues/{vhost}/{queue}/contents"):
 
 def find_queue(request: ApiRequest) -> QueueRecord:
     """The queue of the path. Raises 404 if there is none."""
-    record = request.node.core.metadata.topology.queue(request.vhost, request["queue"])
+    record = request.metadata.topology.queue(request.vhost, request["queue"])
     if record is None:
         raise errors.not_found()
     return record
@@ -181,17 +182,7 @@ async def _list(request: ApiRequest, records: Iterable[QueueRecord]) -> Listing[
         count = counter(column.removeprefix(STATS)) if column.startswith(STATS) else None
         return count and (lambda record: count(traffic.queue(record.uid)))
 
-    return Listing(
-        records,
-        show,
-        lambda record: (record.vhost, record.name),
-        value_in,
-        prepare,
-    )
-
-
-def show_queue(node: ManagedNode, record: QueueRecord, traffic: ClusterTraffic) -> dict[str, Any]:
-    return _show(node, record, traffic, _placement(node, record.group))
+    return Listing(records, show, lambda record: (record.vhost, record.name), value_in, prepare)
 
 
 def _show(

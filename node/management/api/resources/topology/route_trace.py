@@ -80,7 +80,7 @@ class VhostTopology(Resource, path="vhosts/{vhost}/topology"):
 
         `truncated` (deprecated alias: `is_cut`) is true if there are more than `count`.
         """
-        vhost, metadata = request.vhost, request.node.core.metadata
+        vhost, metadata = request.vhost, request.metadata
         count = min(request.params(TopologyParams).count, BINDINGS_MAX)
         matches = await _first(_search(request, count + 1), count + 1)
         shown = matches[:count]
@@ -130,8 +130,7 @@ def trace_route(
     _, decoded = decode_header(encode_header(0, properties))
     keys = (routing_key, *cc_routing_keys(decoded.headers or {}))
     message = DecodedMessage(decoded, request.node.core.random_bytes)
-    metadata = request.node.core.metadata
-    trace = metadata.topology.trace(
+    trace = request.metadata.topology.trace(
         request.vhost, exchange_name(request), keys, message, bindings_max=BINDINGS_MAX
     )
     return trace, message.is_drawn
@@ -139,7 +138,7 @@ def trace_route(
 
 def _search(request: ApiRequest, limit: int | None = None) -> Iterator[BindingRecord | None]:
     """The matching bindings, with None for each that does not match. `limit` is a hint that so many suffice."""
-    vhost, metadata = request.vhost, request.node.core.metadata
+    vhost, metadata = request.vhost, request.metadata
     search = request.params(BindingSearch)
     text = search.text.lower()
     name, is_exchange = (search.exchange, True) if search.queue is None else (search.queue, False)
