@@ -139,7 +139,7 @@ integration: install ## real clients against real processes (minutes)
 kubernetes: install image ## the chart on a real Kubernetes of three machines, all scenes (needs root; minutes)
 	$(PYTEST) -s integration/kubernetes $(ARGS)
 
-pictures: install ## renew the pictures of the management page in docs/ (a minute; needs Chromium)
+pictures: install ## renew the pictures of the management page in docs/ (two minutes; needs Chromium)
 	@mkdir -p $(CURDIR)/docs/operations/pictures
 	GALLERY=$(CURDIR)/docs/operations/pictures $(PYTEST) integration/page/test_page_gallery.py
 
