@@ -144,9 +144,7 @@ def _tls(options: DevOptions, name: str, number: int) -> dict[str, str]:
     files = {
         "certificate_file": str(certificate),
         "key_file": str(key),
-        "authority_file": str(
-            link_ca(ca.file)
-        ),  # the old name of ca_file, which earlier releases can read too
+        "authority_file": str(link_ca(ca.file)),  # earlier releases know only this name of ca_file
     }
     return {
         "amqps": f"localhost:{options.amqp_port - 1 - number}",

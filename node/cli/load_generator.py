@@ -79,7 +79,7 @@ class LatencySamples:
 
 
 class LoadClient(asyncio.Protocol):
-    """One connection with one channel. Args: pair: is notified of confirms and deliveries."""
+    """One connection with one channel. It reports confirms and deliveries to its pair."""
 
     def __init__(self, pair: "Pair") -> None:
         self._pair = pair
@@ -106,7 +106,6 @@ class LoadClient(asyncio.Protocol):
         self.transport.write(method_frame(channel, method))
 
     async def request(self, channel: int, method: Method, answer: type[Method]) -> None:
-        """Send a method, and wait for its answer."""
         self.send(channel, method)
         await self.receive(answer)
 
@@ -153,11 +152,7 @@ class LoadClient(asyncio.Protocol):
 
 
 class Pair:
-    """A publisher and a consumer of one queue.
-
-    Args:
-        queue: exists already, and is empty.
-        size_bytes: of each body.
+    """A publisher and a consumer of one queue, which must exist and be empty.
 
     Attributes:
         window: most messages in flight; 0: no new ones are sent.
@@ -167,7 +162,7 @@ class Pair:
 
     def __init__(self, queue: str, size_bytes: int) -> None:
         self._queue = queue
-        self._size_bytes = size_bytes
+        self._size_bytes = size_bytes  # of each body
         self._sent = self._confirmed = 0
         self._unconfirmed: deque[tuple[int, int, int]] = deque()  # last number, when, messages
         self._publisher, self._consumer = LoadClient(self), LoadClient(self)
@@ -177,7 +172,6 @@ class Pair:
         self._confirms, self._deliveries = LatencySamples(), LatencySamples()
 
     async def open(self, target: LoadTarget) -> None:
-        """Connect both clients."""
         loop = asyncio.get_running_loop()
         for client in (self._publisher, self._consumer):
             try:

@@ -56,11 +56,7 @@ def _parse_network(text: str) -> Network:
 
 
 def parse_peers(value: object) -> tuple[Member, ...]:
-    """Read `n1=host:port,n2=host:port`, a list of such items or a table of addresses; sorted by name.
-
-    Raises:
-        ValueError: with the reason.
-    """
+    """Read `n1=host:port,n2=host:port`, a list of such items or a table; sorted by name. Raises ValueError."""
     items: Sequence[object]
     if isinstance(value, Mapping):
         items = [f"{name}={address}" for name, address in value.items()]

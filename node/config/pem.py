@@ -22,7 +22,7 @@ def read_pem(path: Path) -> bytes:
 
 
 def clean_pem(raw: bytes, name: str) -> bytes:
-    """The text in UTF-8, without byte order marks and CR. Args: name: the subject of a TextError."""
+    """The text in UTF-8, without byte order marks and CR. `name` is the subject of a TextError."""
     if raw.startswith(_DER):
         raise TextError(f"{name} is in DER or PKCS #12: convert it to PEM")
     if encoding_of(raw) == "UTF-8" and b"-----BEGIN" in raw:

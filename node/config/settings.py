@@ -66,9 +66,7 @@ def setting_names() -> list[str]:
 def load(file: Path | None, flags: Mapping[str, str]) -> Config:
     """Build the settings from file, variables and flags.
 
-    Args:
-        file: a TOML file, or None.
-        flags: name out of `setting_names` to text, only those that were given.
+    `file` is in TOML. `flags` has only those that were given, by their names in `setting_names`.
 
     Raises:
         ConfigError: one line that names the setting and where it was set.
@@ -256,7 +254,6 @@ def _read(file: Path) -> dict[str, object]:
 def _format_error(
     error: ValidationError, file: Path | None, from_file: Mapping[str, object], flags: Mapping[str, str]
 ) -> str:
-    """Format the first validation error as one line."""
     first = error.errors(include_url=False, include_context=False)[0]
     reason = first["msg"].removeprefix("Value error, ").replace("Input should", "must").replace("\n", " ")
     if not first["loc"]:

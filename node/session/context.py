@@ -57,7 +57,7 @@ class SessionOptions:
 
 
 class SessionContext:
-    """One for each node. Args: sessions: a live view of all connected clients, by connection."""
+    """One for each node. `sessions` is a live view of all connected clients, by connection."""
 
     __slots__ = (
         "_plans", "_token_plans", "channel_counts", "consumers", "counters", "dirty", "events", "input_budget",
@@ -70,9 +70,8 @@ class SessionContext:
     ) -> None:
         self.options = options
         self.node = node
-        self.local_transient = (
-            transient_group_of(node.node_id),
-        )  # `RoutePlan.groups` of this node's transient queues
+        # The `RoutePlan.groups` of this node's transient queues.
+        self.local_transient = (transient_group_of(node.node_id),)
         self.timers = Timers(node)
         self.counters = NodeCounters(node.now_ms(), self._flush_counts)
         self.outputs: list[Output] = []

@@ -33,7 +33,7 @@ _Key = TypeVar("_Key", bound=Hashable)
 
 
 class Counters:
-    """Monotonic counters with their rates. Args: now_ms: they are 0 at this time."""
+    """Monotonic counters with their rates."""
 
     __slots__ = ("_newer", "_older")
 
@@ -47,7 +47,6 @@ class Counters:
         self._older = self._newer = (now_ms, self.read(self))
 
     def mark(self, now_ms: int) -> None:
-        """Take a sample."""
         self._older, self._newer = self._newer, (now_ms, self.read(self))
 
     def mark_if_due(self, now_ms: int) -> None:
@@ -98,7 +97,6 @@ class NodeCounters:
     """The counters of a node.
 
     Args:
-        now_ms: time of the node.
         collect: flushes the counts of the route caches into `published`.
 
     Attributes:

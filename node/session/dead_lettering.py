@@ -72,7 +72,6 @@ class Prepared(NamedTuple):
 
     Args:
         plan: the queues to which they go. There may be none.
-        priority: their priority.
         ttl_ms: their own time to live, -1: none. Only messages that are moved can have one.
         bcc: the BCC keys that they keep; see `MessageOptions`.
         head: their new exchange and routing key, as in a packed message.
@@ -103,7 +102,7 @@ class DeadLetterBatch:
         *,
         is_moved: bool = False,
     ) -> None:
-        """Args: options: priority, time to live and BCC keys."""
+        """`options` are priority, time to live and BCC keys."""
         self.forwarder = forwarder
         self.first = self.last = first
         self.plan = plan

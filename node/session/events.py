@@ -92,12 +92,7 @@ class _InFlight:
 
 
 class EventPublisher:
-    """Routes events and submits them to their queues, within the limits above.
-
-    Attributes:
-        in_flight_bytes: see `IN_FLIGHT_BYTES_MAX`.
-        dropped: events that were dropped since the last line of the log.
-    """
+    """Routes events and submits them to their queues, within the limits above."""
 
     def __init__(  # noqa: PLR0917 - its collaborators
         self,
@@ -122,10 +117,10 @@ class EventPublisher:
         self._alarms = {"disk": False, "memory": False}
         self._report_ms = 0
         self.in_flight_bytes = 0
-        self.dropped = 0
+        self.dropped = 0  # since the last line of the log
 
     def publish(self, event: Event, time_ms: int | None = None) -> None:
-        """Route an event and submit it to its queues. Args: time_ms: when it happened; None: now."""
+        """Route an event and submit it to its queues. `time_ms` is when it happened; None: now."""
         node = self._node
         properties = event_properties(event, node.now_ms() if time_ms is None else time_ms)
         queues = node.metadata.topology.route(

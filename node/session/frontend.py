@@ -71,10 +71,8 @@ class Frontend:
         Args:
             new_session: creates the session for the protocol of the port.
             conn: the shell's number for the socket, never used twice.
-            peer: address of the client, for the log.
             loopback: True: the client is on this host.
             certified_user: whom the client's certificate names; "": it has shown none; None: it speaks without TLS.
-            local: the node's end of the socket.
         """
         session = self._sessions[conn] = new_session(
             self._context, conn, peer=peer, is_loopback=loopback, certified_user=certified_user
@@ -137,11 +135,9 @@ class Frontend:
         command: "Callable[[int], commands.Parts]",
         user: str = INTERNAL_USER,
     ) -> None:
-        """Submit a command on behalf of the node or the API.
+        """Submit a command on behalf of the node or the API. `command` builds it from its request id.
 
-        Args:
-            command: builds it from its request id.
-            user: the actor that events name.
+        Events name `user` as their actor.
         """
         request_id = self._context.requests.issue(OnBehalf(waiter, user), group, has_deadline=True)
         self._node.submit(group, command(request_id))
@@ -164,7 +160,7 @@ class Frontend:
         self._context.counters.tick(self._node.now_ms(), self._node.metadata)
 
     def login_result(self, conn: int, answer: Identity | str) -> None:
-        """Answer a CheckLogin. Args: answer: who the client is, or why it is refused, for the log."""
+        """Answer a CheckLogin with who the client is, or with why it is refused, for the log."""
         session = self._sessions.get(conn)
         if session is not None:
             session.login_result(answer)
@@ -198,7 +194,7 @@ class Frontend:
         return [output for output in outputs if not (isinstance(output, Write) and output.conn in revoked)]
 
     def set_full(self, limits: "Mapping[str, int]") -> None:
-        """Block the publishers of vhosts that are at their storage quota. Args: limits: the quotas, in bytes."""
+        """Block the publishers of vhosts that are at their storage quota. `limits` has these quotas, in bytes."""
         self._context.pressure.set_full(limits)
 
     def sessions(self) -> "list[ClientSession]":

@@ -22,8 +22,7 @@ if TYPE_CHECKING:
 
 
 LINGER_MS = 10_000
-"""After the last client has left, the node stays subscribed to the metadata for so long: another may come soon.
-"""
+"""After the last client has left, the node stays subscribed to the metadata for so long: another may come soon."""
 
 
 class MetadataSync:

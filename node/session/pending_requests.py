@@ -29,7 +29,7 @@ class Waiter(Protocol):
 
 
 class PendingRequests:
-    """The open requests of one node, by id. Args: timeout_ms: of those that have a deadline."""
+    """The open requests of one node, by id. `timeout_ms` applies to those that have a deadline."""
 
     __slots__ = ("_deadlines", "_node", "_open", "_timeout_ms")
 

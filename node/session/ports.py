@@ -164,11 +164,7 @@ class ResumeReading(NamedTuple):
 
 
 class CheckLogin(NamedTuple):
-    """Check a password or a token, then call `Frontend.login_result`.
-
-    Args:
-        address: of the client, without its port.
-    """
+    """Check a password or a token, then call `Frontend.login_result`. `address` is the client's, without its port."""
 
     conn: int
     mechanism: str

@@ -18,7 +18,7 @@ CREATED_MAX = 65536
 
 
 class QueueCreator:
-    """Attributes: created: uids of the queues whose creation this node has submitted."""
+    """`created` has the uids of the queues whose creation this node has submitted."""
 
     __slots__ = ("_node", "created")
 

@@ -36,7 +36,7 @@ def is_token(password: str) -> bool:
 
 
 class TokenScope(NamedTuple):
-    """One scope. Args: routing_key: None: no routing key of a topic exchange."""
+    """One scope. Without a `routing_key` it allows no routing key of a topic exchange."""
 
     action: str
     vhost: Wildcard
@@ -80,7 +80,7 @@ class Grant:
     def check_access(
         self, user: str, vhost: str, action: str, kind: str, name: str, *, now_ms: int
     ) -> AccessRefused | None:
-        """403 where the user may not do that. Args: as `Accounts.check_access` has them."""
+        """403 where the user may not do that; like `Accounts.check_access`."""
         expiry = self._expiry(now_ms)
         if self._find(action, vhost, name or "amq.default") and not expiry:
             return None
@@ -128,7 +128,7 @@ class Grant:
 
 
 class Identity(NamedTuple):
-    """Who has logged in. Args: grant: what the token allows; None: the cluster knows the permissions of the user."""
+    """Who has logged in. `grant` is what the token allows; None: the metadata has the permissions of the user."""
 
     user: str
     grant: Grant | None = None
@@ -139,8 +139,7 @@ def read_scopes(
 ) -> Grant:
     """Read the scopes that begin with the prefix. Others are for other services, and malformed ones allow nothing.
 
-    Args:
-        claims: of the token, for the variables in its permissions.
+    `claims` are those of the token, for the variables in its permissions.
     """
     claims = claims or {}
     permissions: list[str] = []

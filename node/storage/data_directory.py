@@ -263,7 +263,7 @@ def write_file(file: Path, text: str, *, mode: int = 0o666) -> None:
 
     A file that has this text already is left alone, so that this needs no free space.
 
-    Args: mode: who may read and write it, less what the umask takes away.
+    `mode` is reduced by the umask.
     """
     if file.is_file() and file.read_bytes() == text.encode():
         return

@@ -77,9 +77,7 @@ class GroupDelta:
 
 @dataclass(slots=True)
 class Delta:
-    """Changes in one segment of the journal. `sequence` is that of its last record; `writes` counts its group
-    writes.
-    """
+    """Changes in one segment of the journal. `sequence` is that of its last record; `writes` counts group writes."""
 
     segment: int
     sequence: int = 0

@@ -42,7 +42,7 @@ class DeltaWriter:
     """Turns deltas into LMDB rows, and queues the trims that exceed one transaction's share."""
 
     def __init__(self, environment: FlushTarget, read: Callable[[RowLocation], Buffer]) -> None:
-        """Args: read: returns the row at a location of the journal."""
+        """`read` returns the row at a location of the journal."""
         self._environment = environment
         self._txn: Any = None
         self._bytes = 0  # bytes in the transaction
@@ -68,9 +68,8 @@ class DeltaWriter:
         The records of these trims are durable, so no start needs the rows any more.
         """
         early = ((live, group, index) for group, index in trims for live in (False, True))
-        self._trims = deque(
-            dict.fromkeys((*self._trims, *early))
-        )  # an attempt that failed has left the same ones
+        # An attempt that failed has left the same ones.
+        self._trims = deque(dict.fromkeys((*self._trims, *early)))
         if not self._trims:
             return
         while self._trims:

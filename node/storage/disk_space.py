@@ -30,9 +30,6 @@ class DiskSpace:
     """The space of one store. Any thread may use it.
 
     Args:
-        path: the store's directory.
-        environment: LMDB's.
-        segment_bytes: size of a file of the journal.
         used_bytes: gives the bytes on LMDB's pages that hold data.
         unflushed_bytes: gives the bytes that only the journal has.
 

@@ -46,7 +46,6 @@ class Environment:
         sync: False only in tests: writes return before they are durable, and a loss of power may damage the file. The
             directory remembers this, see `was_always_synced`.
         map_bytes: address space to reserve. It is halved until the system grants it.
-        segment_bytes: size of a file of the journal.
         now_ms: time of this start, for the boot epoch and the first mark. None: the time of the clock.
 
     Raises:
@@ -177,7 +176,6 @@ class Environment:
             self.meta.put({b"boot": str(self.boot)})
 
     def put_flushed(self, txn: Any, sequence: int) -> None:
-        """Record in a transaction that the WAL is flushed up to this sequence."""
         pages = int(self.lmdb.info()["last_pgno"]) + 1
         file_bytes = (self.path / "data.mdb").stat().st_size
         self._put_progress(
@@ -185,7 +183,6 @@ class Environment:
         )
 
     def put_flushing(self, txn: Any) -> None:
-        """Record in a transaction that a flush is incomplete."""
         self._put_progress(txn, self._progress._replace(is_flushing=1))
 
     @property
@@ -239,7 +236,7 @@ class Environment:
                 )
 
     def _load(self, file_bytes: int, now_ms: int) -> None:
-        """Check that the directory has all that it had. Args: file_bytes: how long LMDB's file was."""
+        """Check that the directory has all that it had. `file_bytes` is how long LMDB's file was."""
         self._first_mark = now_ms << MARK_SHIFT
         integrity.check_size(self.path, file_bytes, self._progress.file_bytes)
         self.tables: dict[bytes, Any] = {}

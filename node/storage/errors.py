@@ -38,9 +38,7 @@ class CorruptRow(DamagedStore, DamagedRow):
     damaged, the group must stop on this node, and not vote.
 
     Args:
-        group: the group whose row it is.
         index: log index of the entry. None: it is a row of the snapshot.
-        what: what kind of row was read, in words.
     """
 
     def __init__(self, group: int, index: int | None, what: str) -> None:

@@ -85,7 +85,6 @@ class Flusher:
         self._thread.start()
 
     def add(self, segment: int, sequence: int, writes: Iterable[Journaled]) -> None:
-        """Add a record that was appended."""
         with self._wake:
             self._unflushed.add(segment, sequence, writes)
             if len(self._unflushed) > UNFLUSHED_MAX:

@@ -31,7 +31,6 @@ class LmdbStore:
     Args:
         environment: an open data directory. Its WAL is first replayed into LMDB. If that fails, the
             directory is closed.
-        cache_bytes_max: bound of the cache of recent entries.
 
     Raises:
         DamagedStore: something is missing that was promised.
@@ -57,9 +56,7 @@ class LmdbStore:
 
     @property
     def mark(self) -> int:
-        """High-water mark: sequence of the last durable record. It never falls. `Writer` reports nothing above it as
-        durable.
-        """
+        """The high-water mark (`Environment.mark`). `Writer` reports nothing above it as durable."""
         return self.environment.mark
 
     @property

@@ -20,8 +20,7 @@ QUARANTINES_MAX = 3
 def quarantine(store: Path, cluster: str) -> Path:
     """Move the directory of a store out of the way, durably. Returns its new place.
 
-    Args:
-        cluster: identity of the cluster to which the store belongs; empty if that is not known.
+    `cluster` is the identity of the cluster to which the store belongs; empty if that is not known.
 
     Raises:
         StoreError: the disk refuses, or too many stores are in quarantine already.

@@ -35,7 +35,6 @@ class Writer:
 
     Args:
         store: the writes go into its journal. The store learns what is durable before `on_durable` is called.
-        loop: event loop of the node.
         on_durable: called with the number of the newest durable turn.
         on_failure: called at most once. After that, nothing is called any more.
 

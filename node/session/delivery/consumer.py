@@ -64,12 +64,7 @@ _PARKED_STATES: Final = (PARKED, SUSPENDED_PARKED)
 
 
 def window_of(prefetch: int, limit: int) -> int:
-    """How many messages a client may hold of one consumer; 0: any number.
-
-    Args:
-        prefetch: the limit for this consumer; 0: there is none.
-        limit: the limit for all consumers of the client together; 0: there is none.
-    """
+    """How many messages a client may hold of one consumer, by its prefetch and the shared `limit`. 0 means no limit."""
     return min(prefetch, limit) if prefetch and limit else prefetch or limit
 
 
@@ -119,7 +114,6 @@ class Consumers:
     """The consumers of all clients of a node.
 
     Attributes:
-        by_id: all consumers, by their ids.
         stalled: gets the connections whose deliveries continue in the next turn.
         awaiting: consumers whose next message must come from another node.
         getters: getters that have read ahead, by their ids.
@@ -173,10 +167,7 @@ class ClientConsumer:
     """One consumer: its credit, its read-ahead buffer and its state.
 
     Args:
-        consumers: all consumers of the node.
         consumer_id: the id by which the group knows this consumer.
-        group: the group of its queue.
-        writer: writes messages to the client.
         tag: the tag by which the client knows this consumer.
         head: bytes that the writer puts before each delivery.
         no_ack: True: messages are settled when they are written to the client.
@@ -231,7 +222,6 @@ class ClientConsumer:
         """Take messages that the group has assigned. Write as many as the credit allows, in order. The others wait.
 
         Args:
-            slices: the messages.
             is_late: the messages had to wait for the client's acks to reach the group.
         """
         if self._rewinds:
@@ -255,8 +245,7 @@ class ClientConsumer:
     def flush(self, count_max: int = UNLIMITED) -> bool:
         """Write waiting messages, as far as the socket and the credit allow. Returns whether any was written.
 
-        Args:
-            count_max: this consumer's share of the credit under a shared prefetch.
+        Under a shared prefetch, `count_max` is this consumer's share of the credit.
         """
         writer = self.writer
         if writer is None:
@@ -302,8 +291,7 @@ class ClientConsumer:
     def deliver_directly(self, next_id: int, count: int, packed: bytes) -> bool:
         """Write messages that bypass their queue. False: they must wait in the queue.
 
-        Args:
-            next_id: the next delivery id, as the group knows it. All earlier deliveries must be written first.
+        `next_id` is the group's next delivery id: all earlier deliveries must be written first.
         """
         writer = self.writer
         if writer is None or self.read_ahead.next_id != next_id:
@@ -345,8 +333,7 @@ class ClientConsumer:
     def settled(self, count: int, *, is_returned: bool) -> None:
         """Record that the client no longer holds `count` messages. The caller has submitted that to the group.
 
-        Args:
-            is_returned: the messages must be delivered again.
+        `is_returned`: they must be delivered again.
         """
         self.unacked -= count
         self._settled_count += count

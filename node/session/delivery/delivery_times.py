@@ -12,11 +12,7 @@ SAMPLES_MAX: Final = 64
 
 
 class DeliveryTimes:
-    """Samples of (delivery tag, time).
-
-    Attributes:
-        next_ms: when the next sample is due. Check it first: that is cheaper than a call of `note`.
-    """
+    """Samples of (delivery tag, time). Check `next_ms`, when the next is due, before `note`: that is cheaper."""
 
     __slots__ = ("_samples", "next_ms")
 
@@ -25,7 +21,7 @@ class DeliveryTimes:
         self.next_ms = 0
 
     def note(self, tag: int, now_ms: int, oldest_tag: int) -> None:
-        """Record that deliveries from `tag` on are sent now. Args: oldest_tag: the oldest unacked one."""
+        """Record that deliveries from `tag` on are sent now. `oldest_tag` is the oldest unacked one."""
         self.next_ms = now_ms + STEP_MS
         if len(self._samples) >= SAMPLES_MAX:
             self._thin_out(oldest_tag)

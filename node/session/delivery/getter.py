@@ -19,9 +19,6 @@ class Getter:
     """The state of basic.get for one channel and queue.
 
     Args:
-        consumers: all consumers of the node.
-        group: the group of the queue.
-        uid: of the queue.
         session: id of the channel's session. When it ends, the messages that the client holds go back.
 
     Attributes:

@@ -49,7 +49,7 @@ class Locator:
 
         Raises:
             RepairPending: the group is fenced, or the entry must come from another node. Try again after a tick.
-            KeyError: the entry is gone.
+            LostEntry, KeyError: see `NodePort.entry_data`.
         """
         if group in self.fenced:
             raise RepairPending

@@ -65,11 +65,7 @@ class AckRate:
 
 
 class ReadAheadBuffer:
-    """The messages that are assigned to one consumer or getter and not sent yet, in the order of their delivery ids.
-
-    Attributes:
-        count: number of these messages.
-    """
+    """The messages that are assigned to one consumer or getter and not sent yet, in the order of their delivery ids."""
 
     __slots__ = ("_arrivals", "_end_id", "_slices", "count")
 

@@ -19,13 +19,9 @@ POLL_MS: Final = 1000
 
 
 class SharedPrefetch:
-    """The shared credit of a channel. It is created when the client sets its first limit.
+    """The shared credit of a channel, whose `consumers` are a live view. It is created with the first limit.
 
     Messages of consumers without acks do not count. But such a consumer gets nothing either while the limit is reached.
-
-    Args:
-        consumers: the consumers that share the limit, as a live view.
-        timers: timers of the node.
 
     Attributes:
         prefetch: number of messages that the client may hold; 0: any number.

@@ -26,8 +26,6 @@ class BackPressure:
     """Counts the bytes that clients have submitted and that are not applied yet, and pauses their sockets.
 
     Args:
-        connection_bytes_max: the bound of one connection.
-        node_bytes_max: the bound of all connections together.
         connected: the connections whose sockets are open.
         outputs: gets PauseReading and ResumeReading.
     """
@@ -52,9 +50,7 @@ class BackPressure:
         self._full = False
         self._notified: dict[int, ClientConnection] = {}  # clients that were notified that they are blocked
         self.shortage: str | None = None
-        self.is_low_on_memory = (
-            False  # this node or another one is; every node stores all queues and bindings
-        )
+        self.is_low_on_memory = False  # on any node: each stores all queues and bindings
         self._full_vhosts: Mapping[str, int] = {}  # storage quotas of the vhosts that have reached them
         self._is_blocking = False  # there is an alarm, or a vhost at its quota
         self.pending_bytes = 0

@@ -35,8 +35,7 @@ TARGET_DELAY_MS_MIN: Final = 20
 TARGET_DELAY_MS_MAX: Final = 200
 """The target delay: how long messages should wait in a lagging queue. The target depth falls until they do."""
 TARGET_DELAY_STEP_MS: Final = 5
-"""The target delay rises by this when a consumer runs dry while publishers wait. It falls by 1 ms a tick.
-"""
+"""The target delay rises by this when a consumer runs dry while publishers wait. It falls by 1 ms a tick."""
 FALL_RATIO: Final = 4
 """The target depth falls by one for so many settled messages. So publishers keep 3/4 of the consumers' rate."""
 IDLE_MS: Final = 1_000
@@ -71,7 +70,7 @@ _NO_FLOW: Final = QueueFlow(0, 0, is_dry=False)
 
 
 class PacedPublisher(Protocol):
-    """Attributes: free_rate: what it may publish to lagging queues without delay. It is created on demand."""
+    """`free_rate` is what it may publish to lagging queues without delay. It is created on demand."""
 
     free_rate: TokenBucket | None
 
@@ -136,10 +135,8 @@ class Lag:
         depth_min = self._settled_in(self._target_delay_ms)
         # The target stays near the real depth. So publishers cannot save up credit for a burst, and they do not wait
         # long for a burst of others.
-        highest, lowest = (
-            flow.waiting + flow.settled + depth_min,
-            flow.waiting - self._settled_in(HOLD_MS_MAX),
-        )
+        highest = flow.waiting + flow.settled + depth_min
+        lowest = flow.waiting - self._settled_in(HOLD_MS_MAX)
         fall, self._remainder = divmod(self._remainder + flow.settled, FALL_RATIO)
         self.target_depth = max(min(self.target_depth - fall, highest), lowest, depth_min)
         credit = self.target_depth - flow.waiting
@@ -204,10 +201,8 @@ class Lag:
     def _is_probing(self, now_ms: int) -> bool:
         """Whether publishers wait for slow consumers now, to measure how fast these can be. Exponential backoff."""
         if now_ms >= self._probe_ms + self._backoff_ms:
-            self._probe_ms, self._backoff_ms = (
-                now_ms,
-                min(max(2 * self._backoff_ms, PROBE_BACKOFF_MS_MIN), PROBE_BACKOFF_MS_MAX),
-            )
+            self._probe_ms = now_ms
+            self._backoff_ms = min(max(2 * self._backoff_ms, PROBE_BACKOFF_MS_MIN), PROBE_BACKOFF_MS_MAX)
         return now_ms < self._probe_ms + PROBE_MS
 
 

@@ -34,9 +34,6 @@ class InputBudget:
 
     Args:
         bytes_max: the bound for all clients together.
-        sessions: the sessions of all connected clients, by connection.
-        pressure: stops and resumes the reading of a socket.
-        timers: timers of the node.
 
     Attributes:
         taken_bytes: bytes of all messages that clients have begun and not finished.

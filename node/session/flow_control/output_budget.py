@@ -29,7 +29,6 @@ class OutputBudget:
         bytes_max: the bound for all clients together.
         stalled: gets the clients that may be sent deliveries again.
         outputs: gets Abort.
-        timers: timers of the node.
 
     Attributes:
         size_bytes: unread bytes of all clients.

@@ -26,8 +26,7 @@ BURST_MS: Final = 1_000
 CHUNK_BYTES: Final = 8 << 10
 """So much is handled at a time: some 200 of the smallest messages."""
 BUFFERED_BYTES_MAX: Final = 32 << 20
-"""If more than this is buffered for all clients together, a client's bytes are handled at once. Then it waits longer.
-"""
+"""If more than this is buffered for all clients together, a client's bytes are handled at once, and it waits longer."""
 POLL_MS: Final = 50
 
 

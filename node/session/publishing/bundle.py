@@ -9,17 +9,13 @@ if TYPE_CHECKING:
 
 
 class Bundle:
-    """Messages of a burst that go to the same queues and have the same options.
-
-    Attributes:
-        dedup_ids: of each message, or empty.
-    """
+    """Messages of a burst that go to the same queues and have the same options."""
 
     __slots__ = ("count", "dedup_ids", "packed", "packed_bytes", "plan")
 
     def __init__(self, plan: "RoutePlan") -> None:
         self.plan = plan
-        self.dedup_ids: list[bytes] = []
+        self.dedup_ids: list[bytes] = []  # one for each message, or none
         self.count = 0
         self.packed: list[bytes] = []
         self.packed_bytes = 0

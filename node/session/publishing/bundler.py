@@ -22,12 +22,7 @@ if TYPE_CHECKING:
 
 
 class Bundler:
-    """Sorts the messages of a burst into bundles.
-
-    Args:
-        publisher: whose burst it is.
-        first_seq: confirm number of its first message, 0 without confirms.
-    """
+    """Sorts the messages of a burst into bundles. `first_seq` is their first confirm number; 0 without confirms."""
 
     __slots__ = ("_bundles", "_lanes", "_next_seq", "_publisher", "_receipt_by_groups", "_receipts", "_uids")
 
@@ -36,9 +31,7 @@ class Bundler:
         self._next_seq = first_seq
         self._bundles: dict[RoutePlan, tuple[Bundle, Receipt]] = {}
         self._receipts: list[Receipt] = []
-        self._receipt_by_groups: dict[
-            tuple[int, ...], Receipt
-        ] = {}  # by groups, those that any bundle may join
+        self._receipt_by_groups: dict[tuple[int, ...], Receipt] = {}  # those that any bundle may join
         self._uids: set[int] = set()  # of all bundles, once there are two
         self._lanes: dict[object, None] = {}  # of the plans between which no order need be kept
 
@@ -134,11 +127,9 @@ class Bundler:
             self._uids.update(*[earlier.uids for earlier in self._bundles])
         if not self._uids.isdisjoint(plan.uids):
             self.submit()
-            self._bundles, self._receipts, self._receipt_by_groups, self._uids, self._lanes = (
-                {},
-                [],
-                {},
-                set(),
-                {},
-            )
+            self._bundles.clear()
+            self._receipts.clear()
+            self._receipt_by_groups.clear()
+            self._uids.clear()
+            self._lanes.clear()
         self._uids.update(plan.uids)

@@ -20,9 +20,6 @@ _FLAGS_BYTES = 1
 class Messages:
     """A cursor over the messages of a run. To an exchange it is the current message (`RoutableMessage`).
 
-    Args:
-        random_bytes: returns so many unpredictable bytes.
-
     Attributes:
         destination: exchange, routing key and the mandatory flag.
         is_special: their properties have directives for the broker.

@@ -23,7 +23,7 @@ def publish(
 
     Args:
         publisher: charged for it already.
-        runs, first_seq: see `events.Publish`.
+        first_seq: confirm number of the first message; 0 without confirms.
         is_current: the metadata is no older than the burst.
 
     Returns:

@@ -10,8 +10,6 @@ if TYPE_CHECKING:
 
 
 class Transaction(Protocol):
-    """A transaction: holds messages until they are committed."""
-
     def keep(self, bundles: "list[Bundle]", size_bytes: int) -> None: ...
 
 

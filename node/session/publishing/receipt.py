@@ -15,7 +15,6 @@ class Receipt:
     """Waits for as many replies as groups have messages, and confirms them.
 
     Args:
-        publisher: whose messages they are.
         plan: one of those that lead to the groups which have to answer.
 
     Attributes:
@@ -97,8 +96,7 @@ class Receipt:
     def _on_rejected(self, _refused: Overflowed) -> None:
         """A queue has rejected messages before this node knew that it may, so their positions are unknown.
 
-        All of them are nacked. Some may be there twice when it has sent them again, but
-        none is lost.
+        All of them are nacked. Some may be stored twice when the publisher resends them, but none is lost.
         """
         if self.ranges:
             self.publisher.confirm(self.ranges, ok=False)

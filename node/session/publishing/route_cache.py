@@ -111,11 +111,7 @@ class ReplyPlan(RoutePlan):
 
 
 class CacheEntry:
-    """A cached plan with its exchange and its hit count.
-
-    Attributes:
-        count: messages that went by it and are not in the node's counters yet.
-    """
+    """A cached plan with its exchange. `count`: messages that went by it and are not in the node's counters yet."""
 
     __slots__ = ("count", "exchange", "plan")
 
@@ -130,7 +126,7 @@ Account = Callable[[str, frozenset[int], int], None]
 
 
 class PlanCache:
-    """The plans of one user in one vhost. Args: account: gets the counts of published messages."""
+    """The plans of one user in one vhost. `account` gets the counts of published messages."""
 
     __slots__ = ("_account", "_by_key", "_by_route", "_version")
 
@@ -189,11 +185,7 @@ class PlanCache:
 
 
 class ExpiringPlanCache(PlanCache):
-    """The plans of a client with a token. When it has expired, each message is checked, and refused.
-
-    Args:
-        ends_ms: when the token expires.
-    """
+    """The plans of a client whose token expires at `ends_ms`. From then on, each message is checked, and refused."""
 
     __slots__ = ("_ends_ms", "_now_ms")
 

@@ -30,7 +30,6 @@ class Part(NamedTuple):
 
     Args:
         plan: where they go, perhaps nowhere.
-        count: how many there are.
         packed: their records, as they are stored.
         size_bytes: what they count for in flow control.
         dedup_ids: of each message, or empty.
@@ -160,7 +159,6 @@ def _check_exchange(session: "ClientSession", name: str, routing_key: str) -> No
 
 
 def _plan_for(session: "ClientSession", messages: Messages, more_keys: tuple[str, ...]) -> "RoutePlan":
-    """Route the current message."""
     exchange, routing_key, is_mandatory = messages.destination
     metadata = session.node.metadata
     if not exchange and (reply := direct_reply.target(session.node, routing_key)):

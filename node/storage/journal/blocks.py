@@ -163,7 +163,7 @@ class Stamps:
 
 
 def _written(sequence: int, runs: list[_Run], end: int) -> Written:
-    """Args: end: how many sectors the file has."""
+    """`end` is how many sectors the file has."""
     places = [place for place, _, _ in runs]
     first, (place, at, count) = runs[0][1], runs[-1]
     has_no_gap = at + count - first == sum(count for _, _, count in runs)

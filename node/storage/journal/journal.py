@@ -39,9 +39,7 @@ A shorter file is taken for damaged, so a larger size needs a new format.
 FILL_BYTES = 1 << 20
 """A new file is filled in writes of this size."""
 BUFFER_BYTES = 8 << 20
-"""Memory that is kept for records. A larger record gets its own. Most are below RECORD_BYTES_MAX
-(node/storage/writer.py).
-"""
+"""Memory that is kept for records. A larger record gets its own. Most are below the writer's RECORD_BYTES_MAX."""
 SEGMENT_ENTRIES_MAX = 6000
 """Entries in a segment. The location of each takes about 400 bytes of memory, so all of them take at most 24 MB."""
 
@@ -58,7 +56,6 @@ class Journal:
     """The files journal.0, journal.1 ... of a data directory.
 
     Args:
-        directory: where they are.
         seed: of all checksums. Each data directory has its own.
         flushed: sequence that LMDB has reached. Only records above it count.
         promised: sequence of a record that is known to have been durable. The journal must have this record, unless it

@@ -50,13 +50,7 @@ class RowLocation(NamedTuple):
 
 @dataclass(slots=True)
 class Journaled:
-    """A write that stands in the journal.
-
-    Args:
-        write: the write. Its entries and live rows may be missing, because they can be read from the journal.
-        entries: the locations of its entries.
-        live_rows: the locations of its live rows.
-    """
+    """A write in the journal, with the locations of its rows. Its entries and live rows may be missing from `write`."""
 
     write: GroupWrite
     entries: list[RowLocation]

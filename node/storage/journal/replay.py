@@ -25,7 +25,6 @@ class Scan:
     """Collects the records of the segments, one segment at a time.
 
     Args:
-        directory: the data directory.
         seed: of all checksums.
         flushed: only records above this sequence count.
 
@@ -64,7 +63,7 @@ class Scan:
                 self._records.append(ReplayedRecord(part.sequence, segment, writes))
 
     def records(self, promised: int) -> list[ReplayedRecord]:
-        """Return all records in order, after all segments were added. Args: promised: this record was durable."""
+        """Return all records in order, after all segments were added. Record `promised` was durable."""
         self._records.sort()
         for expected, scanned in enumerate(self._records, self._flushed + 1):
             if scanned.sequence != expected:

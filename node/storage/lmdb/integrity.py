@@ -37,8 +37,7 @@ class _MetaPage(NamedTuple):
 def opened(path: Path, *, sync: bool, map_bytes: int) -> tuple[Any, int]:
     """The environment of a data directory, and how long its file was. If there is no environment, make one.
 
-    Args:
-        map_bytes: address space to reserve. It is halved until the system grants it.
+    `map_bytes` is halved until the system grants it.
 
     Raises:
         DamagedStore: the file is not one of LMDB any more.
@@ -77,11 +76,7 @@ def check_size(path: Path, size: int, needed: int) -> None:
 
 
 def check_keys(path: Path, environment: Any, tables: Mapping[bytes, Any]) -> None:
-    """Check that the keys of each table rise, and that there are as many as LMDB counted when it wrote them.
-
-    Raises:
-        DamagedStore
-    """
+    """Raise DamagedStore unless the keys of each table rise, and are as many as LMDB counted when it wrote them."""
     with environment.begin() as txn:
         for name, table in tables.items():
             expected = txn.stat(table)["entries"]

@@ -38,7 +38,6 @@ class JournalProgress(NamedTuple):
         return cls(*map(int, text.split()))
 
     def __str__(self) -> str:
-        """The stored form, which `parse` reads."""
         return " ".join(map(str, self))
 
 
