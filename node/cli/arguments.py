@@ -2,11 +2,12 @@
 
 import argparse
 import json
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, TypeAlias
 
 from node.cli.api_client import URL_VARIABLE, ApiClient
 from node.cli.http_client import RequestError
+from node.cli.listing import list_entities
 from node.limits import JSON_DEPTH_MAX
 from node.message.table_size import is_deeper
 
@@ -14,6 +15,8 @@ Commands: TypeAlias = "argparse._SubParsersAction[argparse.ArgumentParser]"
 """What `add_subparsers` returns; argparse has no public name for it."""
 
 Run = Callable[[ApiClient, argparse.Namespace], None]
+Listing = Mapping[str, str] | Run
+"""The columns of the API's collection that has the name of the command, or a function that prints the list."""
 COMPLETE_S_MAX = 2.0
 """Timeout of the request that completes a name."""
 
@@ -54,10 +57,10 @@ def _call(run: Run, options: argparse.Namespace) -> int:
 
 
 def add_list(
-    commands: Commands, word: str, run: Run, text: str, example: str, *, has_vhost: bool = False
+    commands: Commands, word: str, listing: Listing, text: str, example: str, *, has_vhost: bool = False
 ) -> argparse.ArgumentParser:
     """Add a command that prints a list, with --json and --columns."""
-    parser = add_command(commands, word, run, text, example, has_vhost=has_vhost)
+    parser = add_command(commands, word, _lister(word, listing), text, example, has_vhost=has_vhost)
     add_json(parser)
     parser.add_argument(
         "--columns",
@@ -69,15 +72,22 @@ def add_list(
 
 
 def add_group(
-    commands: Commands, word: str, run: Run, text: str, example: str, *, has_vhost: bool = False
+    commands: Commands, word: str, listing: Listing, text: str, example: str, *, has_vhost: bool = False
 ) -> Commands:
     """Add a group of subcommands. Without a subcommand it prints a list."""
+    run = _lister(word, listing)
     parser = add_list(commands, word, run, text, example, has_vhost=has_vhost)
     group = parser.add_subparsers(title="commands", metavar="COMMAND")
     add_list(
         group, "list", run, f"list {word}, as without a command", f"{example} --json", has_vhost=has_vhost
     )
     return group
+
+
+def _lister(collection: str, listing: Listing) -> Run:
+    if callable(listing):
+        return listing
+    return lambda api, options: list_entities(api, options, collection, listing)
 
 
 def add_json(parser: argparse.ArgumentParser) -> None:

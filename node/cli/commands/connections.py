@@ -5,7 +5,6 @@ import argparse
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_group, add_list, complete
 from node.cli.http_client import RequestError
-from node.cli.listing import list_entities
 from node.cli.output import print_line
 
 _CONNECTIONS = {
@@ -41,7 +40,11 @@ _CONSUMERS = {
 
 def add_connections(commands: Commands) -> None:
     group = add_group(
-        commands, "connections", _list, "list connections of clients, or close them", "warren connections"
+        commands,
+        "connections",
+        _CONNECTIONS,
+        "list connections of clients, or close them",
+        "warren connections",
     )
     close = add_command(
         group,
@@ -53,20 +56,8 @@ def add_connections(commands: Commands) -> None:
     close.add_argument("connection", nargs="?", help="name of the connection, as in the list")
     complete(close.add_argument("--user", metavar="NAME", help="close all connections of this user"), "users")
     close.add_argument("--reason", metavar="TEXT", help="reason that the clients get")
-    add_list(commands, "channels", _list_channels, "list the channels of all connections", "warren channels")
-    add_list(commands, "consumers", _list_consumers, "list the consumers of all queues", "warren consumers")
-
-
-def _list(api: ApiClient, options: argparse.Namespace) -> None:
-    list_entities(api, options, "connections", _CONNECTIONS)
-
-
-def _list_channels(api: ApiClient, options: argparse.Namespace) -> None:
-    list_entities(api, options, "channels", _CHANNELS)
-
-
-def _list_consumers(api: ApiClient, options: argparse.Namespace) -> None:
-    list_entities(api, options, "consumers", _CONSUMERS)
+    add_list(commands, "channels", _CHANNELS, "list the channels of all connections", "warren channels")
+    add_list(commands, "consumers", _CONSUMERS, "list the consumers of all queues", "warren consumers")
 
 
 def _close(api: ApiClient, options: argparse.Namespace) -> None:

@@ -5,7 +5,6 @@ import argparse
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_group, add_pairs, complete
 from node.cli.http_client import RequestError
-from node.cli.listing import list_entities
 from node.cli.output import print_line
 
 _EXCHANGES = {
@@ -29,7 +28,12 @@ _BINDINGS = {
 
 def add_exchanges(commands: Commands) -> None:
     group = add_group(
-        commands, "exchanges", _list, "list exchanges, or change them", "warren exchanges", has_vhost=True
+        commands,
+        "exchanges",
+        _EXCHANGES,
+        "list exchanges, or change them",
+        "warren exchanges",
+        has_vhost=True,
     )
     declare = add_command(
         group, "declare", _declare, "declare an exchange", "warren exchanges declare shop --type topic",
@@ -54,10 +58,6 @@ def add_exchanges(commands: Commands) -> None:
     delete.add_argument("--if-unused", action="store_true", help="only if nothing is bound to it")
 
 
-def _list(api: ApiClient, options: argparse.Namespace) -> None:
-    list_entities(api, options, "exchanges", _EXCHANGES)
-
-
 def _declare(api: ApiClient, options: argparse.Namespace) -> None:
     body = {
         "type": options.type,
@@ -80,7 +80,7 @@ def add_bindings(commands: Commands) -> None:
     group = add_group(
         commands,
         "bindings",
-        _list_bindings,
+        _BINDINGS,
         "list bindings, or change them",
         "warren bindings",
         has_vhost=True,
@@ -97,10 +97,6 @@ def add_bindings(commands: Commands) -> None:
         parser.add_argument("--to-exchange", action="store_true", help="the destination is an exchange")
         parser.add_argument("--key", default="", help="routing key or pattern (empty)")
         add_pairs(parser, "--argument", "argument of the binding, such as x-match=any")
-
-
-def _list_bindings(api: ApiClient, options: argparse.Namespace) -> None:
-    list_entities(api, options, "bindings", _BINDINGS)
 
 
 def _path(options: argparse.Namespace) -> tuple[str, ...]:

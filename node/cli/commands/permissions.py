@@ -5,7 +5,6 @@ import argparse
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_group, complete
 from node.cli.http_client import RequestError
-from node.cli.listing import list_entities
 from node.cli.output import print_line
 
 _COLUMNS = {"USER": "user", "VHOST": "vhost", "CONFIGURE": "configure", "WRITE": "write", "READ": "read"}
@@ -16,7 +15,7 @@ def add_permissions(commands: Commands) -> None:
     group = add_group(
         commands,
         "permissions",
-        _list,
+        _COLUMNS,
         "list permissions, or change them",
         "warren permissions",
         has_vhost=True,
@@ -41,7 +40,7 @@ def add_permissions(commands: Commands) -> None:
 
 def _add_topics(commands: Commands) -> None:
     group = add_group(
-        commands, "topic-permissions", _list_topics, "list permissions for routing keys, or change them",
+        commands, "topic-permissions", _TOPIC_COLUMNS, "list permissions for routing keys, or change them",
         "warren topic-permissions", has_vhost=True,
     )  # fmt: skip
     set_ = add_command(
@@ -57,10 +56,6 @@ def _add_topics(commands: Commands) -> None:
     complete(set_.add_argument("exchange", help="name of the exchange"), "exchanges")
     set_.add_argument("--write", metavar="PATTERN", help="may publish with these keys (none)")
     set_.add_argument("--read", metavar="PATTERN", help="may bind with these keys (none)")
-
-
-def _list(api: ApiClient, options: argparse.Namespace) -> None:
-    list_entities(api, options, "permissions", _COLUMNS)
 
 
 def _patterns(options: argparse.Namespace, *names: str) -> dict[str, str]:
@@ -80,10 +75,6 @@ def _set(api: ApiClient, options: argparse.Namespace) -> None:
 def _clear(api: ApiClient, options: argparse.Namespace) -> None:
     api.delete("permissions", options.vhost or "/", options.user)
     print_line(f"{options.user} may no longer use {options.vhost or '/'}")
-
-
-def _list_topics(api: ApiClient, options: argparse.Namespace) -> None:
-    list_entities(api, options, "topic-permissions", _TOPIC_COLUMNS)
 
 
 def _set_topic(api: ApiClient, options: argparse.Namespace) -> None:

@@ -4,7 +4,6 @@ import argparse
 
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_group, add_json, add_pairs, complete
-from node.cli.listing import list_entities
 from node.cli.output import print_line, show_item, show_json
 
 _COLUMNS = {
@@ -22,7 +21,7 @@ _COLUMNS = {
 
 def add_queues(commands: Commands) -> None:
     group = add_group(
-        commands, "queues", _list, "list queues, or change them", "warren queues --vhost /", has_vhost=True
+        commands, "queues", _COLUMNS, "list queues, or change them", "warren queues --vhost /", has_vhost=True
     )
     declare = add_command(
         group, "declare", _declare, "declare a queue", "warren queues declare orders --argument x-max-length=1000",
@@ -59,10 +58,6 @@ def add_queues(commands: Commands) -> None:
 
 def _add_queue(parser: argparse.ArgumentParser) -> None:
     complete(parser.add_argument("queue", help="name of the queue"), "queues")
-
-
-def _list(api: ApiClient, options: argparse.Namespace) -> None:
-    list_entities(api, options, "queues", _COLUMNS)
 
 
 def _declare(api: ApiClient, options: argparse.Namespace) -> None:

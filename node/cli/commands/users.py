@@ -8,7 +8,6 @@ from getpass import getpass
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_group, complete
 from node.cli.http_client import RequestError
-from node.cli.listing import list_entities
 from node.cli.output import print_line, print_note
 from node.config.textfile import TextError, decode
 
@@ -17,7 +16,7 @@ _COLUMNS = {"USER": "name", "TAGS": "tags", "LIMITS": "limits"}
 
 
 def add_users(commands: Commands) -> None:
-    group = add_group(commands, "users", _list, "list users, or change them", "warren users")
+    group = add_group(commands, "users", _COLUMNS, "list users, or change them", "warren users")
     add = add_command(
         group,
         "add",
@@ -40,10 +39,6 @@ def add_users(commands: Commands) -> None:
         )
     delete = add_command(group, "delete", _delete, "delete a user", "warren users delete anna")
     complete(delete.add_argument("user", help="name of the user"), "users")
-
-
-def _list(api: ApiClient, options: argparse.Namespace) -> None:
-    list_entities(api, options, "users", _COLUMNS)
 
 
 def _add(api: ApiClient, options: argparse.Namespace) -> None:

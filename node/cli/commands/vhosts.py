@@ -4,7 +4,6 @@ import argparse
 
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_group, complete
-from node.cli.listing import list_entities
 from node.cli.output import print_line
 
 _COLUMNS = {
@@ -19,7 +18,7 @@ _PROTECTION = ("deletion", "protection")
 
 
 def add_vhosts(commands: Commands) -> None:
-    group = add_group(commands, "vhosts", _list, "list virtual hosts, or change them", "warren vhosts")
+    group = add_group(commands, "vhosts", _COLUMNS, "list virtual hosts, or change them", "warren vhosts")
     add = add_command(group, "add", _add, "create a virtual host", "warren vhosts add shop")
     add.add_argument("vhost", help="name of the virtual host")
     add.add_argument("--description", default="", metavar="TEXT", help="what it is for")
@@ -34,10 +33,6 @@ def add_vhosts(commands: Commands) -> None:
     )
     for command in (delete, protect, unprotect):
         complete(command.add_argument("vhost", help="name of the virtual host"), "vhosts")
-
-
-def _list(api: ApiClient, options: argparse.Namespace) -> None:
-    list_entities(api, options, "vhosts", _COLUMNS)
 
 
 def _add(api: ApiClient, options: argparse.Namespace) -> None:
