@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-from node.config.textfile import TextError, decode, encoding_of
+from node.config.textfile import TextError, decode, encoding_of, read_bytes
 
 _DER: Final = (b"\x30\x81", b"\x30\x82")
 """How a certificate, a key or a PKCS #12 archive begins: an ASN.1 sequence of more than 127 bytes."""
@@ -14,11 +14,7 @@ _DER: Final = (b"\x30\x81", b"\x30\x82")
 
 def read_pem(path: Path) -> bytes:
     """The text of a file in UTF-8. Raises TextError, whose text names the file."""
-    try:
-        raw = path.read_bytes()
-    except OSError as error:
-        raise TextError(f"cannot read {path}: {error.strerror or error}") from None
-    return clean_pem(raw, str(path))
+    return clean_pem(read_bytes(path), str(path))
 
 
 def clean_pem(raw: bytes, name: str) -> bytes:

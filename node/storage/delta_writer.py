@@ -151,7 +151,7 @@ class DeltaWriter:
     def _put_live_entry(self, group: int, index: int, row: Buffer) -> None:
         live = self._tables[b"live"]
         self._delete_entry(live, group, index, live=True)
-        for number, piece in enumerate(schema.pieces_of_entry(row)):
+        for number, piece in enumerate(schema.split(row)):
             self._txn.put(schema.live_key(group, index, number), piece, db=live)
 
     def _delete_entry(self, table: Any, group: int, index: int, *, live: bool) -> None:
@@ -187,7 +187,7 @@ class DeltaWriter:
 def _put_log_entry(txn: Any, log: Any, group: int, index: int, row: Buffer) -> None:
     # A log only grows at its end. Appending fills the pages, while inserting would split them in half. LMDB also
     # refuses to append a key that is not the greatest. So it shows if an overlap was not truncated.
-    for number, piece in enumerate(schema.pieces_of_entry(row)):
+    for number, piece in enumerate(schema.split(row)):
         if not txn.put(schema.log_key(index, number), piece, db=log, append=True):
             raise AssertionError(f"group {group}: entry {index} is not at the end of the log")
 

@@ -44,7 +44,7 @@ class Environment:
         cluster: name of the cluster; a directory of another cluster is refused.
         node: name of the node; a directory of another node is refused.
         sync: False only in tests: writes return before they are durable, and a loss of power may damage the file. The
-            directory remembers this, see `was_always_synced`.
+            row `unsynced` of the meta table records this.
         map_bytes: address space to reserve. It is halved until the system grants it.
         now_ms: time of this start, for the boot epoch and the first mark. None: the time of the clock.
 
@@ -163,11 +163,6 @@ class Environment:
     def log(self, group: int) -> Any:
         """Handle of the log table of a group that exists."""
         return self.tables[schema.log_table(group)]
-
-    @property
-    def was_always_synced(self) -> bool:
-        """False if the directory was ever opened with sync=False."""
-        return self.meta.get(b"unsynced") is None
 
     def begin_above(self, boot: int) -> None:
         """Raise the boot epoch of this process above one that a peer has seen."""

@@ -129,7 +129,7 @@ class GroupLog:
                 if isinstance(item, Entry):
                     return item.ts
                 head = self._environment.journal.read(item._replace(length=schema.ENTRY_HEAD_BYTES))
-                return schema.entry_time(group, index, head)
+                return schema.entry_head(group, index, head).ts
         is_in_log = all(index < start for _, start in self._hidden)
         with self._environment.reading() as txn:
             row = txn.get(schema.log_key(index), db=self._log) if is_in_log else None
@@ -137,7 +137,7 @@ class GroupLog:
                 row = txn.get(schema.live_key(group, index), db=self._environment.tables[b"live"])
             if row is None:
                 raise KeyError(f"group {group} index {index}: no row")
-            return schema.entry_time(group, index, row)
+            return schema.entry_head(group, index, row).ts
 
     def raw(self, index: int) -> bytes:
         """The bytes that are stored for an entry, not checked; empty if there are none."""
@@ -297,7 +297,7 @@ class GroupLog:
                     if index != self._last + 1:
                         gap = f"the log of group {self._group} has a gap between {self._last} and {index}"
                         raise damaged(self._environment.path, gap)
-                    term = schema.entry_term(self._group, index, cursor.value())
+                    term = schema.entry_head(self._group, index, cursor.value()).term
                     if term != self._terms[-1]:
                         self._starts.append(index)
                         self._terms.append(term)
@@ -341,7 +341,7 @@ class GroupLog:
             first = txn.get(key(0), db=table)
             if first is None:
                 return None
-            count = schema.entry_pieces(schema.entry_length(self._group, index, first))
+            count = schema.entry_pieces(schema.entry_head(self._group, index, first).length)
             return schema.decode_entry(
                 self._group, index, [first, *_continuation_pieces(txn, table, key, count)]
             )

@@ -116,6 +116,4 @@ class LegacyDirectory:
         for at in range(0, len(data), BLOCK_BYTES):
             lengths = record.lengths_at(data, at, seed)
             if lengths is not None and lengths[0] > flushed:
-                rows_at = at + record.HEADER_BYTES + lengths[1]
-                writes = record.decode(data[at + record.HEADER_BYTES : rows_at], segment, rows_at)
-                yield lengths[0], writes if record.rows_are_intact(data, writes) else None
+                yield lengths[0], record.decode(data, at, lengths[1], segment)

@@ -74,11 +74,11 @@ def test_unsynced_life_is_remembered(tmp_path: Path) -> None:
     """Power loss may have left anything behind in a directory that once was not synced."""
     opened(tmp_path).close()
     environment = opened(tmp_path)
-    assert environment.was_always_synced
+    assert environment.meta.get(b"unsynced") is None
     environment.close()
     opened(tmp_path, sync=False).close()
     environment = opened(tmp_path)
-    assert environment.sync and not environment.was_always_synced
+    assert environment.sync and environment.meta.get(b"unsynced") == "yes"
     environment.close()
 
 

@@ -75,9 +75,6 @@ class Directives(NamedTuple):
     error: str = ""
 
 
-NOTHING = Directives()
-
-
 def directives_of(session: "ClientSession", header: bytes) -> Directives:
     """Parse the directives in a content header.
 

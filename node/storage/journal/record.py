@@ -118,26 +118,20 @@ def other_version_at(data: memoryview, at: int, seed: bytes) -> str | None:
     return magic.decode(errors="replace") if lengths_at(as_ours, 0, seed) is None else None
 
 
-def decode(meta: memoryview, segment: int, offset: int) -> list[Journaled]:
-    """Read the writes of a record from its meta, which must be checked. The rows begin at `offset`."""
-    reader = _Reader(meta)
+def decode(data: memoryview, at: int, meta_bytes: int, segment: int) -> list[Journaled] | None:
+    """Read the writes of the record at `at`, which `lengths_at` has checked. None: a row fails its checksum."""
+    offset = at + HEADER_BYTES + meta_bytes
+    reader = _Reader(data[at + HEADER_BYTES : offset])
     located = []
-    while reader.at < len(meta):
+    while reader.at < meta_bytes:
         journaled = _decode_write(reader, segment, offset)
-        offset += sum(location.length for location in (*journaled.entries, *journaled.live_rows))
+        for location in (*journaled.entries, *journaled.live_rows):
+            row = data[location.offset : location.offset + location.length]
+            if not schema.entry_is_intact(journaled.write.group, location.index, row):
+                return None
+            offset += location.length
         located.append(journaled)
     return located
-
-
-def rows_are_intact(data: memoryview, located: Iterable[Journaled]) -> bool:
-    """Whether all rows of a record match their checksums; `data` is the segment."""
-    return all(
-        schema.entry_is_intact(
-            journaled.write.group, location.index, data[location.offset : location.offset + location.length]
-        )
-        for journaled in located
-        for location in (*journaled.entries, *journaled.live_rows)
-    )
 
 
 # -- one write -----------------------------------------------------------------------------------------

@@ -84,6 +84,4 @@ class Scan:
             raise unknown_version(self._directory, f"a journal with records of version {magic!r}")
         if lengths is None or lengths[0] != part.sequence:
             return None
-        rows_at = at + record.HEADER_BYTES + lengths[1]
-        writes = record.decode(data[at + record.HEADER_BYTES : rows_at], segment, rows_at)
-        return writes if record.rows_are_intact(data, writes) else None
+        return record.decode(data, at, lengths[1], segment)

@@ -17,6 +17,7 @@ stands in a wrong place (ADR 5).
 
 import struct
 from collections.abc import Iterator
+from typing import NamedTuple
 
 from cluster.types import Configuration, Entry, HardState, SnapshotMeta
 from node.storage.checksum import Buffer, checksum, matches
@@ -36,7 +37,7 @@ _LIVE_KEY = struct.Struct(">IQH")
 _GROUP_KEY = struct.Struct(">IB")
 _GROUP = struct.Struct(">I")
 _CHECKSUM = struct.Struct(">I")
-_ENTRY_HEAD = struct.Struct(">QBQQ")  # term, kind, ts, length of the data
+_ENTRY_HEAD = struct.Struct(">QBQQ")
 ENTRY_HEAD_BYTES = _CHECKSUM.size + _ENTRY_HEAD.size
 """Bytes of an entry's row before its data."""
 _ROW_HEAD = struct.Struct(">II")  # checksum, length of the value
@@ -46,7 +47,12 @@ _SNAPSHOT = struct.Struct(">QQQI")
 _COMPACTED = struct.Struct(">QQ")
 _SEED = struct.Struct(">IQ")
 
-Piece = tuple[bytes, Buffer]
+
+class EntryHead(NamedTuple):
+    term: int
+    kind: int
+    ts: int
+    length: int  # of the data
 
 
 def log_table(group: int) -> bytes:
@@ -62,13 +68,11 @@ def live_key(group: int, index: int, piece: int = 0) -> bytes:
 
 
 def split_log_key(key: Buffer) -> tuple[int, int]:
-    index, piece = _LOG_KEY.unpack(key)
-    return index, piece
+    return _LOG_KEY.unpack(key)
 
 
 def split_live_key(key: Buffer) -> tuple[int, int, int]:
-    group, index, piece = _LIVE_KEY.unpack(key)
-    return group, index, piece
+    return _LIVE_KEY.unpack(key)
 
 
 def group_key(group: int, kind: int) -> bytes:
@@ -77,8 +81,7 @@ def group_key(group: int, kind: int) -> bytes:
 
 
 def split_group_key(key: Buffer) -> tuple[int, int]:
-    group, kind = _GROUP_KEY.unpack(key)
-    return group, kind
+    return _GROUP_KEY.unpack(key)
 
 
 def group_prefix(group: int) -> bytes:
@@ -119,13 +122,6 @@ def row_pieces(length: int) -> int:
     return pieces_of(length, _ROW_HEAD.size)
 
 
-def _split(data: bytes, head: int) -> Iterator[Buffer]:
-    """Pieces after the first one. They are views, so nothing is copied."""
-    view = memoryview(data)
-    for start in range(PIECE_BYTES_MAX - head, len(data), PIECE_BYTES_MAX):
-        yield view[start : start + PIECE_BYTES_MAX]
-
-
 def encode_entry(group: int, entry: Entry) -> tuple[bytes, bytes]:
     """Row of an entry in two parts, which are to be written one behind the other: checksum and head, then the data."""
     data = entry.data
@@ -133,43 +129,25 @@ def encode_entry(group: int, entry: Entry) -> tuple[bytes, bytes]:
     return _CHECKSUM.pack(checksum(_SEED.pack(group, entry.index), head, data)) + head, data
 
 
-def pieces_of_entry(row: Buffer) -> Iterator[Buffer]:
-    """Cut a row into the pieces for its keys. They are views, so nothing is copied."""
-    view = memoryview(row)
-    for start in range(0, len(row), PIECE_BYTES_MAX):
+def split(data: Buffer) -> Iterator[Buffer]:
+    """Cut a value into the pieces for its keys. They are views, so nothing is copied."""
+    view = memoryview(data)
+    for start in range(0, len(data), PIECE_BYTES_MAX):
         yield view[start : start + PIECE_BYTES_MAX]
 
 
-def entry_length(group: int, index: int, first: Buffer) -> int:
-    """How many bytes of data an entry has, by its first piece. Raises CorruptRow."""
+def entry_head(group: int, index: int, first: Buffer) -> EntryHead:
+    """The head of an entry, from its first piece. The checksum is not checked. Raises CorruptRow."""
     if len(first) < ENTRY_HEAD_BYTES:
         raise CorruptRow(group, index, "log row")
-    length: int = _ENTRY_HEAD.unpack_from(first, _CHECKSUM.size)[3]
-    return length
-
-
-def entry_term(group: int, index: int, first: Buffer) -> int:
-    """Term of an entry, by its first piece. The checksum is not checked. Raises CorruptRow."""
-    if len(first) < ENTRY_HEAD_BYTES:
-        raise CorruptRow(group, index, "log row")
-    term: int = _ENTRY_HEAD.unpack_from(first, _CHECKSUM.size)[0]
-    return term
-
-
-def entry_time(group: int, index: int, first: Buffer) -> int:
-    """Time of an entry, by its first piece. The checksum is not checked. Raises CorruptRow."""
-    if len(first) < ENTRY_HEAD_BYTES:
-        raise CorruptRow(group, index, "log row")
-    ts: int = _ENTRY_HEAD.unpack_from(first, _CHECKSUM.size)[2]
-    return ts
+    return EntryHead(*_ENTRY_HEAD.unpack_from(first, _CHECKSUM.size))
 
 
 def decode_entry(group: int, index: int, pieces: list[Buffer]) -> Entry:
     """An entry from all its pieces. Raises CorruptRow if the checksum is wrong."""
     first = pieces[0]
-    length = entry_length(group, index, first)
+    term, kind, ts, length = entry_head(group, index, first)
     (stored_checksum,) = _CHECKSUM.unpack_from(first, 0)
-    term, kind, ts, _ = _ENTRY_HEAD.unpack_from(first, _CHECKSUM.size)
     data = b"".join([first[ENTRY_HEAD_BYTES:], *pieces[1:]])
     head = first[_CHECKSUM.size : ENTRY_HEAD_BYTES]
     if len(data) != length or not matches(stored_checksum, _SEED.pack(group, index), head, data):
@@ -190,7 +168,7 @@ def encode_row(group: int, key: bytes, value: bytes) -> tuple[bytes, Iterator[Bu
     """A row of the snapshot: its first piece, and the further ones."""
     stored_checksum = checksum(row_key(group, key), value)
     first = value[: PIECE_BYTES_MAX - _ROW_HEAD.size]
-    return _ROW_HEAD.pack(stored_checksum, len(value)) + first, _split(value, _ROW_HEAD.size)
+    return _ROW_HEAD.pack(stored_checksum, len(value)) + first, split(memoryview(value)[len(first) :])
 
 
 def row_length(group: int, first: Buffer) -> int:
@@ -252,8 +230,7 @@ def encode_compacted(group: int, index: int, term: int) -> bytes:
 
 def decode_compacted(group: int, row: bytes) -> tuple[int, int]:
     """(index, term) from their row. Raises CorruptRow."""
-    index, term = _COMPACTED.unpack(_verified(group, COMPACTED, row, "compaction row"))
-    return index, term
+    return _COMPACTED.unpack(_verified(group, COMPACTED, row, "compaction row"))
 
 
 def _with_checksum(group: int, kind: int, body: bytes) -> bytes:

@@ -365,7 +365,7 @@ def test_a_record_larger_than_the_buffer_is_written_completely(
     rows = [entry(number, random.Random(number).randbytes(size)) for number, size in enumerate(sizes, 1)]
     places = append(journal, GroupWrite(1, entries=rows))[0].entries
     read = [
-        schema.decode_entry(1, location.index, list(schema.pieces_of_entry(journal.read(location))))
+        schema.decode_entry(1, location.index, list(schema.split(journal.read(location))))
         for location in places
     ]
     assert read == rows
@@ -389,7 +389,7 @@ def test_a_record_that_the_disk_takes_in_parts_is_written_completely(
     rows = [entry(1, random.Random(1).randbytes(3 * DATA_BYTES - 100))]
     location = append(journal, GroupWrite(1, entries=rows))[0].entries[0]
     assert ends == [BLOCK_BYTES, 2 * BLOCK_BYTES, 3 * BLOCK_BYTES]
-    assert schema.decode_entry(1, 1, list(schema.pieces_of_entry(journal.read(location)))) == rows[0]
+    assert schema.decode_entry(1, 1, list(schema.split(journal.read(location)))) == rows[0]
     assert replayed(tmp_path) == [1]
 
 

@@ -57,8 +57,8 @@ def decoded(data: memoryview, at: int) -> list[Journaled]:
     lengths = record.lengths_at(data, at, SEED)
     assert lengths is not None
     rows_at = at + record.HEADER_BYTES + lengths[1]
-    found = record.decode(data[at + record.HEADER_BYTES : rows_at], 3, rows_at)
-    assert record.rows_are_intact(data, found)
+    found = record.decode(data, at, lengths[1], 3)
+    assert found is not None
     assert rows_at + lengths[2] == len(data)
     return found
 
@@ -96,8 +96,7 @@ def is_taken(data: bytes, seed: bytes = SEED) -> bool:
     lengths = record.lengths_at(view, 0, seed)
     if lengths is None:
         return False
-    rows_at = record.HEADER_BYTES + lengths[1]
-    return record.rows_are_intact(view, record.decode(view[record.HEADER_BYTES : rows_at], 0, rows_at))
+    return record.decode(view, 0, lengths[1], 0) is not None
 
 
 def test_no_flipped_bit_and_no_cut_goes_unnoticed() -> None:
