@@ -103,7 +103,7 @@ class Recovery:
         marks = {node: peer.mark for node, peer in self._peers.items()}
         if marks != self._marks:
             with contextlib.suppress(DiskFull):  # the disk alarm reports it, and a later poll retries
-                self._records.remember(marks)
+                self._records.set_marks(marks)
                 self._marks = marks
 
 

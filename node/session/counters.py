@@ -1,7 +1,7 @@
 """Message counters and rates of this node: for each channel, queue, exchange and vhost.
 
 Whoever handles a run of messages adds its length once. So a counter costs the same for one message and for a
-thousand. Counters start with the process and only rise. Rates come from marks: samples that are taken every few
+thousand. Counters start with the process and only rise. Rates come from samples that are taken every few
 seconds. Those of a channel are taken only when it is queried, because a node may have 100,000 idle channels.
 """
 
@@ -18,14 +18,13 @@ Counts = tuple[int, ...]
 Counted = Mapping[str, tuple[int, float]]
 """(total since the start, rate per second), by counter name."""
 
-MARK_MS: Final = 5_000
-"""From one mark of a counter to the next. A rate is the mean of one to two such times."""
+SAMPLE_MS: Final = 5_000
+"""From one sample of a counter to the next. A rate is the mean of one to two such times."""
 RATE_MS_MIN: Final = 1_000
 """A new counter counts as this old at least: else one message at its creation would look like thousands a second."""
-MARKED_MIN: Final = 1000
-"""The least number of counters that one tick marks."""
-MARK_TICKS: Final = 80
-"""Marking is spread over so many ticks, so that no tick takes long."""
+SAMPLES_PER_TICK_MIN: Final = 1000
+SAMPLING_TICKS: Final = 80
+"""Sampling is spread over so many ticks, so that no tick takes long."""
 
 SIZES_BYTES: Final = (100, 1000, 10_000, 100_000, 1_000_000, 10_000_000, 50_000_000, 100_000_000)
 
@@ -46,13 +45,13 @@ class Counters:
             setattr(self, kind, 0)
         self._older = self._newer = (now_ms, self.read(self))
 
-    def mark(self, now_ms: int) -> None:
+    def sample(self, now_ms: int) -> None:
         self._older, self._newer = self._newer, (now_ms, self.read(self))
 
-    def mark_if_due(self, now_ms: int) -> None:
+    def sample_if_due(self, now_ms: int) -> None:
         """Take a sample if the last one is old: for counters that are sampled only when they are queried."""
-        if now_ms - self._newer[0] >= MARK_MS:
-            self.mark(now_ms)
+        if now_ms - self._newer[0] >= SAMPLE_MS:
+            self.sample(now_ms)
 
     def counted(self, now_ms: int) -> Counted:
         """Total and rate of each counter that is not 0."""
@@ -109,8 +108,8 @@ class NodeCounters:
     """
 
     __slots__ = (
-        "_marks_per_tick", "_next_ms", "_now_ms", "_unmarked", "churn", "collect", "exchanges", "publishers", "queues",
-        "sizes", "vhosts",
+        "_next_ms", "_now_ms", "_samples_per_tick", "_unsampled", "churn", "collect", "exchanges", "publishers",
+        "queues", "sizes", "vhosts",
     )  # fmt: skip
 
     def __init__(self, now_ms: int, collect: Callable[[], None]) -> None:
@@ -122,8 +121,8 @@ class NodeCounters:
         self.publishers = 0
         self.collect = collect
         self._now_ms = self._next_ms = now_ms
-        self._unmarked: list[Traffic] = []
-        self._marks_per_tick = 0
+        self._unsampled: list[Traffic] = []
+        self._samples_per_tick = 0
 
     def vhost(self, name: str) -> Traffic:
         return self._of(self.vhosts, name)
@@ -140,19 +139,19 @@ class NodeCounters:
             self.queue(uid).publish += count
 
     def tick(self, now_ms: int, metadata: "MetadataMachine") -> None:
-        """Mark some counters. Every MARK_MS, start over, and drop those of deleted queues and exchanges."""
+        """Sample some counters. Every SAMPLE_MS, start over, and drop those of deleted queues and exchanges."""
         self._now_ms = now_ms
         if now_ms >= self._next_ms:
-            self._next_ms = now_ms + MARK_MS
+            self._next_ms = now_ms + SAMPLE_MS
             self.collect()
             self._drop_deleted(metadata)
-            self.churn.mark(now_ms)
-            self._unmarked = [*self.vhosts.values(), *self.exchanges.values(), *self.queues.values()]
-            self._marks_per_tick = max(MARKED_MIN, -(-len(self._unmarked) // MARK_TICKS))
-        if self._unmarked:
-            for traffic in self._unmarked[-self._marks_per_tick :]:
-                traffic.mark(now_ms)
-            del self._unmarked[-self._marks_per_tick :]
+            self.churn.sample(now_ms)
+            self._unsampled = [*self.vhosts.values(), *self.exchanges.values(), *self.queues.values()]
+            self._samples_per_tick = max(SAMPLES_PER_TICK_MIN, -(-len(self._unsampled) // SAMPLING_TICKS))
+        if self._unsampled:
+            for traffic in self._unsampled[-self._samples_per_tick :]:
+                traffic.sample(now_ms)
+            del self._unsampled[-self._samples_per_tick :]
 
     def _drop_deleted(self, metadata: "MetadataMachine") -> None:
         for uid in [uid for uid in self.queues if metadata.topology.queue_by_uid(uid) is None]:

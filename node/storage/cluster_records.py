@@ -22,7 +22,7 @@ class ClusterRecords:
             self.bootstrap_record = BootstrapRecord(cluster, tuple(stores))
         elif environment.groups():
             # Written by a release without bootstrap records. So are all members' stores, and all derive this record.
-            self.bootstrap_record = BootstrapRecord(self._meta.need(b"cluster"), ())
+            self.bootstrap_record = BootstrapRecord(self._meta.require(b"cluster"), ())
 
     def set_bootstrap_record(self, record: BootstrapRecord) -> None:
         self._meta.put({_BOOTSTRAP_KEY: "\n".join((record.cluster, *record.stores))})
@@ -33,6 +33,6 @@ class ClusterRecords:
         stored = (self._meta.get(_MARKS_KEY) or "").split()
         return {int(node): int(mark) for node, _, mark in (each.partition(":") for each in stored)}
 
-    def remember(self, marks: Mapping[int, int]) -> None:
+    def set_marks(self, marks: Mapping[int, int]) -> None:
         """Persist the high-water marks of the peers' stores."""
         self._meta.put({_MARKS_KEY: " ".join(f"{node}:{mark}" for node, mark in marks.items())})

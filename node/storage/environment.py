@@ -75,7 +75,7 @@ class Environment:
                 check_space_to_open(self.path, segment_bytes)
                 self._crash_marker = CrashMarker(self.path)
                 opened.callback(self._crash_marker.close)
-                self.lmdb, file_bytes = integrity.opened(self.path, sync=sync, map_bytes=map_bytes)
+                self.lmdb, file_bytes = integrity.open_environment(self.path, sync=sync, map_bytes=map_bytes)
                 opened.callback(self.lmdb.close)
                 self.meta = MetaTable(self.path, self.lmdb)
                 self._identify(cluster, node)
@@ -188,7 +188,7 @@ class Environment:
     @property
     def _progress(self) -> JournalProgress:
         """As it was last committed. A copy in memory would be wrong after a transaction that failed."""
-        stored = self.meta.need(b"journal")
+        stored = self.meta.require(b"journal")
         return JournalProgress.parse(stored) if stored else JournalProgress(self._first_mark)
 
     def _put_progress(self, txn: Any, progress: JournalProgress) -> None:
@@ -225,7 +225,7 @@ class Environment:
         elif stored_format != str(FORMAT):
             raise unknown_version(self.path, f"format {stored_format}, this program knows {FORMAT}")
         for what, expected in ((b"cluster", cluster), (b"node", node)):
-            if (stored := self.meta.need(what)) != expected:
+            if (stored := self.meta.require(what)) != expected:
                 raise StoreError(
                     f"data directory {self.path} belongs to {what.decode()} {stored!r}, not {expected!r}"
                 )
@@ -236,9 +236,9 @@ class Environment:
         integrity.check_size(self.path, file_bytes, self._progress.file_bytes)
         self.tables: dict[bytes, Any] = {}
         self._open_tables()
-        self.boot = max(int(self.meta.need(b"boot")) + 1, now_ms)
+        self.boot = max(int(self.meta.require(b"boot")) + 1, now_ms)
         self.meta.put({b"boot": str(self.boot)} | ({} if self.sync else {b"unsynced": "yes"}))
-        self.uuid = self.meta.need(b"uuid")
+        self.uuid = self.meta.require(b"uuid")
 
     def _open_tables(self) -> None:
         """Open all tables. A missing table means damage, and is not created again."""
@@ -249,7 +249,7 @@ class Environment:
         if int(self.lmdb.info()["last_pgno"]) + 1 < self._progress.pages:
             raise damaged(self.path, f"data.mdb had {self._progress.pages} pages and counts fewer")
         groups = self.groups()
-        if (formed := int(self.meta.need(b"groups"))) != len(groups):
+        if (formed := int(self.meta.require(b"groups"))) != len(groups):
             raise damaged(self.path, f"{formed} groups were formed, but {len(groups)} are there")
         for group in groups:
             self._open_table(schema.log_table(group))
@@ -262,7 +262,7 @@ class Environment:
 
     def _open_journal(self, segment_bytes: int) -> Journal:
         flushed, promised = self._progress[:2]
-        is_new = not self.meta.need(b"journal")
+        is_new = not self.meta.require(b"journal")
         journal = Journal(
             self.path,
             seed=self.uuid.encode(),

@@ -3,7 +3,7 @@
 from typing import Any
 
 from node.protocols.amqp091.wire import methods as m
-from node.session.counters import MARK_MS, Traffic
+from node.session.counters import SAMPLE_MS, Traffic
 from tests.session.client import Client
 from tests.session.loopback import Loopback
 from tests.session.ready import ready
@@ -95,6 +95,6 @@ def test_counters_of_deleted_entities_are_dropped() -> None:
     assert uid in broker.frontend.counters.queues
     client.call(m.QueueDelete(queue="q"), m.QueueDeleteOk)
     for _ in range(3):
-        broker.tick(MARK_MS)
+        broker.tick(SAMPLE_MS)
     counters = broker.frontend.counters
     assert (uid in counters.queues, counters.vhosts["/"].publish) == (False, 1)

@@ -15,7 +15,7 @@ def test_bootstrap_record_and_marks_outlive_a_restart(tmp_path: Path) -> None:
     records = ClusterRecords(harness.environment)
     assert records.bootstrap_record is None and records.marks() == {}
     records.set_bootstrap_record(BOOTSTRAP_RECORD)
-    records.remember({2: 1 << 60, 3: 7})
+    records.set_marks({2: 1 << 60, 3: 7})
     again = harness.reopen()
     records = ClusterRecords(again.environment)
     assert records.bootstrap_record == BOOTSTRAP_RECORD

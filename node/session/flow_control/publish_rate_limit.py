@@ -53,7 +53,7 @@ class Throttles:
         self._buffered_bytes = 0
         self.timer_due_ms = NEVER_MS
 
-    def follow(self, session: "ClientConnection") -> None:
+    def apply_limits(self, session: "ClientConnection") -> None:
         """Apply the current limits to a client that has entered its vhost. The HTTP API is exempt."""
         if session.is_internal:
             return
@@ -69,7 +69,7 @@ class Throttles:
         self._buckets.pop((scope, name), None)
         for session in self._sessions.values():
             if session.vhost and name == (session.user if scope is Scope.USER else session.vhost):
-                self.follow(session)
+                self.apply_limits(session)
 
     def receive(self, session: "ClientConnection", throttle: Throttle, data: bytes) -> None:
         """Handle bytes of a client that has a throttle, as far as its rate allows. With b"", resume with the buffer."""

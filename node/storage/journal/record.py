@@ -36,7 +36,7 @@ _ENTRIES = struct.Struct(">QI")  # first index, count
 _LIVE_ROW = struct.Struct(">QI")  # index, length
 _LENGTH = struct.Struct(">I")
 
-SavedRow = tuple[bytes, bytes | None]
+SnapshotRow = tuple[bytes, bytes | None]
 
 
 class RowLocation(NamedTuple):
@@ -183,7 +183,7 @@ def _add_row(group: int, entry: Entry, rows: list[bytes]) -> int:
     return len(head) + len(data)
 
 
-def _encode_rows(rows: Iterable[SavedRow], meta: list[bytes]) -> None:
+def _encode_rows(rows: Iterable[SnapshotRow], meta: list[bytes]) -> None:
     rows = list(rows)
     meta.append(_LENGTH.pack(len(rows)))
     for key, value in rows:
@@ -213,7 +213,7 @@ class _Reader:
         self.at += length
         return bytes(self._meta[self.at - length : self.at])
 
-    def rows(self) -> list[SavedRow]:
+    def rows(self) -> list[SnapshotRow]:
         return [(self.blob() or b"", self.blob()) for _ in range(self.number(_LENGTH))]
 
 

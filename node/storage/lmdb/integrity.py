@@ -34,7 +34,7 @@ class _MetaPage(NamedTuple):
     last_page: int
 
 
-def opened(path: Path, *, sync: bool, map_bytes: int) -> tuple[Any, int]:
+def open_environment(path: Path, *, sync: bool, map_bytes: int) -> tuple[Any, int]:
     """The environment of a data directory, and how long its file was. If there is no environment, make one.
 
     `map_bytes` is halved until the system grants it.
@@ -65,7 +65,7 @@ def opened(path: Path, *, sync: bool, map_bytes: int) -> tuple[Any, int]:
 
 
 def check_size(path: Path, size: int, needed: int) -> None:
-    """Check that the file had at least `needed` bytes. `size` is what `opened` returned.
+    """Check that the file had at least `needed` bytes. `size` is what `open_environment` returned.
 
     Raises:
         DamagedStore: the file was too short. It gets its old size again, so the next start finds the same.

@@ -66,7 +66,7 @@ class MetaTable:
             raise damaged(self._path, f"row {name.decode()} of table meta does not match its checksum")
         return str(text, "utf-8")
 
-    def need(self, name: bytes) -> str:
+    def require(self, name: bytes) -> str:
         """The text of a row that each directory must have. Raises DamagedStore."""
         text = self.get(name)
         if text is None:

@@ -341,7 +341,7 @@ class AmqpSession(ClientSession):
         self.traffic = self.context.counters.vhost(vhost)
         self.context.counters.churn.connection_created += 1
         client_events.connection_created(self, self.amqp)
-        self.context.throttles.follow(self)
+        self.context.throttles.apply_limits(self)
         self.amqp.open_accepted()
         self.receive(b"")
         self.touch()

@@ -55,7 +55,7 @@ def channel_rows(session: "ClientSession", channels: "Channels") -> "Iterator[Ro
     now_ms = session.node.now_ms()
     for channel in list(channels.values()):
         amqp, confirms = channel.amqp, channel.amqp.confirms
-        channel.traffic.mark_if_due(now_ms)
+        channel.traffic.sample_if_due(now_ms)
         limit = channel.limit.prefetch if channel.limit is not None else 0
         yield {
             "number": amqp.number,
