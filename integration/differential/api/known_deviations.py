@@ -106,6 +106,10 @@ RULES: list[tuple[Rule, str]] = [
     (lambda _, rabbitmq, __: rabbitmq.location.startswith(".."), "the `Location` of a binding"),
 ]
 FIELD_RULES: list[tuple[FieldRule, str]] = [
+    (
+        lambda request, found: request.path.endswith("/publish") and found.path == ".queues",
+        "the answer to a publish over HTTP",
+    ),
     (_only_rabbitmq_has(".arguments.x-queue-type"), "`x-queue-type` is added"),
     (_late_policy, "a policy shows in a queue's fields"),
     (_about_the_vhost, "an export repeats a virtual host's description"),

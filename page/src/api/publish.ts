@@ -19,7 +19,6 @@ export interface Outcome {
 export async function publish({ vhost, exchange, routingKey, properties, payload }: Draft): Promise<Outcome> {
   return request(["exchanges", vhost, exchange || "amq.default", "publish"], {
     method: "POST",
-    query: { queues: "true" },
     body: { properties, routing_key: routingKey, payload: await base64(payload), payload_encoding: "base64" },
   });
 }

@@ -6,7 +6,7 @@ from typing import Any, Literal
 from node.errors import AccessRefused, SoftError
 from node.management.api import errors
 from node.management.api.internal_client import Received
-from node.management.api.parsing.models import Count, Flag, Model, Properties, takes
+from node.management.api.parsing.models import Count, Model, Properties, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import LargeRows, Resource
 from node.management.api.resources.messages.browse import shown_properties
@@ -42,11 +42,6 @@ class PublishBody(Model):
     payload_encoding: Literal["string", "base64"]
 
 
-class PublishParams(Model):
-    queues: Flag = False
-    """Off by default: clients such as amqpstorm expect exactly RabbitMQ's response."""
-
-
 class QueueGet(Resource, path="queues/{vhost}/{queue}/get", is_long=True):
     """Messages from the head of a queue."""
 
@@ -75,10 +70,10 @@ class QueueGet(Resource, path="queues/{vhost}/{queue}/get", is_long=True):
 class ExchangePublish(Resource, path="exchanges/{vhost}/{exchange}/publish"):
     """Publishing to an exchange."""
 
-    @takes(PublishBody, query=PublishParams)
+    @takes(PublishBody)
     async def post(self, request: ApiRequest) -> dict[str, Any]:
-        """Publish one message. `queues=true` adds the queues that it reached, unless routing was random."""
-        body, params = request.body(PublishBody), request.params(PublishParams)
+        """Publish one message. The response names the queues that it reached, unless routing was random."""
+        body = request.body(PublishBody)
         routing_key, properties = body.routing_key, body.properties
         payload = _read_payload(body.payload, body.payload_encoding)
         publish = BasicPublish(exchange=exchange_name(request), routing_key=routing_key, mandatory=True)
@@ -100,7 +95,7 @@ class ExchangePublish(Resource, path="exchanges/{vhost}/{exchange}/publish"):
             raise errors.bad_request(f"{error.reply_code} {error.reply_text}") from None
         except ValueError as error:
             raise errors.bad_request(str(error)) from None
-        if not params.queues or trace is None or is_random:
+        if trace is None or is_random:
             return {"routed": is_routed}
         return {"routed": is_routed, "queues": [queue.name for queue in trace.queues[:BINDINGS_MAX]]}
 

@@ -27,7 +27,7 @@ def get(api: ApiDriver, **changed: Any) -> Any:
 
 def test_published_message_can_be_fetched(api: ApiDriver) -> None:
     properties = {"delivery_mode": 2, "headers": {"a": 1}, "type": "t"}
-    assert publish(api, properties=properties) == {"routed": True}
+    assert publish(api, properties=properties) == {"routed": True, "queues": ["jobs"]}
     assert get(api) == [
         {
             "payload_bytes": 2,
@@ -66,7 +66,7 @@ def test_long_message_takes_several_frames(api: ApiDriver) -> None:
 
 
 def test_unrouted_message_is_reported(api: ApiDriver) -> None:
-    assert publish(api, routing_key="none") == {"routed": False}
+    assert publish(api, routing_key="none") == {"routed": False, "queues": []}
 
 
 @pytest.mark.parametrize(

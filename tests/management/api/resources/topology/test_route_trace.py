@@ -71,16 +71,12 @@ def test_publish_names_the_queues_unless_routing_is_random(api: ApiDriver) -> No
     message = {"properties": {}, "routing_key": "k", "payload": "", "payload_encoding": "string"}
     bind(api, "amq.fanout", "q/jobs")
     bind(api, "amq.fanout", "q/letters")
-    answer = api("POST", "exchanges/%2F/amq.fanout/publish?queues=true", message)
+    answer = api("POST", "exchanges/%2F/amq.fanout/publish", message)
     assert answer.json == {"routed": True, "queues": ["jobs", "letters"]}
-    assert api("POST", "exchanges/%2F/amq.fanout/publish", message).json == {"routed": True}
-    assert api("POST", "exchanges/%2F/amq.topic/publish?queues=true", message).json == {
-        "routed": False,
-        "queues": [],
-    }
+    assert api("POST", "exchanges/%2F/amq.topic/publish", message).json == {"routed": False, "queues": []}
     api("PUT", "exchanges/%2F/r", {"type": "x-random"})
     bind(api, "r", "q/jobs")
-    assert api("POST", "exchanges/%2F/r/publish?queues=true", message).json == {"routed": True}
+    assert api("POST", "exchanges/%2F/r/publish", message).json == {"routed": True}
 
 
 def keys(answer: Any) -> list[str]:
