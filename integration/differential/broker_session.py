@@ -158,11 +158,11 @@ class Side:
             link.client.open_channel(channel)
 
     def send(self, step: Step, tag: int) -> None:
-        """Send a step, and the barrier if it brings no answer of its own. `tag`: what `pick` chose."""
+        """Send a step, and the barrier if it brings no answer of its own. `tag`: what `unacked_index` chose."""
         link = self.link(step.connection)
         self.open_channel(link, step.channel)
         method = self.resolved(step.method)
-        if isinstance(method, BasicAck | BasicNack | BasicReject) and step.pick is not None:
+        if isinstance(method, BasicAck | BasicNack | BasicReject) and step.unacked_index is not None:
             method = replace(method, delivery_tag=tag)  # type: ignore[type-var]
         self._take(link, step.channel, method)
         if isinstance(method, BasicPublish):

@@ -319,10 +319,10 @@ class Generator:
         return Step(BasicGet(queue=self._queue(), no_ack=self._one_in(4)))
 
     def _settle(self) -> Step:
-        pick = self._rng.randrange(5)
+        unacked_index = self._rng.randrange(5)
         tag = None
         if self._one_in(25):
-            pick, tag = None, self._rng.choice((0, 99))  # type: ignore[assignment]
+            unacked_index, tag = None, self._rng.choice((0, 99))  # type: ignore[assignment]
         kind = self._rng.randrange(10)
         method: Method
         if kind < 5:
@@ -331,7 +331,7 @@ class Generator:
             method = BasicNack(delivery_tag=tag or 0, multiple=self._one_in(4), requeue=self._one_in(2))
         else:
             method = BasicReject(delivery_tag=tag or 0, requeue=self._one_in(2))
-        return Step(method, pick=pick)
+        return Step(method, unacked_index=unacked_index)
 
     def _recover(self) -> Step:
         return Step(BasicRecover(requeue=not self._one_in(10)))

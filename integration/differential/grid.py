@@ -125,7 +125,7 @@ def _delivered_and_dead(name: str, properties: BasicProperties) -> list[Step]:
         Step(QueueDeclare(queue=name, durable=True, arguments=arguments)),
         _publish("", name, properties),
         Step(BasicGet(queue=name)),
-        Step(BasicReject(requeue=False), pick=0),
+        Step(BasicReject(requeue=False), unacked_index=0),
         Step(BasicGet(queue=dead, no_ack=True)),
     ]
 

@@ -106,7 +106,7 @@ class Lockstep:
         return self._play(0, step)
 
     def _play(self, number: int, step: Step) -> list[Difference]:
-        key = self._picked(step)
+        key = self._delivery_to_settle(step)
         for side in self.sides:
             side.send(step, side.tag_of(step, key))
         outcomes = self._gather(step)
@@ -119,12 +119,12 @@ class Lockstep:
     def _explain(self, step: Step, rabbitmq: Outcome, warren: Outcome) -> known_deviations.Known | None:
         return known_deviations.explain(step, rabbitmq, warren, is_quorum=self._is_quorum)
 
-    def _picked(self, step: Step) -> tuple[bytes, str] | None:
-        if step.pick is None or not isinstance(step.method, BasicAck | BasicNack | BasicReject):
+    def _delivery_to_settle(self, step: Step) -> tuple[bytes, str] | None:
+        if step.unacked_index is None or not isinstance(step.method, BasicAck | BasicNack | BasicReject):
             return None
         others = {each.key for each in self.sides[1].unacked(step)}
         keys = [each.key for each in self.sides[0].unacked(step) if each.key in others]
-        return keys[step.pick % len(keys)] if keys else None
+        return keys[step.unacked_index % len(keys)] if keys else None
 
     def _gather(self, step: Step) -> tuple[Outcome, Outcome]:
         """Read until both have ended the step and said the same, or fall silent."""

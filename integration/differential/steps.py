@@ -1,7 +1,7 @@
 """A step of a sequence: one method on one channel of one connection, the same for both brokers.
 
 What a broker makes up by itself (names of queues, consumer tags) is written as `amq.gen#0`, the first such name of the
-sequence; deliveries are named by `pick`, because their tags are known at run time only.
+sequence; deliveries are named by `unacked_index`, because their tags are known at run time only.
 """
 
 from dataclasses import dataclass, fields
@@ -12,7 +12,7 @@ from node.protocols.amqp091.wire.methods import BasicPublish, Method
 
 @dataclass(slots=True)
 class Step:
-    """`pick`: settle the nth of what is unacked on the channel, or an unknown tag if there is none.
+    """`unacked_index`: settle the nth of what is unacked on the channel, or an unknown tag if there is none.
 
     `wait_ms`: wait so long after sending, for what time does.
     """
@@ -22,15 +22,15 @@ class Step:
     channel: int = 1
     properties: BasicProperties | None = None
     body: bytes = b""
-    pick: int | None = None
+    unacked_index: int | None = None
     wait_ms: int = 0
 
     def __str__(self) -> str:
         parts = [f"{self.connection}.{self.channel} {shown(self.method)}"]
         if isinstance(self.method, BasicPublish):
             parts.append(f"{self.body!r} {shown(self.properties or BasicProperties())}")
-        if self.pick is not None:
-            parts.append(f"pick {self.pick}")
+        if self.unacked_index is not None:
+            parts.append(f"unacked #{self.unacked_index}")
         if self.wait_ms:
             parts.append(f"then wait {self.wait_ms} ms")
         return ", ".join(parts)

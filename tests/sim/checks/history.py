@@ -136,11 +136,11 @@ class History:
 
     def check_dead_letters(self) -> None:
         """What a consumer has rejected for good became a dead letter, and nothing that it has acked did."""
-        for queue, letters in self.dead_letter_queues.items():
+        for queue, dead_letter_queue in self.dead_letter_queues.items():
             for home, message in self.settled:
                 if home != queue:
                     continue
-                is_dead = (letters, message) in self.delivered
+                is_dead = (dead_letter_queue, message) in self.delivered
                 is_rejected = (queue, message) in self.rejected
                 require(is_dead or not is_rejected, "lost dead letter", f"{message} of {queue}")
                 require(is_rejected or not is_dead, "acked and dead-lettered", f"{message} of {queue}")

@@ -98,7 +98,7 @@ def audit(who: str, machine: QueueMachine) -> None:
         seen: set[tuple[int, int, int]] = set()
         ready = sum(_place(who, uid, [*lane.runs(), *lane.returned], seen) for lane in queue.lanes.values())
         delayed = _place(who, uid, [run for _, run in queue.delayed], seen)
-        _place(who, uid, [letter.run for _, letter in queue.outbox], seen)
+        _place(who, uid, [dead_letter.run for _, dead_letter in queue.outbox], seen)
         if delayed != queue.delayed.count:
             raise Violation("counts", f"{who} queue {uid}: {delayed} delayed, not {queue.delayed.count}")
         held = 0
@@ -117,7 +117,7 @@ def audit(who: str, machine: QueueMachine) -> None:
             consumer.attached for consumer in queue.consumers.by_key.values()
         ):
             raise Violation("counts", f"{who} queue {uid}: {queue.consumers.attached_count} attached")
-        everything = [run for _, run in queue.delayed] + [letter.run for _, letter in queue.outbox]
+        everything = [run for _, run in queue.delayed] + [dead_letter.run for _, dead_letter in queue.outbox]
         everything += [run for lane in queue.lanes.values() for run in (*lane.runs(), *lane.returned)]
         for consumer in queue.consumers.by_key.values():
             everything += [run for chunk in consumer.chunks.values() for _, run in chunk]
@@ -172,7 +172,7 @@ def _rules(who: str, queue: Queue) -> None:
     }
     if loaded != queue.consumers.reading_ahead.keys():
         raise Violation("loaded", f"{who}: {sorted(queue.consumers.reading_ahead)}, not {sorted(loaded)}")
-    numbers = [(first, first + letter.run[3]) for first, letter in queue.outbox]
+    numbers = [(first, first + dead_letter.run[3]) for first, dead_letter in queue.outbox]
     if [end for _, end in numbers] != [*[first for first, _ in numbers[1:]], queue.outbox.next_number][
         : len(numbers)
     ]:

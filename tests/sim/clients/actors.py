@@ -249,24 +249,24 @@ class Consumer(Actor):
         self.consume()
 
     def act(self) -> None:
-        chance = self.rng.random()
+        roll = self.rng.random()
         if self.mode == "drain":
             self._ack(list(self.held))
-        elif self.mode == "get" and not self.is_getting and chance < 0.7:
+        elif self.mode == "get" and not self.is_getting and roll < 0.7:
             self.get()
-        elif chance < 0.02 and self.is_consuming:
+        elif roll < 0.02 and self.is_consuming:
             self.is_consuming = False
             self.amqp.cancel(CHANNEL, f"c{self.number}")
             self.cancelled()
-        elif chance < 0.04:
+        elif roll < 0.04:
             self.is_open = False
             self.amqp.close_channel(CHANNEL)
             return
         if self.held and self.mode != "drain" and not self.is_recovering:
             self._settle_some()
-        if (self.unsynced or self.returns) and chance > 0.7:
+        if (self.unsynced or self.returns) and roll > 0.7:
             self.sync()
-        if not self.is_consuming and self.mode != "get" and chance > 0.9:
+        if not self.is_consuming and self.mode != "get" and roll > 0.9:
             self.number = self.run.new_number()
             self.consume()
 

@@ -96,13 +96,13 @@ class RandomClient:
             if self._open:
                 channel = self._rng.choice(list(self._open))
                 self._rng.choice(OPERATIONS)(self, channel)
-        chance = self._rng.random()
-        if chance < 0.1 and self._open:
+        roll = self._rng.random()
+        if roll < 0.1 and self._open:
             self.close(self._rng.choice(list(self._open)))
-        elif chance < 0.12:
+        elif roll < 0.12:
             self.client.amqp.close()
         self.client.flush()
-        if chance > 0.98:
+        if roll > 0.98:
             self.client.drop()
 
     def is_answered(self) -> bool:
