@@ -239,7 +239,7 @@ class User:
 def one_seed(seed: int, said: int = 400) -> Counter[tuple[str, bool, str]]:
     """Run a cluster until so many envelopes were said to the victim; returns what became of them."""
     limits = Limits.drawn(random.Random(seed)) if seed % 2 else Limits()
-    with limits.effective_arguments():
+    with limits.applied():
         cluster = LyingCluster(seed, limits)
         users = [User(cluster, node) for node in (1, 2, 3)]
         for step in range(said):

@@ -115,7 +115,7 @@ FAULTS: dict[str, int] = {
     "client_drops": 3,
     "client_is_slow": 2,
 }
-"""Kinds of faults (methods of `CrashMarker`) and how often each comes, relative to the others."""
+"""Kinds of faults (methods of `Faults`) and how often each comes, relative to the others."""
 PARTIAL_FAULTS: dict[str, int] = {"cut_link": 2, "refuse_link": 1, "low_on_disk": 1}
 """More of them, which a seed draws apart."""
 
@@ -171,7 +171,7 @@ class Limits:
         return limits
 
     @contextmanager
-    def effective_arguments(self) -> Iterator[None]:
+    def applied(self) -> Iterator[None]:
         """Set the product's constants for the time of a run."""
         before = [(module, name, vars(module)[name]) for module, name, _ in self.constants]
         options = vars(cluster.host)["RaftOptions"]

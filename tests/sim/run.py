@@ -100,7 +100,7 @@ class Run:
     def execute(self) -> Report:
         """Run; a violation, or an exception of the broker, ends up in the report."""
         report = Report(self.seed, self.events)
-        with self.limits.effective_arguments(), self.takeovers.watching():
+        with self.limits.applied(), self.takeovers.watching():
             self.cluster = SimCluster(
                 self.seed,
                 self.node_count,

@@ -27,7 +27,7 @@ SENT, UNSENT = 1, 2
 
 
 @dataclass
-class Handler:
+class Subscription:
     """A consumer or a holder of basic.get."""
 
     uid: int
@@ -45,45 +45,49 @@ class Model:
     def __init__(self) -> None:
         self.ready: dict[int, list[Message]] = {}
         self.returned: dict[tuple[int, Message], int] = {}
-        self.handlers: dict[tuple[int, int], Handler] = {}
+        self.subscriptions: dict[tuple[int, int], Subscription] = {}
         self.expired: set[int] = set()
         self.paused: set[int] = set()
 
     def in_turn(self, uid: int) -> list[Message]:
         return sorted(self.ready[uid], key=lambda message: ((uid, message) not in self.returned, message))
 
-    def attached(self, uid: int) -> list[Handler]:
-        return [taker for taker in self.handlers.values() if taker.uid == uid and taker.attached]
+    def attached(self, uid: int) -> list[Subscription]:
+        return [
+            subscription
+            for subscription in self.subscriptions.values()
+            if subscription.uid == uid and subscription.attached
+        ]
 
     def deliver(self, key: tuple[int, int], first_id: int, messages: list[Message], redelivered: int) -> None:
-        taker = self.handlers[key]
-        assert first_id == taker.next_id
+        subscription = self.subscriptions[key]
+        assert first_id == subscription.next_id
         for message in messages:
-            self.ready[taker.uid].remove(message)  # no loss, no duplicate: it must have been ready
-            assert redelivered == (self.returned.get((taker.uid, message)) == SENT)
-            taker.held[taker.next_id] = message
-            taker.next_id += 1
+            self.ready[subscription.uid].remove(message)  # no loss, no duplicate: it must have been ready
+            assert redelivered == (self.returned.get((subscription.uid, message)) == SENT)
+            subscription.held[subscription.next_id] = message
+            subscription.next_id += 1
 
     def release(self, key: tuple[int, int], ids: list[int], *, back: int) -> None:
         """Args: back: SENT or UNSENT; 0: the messages do not come back."""
-        taker = self.handlers.get(key)
+        subscription = self.subscriptions.get(key)
         for number in ids:
-            message = taker.held.pop(number, None) if taker else None
-            if taker and message and back:
-                self.ready[taker.uid].append(message)
-                known = self.returned.get((taker.uid, message), 0)
-                self.returned[taker.uid, message] = SENT if known == SENT else back
+            message = subscription.held.pop(number, None) if subscription else None
+            if subscription and message and back:
+                self.ready[subscription.uid].append(message)
+                known = self.returned.get((subscription.uid, message), 0)
+                self.returned[subscription.uid, message] = SENT if known == SENT else back
         self.remove(key)
 
     def remove(self, key: tuple[int, int]) -> None:
-        taker = self.handlers.get(key)
-        if taker and not taker.attached and not taker.held:
-            del self.handlers[key]
+        subscription = self.subscriptions.get(key)
+        if subscription and not subscription.attached and not subscription.held:
+            del self.subscriptions[key]
 
     def end(self, keys: list[tuple[int, int]], auto_delete: set[int]) -> None:
         for key in keys:
-            self.handlers[key].attached = False
-            self.release(key, list(self.handlers[key].held), back=SENT)
+            self.subscriptions[key].attached = False
+            self.release(key, list(self.subscriptions[key].held), back=SENT)
             self.remove(key)
         for uid in auto_delete:
             if uid in self.ready and not self.attached(uid):
@@ -93,12 +97,15 @@ class Model:
     def drop(self, uid: int) -> None:
         del self.ready[uid]
         self.paused.discard(uid)
-        for key in [key for key, taker in self.handlers.items() if taker.uid == uid]:
-            del self.handlers[key]
+        for key in [key for key, subscription in self.subscriptions.items() if subscription.uid == uid]:
+            del self.subscriptions[key]
 
     def live(self) -> Counter[int]:
         count: Counter[int] = Counter()
-        for messages in [*self.ready.values(), *(taker.held.values() for taker in self.handlers.values())]:
+        for messages in [
+            *self.ready.values(),
+            *(subscription.held.values() for subscription in self.subscriptions.values()),
+        ]:
             count.update(message[0] for message in messages)
         return count
 
@@ -174,13 +181,13 @@ class QueueRules(RuleBasedStateMachine):
         expected = None
         if uid not in self.model.ready:
             expected = Rejection.NO_QUEUE
-        elif (origin, consumer) in self.model.handlers:
+        elif (origin, consumer) in self.model.subscriptions:
             expected = Rejection.DUPLICATE
-        elif (exclusive and there) or any(taker.exclusive for taker in there):
+        elif (exclusive and there) or any(subscription.exclusive for subscription in there):
             expected = Rejection.EXCLUSIVE_USE
         else:
             window = prefetch or float("inf")
-            self.model.handlers[origin, consumer] = Handler(
+            self.model.subscriptions[origin, consumer] = Subscription(
                 uid, session, window, attached=True, exclusive=exclusive
             )
         command = commands.attach(
@@ -198,11 +205,11 @@ class QueueRules(RuleBasedStateMachine):
     @rule(origin=st.sampled_from(NODES), consumer=st.sampled_from(CONSUMERS))
     def detach(self, origin: int, consumer: int) -> None:
         self.drain()
-        taker = self.model.handlers.get((origin, consumer))
-        if taker and taker.attached:
-            taker.attached = False
+        subscription = self.model.subscriptions.get((origin, consumer))
+        if subscription and subscription.attached:
+            subscription.attached = False
             self.model.remove((origin, consumer))
-            self.model.end([], self.auto_delete & {taker.uid})
+            self.model.end([], self.auto_delete & {subscription.uid})
         self.send(commands.detach(REQUEST_ID, consumer), origin=origin)
 
     @rule(
@@ -216,8 +223,10 @@ class QueueRules(RuleBasedStateMachine):
         self, origin: int, consumer: int, ranges: list[tuple[int, int]], kind: str, data: Any
     ) -> None:
         self.drain()
-        taker = self.model.handlers.get((origin, consumer))
-        base = data.draw(st.sampled_from(sorted(taker.held))) if taker and taker.held else 0
+        subscription = self.model.subscriptions.get((origin, consumer))
+        base = (
+            data.draw(st.sampled_from(sorted(subscription.held))) if subscription and subscription.held else 0
+        )
         pairs = [(max(base + first - 10, 0), base + first - 10 + size) for first, size in ranges]
         pairs = [(first, last) for first, last in pairs if last >= 0]
         command = {
@@ -240,7 +249,7 @@ class QueueRules(RuleBasedStateMachine):
     )
     def get(self, origin: int, consumer: int, session: int, uid: int) -> None:
         key = (origin, consumer)
-        taker = self.model.handlers.get(key)
+        subscription = self.model.subscriptions.get(key)
         self.drain()
         if uid in self.model.ready and not self.model.ready[uid] and self.ahead(uid):
             return  # the answer would wait until a consumer returns its read-ahead
@@ -249,13 +258,13 @@ class QueueRules(RuleBasedStateMachine):
         )
         if uid not in self.model.ready:
             assert value is Rejection.NO_QUEUE
-        elif taker and (taker.attached or taker.uid != uid):
+        elif subscription and (subscription.attached or subscription.uid != uid):
             assert value is Rejection.DUPLICATE
         elif not self.model.ready[uid] or uid in self.model.paused:
             assert value is None
         else:
             assert isinstance(value, GetResult)
-            self.model.handlers.setdefault(key, Handler(uid, session, 0, attached=False))
+            self.model.subscriptions.setdefault(key, Subscription(uid, session, 0, attached=False))
             slice_ = value.slice
             message = (slice_.index, slice_.command_offset, slice_.first_record)
             assert message == self.model.in_turn(uid)[0]
@@ -330,10 +339,12 @@ class QueueRules(RuleBasedStateMachine):
     @rule(origin=st.sampled_from(NODES), session=st.integers(0, 2))
     def end(self, origin: int, session: int) -> None:
         """Session 0: the whole node."""
-        handlers = self.model.handlers
+        subscriptions = self.model.subscriptions
         self.drain()
-        keys = [key for key in handlers if key[0] == origin and session in (0, handlers[key].session)]
-        lost = {handlers[key].uid for key in keys if handlers[key].attached}
+        keys = [
+            key for key in subscriptions if key[0] == origin and session in (0, subscriptions[key].session)
+        ]
+        lost = {subscriptions[key].uid for key in keys if subscriptions[key].attached}
         self.model.end(keys, self.auto_delete & lost)
         if session:
             assert self.send(commands.close_session(REQUEST_ID, session), origin=origin) == [None]
@@ -350,8 +361,8 @@ class QueueRules(RuleBasedStateMachine):
     @rule(uid=st.sampled_from(UIDS))
     def detach_all(self, uid: int) -> None:
         """What is returned then stays in the queue."""
-        for key, taker in list(self.model.handlers.items()):
-            if taker.uid == uid and taker.attached:
+        for key, subscription in list(self.model.subscriptions.items()):
+            if subscription.uid == uid and subscription.attached:
                 self.detach(*key)
 
     def checkpoint(self) -> None:
@@ -392,21 +403,23 @@ class QueueRules(RuleBasedStateMachine):
         for node in NODES:
             for effect in effects[node]:
                 if isinstance(effect, Deliver):
-                    taker = self.model.handlers[node, effect.consumer]
-                    assert taker.uid not in self.model.paused
+                    subscription = self.model.subscriptions[node, effect.consumer]
+                    assert subscription.uid not in self.model.paused
                     order = []
                     for index, offset, first, count, first_id, redelivered, _ in effect.slices:
                         messages = [(index, offset, first + n) for n in range(count)]
                         self.model.deliver((node, effect.consumer), first_id, messages, redelivered)
                         order += messages
-                    places = [turns[taker.uid].index(message) for message in order]
+                    places = [turns[subscription.uid].index(message) for message in order]
                     assert places == sorted(places)  # FIFO for each consumer
-                    assert taker.attached
-                    known = self.driver.machine._queues[taker.uid].consumers.by_key[node, effect.consumer]
-                    assert len(taker.held) <= taker.window + known.read_ahead
-                    taken[taker.uid] += len(order)
+                    assert subscription.attached
+                    known = self.driver.machine._queues[subscription.uid].consumers.by_key[
+                        node, effect.consumer
+                    ]
+                    assert len(subscription.held) <= subscription.window + known.read_ahead
+                    taken[subscription.uid] += len(order)
                 elif isinstance(effect, Cancelled):
-                    assert (node, effect.consumer) not in self.model.handlers
+                    assert (node, effect.consumer) not in self.model.subscriptions
         for uid, turn in turns.items():  # what went is what was first
             assert self.model.in_turn(uid) == turn[taken[uid] :]
         if working:
@@ -418,7 +431,10 @@ class QueueRules(RuleBasedStateMachine):
                 assert (
                     not ready
                     or uid in self.model.paused
-                    or all(len(taker.held) >= taker.window for taker in self.model.attached(uid))
+                    or all(
+                        len(subscription.held) >= subscription.window
+                        for subscription in self.model.attached(uid)
+                    )
                 )
 
     @invariant()
@@ -433,7 +449,11 @@ class QueueRules(RuleBasedStateMachine):
         assert machine.leader_tasks().expired == sorted(model.expired)
         assert dict(machine.live()) == dict(model.live())
         for uid, ready in model.ready.items():
-            held = sum(len(taker.held) for taker in model.handlers.values() if taker.uid == uid)
+            held = sum(
+                len(subscription.held)
+                for subscription in model.subscriptions.values()
+                if subscription.uid == uid
+            )
             ahead = self.ahead(uid)
             assert machine.counts(uid) == (len(ready) + ahead, held - ahead, len(model.attached(uid)))
             seen = [each for step in machine.browse(uid, MessageState.READY, START) for each in step]

@@ -30,10 +30,10 @@ class DropHead(Plain):
         return {"x-max-length": self.length_max}
 
     def clients(self) -> list[Actor]:
-        handlers = [
+        consumers = [
             Consumer(self.run, "getter-length", self.name, mode="get") for _ in range(self.rng.randint(0, 1))
         ]
-        return [FeaturePublisher(self), Watcher(self), *handlers]
+        return [FeaturePublisher(self), Watcher(self), *consumers]
 
     def dead(self, message: Message, death: dict[str, Any]) -> None:
         if death["reason"] == "maxlen":
@@ -85,8 +85,8 @@ class RejectPublish(Plain):
         return {"x-max-length": self.length_max, "x-overflow": overflow}
 
     def clients(self) -> list[Actor]:
-        taker = Consumer(self.run, "consumer-refuse", self.name, mode=self.rng.choice(("ack", "get")))
-        return [FeaturePublisher(self), taker]
+        consumer = Consumer(self.run, "consumer-refuse", self.name, mode=self.rng.choice(("ack", "get")))
+        return [FeaturePublisher(self), consumer]
 
     def check(self) -> None:
         history = self.run.history

@@ -44,8 +44,8 @@ class ArgumentChanges(Plain):
         self.changed = 0
 
     def clients(self) -> list[Actor]:
-        handlers = [Consumer(self.run, f"consumer{number}-online", self.name) for number in "12"]
-        return [FeaturePublisher(self), Administrator(self), *handlers]
+        consumers = [Consumer(self.run, f"consumer{number}-online", self.name) for number in "12"]
+        return [FeaturePublisher(self), Administrator(self), *consumers]
 
     def check(self) -> None:
         """Whoever made the last change may have died: the leader has reconciled the queue's group."""

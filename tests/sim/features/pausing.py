@@ -20,11 +20,11 @@ class Pausing(Plain):
     def clients(self) -> list[Actor]:
         # Nobody takes messages without acks: what is on its way to a client that dies would be lost.
         modes = ("ack", "ack", "ack", "get")
-        handlers = [
+        consumers = [
             Consumer(self.run, f"consumer{number}-paused", self.name, mode=mode)
             for number, mode in enumerate(modes)
         ]
-        return [FeaturePublisher(self), Pauser(self), *handlers]
+        return [FeaturePublisher(self), Pauser(self), *consumers]
 
 
 class Pauser(Actor):

@@ -22,7 +22,7 @@ LAST = (1, 0)
 """A place behind all messages."""
 GIVES_BACK = 0.4
 ASKS_AGAIN = 0.8
-"""How often the taker does so after an answer."""
+"""How often the consumer does so after an answer."""
 
 
 class Priorities(Feature):
@@ -42,8 +42,8 @@ class Priorities(Feature):
         return {"x-max-priority": self.priority_max}
 
     def clients(self) -> list[Actor]:
-        self.taker = Handler(self)
-        return [FeaturePublisher(self), FeaturePublisher(self, "publisher2-prio"), self.taker]
+        self.sole_consumer = SoleConsumer(self)
+        return [FeaturePublisher(self), FeaturePublisher(self, "publisher2-prio"), self.sole_consumer]
 
     def properties(self, message: Message) -> BasicProperties:
         priority = self.run.rng.choice((None, 0, 1, 3, 200))
@@ -62,17 +62,19 @@ class Priorities(Feature):
 
     def delivered(self, consumer: Consumer, message: Message, event: Any) -> None:
         self.ready.pop(message, None)
-        if consumer is self.taker:
+        if consumer is self.sole_consumer:
             if event.method.redelivered and self.run.history.delivered[self.name, message] == 1:
-                self.taker.unseen = max(0, self.taker.unseen - 1)  # this was the answer to one of them
-            self.taker.judge(self.place(message), f"{message}")
+                self.sole_consumer.unseen = max(
+                    0, self.sole_consumer.unseen - 1
+                )  # this was the answer to one of them
+            self.sole_consumer.judge(self.place(message), f"{message}")
 
     def place(self, message: Message) -> tuple[int, int]:
         """Where it stands in the queue: lower goes first."""
         return -self.priorities[message], self.arrival(message).place
 
 
-class Handler(Consumer):
+class SoleConsumer(Consumer):
     """The only client that takes messages."""
 
     def __init__(self, feature: Priorities) -> None:

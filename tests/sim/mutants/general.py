@@ -361,12 +361,12 @@ def windows_are_passed_by_one(patch: Patch) -> None:
     original = engine.assign
 
     def assign(which: Queue, *rest: Any, may_fill: bool) -> int:
-        handlers = [taker for line in which.consumers.with_credit.values() for taker in line]
-        for taker in handlers:
-            taker.window += 1
+        consumers = [holder for line in which.consumers.with_credit.values() for holder in line]
+        for holder in consumers:
+            holder.window += 1
         given = original(which, *rest, may_fill=may_fill)
-        for taker in handlers:
-            taker.window -= 1
+        for holder in consumers:
+            holder.window -= 1
         return given
 
     patch.setattr(engine, "assign", assign)
@@ -376,8 +376,8 @@ def a_settled_range_is_one_too_long(patch: Patch) -> None:
     """Acks up to n settle n + 1 as well."""
     original = consumer.Consumer.release
 
-    def release(taker: Any, first: int, last: int) -> Any:
-        return original(taker, first, last + (last < taker.next_id - 1))
+    def release(holder: Any, first: int, last: int) -> Any:
+        return original(holder, first, last + (last < holder.next_id - 1))
 
     patch.setattr(consumer.Consumer, "release", release)
 
