@@ -17,7 +17,7 @@ from cluster.raft.lazy_followers import COMMIT_MS_MAX
 from cluster.replication.checksums import Divergence
 from cluster.replication.envelope import Envelope, PeerProtocolError
 from cluster.replication.turn import Turn
-from cluster.replication.version import NewerVersion
+from cluster.replication.version import UnsupportedVersion
 
 logger = logging.getLogger(__name__)
 
@@ -207,7 +207,7 @@ class Driver:
         if self._on_failure is None:
             raise error
         self.stop()
-        if not isinstance(error, NewerVersion):  # no fault of the core, and its text says everything
+        if not isinstance(error, UnsupportedVersion):  # no fault of the core, and its text says everything
             logger.error("the core of this node failed", exc_info=error)
         self._on_failure(error)
 

@@ -12,7 +12,7 @@ import uvloop
 from cluster.driver import Driver, ProcessClock
 from cluster.ports import GroupWrite
 from cluster.replication.envelope import Envelope
-from cluster.replication.version import NewerVersion
+from cluster.replication.version import UnsupportedVersion
 from cluster.transport.hello import TransportError
 from cluster.transport.link import LinkEvents
 from cluster.transport.network import Network
@@ -72,7 +72,7 @@ def run(config: Config) -> int:
         resync(config, damage)
     except (StoreError, TransportError) as error:
         raise StartupError(str(error)) from error
-    except NewerVersion as error:
+    except UnsupportedVersion as error:
         raise ConfigError(str(error)) from error
     finally:
         resources.directory.close()
@@ -123,7 +123,7 @@ class Node:
                 await self._drain()
         finally:
             await self._close()
-        if isinstance(self._failure, DamagedStore | NewerVersion):
+        if isinstance(self._failure, DamagedStore | UnsupportedVersion):
             raise self._failure
         if self._failure is not None:
             raise StartupError(str(self._failure)) from self._failure

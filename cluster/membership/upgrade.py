@@ -8,6 +8,7 @@ from collections.abc import Mapping
 
 from cluster.membership.peer import Peer
 from cluster.replication.group import Group
+from cluster.replication.version import is_dropped
 
 
 class Upgrade:
@@ -30,6 +31,8 @@ class Upgrade:
         common = self._newest
         for peer in self._peers.values():
             common = min(common, peer.version if peer.up else 0)
+        if is_dropped(common, self._newest):
+            return  # a peer runs an unreleased build, and this node could not follow its version
         for group in self._groups.values():
             if group.machine.version < common and group.leads:
                 mark = (common, group.raft.term)

@@ -50,7 +50,7 @@ class Group:
             newest: the newest version that this program knows.
 
         Raises:
-            NewerVersion: the checkpoint is of a newer version.
+            UnsupportedVersion: the checkpoint is of a newer or an unreleased version.
         """
         self.id = stream.group
         self.node = stream.node

@@ -1,21 +1,28 @@
 """The version of a group says how its state machine behaves. It stands in the group's log.
 
-A program knows all versions up to its newest one. A group comes to a newer version by an entry of its log. So each
-member changes its behaviour at the same place, also when it applies the entry again after a restart. The group's leader
-writes this entry when every node runs a program that knows the version (cluster/membership/upgrade.py). Afterwards a
-program that does not know the version can take no part: the other nodes refuse it, and it refuses its own data.
+A program knows all released versions up to its newest one. A group comes to a newer version by an entry of its log.
+So each member changes its behaviour at the same place, also when it applies the entry again after a restart. The
+group's leader writes this entry when every node runs a program that knows the version
+(cluster/membership/upgrade.py). Afterwards a program that does not know the version can take no part: the other nodes
+refuse it, and it refuses its own data.
 """
 
 import struct
 
 FIRST = 2
 """The version of a group whose log names none. A program that does not name its newest version knows this one."""
+UNRELEASED = range(3, 13)
+"""Only development builds wrote these. Version 13 has replaced them, so a program that knows 13 cannot follow them."""
 
 _VERSION = struct.Struct(">I")
 
 
-class NewerVersion(Exception):
-    """This program is older than the data of its node. The node must stop, and keep them as they are."""
+class UnsupportedVersion(Exception):
+    """This program cannot follow the version of its node's data. The node must stop, and keep them as they are."""
+
+
+class NewerVersion(UnsupportedVersion):
+    """This program is older than the data of its node."""
 
     def __init__(self, group: int, version: int, newest: int) -> None:
         """Args: version: of the group; newest: the newest one that this program knows."""
@@ -40,11 +47,21 @@ def to_follow(group: int, number: int, newest: int) -> int:
     Args: newest: version that this program knows.
 
     Raises:
-        NewerVersion: this program does not know it.
+        UnsupportedVersion: this program does not know it.
     """
     if number > newest:
         raise NewerVersion(group, number, newest)
+    if is_dropped(number, newest):
+        raise UnsupportedVersion(
+            f"the data of this node are of an unreleased Warren (group {group} is at version {number}, which no "
+            f"release supports): run that build again, or start with an empty data directory; the data stay as they are"
+        )
     return max(number, FIRST)
+
+
+def is_dropped(number: int, newest: int) -> bool:
+    """Whether a program that knows versions up to `newest` lacks the behaviour of this older one."""
+    return number in UNRELEASED and newest >= UNRELEASED.stop
 
 
 def incompatibility(newest: int, reached: int) -> str:
