@@ -117,7 +117,5 @@ class PeerAuthenticator:
             return None
         answer = _ANSWER.pack(self._node)
         return Admission(
-            Claim._make(_CLAIM.unpack(claim)),
-            answer,
-            _prove_answer(proved[0], challenge, claim, answer),
+            Claim._make(_CLAIM.unpack(claim)), answer, _prove_answer(proved[0], challenge, claim, answer)
         )

@@ -23,11 +23,7 @@ def target_of(host: str, port: int) -> str:
 def open_channel(
     identity: PeerIdentity, address: str, port: int, lane: pb.Lane, *, name: str
 ) -> grpc.aio.Channel:
-    """A connection to a peer at an IP address. It begins with the first call.
-
-    Args:
-        name: what the certificate of the peer must name.
-    """
+    """A connection to a peer at an IP address. It opens at the first call. Its certificate must have `name`."""
     target = target_of(address, port)
     options: list[tuple[str, int | str]] = [*(CONTROL_OPTIONS if lane == CONTROL else CHANNEL_OPTIONS)]
     if identity.certificate is None:

@@ -123,12 +123,9 @@ def _write_rare(out: pb.Rare, item: Rare, data: list[bytes]) -> None:
     elif isinstance(item, SnapshotPart):
         _write_part(out.part, item, data)
     elif isinstance(item, RepairReply):
-        out.repair_reply.group, out.repair_reply.index, out.repair_reply.is_applied = (
-            item.group,
-            item.index,
-            item.is_applied,
-        )
-        _write_entries(out.repair_reply.entries, item.entries, data)
+        reply = out.repair_reply
+        reply.group, reply.index, reply.is_applied = item.group, item.index, item.is_applied
+        _write_entries(reply.entries, item.entries, data)
     else:
         proto = getattr(out, _PLAIN[item.__class__])
         proto.SetInParent()  # all of its values may be 0

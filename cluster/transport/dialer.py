@@ -63,10 +63,9 @@ class _Attempt:
 
 
 class Dialer:
-    """All addresses that a peer may have.
+    """All addresses that the peer `node` may have.
 
     Args:
-        node: the peer.
         host, port: as `peers` has them.
         on_refused: is called when the peer's address refuses connections, which means that its process has ended.
     """
@@ -144,9 +143,8 @@ class Dialer:
                     self._reached = address
                     self._wrong.discard(address)
                     return result
-                attempt.end_s += (
-                    loop.time() - began_s
-                )  # or one silent address would use up the time of all others
+                # Otherwise one silent address would use up the time of all others.
+                attempt.end_s += loop.time() - began_s
             raise self._give_up(attempt)
         finally:
             self._attempt = None
@@ -192,9 +190,8 @@ class Dialer:
             if (failure := attempt.failures.get(address)) is not None:
                 return failure
         is_unknown = not self._reached or self._reached in self._wrong
-        if is_unknown and {attempt.probe_result(each) for each in resolved} - {ProbeResult.UNUSABLE} == {
-            ProbeResult.REFUSED
-        }:
+        results = {attempt.probe_result(each) for each in resolved} - {ProbeResult.UNUSABLE}
+        if is_unknown and results == {ProbeResult.REFUSED}:
             self._on_refused()
         return UnreachableError()
 

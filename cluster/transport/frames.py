@@ -30,11 +30,7 @@ def join(frame: pb.Frame, data: Iterable[bytes]) -> bytes:
 
 
 def split(raw: bytes) -> tuple[pb.Frame, list[bytes]]:
-    """The frame in these bytes, and its data. The data need not be in the frame itself.
-
-    Raises:
-        ValueError: the bytes are no frame.
-    """
+    """The frame in these bytes, and its data. The data need not be in the frame itself. Raises ValueError."""
     data: list[bytes] = []
     end = _cut(raw, data)
     try:

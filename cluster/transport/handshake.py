@@ -25,9 +25,8 @@ from cluster.transport.hello import EXCHANGE, SERVICE, PeerIdentity, hello_frame
 from cluster.wire import peer_pb2 as pb
 
 Call = grpc.aio.StreamStreamCall[bytes, pb.HelloReply]
-Exchange: TypeAlias = (
-    "grpc.aio.StreamStreamMultiCallable[bytes, pb.HelloReply]"  # older releases cannot subscript it
-)
+# In quotes, because older releases of grpcio cannot subscript it.
+Exchange: TypeAlias = "grpc.aio.StreamStreamMultiCallable[bytes, pb.HelloReply]"
 """The gRPC method by which nodes open streams (peer.proto). It has nothing to do with the exchanges of AMQP."""
 
 OnHint = Callable[[int, str], None]
@@ -98,9 +97,7 @@ async def _authenticate_with(
     """None: the peer does not know this secret."""
     first_call = exchange()
     # A release without a secret would wait for a hello. If none can come, it ends the call with OK and no challenge.
-    with contextlib.suppress(
-        grpc.aio.AioRpcError, grpc.aio.InternalError
-    ):  # the status of the call has the reason
+    with contextlib.suppress(grpc.aio.AioRpcError, grpc.aio.InternalError):  # the status has the reason
         await first_call.wait_for_connection()
         await first_call.done_writing()
     challenge = _header(await first_call.trailing_metadata(), CHALLENGE_KEY)

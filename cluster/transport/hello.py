@@ -78,7 +78,6 @@ class PeerIdentity:
 
     Args:
         cluster: name of the cluster, and all that its nodes must agree on.
-        node: number of the node.
         boot: boot epoch of the process.
         mark: returns the current high-water mark of the node's store.
         discovery_reply: returns this node's reply to a given peer.

@@ -59,15 +59,7 @@ class _Streams(NamedTuple):
 
 
 class Link:
-    """Envelopes to one peer.
-
-    Args:
-        identity: this process.
-        node: the peer.
-        host, port: address at which the peer listens.
-        events: what to call when the link goes up or down.
-        on_hint: receives the peer's address hints.
-    """
+    """Sends envelopes to the peer `node`, which listens at `host` and `port`."""
 
     def __init__(
         self,
@@ -151,8 +143,7 @@ class Link:
                 await self._serve(streams)
                 began_s = loop.time()
                 if began_s - up_s > BACKOFF_MS_MAX / 1000:
-                    # Only after a link that lasted: the peer may end each link at once, because of what this node
-                    # sends.
+                    # Only after a link that lasted: the peer may end each link at once, over what this node sends.
                     backoff_ms = BACKOFF_MS_MIN
                 if await self._has_ended():
                     self._report_end()

@@ -10,16 +10,7 @@ from cluster.transport.server import Endpoint, PeerServer
 
 
 class Network:
-    """This node's connections: it calls every peer, and every peer calls it.
-
-    Args:
-        identity: this process.
-        listen: (host, port) on which to serve. With port 0 the kernel chooses one.
-        peers: (host, port) of every other node.
-        receive: takes each envelope from any peer.
-        events: what happens to the links.
-        on_query: serves the queries of peers.
-    """
+    """This node's connections: it calls every peer, and every peer calls it. `listen` may have port 0."""
 
     def __init__(
         self,

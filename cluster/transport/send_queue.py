@@ -17,9 +17,7 @@ LANE_BYTES_MAX = 64 << 20
 MERGE_BYTES_MAX = 1 << 20
 """Waiting envelopes are joined up to this size: a gRPC message costs about 0.1 ms, whatever its size."""
 PIGGYBACK_BYTES_MAX = 256 << 10
-"""If the bulk lane is idle, control messages are piggybacked on a bulk part up to this size: one gRPC message, not
-two.
-"""
+"""If the bulk lane is idle, control messages ride on a bulk part up to this size: one gRPC message, not two."""
 ITEM_BYTES = 64
 """How much each item of an envelope counts, in addition to its payload."""
 

@@ -43,14 +43,10 @@ class PeerServicer:
     """Serves `Exchange` for all peers. It gets each request as bytes.
 
     Args:
-        identity: this process.
-        peers: all other nodes of the cluster.
         receive: takes each envelope, and must not block. It raises a ValueError if no correct peer would send the
             envelope.
         on_peer_activity: gets the number and the IP address of a peer that has just sent a hello, even if it is
-            refused. It also
-            gets the number of a peer whose last stream has ended, with an empty address.
-        on_query: serves the queries of peers.
+            refused. It also gets the number of a peer whose last stream has ended, with an empty address.
     """
 
     def __init__(

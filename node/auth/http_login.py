@@ -108,7 +108,7 @@ def _name(host: str) -> str:
 
 @cache
 def _own_names(hosts: Path, name: str) -> frozenset[str]:
-    """The names in lines such as `127.0.1.1 box.example.org box`. Args: name: of this machine, in lower case.
+    """The names in lines such as `127.0.1.1 box.example.org box`, where `name` is the host name in lower case.
 
     Names in other lines do not count: the file is also used to block sites.
     """

@@ -61,7 +61,6 @@ class Reply(NamedTuple):
     """The answer to the command that carried `request_id` (never 0).
 
     Args:
-        request_id: of the command.
         value: None: the command is done, or the queue is empty (get). A `Rejection`: it changed nothing. delete_queue
             and purge: the number of messages. get: a `GetResult`. enqueue: the number of queues that do not exist, or
             `Overflowed`. probe: a `QueueState`.
@@ -80,12 +79,7 @@ class Probed(NamedTuple):
 
 
 class QueueState(NamedTuple):
-    """The counts of a queue, as in declare-ok.
-
-    Args:
-        ready: number of messages that wait in the queue.
-        consumers: number of attached consumers.
-    """
+    """The counts of a queue, as in declare-ok: ready messages and attached consumers."""
 
     ready: int
     consumers: int
@@ -123,8 +117,6 @@ class Deliver(NamedTuple):
     """Messages for a consumer of this node, in order. One `apply` makes at most one such effect for each consumer.
 
     Args:
-        consumer: id of the consumer.
-        slices: the messages.
         is_late: the messages were ready earlier, but had to wait until the group applied the acks of this consumer.
     """
 

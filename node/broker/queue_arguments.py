@@ -5,16 +5,15 @@ mean. A check returns the Erlang term that RabbitMQ writes into the text of its 
 of RabbitMQ 4.x (rabbit_amqqueue:declare_args).
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import cached_property, lru_cache
 from typing import Any, NamedTuple
 
-from node.broker.argument_tables import EMPTY, KEPT_BYTES_MAX, KEPT_MAX, decode_table, type_class
+from node.broker.argument_tables import EMPTY, KEPT_BYTES_MAX, KEPT_MAX, Arguments, decode_table, type_class
 from node.errors import AmqpError
 from node.message.field_types import type_name
 
-Arguments = Mapping[str, Any]
 Check = Callable[[Any, Arguments], str | None]
 """Gets a value, and all arguments. Returns what is wrong with the value, or None."""
 
@@ -116,8 +115,6 @@ class QueueArgument(NamedTuple):
     """One argument.
 
     Args:
-        name: as in queue.declare.
-        check: returns what is wrong with a value.
         setting: the field of `Settings` that it sets. Empty: the argument is kept and compared, but has no effect.
         by_policy: a policy may set it, too.
         online: it may change while the queue runs.

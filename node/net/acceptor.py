@@ -1,5 +1,4 @@
-"""Accepts the connections of AMQP clients, as long as there are file descriptors for them
-(node/system/file_descriptors.py).
+"""Accepts the connections of AMQP clients, as long as there are file descriptors for them (`file_descriptors`).
 
 The event loop's own server accepts one client in a turn, and closes a refused one only some turns later.
 """

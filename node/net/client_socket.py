@@ -54,7 +54,7 @@ class ClientSocket(asyncio.Protocol):
         "local",
         "name",
         "peer",
-    )  # fmt: skip
+    )
 
     def __init__(self, listener: SocketEvents, conn: int) -> None:
         self._listener = listener
@@ -158,10 +158,6 @@ class ClientSocket(asyncio.Protocol):
     def unread_bytes(self) -> int:
         """Bytes that wait in this process until the client reads. The kernel takes them as fast as the client reads."""
         return self._transport.get_write_buffer_size() if self._transport is not None else 0
-
-    def eof_received(self) -> bool:
-        """End the connection, because the client has closed its side."""
-        return False
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - why does not matter
         if self._close_timer is not None:

@@ -38,9 +38,7 @@ class DefaultUser:
         """Replace guest with the configured user in a new cluster.
 
         A single node has done so when this returns, so guest never has a moment in which others could log in.
-
-        Args:
-            imported_users: those in the definitions file.
+        `imported_users` are those in the definitions file.
         """
         config = self._config
         is_named = bool({"default_user", "default_password"} & config.model_fields_set)

@@ -18,9 +18,7 @@ class ClusterMonitor:
         self._leaders: dict[int, int] = {}
         self._version = self._reached()
         self._active_alarms: dict[str, None] = {}  # alarms by name
-        self._expired: dict[
-            tuple[int, str], int
-        ] = {}  # (node, reason): in how many groups since the last poll
+        self._expired: dict[tuple[int, str], int] = {}  # (node, reason) -> groups, since the last poll
 
     def sessions_ended(self, expired: list[tuple[int, int, str]]) -> None:
         """This node, as a leader, ended the sessions of lost nodes: (group, node, reason)."""

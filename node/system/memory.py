@@ -32,7 +32,7 @@ ALARM_SHARE = 0.8
 """The alarm begins when this share of a limit is in use. The rest is for consumers, checkpoints and snapshots."""
 CLEAR_SHARE = 0.75
 """The alarm ends below this share."""
-KEPT_SHARE = 0.1
+REUSABLE_SHARE = 0.1
 """Free memory that Python keeps counts as free up to this share of a limit, because only small objects can reuse it."""
 RECLAIM_INTERVAL_S = 2.0
 """Least time between two calls of `reclaim`. One takes some milliseconds."""
@@ -135,7 +135,7 @@ class MemoryAlarm:
             ("that RLIMIT_AS leaves", used.data - reusable.heap, space_max and max(space_max - mapped, 1)),
         )
         for name, taken, limit in gauges:
-            in_use = taken - min(reusable.objects, int(limit * KEPT_SHARE))
+            in_use = taken - min(reusable.objects, int(limit * REUSABLE_SHARE))
             if limit and in_use > limit * share:
                 return (
                     f"{in_use >> 20} MiB of memory are in use, of the {limit >> 20} MiB {name}; "
@@ -220,13 +220,7 @@ def trim() -> None:
 
 
 def usable_bytes(root: Path = Path("/")) -> int:
-    """The memory available to this process: the lowest of all limits.
-
-    These are the machine's memory, what a control group allows, RLIMIT_DATA and RLIMIT_AS.
-
-    Args:
-        root: where /proc and /sys are found.
-    """
+    """The memory available to this process: the lowest of physical memory, cgroup limit, RLIMIT_DATA and RLIMIT_AS."""
     machine = _PAGE_BYTES * os.sysconf("SC_PHYS_PAGES")
     of_process = filter(None, map(process_limit, (resource.RLIMIT_DATA, resource.RLIMIT_AS)))
     return min([machine, *of_process, *_limits(root)])

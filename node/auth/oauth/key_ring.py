@@ -35,9 +35,8 @@ class KeyRing:
         self.error = ""
         self._source = source
         self._clock = clock
-        self._reads_s = deque(
-            [-math.inf] * READS_PER_INTERVAL_MAX, READS_PER_INTERVAL_MAX
-        )  # when the last good ones began
+        # When the last successful reads began.
+        self._reads_s = deque([-math.inf] * READS_PER_INTERVAL_MAX, READS_PER_INTERVAL_MAX)
         self._backoff_s = 0.0
         self._retry_s = -math.inf  # no read begins before
         self._reading: asyncio.Task[None] | None = None

@@ -25,7 +25,6 @@ def assign(queue: Queue, slices_max: int, now: int, assigned: Assigned, *, may_f
         slices_max: stop after about so many slices. Without it, a long backlog would block the node.
         now: time of the entry. Messages that have expired by then are discarded.
         assigned: called once for each slice, in order.
-        may_fill: messages may be assigned as read-ahead.
     """
     slice_count = 0
     with_credit, with_read_ahead_credit = queue.consumers.with_credit, queue.consumers.with_read_ahead_credit

@@ -59,7 +59,6 @@ class BrowsedRun(NamedTuple):
 
     Args:
         position: of the first message.
-        state: of all of them.
         messages: how many they are.
         returns: how often they came back from a consumer.
         expires_ms: when they expire, 0: never.

@@ -36,7 +36,7 @@ def checksums(
 
 
 def _checksum(queue: Queue) -> int:
-    """Make the checksum of one queue. Most queues are idle, so parts without content are left out."""
+    """Most queues are idle, so parts without content are left out."""
     base = queue.base
     ready = queue.ready_count
     value = zlib.crc32(

@@ -1,5 +1,4 @@
-"""The headers that record how a dead letter died: x-death and others. They also show whether dead letters go in a
-cycle.
+"""The headers that record how a dead letter died (x-death and others), and cycle detection by them.
 
 Names and rules are those of RabbitMQ (docs/dlx). Like RabbitMQ 4, this module ignores an x-death that a client wrote,
 and reads only what a broker wrote.
@@ -52,7 +51,6 @@ def with_death_headers(
     """Return the properties of a message after its death.
 
     Args:
-        properties: the properties of the message before its death.
         dead_letter: why and when the message died.
         queue: the queue in which it died.
         exchange, routing_keys: how it came into that queue.

@@ -72,7 +72,6 @@ class EffectBuffer:
             self.items.append(Cancelled(consumer.key[1]))
 
     def recall(self, keys: Iterable[ConsumerKey], *, is_asked: bool, is_all: bool = False) -> None:
-        """Recall unsent messages from these consumers; see `Recall`."""
         self.items += [
             Recall(number, is_asked, is_all) for origin, number in sorted(keys) if origin == self.local_node
         ]

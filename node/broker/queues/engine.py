@@ -86,11 +86,7 @@ class Engine:
         self._slices_left = ASSIGN_SLICES_MAX
 
     def follow_up(self, queue: Queue, *, may_fill: bool = True) -> None:
-        """Serve the consumers of a queue and enforce its rules. Call it after each change of its messages or consumers.
-
-        Args:
-            may_fill: messages may be assigned as read-ahead.
-        """
+        """Serve the consumers of a queue and enforce its rules. Call it after each change to the queue."""
         now, uid, consumers = self._now, queue.uid, queue.consumers
         if queue.is_timed:
             queue.expire(now, is_served=False)

@@ -260,7 +260,6 @@ class QueueMachine:
         return counts
 
     def consumers(self, uid: int) -> list[ConsumerInfo]:
-        """Return the attached consumers of a queue, by origin and id."""
         queue = self._queues.get(uid)
         return attached(queue) if queue is not None else []
 
@@ -275,7 +274,6 @@ class QueueMachine:
         return queue.consumers.pause if queue is not None else None
 
     def browse(self, uid: int, state: MessageState, start: Position) -> Iterator[list[BrowsedRun]]:
-        """Yield the messages of a queue in steps; see `browse`."""
         queue = self._queues.get(uid)
         return browse(queue, state, start) if queue is not None else iter(())
 

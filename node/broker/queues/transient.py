@@ -9,16 +9,8 @@ import struct
 from itertools import chain
 
 from cluster.replication.state_machine import Meta, RemoteReply
-from node.broker.effects import (
-    Overflowed,
-    Probed,
-    QueueState,
-    Rejection,
-    Reply,
-)
-from node.broker.queues.commands import (
-    CommandKind,
-)
+from node.broker.effects import Overflowed, Probed, QueueState, Rejection, Reply
+from node.broker.queues.commands import CommandKind
 from node.broker.queues.commands.framing import decode_pair
 from node.broker.queues.effect_buffer import EffectBuffer, ReplyValue
 from node.broker.queues.engine import Engine

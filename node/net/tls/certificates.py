@@ -12,6 +12,8 @@ from node.config.textfile import TextError
 
 WARN_DAYS = 14
 """The alarm begins so long before a certificate expires, but not before two thirds of its time are over."""
+X509_ERRORS = (ValueError, x509.DuplicateExtension, x509.InvalidVersion, x509.UnsupportedGeneralNameType)
+"""What `cryptography` raises for a certificate that breaks the rules of X.509, although OpenSSL accepts it."""
 
 
 class CertificateError(Exception):

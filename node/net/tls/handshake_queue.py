@@ -30,9 +30,7 @@ class HandshakeStep(NamedTuple):
 
 class HandshakeQueue:
     def __init__(self) -> None:
-        self._steps: OrderedDict[str, deque[HandshakeStep]] = (
-            OrderedDict()
-        )  # by address; the next address first
+        self._steps: OrderedDict[str, deque[HandshakeStep]] = OrderedDict()  # by address, the next first
         self._count = 0
 
     def add(self, address: str, step: HandshakeStep) -> HandshakeStep | None:

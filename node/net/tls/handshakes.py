@@ -58,8 +58,7 @@ class PendingHandshake(Protocol):
     def peer(self) -> str:
         """Address and port of the client."""
 
-    def abort(self) -> None:
-        """Close the connection at once."""
+    def abort(self) -> None: ...
 
 
 class Handshakes:
@@ -67,9 +66,7 @@ class Handshakes:
 
     def __init__(self) -> None:
         self.connections = 0
-        self._waiting: dict[
-            PendingHandshake, tuple[float, asyncio.TimerHandle]
-        ] = {}  # the longest silent one first
+        self._waiting: dict[PendingHandshake, tuple[float, asyncio.TimerHandle]] = {}  # longest silent first
         threads = max(1, min(THREADS_MAX, (os.cpu_count() or 1) // 2))
         self._threads = ThreadPoolExecutor(threads, "tls")
         self._steps = HandshakeQueue()

@@ -13,6 +13,8 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, padding
 from cryptography.x509.oid import ExtendedKeyUsageOID, PublicKeyAlgorithmOID, SignatureAlgorithmOID
 
+from node.net.tls.certificates import X509_ERRORS
+
 _NODE_KEYS: Final = ("RSA", "P-256", "P-384")
 _CA_KEYS: Final = (*_NODE_KEYS, "P-224", "P-521", "Ed25519")
 _KEY_TYPES: Final = {
@@ -34,12 +36,6 @@ _PURPOSES: Final = {
     ExtendedKeyUsageOID.CLIENT_AUTH: "clientAuth",
 }
 _HASHES: Final = (hashes.SHA1, hashes.SHA224, hashes.SHA256, hashes.SHA384, hashes.SHA512)
-_UNREADABLE: Final = (
-    ValueError,
-    x509.DuplicateExtension,
-    x509.InvalidVersion,
-    x509.UnsupportedGeneralNameType,
-)
 
 
 def find_faults(certificate: bytes, ca: bytes) -> list[str]:
@@ -50,12 +46,10 @@ def find_faults(certificate: bytes, ca: bytes) -> list[str]:
         ca: the trusted CAs, in PEM.
     """
     try:
-        own, trusted = (
-            x509.load_pem_x509_certificates(certificate),
-            x509.load_pem_x509_certificates(ca),
-        )
+        own = x509.load_pem_x509_certificates(certificate)
+        trusted = x509.load_pem_x509_certificates(ca)
         return [*_node_faults(own[0]), *_chain_faults(own, trusted)]
-    except _UNREADABLE:
+    except X509_ERRORS:
         return []  # OpenSSL has read them, and gRPC may
 
 
@@ -107,9 +101,8 @@ def _has_usual_signature(certificate: x509.Certificate) -> bool:
         return False
     if certificate.signature_algorithm_oid == SignatureAlgorithmOID.RSASSA_PSS and digest is not None:
         assert isinstance(parameters, padding.PSS)
-        return (
-            getattr(parameters, "_salt_length", digest.digest_size) == digest.digest_size
-        )  # it has no getter
+        # The length of the salt has no getter.
+        return getattr(parameters, "_salt_length", digest.digest_size) == digest.digest_size
     return digest is None or isinstance(digest, _HASHES)
 
 

@@ -31,7 +31,6 @@ class TlsTransport(asyncio.Protocol, asyncio.Transport):
     Args:
         factory: the protocol that is served once the handshake is done.
         name_of: finds the user whom the client's certificate names.
-        handshakes: of the node.
     """
 
     __slots__ = (
@@ -47,7 +46,7 @@ class TlsTransport(asyncio.Protocol, asyncio.Transport):
         "_tls",
         "_user",
         "timeout_s",
-    )  # fmt: skip
+    )
 
     def __init__(
         self,
@@ -71,9 +70,7 @@ class TlsTransport(asyncio.Protocol, asyncio.Transport):
     # asyncio.Protocol, towards the socket
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._socket = cast(
-            "asyncio.Transport", transport
-        )  # uvloop's transports do not derive from asyncio's
+        self._socket = cast("asyncio.Transport", transport)  # uvloop's do not derive from asyncio's
         self._handshakes.connections += 1
         self._handshakes.wait_for(self)
 
@@ -159,7 +156,6 @@ class TlsTransport(asyncio.Protocol, asyncio.Transport):
 
     @property
     def peer(self) -> str:
-        """Address and port of the client."""
         peer = self.get_extra_info("peername") or ("", 0)
         return str(Address(*peer[:2]))
 

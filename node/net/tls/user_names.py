@@ -12,6 +12,8 @@ from typing import Final
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
+from node.net.tls.certificates import X509_ERRORS
+
 _ATTRIBUTES: Final = {
     NameOID.COMMON_NAME: "CN",
     NameOID.COUNTRY_NAME: "C",
@@ -41,13 +43,6 @@ _SAN_TYPES: Final[dict[str, type[x509.DNSName | x509.RFC822Name | x509.UniformRe
 }
 _STRING_ENCODINGS: Final = {0x0C: "utf-8", 0x13: "ascii", 0x14: "latin-1", 0x16: "ascii"}
 """By ASN.1 tag: UTF8String, PrintableString, TeletexString, IA5String."""
-_BROKEN_RULES: Final = (
-    ValueError,
-    x509.DuplicateExtension,
-    x509.InvalidVersion,
-    x509.UnsupportedGeneralNameType,
-)
-"""OpenSSL takes certificates that break the rules of X.509. They name nobody."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -79,8 +74,8 @@ def certified_user(session: ssl.SSLObject, rule: NameRule, has_user: Callable[[s
         return ""
     try:
         return rule.user(x509.load_der_x509_certificate(encoded), has_user)
-    except _BROKEN_RULES:
-        return ""
+    except X509_ERRORS:
+        return ""  # such a certificate names nobody
 
 
 def _distinguished_name(subject: x509.Name) -> str:

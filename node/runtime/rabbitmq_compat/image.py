@@ -17,7 +17,7 @@ RUNTIME = "dev/shm"
 
 
 def is_image() -> bool:
-    """Whether this process runs in Warren's image."""
+    """Whether this process runs in Warren's container image."""
     return bool(os.environ.get("WARREN_IN_IMAGE"))
 
 

@@ -25,9 +25,6 @@ _IMAGE_ADDRESSES = {
 def load_settings(file: Path | None, flags: Mapping[str, str], root: Path = Path("/")) -> Config:
     """Build the settings of a node, as `node.config.settings.load` does, with RabbitMQ's below them.
 
-    Args:
-        root: of the file system.
-
     Raises:
         ConfigError: one line that names the setting and where it was set.
     """

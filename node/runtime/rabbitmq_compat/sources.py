@@ -37,7 +37,7 @@ def read_variables(environment: Mapping[str, str]) -> Sources:
 
 
 def read_all(environment: Mapping[str, str], folder: Path) -> Sources:
-    """Read variables and files. Args: folder: /etc/rabbitmq. Raises ConfigError."""
+    """Read the variables, and the files in `folder` (/etc/rabbitmq). Raises ConfigError."""
     variables = _variables(environment)
     for name in DATA_VARIABLES:
         variables.pop(name, None)  # `node.runtime.rabbitmq_compat.volume` follows them

@@ -19,7 +19,7 @@ HELPER = "usr/local/libexec/warren-make-data"
 
 
 def choose_data(root: Path, environment: Mapping[str, str]) -> tuple[Path, list[str]]:
-    """The data directory, and lines for the log. Args: root: of the file system."""
+    """The data directory, and lines for the log."""
     own, home = root / "data", root / HOME
     named = [Path(environment[name]) for name in DATA_VARIABLES if environment.get(name)]
     mounts = _writable_mounts(root)

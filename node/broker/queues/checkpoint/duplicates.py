@@ -3,12 +3,7 @@
 import struct
 from collections.abc import Iterator
 
-from node.broker.queues.checkpoint.layout import (
-    DEDUP,
-    NUMBER_KEY,
-    SOURCE,
-    Rows,
-)
+from node.broker.queues.checkpoint.layout import DEDUP, NUMBER_KEY, SOURCE, Rows
 from node.broker.queues.state.dead_letter_sources import DeadLetterSource
 from node.broker.queues.state.queue import Queue
 

@@ -5,9 +5,7 @@ from collections import deque
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from node.broker.queues.checkpoint.layout import (
-    ROW_VERSION,
-)
+from node.broker.queues.checkpoint.layout import ROW_VERSION
 from node.broker.queues.commands import QueueConfig
 from node.broker.queues.state.consumer import ConsumerKey
 from node.broker.queues.state.consumer_set import RoundRobin

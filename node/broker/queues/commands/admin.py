@@ -5,13 +5,7 @@ from collections.abc import Iterable, Sequence
 from enum import IntEnum
 from typing import NamedTuple
 
-from node.broker.queues.commands.framing import (
-    U64_PAIR,
-    CommandKind,
-    MalformedCommand,
-    Parts,
-    frame,
-)
+from node.broker.queues.commands.framing import U64_PAIR, CommandKind, MalformedCommand, Parts, frame
 from node.broker.queues.commands.publishing import EntryTraits
 
 CONFIG_VERSION = 1
@@ -43,20 +37,14 @@ class QueueConfig(NamedTuple):
     arguments: bytes = b""
 
     def encode(self) -> bytes:
-        """Return the canonical bytes for `create_queue`."""
         flags = self.durable | self.exclusive << 1 | self.auto_delete << 2
         return bytes((CONFIG_VERSION, flags)) + self.arguments
 
     @classmethod
     def decode(cls, data: bytes) -> "QueueConfig":
-        """Read what `encode` wrote.
-
-        Raises:
-            MalformedCommand: the bytes are too short or of another version.
-        """
+        """Raises MalformedCommand if the bytes are too short or of another version."""
         if len(data) < 2 or data[0] != CONFIG_VERSION or data[1] > 7:
-            msg = "not a queue configuration"
-            raise MalformedCommand(msg)
+            raise MalformedCommand("not a queue configuration")
         flags = data[1]
         return cls(bool(flags & 1), bool(flags & 2), bool(flags & 4), data[2:])
 
@@ -88,16 +76,11 @@ class MessageRange(NamedTuple):
 
 
 def create_queue(request_id: int, uid: int, config: bytes) -> Parts:
-    """Create a queue, unless the uid exists already. The reply is None.
-
-    Args:
-        config: `QueueConfig.encode()`.
-    """
+    """Create a queue, unless the uid exists already. `config` is an encoded `QueueConfig`. The reply is None."""
     return frame(CommandKind.CREATE_QUEUE, U64_PAIR.pack(request_id, uid) + config)
 
 
 def decode_create_queue(data: bytes, body: int, end: int) -> tuple[int, int, QueueConfig]:
-    """Return (request_id, uid, config)."""
     if end - body < U64_PAIR.size:
         raise MalformedCommand
     request_id, uid = U64_PAIR.unpack_from(data, body)
@@ -115,7 +98,6 @@ def change_queue(request_id: int, uid: int, revision: int, arguments: bytes) -> 
 
 
 def decode_change_queue(data: bytes, body: int, end: int) -> tuple[int, int, int, bytes]:
-    """Return (request_id, uid, revision, arguments)."""
     if end - body < CHANGE.size:
         raise MalformedCommand
     request_id, uid, revision = CHANGE.unpack_from(data, body)
@@ -138,7 +120,6 @@ def backfill(uid: int, revision: int, last: int, entry_traits: Sequence[EntryTra
 
 
 def decode_backfill(data: bytes, body: int, end: int) -> tuple[int, int, int, list[EntryTraits]]:
-    """Return (uid, revision, last, entry_traits)."""
     if end - body < BACKFILL.size:
         raise MalformedCommand
     uid, revision, last = BACKFILL.unpack_from(data, body)
@@ -162,7 +143,6 @@ def delete_queue(request_id: int, uid: int, *, if_unused: bool, if_empty: bool) 
 
 
 def decode_delete_queue(data: bytes, body: int, end: int) -> tuple[int, int, bool, bool]:
-    """Return (request_id, uid, if_unused, if_empty)."""
     if end - body != DELETE.size:
         raise MalformedCommand
     request_id, uid, flags = DELETE.unpack_from(data, body)
@@ -184,7 +164,6 @@ def pause_queue(request_id: int, uid: int, *, is_paused: bool, by: str) -> Parts
 
 
 def decode_pause(data: bytes, body: int, end: int) -> tuple[int, int, bool, bytes]:
-    """Return (request_id, uid, is_paused, by)."""
     start = body + PAUSE.size
     if not start <= end <= start + USER_BYTES_MAX:
         raise MalformedCommand
@@ -210,17 +189,11 @@ def message_op(
 def decode_message_op(
     data: bytes, body: int, end: int
 ) -> tuple[int, int, MessageAction, int, list[MessageRange]]:
-    """Return (request_id, uid, deed, value, picks)."""
     start = body + MESSAGE_OP.size
     if start > end or (end - start) % MESSAGE_RANGE.size:
         raise MalformedCommand
     request_id, uid, action, value = MESSAGE_OP.unpack_from(data, body)
     if not MessageAction.DELETE <= action <= MessageAction.DELAY:
         raise MalformedCommand
-    return (
-        request_id,
-        uid,
-        MessageAction(action),
-        value,
-        list(map(MessageRange._make, MESSAGE_RANGE.iter_unpack(data[start:end]))),
-    )
+    selection = list(map(MessageRange._make, MESSAGE_RANGE.iter_unpack(data[start:end])))
+    return request_id, uid, MessageAction(action), value, selection

@@ -3,14 +3,7 @@
 import struct
 from collections.abc import Iterable, Sequence
 
-from node.broker.queues.commands.framing import (
-    U64_PAIR,
-    CommandKind,
-    MalformedCommand,
-    Parts,
-    Range,
-    frame,
-)
+from node.broker.queues.commands.framing import U64_PAIR, CommandKind, MalformedCommand, Parts, Range, frame
 
 ATTACH = struct.Struct(">QQQQIBiQ")
 GET = struct.Struct(">QQQQ")
@@ -61,9 +54,7 @@ def attach(
 
 
 def decode_attach(data: bytes, body: int, end: int) -> tuple[int, int, int, int, int, int, int, int]:
-    """Return (request_id, session, consumer, uid, prefetch, flags, priority, timeout_ms). Flags: 1 no_ack, 2
-    exclusive.
-    """
+    """Flags: 1 no_ack, 2 exclusive."""
     if end - body != ATTACH.size:
         raise MalformedCommand
     request_id, session, consumer, uid, prefetch, flags, priority, timeout_ms = ATTACH.unpack_from(data, body)
@@ -111,15 +102,9 @@ def decode_settle(data: bytes, body: int, end: int) -> tuple[int, tuple[int, ...
 def requeue(consumer: int, ranges: Sequence[Range], *, failed: bool) -> Parts:
     """Make deliveries ready again, in their old place. They count as redelivered.
 
-    Args:
-        consumer: the consumer that holds them.
-        ranges: delivery ids.
-        failed: each delivery counts as a failed one, and so towards the delivery limit.
+    With `failed`, each also counts as a failed delivery, and so towards the delivery limit.
     """
-    return frame(
-        CommandKind.REQUEUE,
-        REQUEUE.pack(consumer, failed, len(ranges)) + _pack_ranges(ranges),
-    )
+    return frame(CommandKind.REQUEUE, REQUEUE.pack(consumer, failed, len(ranges)) + _pack_ranges(ranges))
 
 
 def unsent(consumer: int, ranges: Sequence[Range]) -> Parts:
@@ -170,7 +155,6 @@ def get_one(request_id: int, session: int, consumer: int, uid: int) -> Parts:
 
 
 def decode_get(data: bytes, body: int, end: int) -> tuple[int, int, int, int]:
-    """Return (request_id, session, consumer, uid)."""
     if end - body != GET.size:
         raise MalformedCommand
     request_id, session, consumer, uid = GET.unpack_from(data, body)
@@ -183,7 +167,6 @@ def get_some(request_id: int, session: int, consumer: int, uid: int, more: int) 
 
 
 def decode_get_some(data: bytes, body: int, end: int) -> tuple[int, int, int, int, int]:
-    """Return (request_id, session, consumer, uid, more)."""
     if end - body != GET_SOME.size:
         raise MalformedCommand
     request_id, session, consumer, uid, more = GET_SOME.unpack_from(data, body)

@@ -96,8 +96,7 @@ def frames(data: bytes, offset: int) -> list[tuple[int, int, int, int]]:
     unpack = HEAD.unpack_from
     while offset < size:
         if not KIND_MIN <= data[offset] <= KIND_MAX:
-            msg = f"command kind {data[offset]} at offset {offset}"
-            raise UnknownCommand(msg)
+            raise UnknownCommand(f"command kind {data[offset]} at offset {offset}")
         if size - offset < HEAD.size:
             break
         kind, length = unpack(data, offset)

@@ -5,14 +5,7 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from node.broker.errors import UnknownCommand
-from node.broker.queues.commands.framing import (
-    HEAD,
-    U64,
-    CommandKind,
-    MalformedCommand,
-    Parts,
-    frames,
-)
+from node.broker.queues.commands.framing import HEAD, U64, CommandKind, MalformedCommand, Parts, frames
 from node.message import codec
 
 ENQUEUE = struct.Struct(">BIQIH")
@@ -96,16 +89,6 @@ def enqueue(request_id: int, uids: bytes, count: int, packed: Iterable[bytes]) -
 
 
 def decode_enqueue(data: bytes, body: int, end: int) -> tuple[int, int, tuple[int, ...]]:
-    """Return (request_id, count, uids).
-
-    Args:
-        data: of the entry.
-        body: where the body of the command starts.
-        end: where it ends.
-
-    Raises:
-        MalformedCommand: the body does not fit this kind of command. All decoders below raise it too.
-    """
     if end - body < ENQUEUE_BODY.size:
         raise MalformedCommand
     request_id, count, queues = ENQUEUE_BODY.unpack_from(data, body)
@@ -135,7 +118,6 @@ def enqueue_with(
 
 
 def decode_enqueue_with(data: bytes, body: int, end: int) -> tuple[int, int, tuple[int, ...], MessageOptions]:
-    """Return (request_id, count, uids, options)."""
     request_id, count, uids = decode_enqueue(data, body, end)
     at = body + ENQUEUE_BODY.size + UID_BYTES * len(uids)
     start = at + OPTIONS_LENGTH.size
@@ -194,24 +176,18 @@ def are_valid(data: bytes, offset: int) -> bool:
 def enqueue_layout(data: bytes, command_offset: int) -> tuple[int, int]:
     """Find the messages of an enqueue command. Returns (offset of record 0, number of records).
 
-    Args:
-        data: data of the entry that `Slice.index` names.
-        command_offset: `Slice.command_offset`.
-
     Raises:
         MalformedCommand: there is no enqueue command at that offset.
     """
     kind = data[command_offset] if len(data) - command_offset >= ENQUEUE.size else 0
     if kind not in (KIND_ENQUEUE, KIND_ENQUEUE_WITH):
-        msg = f"no enqueue command at offset {command_offset}"
-        raise MalformedCommand(msg)
+        raise MalformedCommand(f"no enqueue command at offset {command_offset}")
     _, length, _, count, queues = ENQUEUE.unpack_from(data, command_offset)
     records = command_offset + ENQUEUE.size + UID_BYTES * queues
     if kind == KIND_ENQUEUE_WITH:
         records += OPTIONS_LENGTH.size + OPTIONS_LENGTH.unpack_from(data, records)[0]
     if records + count * RECORD_BYTES_MIN > command_offset + HEAD.size + length or not count:
-        msg = f"enqueue command at offset {command_offset} does not add up"
-        raise MalformedCommand(msg)
+        raise MalformedCommand(f"enqueue command at offset {command_offset} does not add up")
     return records, count
 
 

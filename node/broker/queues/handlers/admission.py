@@ -5,11 +5,9 @@ Plain messages for a queue without such rules bypass this module.
 
 from collections.abc import Callable, Sequence
 
-from node.broker.queues import commands
-from node.broker.queues.commands import MessageOptions
+from node.broker.queues.commands import MessageOptions, Range, enqueue_layout
 from node.broker.queues.commands.publishing import body_sizes
 from node.broker.queues.state.dead_letter_outbox import DeathReason
-from node.broker.queues.state.dead_letter_sources import Range
 from node.broker.queues.state.lane import BLOCK_RUNS
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import (
@@ -83,7 +81,7 @@ def sizes_for(queues: list[Queue], data: bytes, command_offset: int) -> list[int
     """The bytes of the body of each message of a command. Empty if no queue counts them."""
     for queue in queues:
         if queue.counts_bytes:
-            return body_sizes(data, *commands.enqueue_layout(data, command_offset))
+            return body_sizes(data, *enqueue_layout(data, command_offset))
     return []
 
 
@@ -92,17 +90,6 @@ def unmark_dead_letters(queue: Queue, options: MessageOptions, rejected: list[Ra
     source, shift = queue.sources[options.source_uid], options.source_seq
     for first, last in rejected:
         source.refuse(first + shift, last + shift)
-
-
-def merged(rejected: list[Range]) -> tuple[Range, ...]:
-    """Join the ranges of messages that several queues rejected. Each message is named once, in order."""
-    ranges: list[Range] = []
-    for first, last in sorted(rejected):
-        if ranges and first <= ranges[-1][1] + 1:
-            ranges[-1] = (ranges[-1][0], max(ranges[-1][1], last))
-        else:
-            ranges.append((first, last))
-    return tuple(ranges)
 
 
 def _put_or_reject(queue: Queue, run: Run, now: int, follow_up: Callable[[Queue], None]) -> list[Range]:

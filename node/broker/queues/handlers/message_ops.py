@@ -16,7 +16,7 @@ from node.broker.queues.state.dead_letter_outbox import DeathReason
 from node.broker.queues.state.delayed import Item
 from node.broker.queues.state.lane import Lane
 from node.broker.queues.state.queue import TIME_MAX, Queue
-from node.broker.queues.state.runs import COUNT, FIRST, LOG_INDEX, SIZE, TRAITS, Run, first_part, last_part
+from node.broker.queues.state.runs import COUNT, FIRST, LOG_INDEX, TRAITS, Run, first_part, last_part, size_of
 
 Selected = dict[tuple[int, int], list[Range]]
 """By log index and command offset: ranges of records, ascending."""
@@ -25,11 +25,7 @@ Selected = dict[tuple[int, int], list[Range]]
 def apply_action(
     queue: Queue, action: MessageAction, value: int, selection: Sequence[MessageRange], now: int
 ) -> int:
-    """Apply an action to the selected messages that are in the queue. Returns how many they are.
-
-    Args:
-        value: the argument of the action; see `commands.message_op`.
-    """
+    """Apply an action to the selected messages that are in the queue. Returns their number; see `message_op`."""
     items = _take_delayed(queue, selection) if action in (MessageAction.DELETE, MessageAction.DELAY) else []
     items += [(now, run) for run in _take_ready(queue, _by_command(selection))]
     runs = [run for _, run in items]
@@ -70,7 +66,7 @@ def _later(run: Run, ms: int) -> Run:
 def _take_ready(queue: Queue, selected: Selected) -> list[Run]:
     taken = [run for lane in queue.in_order for run in _take_from(lane, selected)]
     queue.ready_count -= sum([run[COUNT] for run in taken])
-    queue.ready_bytes -= sum([run[COUNT] * run[TRAITS][SIZE] for run in taken])
+    queue.ready_bytes -= size_of(taken)
     return taken
 
 
@@ -110,7 +106,6 @@ class _Extractor:
     """Takes selected messages out of the runs of a lane, which pass it in their order.
 
     Attributes:
-        taken: what was taken.
         position: of the next run.
         changed, changed_last: positions of the first and the last run of which something was taken; -1: there is none.
     """
@@ -122,9 +117,8 @@ class _Extractor:
         self.position = position
         self.changed = self.changed_last = -1
         self._selected = selected
-        self._indexes = {
-            index for index, _ in selected
-        }  # never iterated unsorted: its order differs between replicas
+        # Never iterated unsorted: its order differs between replicas.
+        self._indexes = {index for index, _ in selected}
         self._ascending = sorted(self._indexes)
 
     def may_match(self, block: bytes) -> bool:
@@ -172,7 +166,6 @@ def _part(run: Run, low: int, high: int) -> Run:
 
 
 def _take_delayed(queue: Queue, selection: Sequence[MessageRange]) -> list[Item]:
-    """Take the selected messages out of the delayed ones."""
     by_due: dict[int, list[MessageRange]] = {}
     for message_range in selection:
         if message_range.due_ms:

@@ -6,8 +6,8 @@ from node.broker.queues.commands import MalformedCommand, MessageOptions, Range
 from node.broker.queues.commands.framing import HEAD
 from node.broker.queues.commands.publishing import decode_enqueue, decode_enqueue_with
 from node.broker.queues.engine import Engine
-from node.broker.queues.handlers.admission import admit, merged, sizes_for, unmark_dead_letters
-from node.broker.queues.state.dead_letter_sources import DeadLetterSource
+from node.broker.queues.handlers.admission import admit, sizes_for, unmark_dead_letters
+from node.broker.queues.state.dead_letter_sources import DeadLetterSource, merge_ranges
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, PLAIN
 from node.broker.version import Behaviour
@@ -34,7 +34,7 @@ def enqueue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Non
             else:
                 rejected += admit(queue, run, None, sizes, meta.ts, engine.follow_up)
     if rejected or engine.effects.has_unreported_overflow:
-        engine.effects.reply_overflowed(meta, request_id, Overflowed(merged(rejected)))
+        engine.effects.reply_overflowed(meta, request_id, Overflowed(tuple(merge_ranges(rejected))))
     else:
         engine.effects.reply(meta, request_id, len(uids) - len(queues))
 
@@ -59,7 +59,7 @@ def enqueue_with(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
                 if options.source_uid:
                     unmark_dead_letters(queue, options, overflow)
     if rejected or engine.effects.has_unreported_overflow:
-        engine.effects.reply_overflowed(meta, request_id, Overflowed(merged(rejected)))
+        engine.effects.reply_overflowed(meta, request_id, Overflowed(tuple(merge_ranges(rejected))))
     else:
         engine.effects.reply(meta, request_id, len(uids) - len(queues))
 

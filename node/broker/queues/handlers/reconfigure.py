@@ -55,7 +55,6 @@ class Backfill(NamedTuple):
 
 
 def change(queue: Queue, revision: int, arguments: bytes, meta: Meta) -> None:
-    """Replace the arguments of a queue."""
     before = queue.settings
     if arguments != queue.config.arguments:
         queue.used_ts = meta.ts  # x-expires counts from here
@@ -84,7 +83,7 @@ def _enforce_delivery_limit(queue: Queue, lane: Lane, now: int) -> None:
     lane.returned[:] = [run for run in lane.returned if run[FAILURES] <= limit]
     lane.returned_kept = 0
     queue.ready_count -= sum([run[COUNT] for run in exhausted])
-    queue.ready_bytes -= sum([run[COUNT] * run[TRAITS][SIZE] for run in exhausted])
+    queue.ready_bytes -= size_of(exhausted)
     queue.dead_letter(exhausted, DeathReason.DELIVERY_LIMIT, now)
 
 

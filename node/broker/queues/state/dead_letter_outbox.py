@@ -47,8 +47,7 @@ Numbered = tuple[int, DeadLetter]
 
 
 class DeadLetterOutbox:
-    """Invariant: `_front`, `blocks` and `_tail`, in this order, number their messages without gaps up to
-    `next_number`.
+    """Invariant: `_front`, `blocks` and `_tail`, in this order, number messages without gaps up to `next_number`.
 
     `run_count` counts their runs. Each of `blocks` stands with the number of its first message.
     """

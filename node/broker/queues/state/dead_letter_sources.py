@@ -36,7 +36,7 @@ class DeadLetterSource:
         if at <= last:
             new.append((at, last))
         if new:
-            self.taken = _merged([*self.taken, *new])
+            self.taken = merge_ranges([*self.taken, *new])
         return new
 
     def refuse(self, first: int, last: int) -> None:
@@ -48,7 +48,8 @@ class DeadLetterSource:
         self.taken = left
 
 
-def _merged(ranges: list[Range]) -> list[Range]:
+def merge_ranges(ranges: list[Range]) -> list[Range]:
+    """Sort ranges, and join those that overlap or touch."""
     merged: list[Range] = []
     for start, end in sorted(ranges):
         if merged and merged[-1][1] + 1 >= start:

@@ -23,17 +23,15 @@ class DedupWindow:
     saved_high: int = 0
     saved_tail: int = 0  # the position after the last id that is saved
 
-    def add(self, dedup_id: bytes) -> bool:
-        """Remember an id. Returns whether it is new."""
+    def add(self, dedup_id: bytes) -> None:
         if dedup_id in self.known:
-            return False
+            return
         self.known.add(dedup_id)
         self.ids.append(dedup_id)
         if len(self.ids) >= IDS_MAX + (1 << CHUNK_SHIFT):
             for _ in range(1 << CHUNK_SHIFT):
                 self.known.discard(self.ids.popleft())
             self.head += 1 << CHUNK_SHIFT
-        return True
 
     @property
     def tail(self) -> int:
@@ -56,7 +54,7 @@ class DedupWindow:
         """Restore a chunk from what `chunk` returned. Chunks must come in order."""
         if not self.ids:
             self.head = number << CHUNK_SHIFT
-        ids = split_ids(value)
+        ids = _split_ids(value)
         self.ids.extend(ids)
         self.known.update(ids)
 
@@ -66,7 +64,7 @@ class DedupWindow:
         self.saved_tail = self.tail
 
 
-def split_ids(value: bytes) -> list[bytes]:
+def _split_ids(value: bytes) -> list[bytes]:
     """Split a chunk into ids. Each follows its length, in one byte."""
     ids = []
     at = 0

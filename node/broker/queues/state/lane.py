@@ -274,8 +274,7 @@ def _part(runs: deque[Run], start: int, count: int) -> list[Run]:
     count = min(count, len(runs) - start)
     if count <= 1:
         return [runs[start]] if count == 1 else []
-    # In the middle of a long deque each index takes long. To rotate the deque there and back takes less than ten of
-    # them.
+    # In the middle of a long deque indexing is slow. Rotating there and back costs less than ten look-ups.
     runs.rotate(-start)
     part = list(islice(runs, count))
     runs.rotate(start)

@@ -11,11 +11,7 @@ from node.broker.queues.commands import QueueConfig
 from node.broker.queues.state import packed
 from node.broker.queues.state.consumer import ConsumerKey, read_ahead_count
 from node.broker.queues.state.consumer_set import ConsumerSet, Pause
-from node.broker.queues.state.dead_letter_outbox import (
-    DeadLetter,
-    DeadLetterOutbox,
-    DeathReason,
-)
+from node.broker.queues.state.dead_letter_outbox import DeadLetter, DeadLetterOutbox, DeathReason
 from node.broker.queues.state.dead_letter_sources import DeadLetterSource
 from node.broker.queues.state.dedup import DedupWindow
 from node.broker.queues.state.delayed import DelayedRuns
@@ -211,8 +207,7 @@ class Queue:
     def undo(self, runs: list[Run], now: int, *, is_marked: bool) -> None:
         """Make runs ready again that were assigned but never sent. They go back to their old places at once.
 
-        Args:
-            is_marked: the runs count as redelivered although they were never sent.
+        With `is_marked` they count as redelivered, as before `Behaviour.RELEASE_0_3`.
         """
         runs = returned_runs(runs, failed=False) if is_marked else sorted(runs)
         self._make_ready_again(self._within_delivery_limit(runs, now))
