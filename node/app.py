@@ -307,7 +307,7 @@ class Node:
             self._network.send(peer, envelope)
 
     def _execute_outputs(self, outputs: list[Output]) -> None:
-        self._listener.carry_out(outputs)
+        self._listener.execute(outputs)
 
     def _fail(self, error: Exception) -> None:
         """Nothing more can be made durable, so nothing more may be promised: the process ends."""

@@ -245,7 +245,7 @@ class NodeCore:
         self._report_flows()
         lag_control.tick(self.host.now_ms)
         for machine in self.queues.values():
-            machine.is_needed = any(map(machine.has_queue, lag_control.controlled_uids))
+            machine.has_throttled_publishers = any(map(machine.has_queue, lag_control.controlled_uids))
 
     def _report_flows(self) -> None:
         """Report to the lag control which queues have had acks, and how deep they are now."""

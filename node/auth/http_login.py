@@ -73,10 +73,10 @@ def address_of(request: web.BaseRequest) -> str:
     """
     if is_loopback(request.remote) and is_forwarded(request):
         return VIA_PROXY
-    return BY_DOMAIN if is_asked_here_by_domain(request) else request.remote or ""
+    return BY_DOMAIN if is_loopback_with_domain_host(request) else request.remote or ""
 
 
-def is_asked_here_by_domain(request: web.BaseRequest) -> bool:
+def is_loopback_with_domain_host(request: web.BaseRequest) -> bool:
     """Whether a request comes from this machine, and asks for a name that a site could own."""
     name = _name(request.headers.get("Host", ""))
     try:
@@ -86,7 +86,7 @@ def is_asked_here_by_domain(request: web.BaseRequest) -> bool:
     return False
 
 
-def is_asked_by_own_name(headers: Mapping[str, str]) -> bool:
+def has_own_host_name(headers: Mapping[str, str]) -> bool:
     """Whether a request names this machine as its own file `/etc/hosts` does. No site can have such a name.
 
     It does not show that the request comes from here: a proxy on this machine may pass on the name that others ask for.

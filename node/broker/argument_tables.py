@@ -16,9 +16,9 @@ from node.message.table_size import has_more_values, is_deeper
 EMPTY = b"\x00\x00\x00\x00"
 """The bytes of an empty table."""
 
-KEPT_MAX = 1024
+CACHED_TABLES_MAX = 1024
 """How many decoded tables are cached. Many queues are declared with the same few tables."""
-KEPT_BYTES_MAX = 256
+CACHED_BYTES_MAX = 256
 """A table with more encoded bytes than this is decoded each time, because clients may send very long ones."""
 TERM_VALUES_MAX = 64
 """An error text shows so many values of a table or an array."""
@@ -26,7 +26,7 @@ TERM_VALUES_MAX = 64
 Arguments = Mapping[str, Any]
 
 
-def check_extent(table: Arguments) -> None:
+def check_size_and_depth(table: Arguments) -> None:
     """Raise 406 if new arguments have too many values, or nest too deep."""
     if has_more_values(table, ARGUMENT_VALUES_MAX):
         raise PreconditionFailed(f"invalid arguments: more than {ARGUMENT_VALUES_MAX} values")
@@ -38,7 +38,7 @@ def check_extent(table: Arguments) -> None:
 
 def check_unframed(table: Arguments) -> None:
     """Raise 406 for new arguments that did not come in a frame, and that no frame could have carried."""
-    check_extent(table)
+    check_size_and_depth(table)
     if len(encode_table(table)) > ARGUMENTS_BYTES_MAX:
         raise PreconditionFailed(f"invalid arguments: larger than {ARGUMENTS_BYTES_MAX} bytes")
 
@@ -58,7 +58,7 @@ def encode_table(table: Arguments | None) -> bytes:
 
 def decode_table(data: bytes) -> Arguments:
     """The table that `encode_table` has encoded, with its keys in order. Callers share the object: do not change it."""
-    return _decode_cached(data) if len(data) <= KEPT_BYTES_MAX else _decode(data)
+    return _decode_cached(data) if len(data) <= CACHED_BYTES_MAX else _decode(data)
 
 
 def _decode(data: bytes) -> Arguments:
@@ -67,7 +67,7 @@ def _decode(data: bytes) -> Arguments:
     return table
 
 
-_decode_cached = lru_cache(KEPT_MAX)(_decode)
+_decode_cached = lru_cache(CACHED_TABLES_MAX)(_decode)
 
 
 def _in_order(table: Arguments) -> dict[str, Any]:

@@ -74,7 +74,7 @@ class Probed(NamedTuple):
     """Another node probes whether this node has a transient queue. The reply is the command `commands.answer`."""
 
     origin: int
-    question: int  # the request id of the probe
+    request_id: int
     is_here: bool
 
 
@@ -91,12 +91,12 @@ class QueueFlow(NamedTuple):
     Args:
         settled: number of messages that they have acknowledged since the node last asked.
         waiting: number of messages that wait in the queue now.
-        is_dry: a consumer has credit, and the queue has none that is ready.
+        is_drained: a consumer has credit, and the queue has none that is ready.
     """
 
     settled: int
     waiting: int
-    is_dry: bool
+    is_drained: bool
 
 
 class GetResult(NamedTuple):
@@ -139,12 +139,12 @@ class Recall(NamedTuple):
 
     Args:
         consumer: id of the consumer on this node, or of the holder of a basic.get.
-        is_asked: the group waits for an answer, also if there is no message to give back.
+        needs_reply: the group waits for an answer, also if there is no message to give back.
         is_all: the queue is paused. So all messages come back that were not sent, also those within the prefetch.
     """
 
     consumer: int
-    is_asked: bool
+    needs_reply: bool
     is_all: bool = False
 
 

@@ -10,7 +10,14 @@ from dataclasses import dataclass
 from functools import cached_property, lru_cache
 from typing import Any, NamedTuple
 
-from node.broker.argument_tables import EMPTY, KEPT_BYTES_MAX, KEPT_MAX, Arguments, decode_table, type_class
+from node.broker.argument_tables import (
+    CACHED_BYTES_MAX,
+    CACHED_TABLES_MAX,
+    EMPTY,
+    Arguments,
+    decode_table,
+    type_class,
+)
 from node.errors import AmqpError
 from node.message.field_types import type_name
 
@@ -278,7 +285,7 @@ def read_settings(arguments: Arguments) -> Settings:
 
 def settings_of(table: bytes) -> Settings:
     """The settings that follow from an encoded table of arguments."""
-    return _cached_settings(table) if len(table) <= KEPT_BYTES_MAX else _decoded_settings(table)
+    return _cached_settings(table) if len(table) <= CACHED_BYTES_MAX else _decoded_settings(table)
 
 
 def _decoded_settings(table: bytes) -> Settings:
@@ -288,4 +295,4 @@ def _decoded_settings(table: bytes) -> Settings:
         return Settings()
 
 
-_cached_settings = lru_cache(KEPT_MAX)(_decoded_settings)
+_cached_settings = lru_cache(CACHED_TABLES_MAX)(_decoded_settings)

@@ -114,7 +114,7 @@ class Reconciler:
         """A deleted queue sends no more dead letters, so its deduplication state can go."""
         for uid in machine.source_uids()[:DELETIONS_MAX]:
             if self._is_creation_applied(uid) and self._topology.queue_by_uid(uid) is None:
-                self._host.submit(group, commands.forget_source(uid))
+                self._host.submit(group, commands.drop_source(uid))
 
     def _is_creation_applied(self, uid: int) -> bool:
         return uid >> UID_INDEX_SHIFT <= self._host.groups[METADATA_GROUP].applied

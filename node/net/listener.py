@@ -143,7 +143,7 @@ class Listener:
             self._frontend.disconnect(conn)
             self._notice()
 
-    def carry_out(self, outputs: list[Output]) -> None:
+    def execute(self, outputs: list[Output]) -> None:
         for output in outputs:
             if isinstance(output, Write):
                 if (client := self._sockets.get(output.conn)) is not None:

@@ -298,7 +298,7 @@ class Frontend:
                     consumer.rewound()
             elif kind is Probed:
                 answer_to = transient_group_of(effect.origin)  # type: ignore[attr-defined]
-                self._node.submit(answer_to, commands.answer(effect.question, effect.is_here))  # type: ignore[attr-defined]
+                self._node.submit(answer_to, commands.answer(effect.request_id, effect.is_here))  # type: ignore[attr-defined]
             elif kind is Cancelled:
                 consumer = consumers.get(effect.consumer)  # type: ignore[attr-defined]
                 if consumer is not None and consumer.writer is not None:

@@ -176,7 +176,7 @@ COMMANDS: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
         ),
     ),
     (2, lambda rng: commands.dead_letters_done(rng.choice((2, 4, 8)), rng.randint(1, 30))),
-    (1, lambda rng: commands.forget_source(rng.choice((2, 4)))),
+    (1, lambda rng: commands.drop_source(rng.choice((2, 4)))),
     (2, _single_active_handover),
     (6, _change_queue),
     (9, _backfill),

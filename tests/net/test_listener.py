@@ -89,10 +89,10 @@ async def _bytes_go_both_ways() -> None:
     assert server.frontend.calls == [("connect", 1, "127.0.0.1", True)]
     assert server.wakes > 0
     login = CheckLogin(1, "PLAIN", "guest", "guest", "127.0.0.1")
-    server.listener.carry_out([Write(1, [b"a"]), Write(1, [b"b", b"c"]), login, Write(99, [b"nobody"])])
+    server.listener.execute([Write(1, [b"a"]), Write(1, [b"b", b"c"]), login, Write(99, [b"nobody"])])
     assert await reader.readexactly(3) == b"abc"
     assert server.logins == [login]
-    server.listener.carry_out([Write(1, [b"bye"]), Close(1)])
+    server.listener.execute([Write(1, [b"bye"]), Close(1)])
     assert await reader.read() == b"bye"
     writer.close()
     await server.until(lambda: ("disconnect", 1) in server.frontend.calls)
@@ -105,7 +105,7 @@ async def _client_closes_first_after_close_ok() -> None:
     await server.listener.start([server.socket])
     with socket.create_connection(("127.0.0.1", server.port)) as client:
         await server.until(lambda: bool(server.frontend.calls))
-        server.listener.carry_out([Write(1, [b"close-ok"]), Close(1, client_first=True), Write(1, [b"no"])])
+        server.listener.execute([Write(1, [b"close-ok"]), Close(1, client_first=True), Write(1, [b"no"])])
         assert await asyncio.to_thread(client.recv, 100) == b"close-ok"
         with pytest.raises(BlockingIOError):
             client.recv(1, socket.MSG_DONTWAIT)
@@ -122,7 +122,7 @@ async def _grace_period_after_close_ok_ends() -> None:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("node.net.client_socket.GRACE_S", 0.01)
         patch.setattr("node.net.client_socket.LINGER_S", 0.01)
-        server.listener.carry_out([Write(1, [b"close-ok"]), Close(1, client_first=True)])
+        server.listener.execute([Write(1, [b"close-ok"]), Close(1, client_first=True)])
         assert await reader.read() == b"close-ok"
         await server.until(lambda: ("disconnect", 1) in server.frontend.calls)
     writer.close()
@@ -136,7 +136,7 @@ async def _frames_behind_the_close_reset_nothing() -> None:
     reader, writer = await asyncio.open_connection("127.0.0.1", server.port)
     writer.write(b"close")
     await server.until(lambda: server.frontend.received == b"close")
-    server.listener.carry_out(
+    server.listener.execute(
         [PauseReading(1), Write(1, [b"close-ok"]), Close(1), PauseReading(1), Write(1, [b"no"])]
     )
     await asyncio.sleep(0.05)
@@ -157,7 +157,7 @@ async def _slow_readers_are_reported() -> None:
     reader, writer = await asyncio.open_connection("127.0.0.1", server.port, limit=1 << 16)
     await server.until(lambda: bool(server.frontend.calls))
     size = 16 << 20
-    server.listener.carry_out([Write(1, [b"x" * size]), Write(1, [b"x" * size])])
+    server.listener.execute([Write(1, [b"x" * size]), Write(1, [b"x" * size])])
     reported = server.frontend.unread_bytes
     await server.until(lambda: bool(reported) and reported[-1] > size)
     assert len(await reader.readexactly(size)) == size
@@ -176,7 +176,7 @@ async def _abort_closes_a_client_that_does_not_read() -> None:
     await server.listener.start([server.socket])
     with socket.create_connection(("127.0.0.1", server.port)):
         await server.until(lambda: bool(server.frontend.calls))
-        server.listener.carry_out([Write(1, [bytes(16 << 20)]), Abort(1, "it does not read")])
+        server.listener.execute([Write(1, [bytes(16 << 20)]), Abort(1, "it does not read")])
         await server.until(lambda: ("disconnect", 1) in server.frontend.calls)
     server.listener.close()
 
@@ -186,11 +186,11 @@ async def _paused_reading_holds_bytes_back() -> None:
     await server.listener.start([server.socket])
     _, writer = await asyncio.open_connection("127.0.0.1", server.port)
     await server.until(lambda: bool(server.frontend.calls))
-    server.listener.carry_out([PauseReading(1), PauseReading(1)])
+    server.listener.execute([PauseReading(1), PauseReading(1)])
     writer.write(b"later")
     await asyncio.sleep(0.05)
     assert server.frontend.received == b""
-    server.listener.carry_out([ResumeReading(1), ResumeReading(1)])
+    server.listener.execute([ResumeReading(1), ResumeReading(1)])
     await server.until(lambda: server.frontend.received == b"later")
     writer.close()
     server.listener.close()
@@ -262,7 +262,7 @@ async def _exception_is_answered_on_its_connection() -> None:
     reader, writer = await asyncio.open_connection("127.0.0.1", server.port)
     writer.write(b"poison")
     await server.until(lambda: ("failed_at", 1, "b'poison'") in server.frontend.calls)
-    server.listener.carry_out([Write(1, [b"sorry"]), Close(1)])
+    server.listener.execute([Write(1, [b"sorry"]), Close(1)])
     assert await reader.read() == b"sorry"
     writer.close()
     server.listener.close()
@@ -303,7 +303,7 @@ async def _ended_connections_leave_nothing() -> None:
             with socket.create_connection(("127.0.0.1", server.port)) as client:
                 client.sendall(b"close")
                 await server.until(lambda: bool(server.frontend.received))
-                server.listener.carry_out([Write(conn, [b"close-ok"]), Close(conn)])
+                server.listener.execute([Write(conn, [b"close-ok"]), Close(conn)])
             await server.until(lambda: server.frontend.calls[-1][0] == "disconnect")
             server.frontend.calls.clear()
             server.frontend.received.clear()
@@ -345,7 +345,7 @@ def test_fault_of_the_node_goes_to_the_log(caplog: pytest.LogCaptureFixture) -> 
     error.add_note("client 10.0.0.1:4242")
     server = Server()
     with server.socket, caplog.at_level(logging.ERROR):
-        server.listener.carry_out([Fault(99, error)])
+        server.listener.execute([Fault(99, error)])
     for fact in ("fault of this node", "entry 7 is missing", "KeyError: 7", "client 10.0.0.1:4242"):
         assert fact in caplog.text
 

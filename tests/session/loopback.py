@@ -261,7 +261,7 @@ class Loopback:
         for effect in self.other_memory.apply(meta, data, HEADER_BYTES):
             if isinstance(effect, Probed):
                 self.submit_elsewhere(
-                    TRANSIENT_GROUP + effect.origin, commands.answer(effect.question, effect.is_here)
+                    TRANSIENT_GROUP + effect.origin, commands.answer(effect.request_id, effect.is_here)
                 )
         replies = [Reply(request_id, 0) for request_id in commands.request_ids(parts)]
         self.frontend.on_effects(TRANSIENT_GROUP + OTHER_NODE, replies)

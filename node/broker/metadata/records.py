@@ -9,7 +9,7 @@ from enum import StrEnum
 from functools import lru_cache
 from typing import NamedTuple
 
-from node.broker.argument_tables import EMPTY, KEPT_MAX, Arguments, decode_table, encode_table
+from node.broker.argument_tables import CACHED_TABLES_MAX, EMPTY, Arguments, decode_table, encode_table
 from node.broker.metadata.policies.definition import ALTERNATE, effective_table
 from node.broker.metadata.policies.lookup import PolicyLookup
 from node.broker.metadata.policies.policy import Policy
@@ -103,7 +103,7 @@ def _table(policy: Policy | None) -> bytes:
     return policy.table if policy is not None else EMPTY
 
 
-@lru_cache(KEPT_MAX)
+@lru_cache(CACHED_TABLES_MAX)
 def _with_byte_counting(table: bytes) -> bytes:
     """A queue counts its bytes if it has a limit for them. So a queue without one gets one that it never reaches."""
     if settings_of(table).bytes_max >= 0:
@@ -111,7 +111,7 @@ def _with_byte_counting(table: bytes) -> bytes:
     return encode_table({**decode_table(table), "x-max-length-bytes": NEVER_REACHED_BYTES})
 
 
-@lru_cache(KEPT_MAX)
+@lru_cache(CACHED_TABLES_MAX)
 def _with_online_changes(table: bytes, online: bytes) -> bytes:
     return encode_table({**decode_table(table), **decode_table(online)})
 

@@ -17,7 +17,7 @@ Assigned = Callable[[Consumer, Run, int, int], None]
 for x-delivery-count."""
 
 
-def assign(queue: Queue, slices_max: int, now: int, assigned: Assigned, *, may_fill: bool) -> int:
+def assign(queue: Queue, slices_max: int, now: int, assigned: Assigned, *, allow_read_ahead: bool) -> int:
     """Give ready messages to consumers until one of both runs out. Returns the number of slices given.
 
     Args:
@@ -31,7 +31,7 @@ def assign(queue: Queue, slices_max: int, now: int, assigned: Assigned, *, may_f
     counts_attempts = queue.settings.counts_attempts
     while queue.ready_count and slice_count < slices_max:
         is_read_ahead = not with_credit
-        if is_read_ahead and not (may_fill and with_read_ahead_credit and may_read_ahead(queue, now)):
+        if is_read_ahead and not (allow_read_ahead and with_read_ahead_credit and may_read_ahead(queue, now)):
             break
         rotations = with_read_ahead_credit if is_read_ahead else with_credit
         priority = next(iter(rotations)) if len(rotations) == 1 else max(rotations)

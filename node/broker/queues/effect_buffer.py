@@ -63,7 +63,7 @@ class EffectBuffer:
             is_ending = is_near_timeout(consumer, self.now)
             self.items.append(Deliver(number, slices, consumer is self.late and not is_ending))
             if is_ending and consumer.read_ahead:
-                self.items.append(Recall(number, is_asked=True))
+                self.items.append(Recall(number, needs_reply=True))
         again = run[RETURNS] > 0
         slices.append(Slice(run[LOG_INDEX], run[OFFSET], run[FIRST], run[COUNT], first_id, again, attempts))
 
@@ -71,7 +71,9 @@ class EffectBuffer:
         if consumer.key[0] == self.local_node:
             self.items.append(Cancelled(consumer.key[1]))
 
-    def recall(self, keys: Iterable[ConsumerKey], *, is_asked: bool, is_all: bool = False) -> None:
+    def recall(self, keys: Iterable[ConsumerKey], *, needs_reply: bool, is_all: bool = False) -> None:
         self.items += [
-            Recall(number, is_asked, is_all) for origin, number in sorted(keys) if origin == self.local_node
+            Recall(number, needs_reply, is_all)
+            for origin, number in sorted(keys)
+            if origin == self.local_node
         ]

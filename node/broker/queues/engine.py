@@ -85,7 +85,7 @@ class Engine:
         # That may have used up the budget. The new commands get their own.
         self._slices_left = ASSIGN_SLICES_MAX
 
-    def follow_up(self, queue: Queue, *, may_fill: bool = True) -> None:
+    def follow_up(self, queue: Queue, *, allow_read_ahead: bool = True) -> None:
         """Serve the consumers of a queue and enforce its rules. Call it after each change to the queue."""
         now, uid, consumers = self._now, queue.uid, queue.consumers
         if queue.is_timed:
@@ -96,9 +96,9 @@ class Engine:
         if queue.ready_count and (consumers.with_credit or consumers.with_read_ahead_credit):
             self.dirty.touch(uid)
             if self._slices_left > 0:
-                may_fill = may_fill and read_ahead.is_worth_filling(queue)
+                allow_read_ahead = allow_read_ahead and read_ahead.is_worthwhile(queue)
                 self._slices_left -= assign(
-                    queue, self._slices_left, now, self.effects.deliver, may_fill=may_fill
+                    queue, self._slices_left, now, self.effects.deliver, allow_read_ahead=allow_read_ahead
                 )
         if queue.ready_count and consumers.with_credit:
             self.unfinished[uid] = None
@@ -128,7 +128,7 @@ class Engine:
                 continue
             consumers = queue.consumers
             if consumers.with_credit or consumers.pending_gets:
-                self.effects.recall(consumers.reading_ahead, is_asked=bool(consumers.pending_gets))
+                self.effects.recall(consumers.reading_ahead, needs_reply=bool(consumers.pending_gets))
         self.starved = {}
 
     def _answer_gets(self, queue: Queue) -> None:
@@ -174,7 +174,9 @@ class Engine:
         for consumer in sorted(overdue, key=lambda each: each.key):
             self.time_out(consumer, queue)
         if not (overdue and self.auto_delete(queue)):
-            self.follow_up(queue, may_fill=False)  # a timer alone must change nothing: see `TimerHeap`
+            self.follow_up(
+                queue, allow_read_ahead=False
+            )  # a timer alone must change nothing: see `TimerHeap`
 
     def _release_budget(self, queue: Queue) -> int:
         """Return how many delayed runs of a queue this `apply` may make ready."""

@@ -65,7 +65,7 @@ HANDLERS: Mapping[int, Handler] = {
     CommandKind.TICK: internal.tick,
     CommandKind.FENCE: internal.fence,
     CommandKind.DEAD_LETTERS_DONE: internal.dead_letters_done,
-    CommandKind.FORGET_SOURCE: internal.forget_source,
+    CommandKind.DROP_SOURCE: internal.drop_source,
     # Only transient groups act on these two.
     CommandKind.PROBE: internal.tick,
     CommandKind.ANSWER: internal.tick,
@@ -94,14 +94,14 @@ class QueueMachine:
     Attributes:
         has_leader_tasks: whether `leader_tasks` has any. It is stored, because each turn reads it for all groups.
         backfill_pending: see `Engine`.
-        is_needed: publishers of this node are under back-pressure from queues here. Not replicated.
+        has_throttled_publishers: publishers of this node are under back-pressure from queues here. Not replicated.
     """
 
     version: int = NEWEST
 
     def __init__(self, local_node: int) -> None:
         self._handlers = HANDLERS
-        self.is_needed = False
+        self.has_throttled_publishers = False
         self._use(Engine(EffectBuffer(local_node), {}, ()))
 
     def _use(self, engine: Engine) -> None:
@@ -157,7 +157,7 @@ class QueueMachine:
 
     def serves(self) -> bool:
         """Whether a client of this node waits for entries: a consumer, a basic.get, or a throttled publisher."""
-        return self._engine.consumers.local_session_count > 0 or self.is_needed
+        return self._engine.consumers.local_session_count > 0 or self.has_throttled_publishers
 
     # --- checkpoints and compaction ---
 

@@ -41,7 +41,7 @@ def is_near_timeout(consumer: Consumer, now: int) -> bool:
     return consumer.timeout_ms > 0 and consumer.deadline() <= now + NEAR_TIMEOUT_MS
 
 
-def is_worth_filling(queue: Queue) -> bool:
+def is_worthwhile(queue: Queue) -> bool:
     """Whether to assign read-ahead now.
 
     In a short queue, a job is better off if it waits for whichever worker is free first. That costs the worker a round,

@@ -14,7 +14,7 @@ from aiohttp.typedefs import Middleware
 from node.auth.client_address import is_loopback
 from node.auth.failed_logins import FailedLoginLog
 from node.auth.forwarded_headers import is_forwarded
-from node.auth.http_login import address_of, is_asked_by_own_name, is_asked_here_by_domain, parse_login
+from node.auth.http_login import address_of, has_own_host_name, is_loopback_with_domain_host, parse_login
 from node.management.api.request import ApiRequest, ManagedNode, Tag
 from node.management.metrics.endpoints import PATHS, QUEUE_PATHS, VISIBLE_VHOSTS
 from node.management.ports import StatusSource
@@ -96,7 +96,7 @@ def _challenge() -> web.Response:
 
 def _may_be_rebinding(request: web.Request) -> bool:
     """Whether this may be DNS rebinding: a web site that reads the node through a local browser."""
-    return is_asked_here_by_domain(request) and not is_asked_by_own_name(request.headers)
+    return is_loopback_with_domain_host(request) and not has_own_host_name(request.headers)
 
 
 async def _handle(request: web.Request, handler: Handler) -> web.StreamResponse:

@@ -66,7 +66,7 @@ DEFERRED_BYTES_MAX: Final = 128 << 10
 FLOW_STATE_MS: Final = 1_000
 """How long a connection keeps the state `flow` after its last wait."""
 
-_NO_FLOW: Final = QueueFlow(0, 0, is_dry=False)
+_NO_FLOW: Final = QueueFlow(0, 0, is_drained=False)
 
 
 class PacedPublisher(Protocol):
@@ -128,7 +128,7 @@ class Lag:
         self._waiting = flow.waiting
         if not self.target_depth:
             return
-        if self._holds and flow.is_dry:
+        if self._holds and flow.is_drained:
             self._target_delay_ms = min(self._target_delay_ms + TARGET_DELAY_STEP_MS, TARGET_DELAY_MS_MAX)
         elif self._holds:
             self._has_helped = True

@@ -46,7 +46,7 @@ VALID = [
     ),
     commands.fence(REQUEST_ID),
     commands.dead_letters_done(7, 2),
-    commands.forget_source(4),
+    commands.drop_source(4),
     commands.resize(1, 4),
     commands.probe(REQUEST_ID, 7),
     commands.answer(REQUEST_ID, 1),

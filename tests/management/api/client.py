@@ -75,7 +75,7 @@ class InProcessNode(SingleNode):
             client = self.clients.get(output.conn)
             if client is None:
                 assert self.listener is not None, "it has all other clients"
-                self.listener.carry_out([output])
+                self.listener.execute([output])
             elif isinstance(output, Write):
                 client.feed(output.chunks)
             elif isinstance(output, CheckLogin):

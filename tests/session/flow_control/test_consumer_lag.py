@@ -136,7 +136,7 @@ def test_publisher_saves_up_no_credit_for_a_burst() -> None:
 def _lag_with_target_depth() -> consumer_lag.Lag:
     lag = consumer_lag.Lag(1000, 0)
     lag.due_ms(cast("consumer_lag.PacedPublisher", None), 1, consumer_lag.FREE_PER_S)
-    lag.tick(QueueFlow(100, 1000, is_dry=False), 50, 50)
+    lag.tick(QueueFlow(100, 1000, is_drained=False), 50, 50)
     return lag
 
 
@@ -144,14 +144,14 @@ def test_target_depth_falls_with_acks_that_come_one_by_one() -> None:
     lag = _lag_with_target_depth()
     before = lag.target_depth
     for waiting in range(999, 959, -1):
-        lag.observe(QueueFlow(1, waiting, is_dry=False))
+        lag.observe(QueueFlow(1, waiting, is_drained=False))
     assert before - lag.target_depth == 40 // consumer_lag.FALL_RATIO
 
 
 def test_queue_lags_on_while_it_is_short_only_because_publishers_wait() -> None:
     """If the lag ended, the publishers would go at full speed and make the queue long again."""
     lag = _lag_with_target_depth()
-    flow = QueueFlow(100, 5, is_dry=False)
+    flow = QueueFlow(100, 5, is_drained=False)
     lag.hold(200, 50, lambda: None)
     lag.observe(flow)
     lag.tick(flow, 50, 100)

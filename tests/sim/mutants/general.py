@@ -312,12 +312,12 @@ def consumers_stand_in_no_order(patch: Patch) -> None:
     """A set instead of a line: which consumer is served depends on where objects lie in memory."""
     original = engine.assign
 
-    def assign(which: Queue, slices_max: int, now: int, assigned: Any, *, may_fill: bool) -> int:
+    def assign(which: Queue, slices_max: int, now: int, assigned: Any, *, allow_read_ahead: bool) -> int:
         for priority, line in which.consumers.with_credit.items():
             which.consumers.with_credit[priority] = deque(
                 sorted(line, key=lambda consumer: hash(id(consumer)) % 997)
             )
-        return original(which, slices_max, now, assigned, may_fill=may_fill)
+        return original(which, slices_max, now, assigned, allow_read_ahead=allow_read_ahead)
 
     patch.setattr(engine, "assign", assign)
 
@@ -360,11 +360,11 @@ def windows_are_passed_by_one(patch: Patch) -> None:
     """A consumer is assigned one message more than its window."""
     original = engine.assign
 
-    def assign(which: Queue, *rest: Any, may_fill: bool) -> int:
+    def assign(which: Queue, *rest: Any, allow_read_ahead: bool) -> int:
         consumers = [holder for line in which.consumers.with_credit.values() for holder in line]
         for holder in consumers:
             holder.window += 1
-        given = original(which, *rest, may_fill=may_fill)
+        given = original(which, *rest, allow_read_ahead=allow_read_ahead)
         for holder in consumers:
             holder.window -= 1
         return given

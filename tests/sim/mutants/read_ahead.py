@@ -37,7 +37,7 @@ def a_rewind_takes_back_what_was_sent(patch: Patch) -> None:
 def returned_read_ahead_goes_to_the_tail(patch: Patch) -> None:
     """A message that was never sent goes behind those that came after it."""
 
-    def undo(queue: Any, runs: Any, _now: int, *, is_marked: bool) -> None:
+    def undo(queue: Any, runs: Any, _now: int, *, as_redelivered: bool) -> None:
         for run in runs:
             queue.put(run)
 

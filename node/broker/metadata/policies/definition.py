@@ -6,7 +6,7 @@ A policy key is the name of an argument without `x-`. `QUEUE_ARGUMENTS` says whi
 from functools import lru_cache
 from typing import Any
 
-from node.broker.argument_tables import EMPTY, KEPT_MAX, Arguments, decode_table, encode_table, term
+from node.broker.argument_tables import CACHED_TABLES_MAX, EMPTY, Arguments, decode_table, encode_table, term
 from node.broker.queue_arguments import QUEUE_ARGUMENTS, QueueArgument
 from node.errors import PreconditionFailed
 
@@ -103,7 +103,7 @@ def _is_valid(key: str, value: Any) -> bool:
     return row.check(value, {"x-dead-letter-exchange": ""}) is None
 
 
-@lru_cache(KEPT_MAX)
+@lru_cache(CACHED_TABLES_MAX)
 def effective_table(table: bytes, policy: bytes, operator_policy: bytes) -> bytes:
     """The effective arguments of a queue, encoded.
 

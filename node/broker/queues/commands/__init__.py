@@ -38,7 +38,7 @@ from node.broker.queues.commands.consuming import (
     unsent,
 )
 from node.broker.queues.commands.framing import CommandKind, MalformedCommand, Parts, Range, request_ids
-from node.broker.queues.commands.internal import answer, dead_letters_done, fence, forget_source, probe, tick
+from node.broker.queues.commands.internal import answer, dead_letters_done, drop_source, fence, probe, tick
 from node.broker.queues.commands.publishing import (
     EntryTraits,
     MessageOptions,
@@ -77,11 +77,11 @@ __all__ = [
     "delete_queue",
     "detach",
     "discard",
+    "drop_source",
     "enqueue",
     "enqueue_layout",
     "enqueue_with",
     "fence",
-    "forget_source",
     "get_one",
     "get_some",
     "is_dead_letter",

@@ -42,7 +42,7 @@ class CommandKind(IntEnum):
     ENQUEUE_WITH = 14
     FENCE = 15
     DEAD_LETTERS_DONE = 16
-    FORGET_SOURCE = 17
+    DROP_SOURCE = 17
     RESIZE = 18
     PROBE = 19
     ANSWER = 20
@@ -66,7 +66,7 @@ _WITHOUT_REPLY = frozenset(
         CommandKind.RESIZE,
         CommandKind.TICK,
         CommandKind.DEAD_LETTERS_DONE,
-        CommandKind.FORGET_SOURCE,
+        CommandKind.DROP_SOURCE,
         CommandKind.BACKFILL,
         CommandKind.SET_READ_AHEAD,
         CommandKind.PROBE,  # these two have a request id, but another group replies to it
@@ -124,7 +124,7 @@ def request_ids(parts: Parts) -> list[int]:
 
 
 def decode_one(data: bytes, body: int, end: int) -> int:
-    """Return the number that is the body of fence (request id) and forget_source (uid)."""
+    """Return the number that is the body of fence (request id) and drop_source (uid)."""
     if end - body != U64.size:
         raise MalformedCommand
     (value,) = U64.unpack_from(data, body)

@@ -28,6 +28,6 @@ def dead_letters_done(uid: int, last: int) -> Parts:
     return frame(CommandKind.DEAD_LETTERS_DONE, U64_PAIR.pack(uid, last))
 
 
-def forget_source(uid: int) -> Parts:
+def drop_source(uid: int) -> Parts:
     """Drop the deduplication state for a deleted source queue, none of whose dead letters is in flight."""
-    return frame(CommandKind.FORGET_SOURCE, U64.pack(uid))
+    return frame(CommandKind.DROP_SOURCE, U64.pack(uid))

@@ -57,8 +57,8 @@ def requeue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Non
             )
         queue.consumers.drop_read_ahead(consumer)
         engine.dirty.touch(queue.uid)
-        is_marked = engine.version < Behaviour.RELEASE_0_3
-        queue.undo(_release(engine, consumer, queue, ranges), meta.ts, is_marked=is_marked)
+        as_redelivered = engine.version < Behaviour.RELEASE_0_3
+        queue.undo(_release(engine, consumer, queue, ranges), meta.ts, as_redelivered=as_redelivered)
         queue.consumers.activate_next()
         if meta.origin == engine.effects.local_node and ranges[-1:] == (ALL_IDS,):
             engine.effects.deliveries.pop(number, None)

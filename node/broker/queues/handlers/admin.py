@@ -91,7 +91,7 @@ def purge(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
     for key, consumer in sorted(queue.consumers.reading_ahead.items()):
         consumer.purged = consumer.next_id - 1
         queue.consumers.dirty[key] = None
-    engine.effects.recall(queue.consumers.reading_ahead, is_asked=True)
+    engine.effects.recall(queue.consumers.reading_ahead, needs_reply=True)
     engine.dirty.touch(uid)
     engine.follow_up(queue)
     engine.effects.reply(meta, request_id, purged)
@@ -103,7 +103,7 @@ def pause(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
     if queue is not None and is_paused != (queue.consumers.pause is not None):
         if is_paused:
             queue.consumers.suspend(Pause(meta.ts, by))
-            engine.effects.recall(queue.consumers.by_key, is_asked=False, is_all=True)
+            engine.effects.recall(queue.consumers.by_key, needs_reply=False, is_all=True)
         else:
             queue.consumers.resume()
         engine.dirty.touch(uid)

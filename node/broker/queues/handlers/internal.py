@@ -18,7 +18,7 @@ def dead_letters_done(engine: Engine, _meta: Meta, data: bytes, body: int, end: 
     engine.follow_up(queue)
 
 
-def forget_source(engine: Engine, _meta: Meta, data: bytes, body: int, end: int) -> None:
+def drop_source(engine: Engine, _meta: Meta, data: bytes, body: int, end: int) -> None:
     uid = decode_one(data, body, end)
     for target in engine.targets.pop(uid, {}):
         queue = engine.queues[target]

@@ -90,7 +90,7 @@ def _take_from(lane: Lane, selected: Selected) -> list[Run]:
         _extract_from_deque(lane.tail, from_new)
         lane.repack(blocks)
     if from_new.changed >= 0:
-        lane.note_removal(from_new.changed, from_new.changed_last, end - lane.end)
+        lane.record_removal(from_new.changed, from_new.changed_last, end - lane.end)
     return sorted(from_returned.taken) + from_new.taken
 
 

@@ -140,7 +140,7 @@ class Lane:
         self.is_head_taken = True
         return block
 
-    def note_removal(self, first: int, last: int, removed: int) -> None:
+    def record_removal(self, first: int, last: int, removed: int) -> None:
         """Record that runs were removed between two positions, which were changed themselves.
 
         The runs before them or those behind them now have other positions, whichever are fewer. So the store gets few

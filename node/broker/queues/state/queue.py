@@ -204,12 +204,12 @@ class Queue:
             return
         self._make_ready_again(runs)
 
-    def undo(self, runs: list[Run], now: int, *, is_marked: bool) -> None:
+    def undo(self, runs: list[Run], now: int, *, as_redelivered: bool) -> None:
         """Make runs ready again that were assigned but never sent. They go back to their old places at once.
 
-        With `is_marked` they count as redelivered, as before `Behaviour.RELEASE_0_3`.
+        With `as_redelivered` they count as redelivered, as before `Behaviour.RELEASE_0_3`.
         """
-        runs = returned_runs(runs, failed=False) if is_marked else sorted(runs)
+        runs = returned_runs(runs, failed=False) if as_redelivered else sorted(runs)
         self._make_ready_again(self._within_delivery_limit(runs, now))
 
     def _within_delivery_limit(self, runs: list[Run], now: int) -> list[Run]:

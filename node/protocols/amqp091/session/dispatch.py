@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from node.broker.argument_tables import check_extent
+from node.broker.argument_tables import check_size_and_depth
 from node.errors import CommandInvalid
 from node.protocols.amqp091.session import consume, declare, transaction
 from node.protocols.amqp091.wire import methods
@@ -79,5 +79,5 @@ def start(channel: "ChannelSession", method: methods.Method) -> None:
     if script is None:
         raise CommandInvalid("unimplemented method")
     if isinstance(method, _STORING_ARGUMENTS) and method.arguments:
-        check_extent(method.arguments)
+        check_size_and_depth(method.arguments)
     channel.run(script(channel, method))

@@ -19,6 +19,6 @@ def test_a_dead_letter_is_accepted_once_however_often_it_is_sent() -> None:
     driver.run(enqueue_with([7], 2, source_uid=9, source_low=8, source_seq=7))
     assert driver.machine.counts(7)[0] == 8
     assert driver.machine.source_uids() == [9]
-    driver.run(commands.forget_source(9))
+    driver.run(commands.drop_source(9))
     driver.checkpoint()
     assert driver.restored().source_uids() == []
