@@ -4,10 +4,10 @@
 yet. These are checked, kept and compared like the others. Unknown arguments are kept, but not compared.
 """
 
-from node.broker.argument_tables import decode_table, is_same, show
+from node.broker.argument_tables import Arguments, decode_table, is_same, show
 from node.broker.exchanges.exchange_type import ExchangeType
 from node.broker.metadata.records import ExchangeRecord, Owner, QueueRecord
-from node.broker.queue_arguments import QUEUE_ARGUMENTS, Arguments, read_settings, unsupported_version
+from node.broker.queue_arguments import QUEUE_ARGUMENTS, read_settings, unsupported_version
 from node.broker.version import NEWEST, Behaviour
 from node.errors import PreconditionFailed, ResourceLocked
 from node.message.field_types import type_name
