@@ -1,8 +1,8 @@
 """The commands of the queue machine, as bytes in its group's log. Each encoder stands beside its decoder.
 
 This module exports what submitters and readers of entries need. An encoder returns parts that the host joins once, so
-message bodies are not copied on the way. A decoder reads the body `data[body:end]`, returns the encoder's arguments in
-their order, and raises `MalformedCommand` if the body does not fit.
+message bodies are not copied on the way. A decoder reads the body `data[body:end]`, returns its fields in order, and
+raises `MalformedCommand` if the body does not fit.
 
 `session`, `consumer` and `request_id` are u64 that the submitting node chooses, unique within its epoch. A command with
 request id 0 gets no reply. `uid` (u64) identifies a queue, and is assigned by the metadata.
