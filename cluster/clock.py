@@ -41,13 +41,11 @@ class Clock:
     )
 
     def __init__(self, now_ms: int = 0, nodes: int = 1) -> None:
-        """Args: nodes: how many the cluster has."""
         self.now_ms = self.ts = now_ms
         self.ahead_ms = self.ahead_since_ms = self.run_ms = 0
         self._majority = nodes // 2 + 1
-        self._told: dict[
-            int, int
-        ] = {}  # the last sample of each node's clock; the next `advance` compares it
+        # The last sample of each node's clock; the next `advance` compares it.
+        self._told: dict[int, int] = {}
         self._are_apart = False  # whether clocks differ; if not, there is nothing to compare
         # By node: how far its clock is ahead of this one, and when that was found.
         self._samples: dict[int, tuple[int, int]] = {}

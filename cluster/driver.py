@@ -35,7 +35,7 @@ class Core(Protocol):
         """All turns up to this one are durable."""
 
     def peer_up(self, node: int, boot: int, version: int) -> None:
-        """A link to a process of the peer stands. Its program knows versions up to this one."""
+        """A link to a process of the peer is up. `version` is the newest one that its program knows."""
 
     def peer_down(self, node: int, *, refused: bool) -> None: ...
 
@@ -153,7 +153,6 @@ class Driver:
             self.notice()
 
     def persisted(self, number: int) -> None:
-        """The writer made all turns up to this one durable."""
         self._guarded(self._core.persisted, number)
         self.notice()
 

@@ -46,10 +46,8 @@ class HostOptions:
     """What the host must know about its node and the cluster.
 
     Args:
-        node: this node.
         nodes: all nodes, ascending.
         boot: boot epoch of this process, higher than those of all earlier ones.
-        election_ticks, heartbeat_ticks: see cluster.raft.
         marks: for each other node, the highest mark of its store that earlier processes of this node have seen.
         silent_ms_max: a peer that is silent for longer is taken for dead. Its unacked messages go to other consumers.
         version: the newest version that the state machines of this program know (cluster/replication/version.py).
@@ -78,8 +76,6 @@ class _Waiting:
 
 
 class Host:
-    """All groups of one node."""
-
     def __init__(
         self,
         options: HostOptions,
@@ -122,9 +118,8 @@ class Host:
         self._handlers: dict[type, Handler] = {HealthReport: self._receive_report}
         for part in (self.consistency_check, self.repair, self._transfers):
             self._handlers.update(part.handlers())
-        self._deferred_replies: dict[
-            int, list[tuple[int, RaftMessage]]
-        ] = {}  # heartbeat replies that can wait, by peer
+        # Heartbeat replies that can wait, by peer.
+        self._deferred_replies: dict[int, list[tuple[int, RaftMessage]]] = {}
         self._answered: dict[tuple[int, int], int] = {}  # (group, leader) -> last token
         self._ticks = 0
         self._pause_ms_max = min(PAUSE_MS_MAX, options.silent_ms_max // 2)
@@ -170,7 +165,6 @@ class Host:
         self.all[group].submit(parts, is_deferred=is_deferred)
 
     def stream(self, group: int) -> Stream:
-        """This node's stream into any group, for reading."""
         return self.all[group].stream
 
     def log_time(self, group: int) -> int:
@@ -191,9 +185,7 @@ class Host:
             return self.repair.entry(group, index).data
 
     def entry_time(self, group: int, index: int) -> int:
-        """When a live entry was made, by the time of its log. 0: it cannot be read here, or it is in a transient
-        group.
-        """
+        """When a live entry was made, by the time of its log. 0: it is unreadable here, or in a transient group."""
         if group not in self.groups:
             return 0
         try:
@@ -306,7 +298,6 @@ class Host:
         stream.resent_at_ms = self.now_ms
 
     def peer_up(self, node: int, boot: int, version: int) -> None:
-        """A link to a process of the peer stands. Its program knows versions up to this one."""
         peer = self.peers[node]
         self._note_boot(node, boot)
         if boot < peer.boot:
@@ -364,9 +355,8 @@ class Host:
         peer.heard_ms = self.now_ms
         peer.mark = max(peer.mark, envelope.mark)
         if peer.report is None:
-            peer.contact_ms = (
-                self.now_ms
-            )  # an older release echoes nothing, so receiving from it must be enough
+            # An older release echoes nothing, so receiving from it must be enough.
+            peer.contact_ms = self.now_ms
         if envelope.clock_ms:
             peer.clock_ms = envelope.clock_ms
             self.clock.observe(node, envelope.clock_ms)
@@ -413,7 +403,6 @@ class Host:
         self._dispatch(group, output)
 
     def persisted(self, number: int) -> None:
-        """All turns up to this one are durable."""
         self._durable = max(self._durable, number)
         self._finish_durable()
 
@@ -434,7 +423,6 @@ class Host:
     # -- the turn --------------------------------------------------------------------------------------
 
     def flush(self, now_ms: int) -> Turn:
-        """Return everything there is to do since the last turn."""
         self.collect(now_ms)
         return self.close_turn()
 

@@ -24,11 +24,7 @@ class Unavailable(Exception):
 
 
 class DamagedRow(Exception):
-    """The row of an entry is not what was written there, or is missing. Other members have the entry.
-
-    Attributes:
-        group, index: of the entry.
-    """
+    """The row of an entry is not what was written there, or is missing. Other members have the entry."""
 
     group: int
     index: int | None
@@ -69,7 +65,6 @@ class GroupWrite:
     """What one group wants written in one turn: changes in the order of the fields, in one transaction.
 
     Args:
-        group: which group.
         install: replace the whole checkpoint by `install_rows`, and set the snapshot. The log begins after it.
         install_applied: with `install`: log rows up to this index stay, because they are committed and may have live
             messages. Later log rows are deleted.
@@ -107,15 +102,13 @@ class LogStore(Protocol):
 
     @property
     def mark(self) -> int:
-        """The high-water mark: it rises with each durable write and never falls, so it shows what this node may have
+        """The high-water mark: it rises with each durable write and never falls. It shows what may have been
         promised.
         """
 
     @property
     def is_full(self) -> bool:
-        """Whether the rest of the disk's space must be kept for the writes that make space
-        (cluster/raft/catch_up_throttle.py).
-        """
+        """Whether the remaining disk space is reserved for writes that free space (raft/catch_up_throttle.py)."""
 
     def view(self, group: int) -> LogView:
         """The log of one group."""
@@ -124,21 +117,13 @@ class LogStore(Protocol):
         """Show these writes to readers from now on. Called when the writes are handed to the writer."""
 
     def data(self, group: int, index: int) -> bytes:
-        """Data of an entry at any index whose row exists, above or below the snapshot.
-
-        Raises:
-            KeyError: there is none.
-            DamagedRow
-        """
+        """Data of an entry whose row exists, above or below the snapshot. Raises KeyError or DamagedRow."""
 
     def entry(self, group: int, index: int) -> Entry:
         """The whole entry of a row that `data` would find."""
 
     def time(self, group: int, index: int) -> int:
-        """`Entry.ts` of an applied entry that `data` would find. Its data is not read.
-
-        So a damaged row may give a wrong time.
-        """
+        """`Entry.ts` of an applied entry that `data` would find. Its data is not read, so damage may go unnoticed."""
 
     def stored_below(self, group: int, index: int) -> Iterator[int]:
         """Indexes of all rows at or below `index`, ascending. A restart compares them with the live entries."""

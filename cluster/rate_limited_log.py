@@ -11,9 +11,7 @@ WARNINGS_MAX = 20
 class RateLimitedLog:
     """Logs at most WARNINGS_MAX warnings a period. The first one of the next period reports how many were suppressed.
 
-    Args:
-        topic: what the warnings are about, such as "refused logins".
-        now_s: a monotonic clock.
+    `topic` says what the warnings are about, such as "refused logins". `now_s` is a monotonic clock.
     """
 
     def __init__(

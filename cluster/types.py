@@ -62,7 +62,6 @@ class HardState(NamedTuple):
     """What a replica must find again after a restart (Raft 5.1, figure 2).
 
     Args:
-        term, commit: see the paper.
         vote: node that got this replica's vote in the term; 0: none.
         recovering: this replica may have lost votes, and entries that it acknowledged
             (cluster/raft/recovering.py).
@@ -90,10 +89,7 @@ class Configuration:
 
 
 class SnapshotMeta(NamedTuple):
-    """The position of a checkpoint or snapshot: all entries up to `index` are applied in it.
-
-    Args: machine_version: the version that the group had come to.
-    """
+    """The position of a checkpoint or snapshot: all entries up to `index` are applied in it."""
 
     index: int  # type: ignore[assignment]  # the word of the log; tuple.index is not used
     term: int

@@ -111,9 +111,7 @@ class NodeCore:
         return 0 if replica is None else replica.latencies.answers.last_ms
 
     def query_queue(self, group: int, uid: int, request_id: int) -> None:
-        """Request the state of a queue. The local replica of a shard answers after a read barrier, without a log
-        entry.
-        """
+        """Request the state of a queue. A shard's local replica answers after a read barrier, without a log entry."""
         if group in self.shards:
             self._queue_queries[request_id] = (group, uid)
             self.host.barrier(group, request_id)
@@ -121,9 +119,7 @@ class NodeCore:
             self.host.submit(group, commands.probe(request_id, uid))
 
     def knows_queue(self, group: int, uid: int) -> bool:
-        """Whether the local replica has the queue. True for another node's transient group: that node creates its
-        queues.
-        """
+        """Whether the local replica has the queue. True for another node's transient group: its owner creates them."""
         machine = self.queues.get(group)
         return machine is None or machine.has_queue(uid)
 
@@ -133,7 +129,6 @@ class NodeCore:
         return self._transient.idle_consumer(uid) if group.applied == group.submitted else None
 
     def barrier(self, request_id: int) -> None:
-        """Call `Frontend.on_barrier` once the local metadata is current."""
         self.host.barrier(METADATA_GROUP, request_id)
 
     def subscribe_metadata(self, *, is_needed: bool) -> None:
@@ -144,7 +139,6 @@ class NodeCore:
         return self.host.entry_data(group, index)
 
     def place(self, vhost: str, name: str) -> int:  # noqa: ARG002 - a placement by name could use them
-        """The shard for a new queue."""
         return self._placement.choose_shard()
 
     def now_ms(self) -> int:
@@ -152,7 +146,6 @@ class NodeCore:
         return self.host.now_ms
 
     def next_id(self) -> int:
-        """A new id for a request, session or consumer."""
         self._ids += 1
         return self._ids
 
@@ -165,15 +158,12 @@ class NodeCore:
         self.host.receive(envelope)
 
     def persisted(self, number: int) -> None:
-        """The writes of all turns up to this one are durable."""
         self.host.persisted(number)
 
     def peer_up(self, node: int, boot: int, version: int) -> None:
-        """A link to a peer is up. Args: version: the newest behaviour version that the peer supports."""
         self.host.peer_up(node, boot, version)
 
     def peer_down(self, node: int, *, refused: bool) -> None:
-        """The link broke; `refused`: the peer's process is known to have ended."""
         self.host.peer_down(node, refused=refused)
 
     def tick(self, now_ms: int) -> None:
@@ -193,15 +183,12 @@ class NodeCore:
         self._reconciler.sync_queues()
 
     def broadcast_if_stalled(self, now_ms: int) -> bool:
-        """Keep commits from waiting for a slow follower. Returns whether to call again in a few milliseconds."""
         return self.host.broadcast_if_stalled(now_ms)
 
     def has_pending_work(self) -> bool:
-        """Whether `flush` has anything to do."""
         return self.frontend.has_pending_work() or self.host.has_pending_work()
 
     def take_output(self) -> list[Output]:
-        """The output for clients that is ready without any work of the groups."""
         return self.frontend.take_output()
 
     def revoke_stale(self, outputs: list[Output], now_ms: int) -> list[Output]:

@@ -31,11 +31,7 @@ class Readiness(Enum):
 
 
 class Availability:
-    """The readiness of one node, from the state of its cluster.
-
-    Attributes:
-        since_ms: when `readiness` last changed.
-    """
+    """The readiness of one node, from the state of its cluster. `since_ms`: when it last changed."""
 
     def __init__(
         self,

@@ -54,7 +54,7 @@ class DiscoveryReply(NamedTuple):
 
 
 def offered_store(store: str, member_of: str | None) -> str:
-    """What a node with an empty store names as its store to the others. Args: as for `decide`."""
+    """What a node with an empty store names as its store to the others. `member_of` is as for `decide`."""
     return store if member_of is None else NO_STORE
 
 
@@ -68,7 +68,6 @@ def decide(
     """The cluster in which a node with an empty store takes part from now on. None: the node goes on waiting.
 
     Args:
-        node, store: of the querying node.
         others: what every other node has answered; None for one that has not.
         draw: makes a new identity.
         member_of: identity of the cluster that the node has been a member of. Empty: it has been a member, but does
@@ -91,8 +90,6 @@ def decide(
 def is_replaced(quarantined: str, record: BootstrapRecord, recovering_groups: int) -> bool:
     """Whether a quarantined store may be deleted: its own cluster has given back all that the store may hold.
 
-    Args:
-        quarantined: identity of the cluster to which that store belongs; empty if that is not known.
-        record: of the cluster in which the node takes part now.
+    `quarantined` is the identity of that store's cluster, or empty if that is not known.
     """
     return quarantined == record.cluster and not recovering_groups

@@ -24,8 +24,6 @@ class FailureDetector:
     """The links between all nodes, as one node sees them.
 
     Args:
-        node: this node.
-        peers: of the host, which keeps them up to date.
         grace_ms: a peer that is silent for longer is taken for dead.
 
     Attributes:
@@ -42,17 +40,14 @@ class FailureDetector:
         self.contacts: tuple[int, ...] = ()
         self.broken: dict[tuple[int, int], int] = {}
         self.health = Health(0)
-        self._reports: dict[
-            int, HealthReport
-        ] = {}  # the newest one of each contact; those of other peers are out of date
+        # The newest one of each contact; those of other peers are out of date.
+        self._reports: dict[int, HealthReport] = {}
         self._alive = {node}  # this node, its contacts, and theirs
-        self._missing: dict[
-            tuple[int, int], int
-        ] = {}  # as `broken`, with the links that are not confirmed yet
+        # As `broken`, with the links that are not confirmed yet.
+        self._missing: dict[tuple[int, int], int] = {}
         self._suspected_ms: dict[int, int] = {}  # when a link of a node was last missing
-        self._reported: dict[
-            int, tuple[int, HealthReport]
-        ] = {}  # when each peer got its last report, and which
+        # When each peer got its last report, and which.
+        self._reported: dict[int, tuple[int, HealthReport]] = {}
 
     # -- inputs ----------------------------------------------------------------------------------------
 
@@ -92,8 +87,7 @@ class FailureDetector:
     def due_reports(self, now_ms: int, addressed: Container[int]) -> list[tuple[int, HealthReport]]:
         """The reports to send now, by peer: those that are periodic, and those whose content has changed.
 
-        Args:
-            addressed: peers that get an envelope now anyway. Their reports go early, and save an envelope later.
+        Peers in `addressed` get an envelope now anyway. Their reports go early, and save an envelope later.
         """
         due = []
         shortages = tuple(self._direct_shortages())

@@ -23,7 +23,6 @@ class LeaderBalancer:
     def __init__(
         self, node: int, groups: Mapping[int, Group], peers: Mapping[int, Peer], detector: FailureDetector
     ) -> None:
-        """Args: groups, peers, connectivity: of the host, which keeps them up to date."""
         self._node = node
         self._groups = groups
         self._peers = peers
@@ -31,7 +30,6 @@ class LeaderBalancer:
         self._yielded_ms: dict[int, int] = {}  # when each group was last offered to a better connected voter
 
     def preferred_leader(self, group: Group) -> int:
-        """The node that should lead a group. This rule spreads the leaders over the nodes."""
         voters = group.raft.configuration.voters
         return voters[group.id % len(voters)]
 

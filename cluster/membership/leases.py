@@ -19,10 +19,6 @@ from cluster.replication.group import Group
 class Leases:
     """The leases of one node in all its groups. They begin as lapsed.
 
-    Args:
-        nodes: all nodes of the cluster.
-        groups, connectivity: of the host, which keeps them up to date.
-
     Attributes:
         lapsed: the groups without a lease, each with the request id of the barrier that renews it, or 0.
     """

@@ -13,9 +13,8 @@ class Peer:
     # The highest high-water mark of its store; if a lower one comes later, the store has lost something.
     mark: int = 0
     up: bool = False  # the link from this node to it stands
-    ended: bool = (
-        False  # its address has refused a connection, so the process with the epoch `boot` has ended
-    )
+    # Its address has refused a connection, so the process with the epoch `boot` has ended.
+    ended: bool = False
     heard_ms: int = 0
     since_ms: int = 0  # when it came up
     version: int = 0  # the newest version that its program knows; 0: the program has not said so yet

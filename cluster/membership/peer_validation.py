@@ -50,13 +50,7 @@ TS_MAX = 1 << 48
 
 
 class PeerValidator:
-    """Checks the messages of peers for the groups of one node.
-
-    Args:
-        nodes: all nodes of the cluster.
-        groups, memory, links: of the host.
-        newest: the newest version that this program knows.
-    """
+    """Checks the messages of peers for one node. `newest` is the newest version that this program knows."""
 
     def __init__(
         self,

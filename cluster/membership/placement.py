@@ -10,12 +10,9 @@ METADATA_VOTERS_MAX = 5
 
 
 def first_configuration(group: int, nodes: tuple[int, ...], replicas: int) -> Configuration:
-    """Members of a group of a new cluster.
+    """Members of a group of a new cluster. A shard gets `replicas` voters, or fewer if there are fewer nodes.
 
-    Args:
-        group: 0 or a shard.
-        nodes: all nodes, ascending.
-        replicas: how many voters a shard should have. It has fewer if there are fewer nodes.
+    `nodes` must be ascending.
     """
     voter_count = METADATA_VOTERS_MAX if group == METADATA_GROUP else replicas
     start = group % len(nodes)

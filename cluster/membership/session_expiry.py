@@ -21,22 +21,16 @@ class SessionExpiry:
         links: Mapping[int, TransientLink],
         detector: FailureDetector,
     ) -> None:
-        """Args: all of the host, which keeps them up to date."""
         self._groups = groups
         self._peers = peers
         self._links = links
         self._detector = detector
         self._proposed: dict[tuple[int, int], tuple[int, int]] = {}  # (group, node) -> epoch, own term
-        self._led: dict[
-            int, tuple[int, int]
-        ] = {}  # group -> last term in which this node has led it, and since when
+        # Group -> last term in which this node has led it, and since when.
+        self._led: dict[int, tuple[int, int]] = {}
 
     def end_origins(self, now_ms: int) -> list[tuple[int, int, str]]:
-        """As a leader, end the streams of processes that have ended, or were silent for too long.
-
-        Returns:
-            (group, node, reason) of each stream whose end was proposed.
-        """
+        """As a leader, propose to end the streams of dead processes. Returns (group, node, reason) of each."""
         ended: list[tuple[int, int, str]] = []
         for group in self._groups.values():
             if not group.leads:

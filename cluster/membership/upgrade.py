@@ -12,10 +12,8 @@ from cluster.replication.version import is_dropped
 
 
 class Upgrade:
-    """The versions of one node's groups."""
-
     def __init__(self, newest: int, groups: Mapping[int, Group], peers: Mapping[int, Peer]) -> None:
-        """Args: newest: version that this program knows; groups, peers: of the host, which keeps them up to date."""
+        """`newest` is the newest version that this program knows."""
         self._newest = newest
         self._groups = groups
         self._peers = peers

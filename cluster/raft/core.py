@@ -42,8 +42,7 @@ class RaftOptions:
     """Settings of one member of one group.
 
     Args:
-        id: this node.
-        group: the group. It decides who campaigns first after a leader's death.
+        group: decides who campaigns first after a leader's death.
         heartbeat_ticks: ticks from one heartbeat of a leader to the next.
         election_ticks: a follower without word from a leader campaigns after a random time, between once and twice
             this long.
@@ -72,7 +71,6 @@ class Raft:
     """One member of one group.
 
     Args:
-        options: see `RaftOptions`.
         log: the stored log. All that it holds now is durable.
         draw: draw(low, high) returns an int in low..high, both included, as random.Random.randint does.
         applied: index to which the state machine was restored. Like the configuration, it is that of the snapshot.
@@ -174,7 +172,6 @@ class Raft:
 
     @property
     def is_leader(self) -> bool:
-        """Whether this member leads its term."""
         return self.role is Role.LEADER
 
     @property
@@ -188,9 +185,7 @@ class Raft:
         return self.leadership.progress if self.leadership is not None else {}
 
     def has_capacity(self, size_bytes: int) -> bool:
-        """Whether this leader has capacity for an entry: not in a leadership transfer, nor if too much is uncommitted
-        already.
-        """
+        """Whether this leader can take an entry: not in a leadership transfer, nor if too much is uncommitted."""
         lead = self.leadership
         if lead is None or lead.transferee:
             return False
@@ -229,20 +224,13 @@ class Raft:
     def propose(self, kind: int, payloads: list[bytes]) -> int | None:
         """Append one entry for each payload, stamped with the time of the log (`LogTime`).
 
-        Args:
-            kind: an EntryKind, but not MEMBERSHIP.
-            payloads: not empty.
-
-        Returns:
-            Index of the first; None if this member does not lead, transfers leadership, or has too much uncommitted
-            data.
+        Returns the first index. None: not the leader, in a leadership transfer, or too much is uncommitted.
         """
         assert payloads and kind != EntryKind.MEMBERSHIP
         return leader.propose(self, kind, payloads)
 
     def propose_membership(self, change: MembershipChange) -> int | None:
-        """Append a membership change. None if this member does not lead, transfers leadership, or cannot make the
-        change now.
+        """Append a membership change. None: not the leader, in a leadership transfer, or the change is refused.
 
         Promote a learner only when its match_index is close to the commit index. Until the learner applies its
         promotion, it votes but does not campaign.
@@ -297,9 +285,7 @@ class Raft:
         leader.peer_waits(self, peer, index)
 
     def broadcast_if_stalled(self) -> bool:
-        """Send entries to all members if a commit is late (lazy_followers.py). Returns whether to call this again
-        soon.
-        """
+        """Send entries to all members if a commit is late (lazy_followers.py). Returns whether to call again soon."""
         return leader.broadcast_if_stalled(self)
 
     def report_unreachable(self, peer: int) -> None:
@@ -311,13 +297,11 @@ class Raft:
         leader.snapshot_reported(self, peer, ok=ok)
 
     def log_compacted(self) -> None:
-        """The first index of the stored log has risen."""
         self.log.log_compacted()
 
     # Output ----------------------------------------------------------------------------------------
 
     def has_ready(self) -> bool:
-        """Whether `ready()` has something to hand out."""
         log, stored, soft = self.log, self.stored, self.soft_state
         return bool(
             self.messages

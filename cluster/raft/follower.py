@@ -120,7 +120,6 @@ def step_timeout_now(raft: "Raft", message: TimeoutNow) -> None:
 
 
 def step_read_reply(raft: "Raft", message: ReadIndexReply) -> None:
-    """The leader answered a read of this node."""
     raft.read_states.append(ReadState(message.token, message.index))
 
 

@@ -84,9 +84,7 @@ def is_stuck(raft: "Raft") -> bool:
 
 
 def _is_idle(raft: "Raft", progress: Progress) -> bool:
-    """Whether nobody needs this peer now: no client, no recovery, no leadership transfer, no change of members, no
-    lost append.
-    """
+    """Whether the peer is needed for no client, recovery, leadership transfer, membership change or lost append."""
     lead = raft.leadership
     assert lead is not None
     is_needed = progress.wants_echo or progress.recovering or progress.id == lead.transferee

@@ -119,7 +119,6 @@ def _append(raft: "Raft", kind: int, payloads: list[bytes]) -> int:
 
 
 def propose(raft: "Raft", kind: int, payloads: list[bytes]) -> int | None:
-    """Append one entry for each payload. None during a leadership transfer, or above the limit of uncommitted bytes."""
     lead = raft.leadership
     if lead is None or lead.transferee:
         return None
@@ -397,7 +396,6 @@ def step_heartbeat_reply(raft: "Raft", message: HeartbeatReply) -> None:
 
 
 def step_read_index(raft: "Raft", message: ReadIndex) -> None:
-    """A follower wants to read."""
     read(raft, message.source, message.token)
 
 
@@ -478,7 +476,6 @@ def peer_lost(raft: "Raft", peer: int) -> None:
 
 
 def unreachable(raft: "Raft", peer: int) -> None:
-    """Messages to the peer were lost; its process may live."""
     lead = raft.leadership
     progress = lead.progress.get(peer) if lead is not None else None
     if lead is not None and progress is not None and progress.flow is ProgressState.REPLICATE:

@@ -73,11 +73,9 @@ class RaftLog:
         self._writes: deque[tuple[int, int]] = deque()
 
     def term(self, index: int) -> int:
-        """Return the term of the entry at `index`, which may be the last compacted one.
+        """The term of the entry at `index`, which may be the last compacted one.
 
-        Raises:
-            Compacted: the log begins later. A term of 0 in the place of this error could match another 0.
-            Unavailable: `index` is above the last index.
+        Raises Unavailable above the last index, and Compacted below the log: a term of 0 could match another 0.
         """
         if self._term_start <= index <= self.last_index:
             return self.last_term
@@ -284,7 +282,6 @@ class RaftLog:
 
 
 def size_bytes(entries: list[Entry] | tuple[Entry, ...]) -> int:
-    """Return how many bytes of data the entries have."""
     if len(entries) == 1:
         return len(entries[0].data)
     return sum([len(entry.data) for entry in entries])

@@ -15,21 +15,13 @@ NEVER = -1 << 62
 
 
 class ProgressState(Enum):
-    """How a leader sends entries to a peer."""
-
     PROBE = 0
     REPLICATE = 1
     SNAPSHOT = 2
 
 
 class Progress:
-    """One peer, as the leader of one term sees it.
-
-    Args:
-        peer: its node id.
-        next_index: first guess, the leader's last index + 1.
-        is_active: whether the leader has heard from the peer since it last checked its quorum.
-    """
+    """One peer, as the leader of one term sees it. `is_active`: it has answered since the last quorum check."""
 
     __slots__ = (
         "awaited_index",

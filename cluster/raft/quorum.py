@@ -9,19 +9,13 @@ from enum import Enum
 
 
 class Election(Enum):
-    """How an election stands."""
-
     PENDING = 0
     WON = 1
     LOST = 2
 
 
 def majority_value(voters: tuple[int, ...], values: Mapping[int, int]) -> int:
-    """Return the highest value that a majority of `voters` has reached; an absent voter counts as 0.
-
-    Args:
-        voters: not empty.
-    """
+    """The highest value that a majority of `voters`, which is not empty, has reached. An absent voter counts as 0."""
     reached = sorted([values.get(voter, 0) for voter in voters])
     return reached[(len(reached) - 1) >> 1]
 

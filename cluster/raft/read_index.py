@@ -41,7 +41,6 @@ class ReadRounds:
         self._acks: dict[int, int] = {}
 
     def add(self, node: int, token: int) -> None:
-        """Take a read; it joins the next round."""
         self.waiting.append(ReadRequest(node, token))
         self.count += 1
 

@@ -47,8 +47,6 @@ class _CheckState:
 
 
 class ConsistencyCheck:
-    """The comparisons of all groups of one node."""
-
     def __init__(
         self,
         node: int,
@@ -57,7 +55,6 @@ class ConsistencyCheck:
         clock: Clock,
         envelope: Callable[[int], Envelope],
     ) -> None:
-        """Args: groups, peers: of the host, which keeps them up to date; envelope: returns this turn's to a peer."""
         self._node = node
         self._groups = groups
         self._peers = peers

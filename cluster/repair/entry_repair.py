@@ -1,5 +1,4 @@
-"""Read repair: entries whose rows on this disk are damaged are fetched from other members, while everybody else is
-served.
+"""Read repair: entries whose rows are damaged on this disk are fetched from other members, in the background.
 
 A row is checked when somebody needs it: a consumer, a member that is sent a snapshot, or Raft. Whoever needs a damaged
 row gets `RepairPending` and tries again later. Meanwhile this node asks the other members for the entry, one by one.
@@ -60,12 +59,7 @@ class OverdueRepair:
 
 
 class EntryRepair:
-    """The damaged entries of all groups of one node.
-
-    Attributes:
-        repaired: how many entries came back.
-        lost: entries that no member has: (group, index) -> time at which the entry was given up.
-    """
+    """The damaged entries of all groups of one node. `lost`: when each entry that no member has was given up."""
 
     def __init__(
         self,
@@ -78,13 +72,7 @@ class EntryRepair:
         envelope: Callable[[int], Envelope],
         dispatch: Callable[[Group, GroupOutput], None],
     ) -> None:
-        """Begin without a damaged entry.
-
-        Args:
-            groups, peers: of the host, which keeps them up to date.
-            envelope: returns this turn's envelope to a peer.
-            dispatch: puts a group's output into the turn.
-        """
+        """`envelope` returns this turn's envelope to a peer. `dispatch` puts a group's output into the turn."""
         self._node = node
         self._groups = groups
         self._peers = peers
@@ -128,11 +116,7 @@ class EntryRepair:
                 yield OverdueRepair(gid, index, repair.since_ms, away)
 
     def tick(self) -> None:
-        """Request the entries that are missing.
-
-        Raises:
-            DamagedRow: Raft needs an entry that no other member has any more, so only a snapshot can help.
-        """
+        """Request the missing entries. Raises DamagedRow if Raft needs one that nobody has: only a snapshot helps."""
         now_ms = self._clock.now_ms
         for gid, group in self._groups.items():
             log = group.raft.log

@@ -15,10 +15,7 @@ from cluster.replication.envelope import Envelope, ResyncVote
 
 
 class ResyncLock:
-    """One node's view of who may resync."""
-
     def __init__(self, node: int, peers: Mapping[int, Peer], envelope: Callable[[int], Envelope]) -> None:
-        """Args: peers: of the host; envelope: returns this turn's envelope to a peer."""
         self._node = node
         self._peers = peers
         self._envelope = envelope
@@ -51,9 +48,7 @@ class ResyncLock:
     def receive(self, node: int, message: ResyncVote, *, is_intact: bool) -> None:
         """A peer requests a vote, or grants one.
 
-        Args:
-            is_intact: this node has all that it ever acknowledged. Otherwise it could not give others their data back,
-                and does not agree.
+        This node agrees only if it `is_intact`: without all that it acknowledged, it could not give data back.
         """
         if message.is_consent:
             self._agreed[node] = self._peers[node].boot

@@ -40,11 +40,7 @@ class SnapshotSender:
     _parts: Iterator[SnapshotPart | None] | None = None
 
     def begin(self, store: LogStore, entry: Callable[[int, int], Entry], applied: int) -> None:
-        """The member wants the state, and has applied all entries up to `applied`.
-
-        Args:
-            entry: reads an entry of a group; see `EntryRepair.entry`.
-        """
+        """The member wants the state, and has applied all entries up to `applied`. `entry` is `EntryRepair.entry`."""
         if self._parts is None:
             self._parts = self._make_parts(store, entry, applied)
 

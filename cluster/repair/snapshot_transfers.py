@@ -32,8 +32,6 @@ PUT_OFF_MS_MAX = 3_000
 
 
 class SnapshotTransfers:
-    """The transfers from and to one node."""
-
     def __init__(
         self,
         node: int,
@@ -45,13 +43,7 @@ class SnapshotTransfers:
         envelope: Callable[[int], Envelope],
         dispatch: Callable[[Group, GroupOutput], None],
     ) -> None:
-        """Begin without a transfer.
-
-        Args:
-            entry: `EntryRepair.entry`.
-            envelope: returns this turn's envelope to a peer.
-            dispatch: puts a group's output into the turn.
-        """
+        """`entry`, `envelope` and `dispatch` are as in `EntryRepair`."""
         self._node = node
         self._groups = groups
         self._store = store

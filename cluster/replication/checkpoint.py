@@ -33,11 +33,7 @@ def restore(
 
 
 def is_state(rows: list[tuple[bytes, bytes]], meta: SnapshotMeta, machine: StateMachine) -> bool:
-    """Whether rows of another member can be restored as the state at `meta`. Asked before they replace this node's
-    state.
-
-    Args: machine: of the same group; it does not change.
-    """
+    """Whether another member's rows can be restored as the state at `meta`. `machine` itself does not change."""
     blank = machine.blank()
     blank.version = meta.machine_version
     try:

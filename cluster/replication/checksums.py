@@ -74,7 +74,6 @@ class ChecksumReport(NamedTuple):
         return len(self.state) % _THING.size == 0
 
     def entities(self) -> set[tuple[int, int]]:
-        """(uid, checksum) of each entity in `state`."""
         return set(_THING.iter_unpack(self.state))
 
 
@@ -117,7 +116,6 @@ class RollingHash:
             self.value = xxhash.xxh3_64_intdigest(data[:_IDENTITY_BYTES], seed) or 1
 
     def row(self) -> bytes:
-        """The value as it is saved."""
         return _TRAIL.pack(self.value)
 
     def restore(self, rows: list[bytes], applied: int) -> None:

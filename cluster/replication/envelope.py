@@ -113,9 +113,7 @@ class RepairReply(NamedTuple):
 
 
 class ResyncVote(NamedTuple):
-    """`is_consent` True: the receiver may resync. False: the sender asks whether it may
-    (cluster/repair/resync.py).
-    """
+    """`is_consent` True: the receiver may resync. False: the sender asks whether it may (repair/resync.py)."""
 
     is_consent: bool
 
@@ -166,7 +164,6 @@ class Envelope:
     """Everything that one node says to one peer in one turn.
 
     Args:
-        sender: node that sent it.
         boot: boot epoch of the sender's process.
         to_boot: boot epoch of the receiver's process as far as the sender knows, 0 if it does not.
         mark: the mark of the sender's store. All that the envelope acknowledges was durable when the store had this

@@ -31,8 +31,6 @@ REQUEST_AGAIN_MS = 100
 
 
 class Group:
-    """One replicated group on this node."""
-
     def __init__(
         self,
         raft: Raft,
@@ -43,14 +41,9 @@ class Group:
         *,
         newest: int,
     ) -> None:
-        """The machine is restored from the checkpoint in the store. `raft` starts at its position.
+        """Restore the machine from the checkpoint in the store. Raises UnsupportedVersion (version.py).
 
-        Args:
-            touched: of the host; the groups that have something to do in the next turn.
-            newest: the newest version that this program knows.
-
-        Raises:
-            UnsupportedVersion: the checkpoint is of a newer or an unreleased version.
+        `raft` starts at the checkpoint. `touched` is the host's set of groups that have work in the next turn.
         """
         self.id = stream.group
         self.node = stream.node
@@ -102,9 +95,7 @@ class Group:
     def submit(self, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:
         """Submit one command for this group, on this node's stream.
 
-        Args:
-            is_deferred: nobody waits for the command. It goes with the next one that somebody waits for, or after a
-                tick.
+        Nobody waits for a deferred command. It goes with the next one that somebody waits for, or after a tick.
         """
         self.stream.submit(parts, is_deferred=is_deferred)
         if self.stream.can_form:
@@ -139,9 +130,7 @@ class Group:
             output.expects.append((node, Expect(self.id, self.raft.term, current_epoch, expected)))
 
     def _request_refused(self, now_ms: int, output: GroupOutput) -> None:
-        """Request refused batches once the log has capacity for them. Otherwise they would wait until they are
-        overdue.
-        """
+        """Request refused batches once the log has capacity for them, so that they need not become overdue first."""
         if not self.leads:
             self._refused.clear()
         elif now_ms - self._requested_ms >= REQUEST_AGAIN_MS:

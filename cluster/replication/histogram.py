@@ -1,17 +1,12 @@
-"""How values are spread: how many of them were at most so large. Metrics are made of it. Pure."""
+"""A histogram with fixed buckets, for metrics."""
 
 from bisect import bisect_left
 
 
 class Histogram:
-    """Counts values by their size.
+    """`counts[i]` counts the values above the previous bound and up to `bounds[i]`; the last one, those above all.
 
-    Args:
-        bounds: ascending. A value belongs to the first bound that is not below it, or to the values above all bounds.
-
-    Attributes:
-        counts: of the values between each two bounds. The last one is of those above all bounds.
-        total: the sum of all values.
+    `bounds` are ascending. `total` is the sum of all values.
     """
 
     __slots__ = ("bounds", "counts", "total")
@@ -22,7 +17,6 @@ class Histogram:
         self.total = 0.0
 
     def add(self, value: float, count: int = 1) -> None:
-        """Count a value, or several that are equal."""
         self.counts[bisect_left(self.bounds, value)] += count
         self.total += value * count
 

@@ -35,10 +35,6 @@ class Stopwatch:
 class Latencies:
     """Samples a group at the end of its share of each turn.
 
-    Args:
-        raft: of the group.
-        stream: of this node into the group.
-
     Attributes:
         answers: from a command of this node until the group has carried it out, here too.
         commits: from an entry until a majority has it, while this node leads.

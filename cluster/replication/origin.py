@@ -75,7 +75,6 @@ class OriginStream:
 
     @property
     def has_gathered(self) -> bool:
-        """Whether commands wait to be formed into a batch."""
         return bool(self._ends)
 
     @property
@@ -101,11 +100,7 @@ class OriginStream:
         self._is_urgent = bool(self._ends)
 
     def submit(self, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:
-        """Gather one command; it becomes part of a batch in a later `form`.
-
-        Args:
-            is_deferred: the command alone makes no batch. It goes with the batch of another command, or after `hurry`.
-        """
+        """Gather one command for a later `form`. A deferred one waits for another command's batch, or for `hurry`."""
         if not is_deferred:
             self._is_urgent = True
         self._parts.extend(parts)
@@ -219,7 +214,6 @@ class Origins:
         return [(node.to_bytes(2, "big"), _ROW.pack(*self._streams[node])) for node in nodes]
 
     def restore(self, rows: list[tuple[bytes, bytes]]) -> None:
-        """Replace all streams by those in the rows."""
         self._streams = {}
         for key, value in rows:
             epoch, seq = _ROW.unpack(value)

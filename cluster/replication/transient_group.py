@@ -52,9 +52,8 @@ class TransientGroup:
         self._fresh: list[int] = []  # entries that were applied in this turn
         # Origins to which this node must report how far their streams are applied, each with the peer to send it to.
         self._heard: dict[int, int] = {}
-        self._replies: dict[
-            int, list[tuple[int, bytes]]
-        ] = {}  # by origin: (seq, reply) that it may still lack
+        # By origin: (seq, reply) that it may still lack.
+        self._replies: dict[int, list[tuple[int, bytes]]] = {}
         # (number of commands submitted up to its end, data).
         self._batches: deque[tuple[int, bytes]] = deque()
         self._parts: list[bytes] = []  # of the batch that is being gathered
@@ -181,7 +180,6 @@ class TransientLink:
         return is_over
 
     def submit(self, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:  # noqa: ARG002 - here no command is
-        """Submit one command for the owner."""
         self.stream.submit(parts)
         self._dirty[self.id] = self
 

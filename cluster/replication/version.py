@@ -25,7 +25,6 @@ class NewerVersion(UnsupportedVersion):
     """This program is older than the data of its node."""
 
     def __init__(self, group: int, version: int, newest: int) -> None:
-        """Args: version: of the group; newest: the newest one that this program knows."""
         super().__init__(
             f"the data of this node are of a newer Warren (group {group} has come to version {version}, this program "
             f"knows {newest}): install the Warren that ran here before, or a newer one; the data stay as they are"
@@ -42,13 +41,7 @@ def decode(data: bytes) -> int:
 
 
 def to_follow(group: int, number: int, newest: int) -> int:
-    """The version that a group's machine follows from now on: its log or its checkpoint says `number`.
-
-    Args: newest: version that this program knows.
-
-    Raises:
-        UnsupportedVersion: this program does not know it.
-    """
+    """The version that a machine follows once its log or checkpoint says `number`. Raises UnsupportedVersion."""
     if number > newest:
         raise NewerVersion(group, number, newest)
     if is_dropped(number, newest):
@@ -65,11 +58,9 @@ def is_dropped(number: int, newest: int) -> bool:
 
 
 def incompatibility(newest: int, reached: int) -> str:
-    """Why a node can take no part in a cluster; empty if it can.
+    """Why a node can take no part in a cluster whose groups have `reached` a version; empty if it can.
 
-    Args:
-        newest: version that the node's program knows; 0: it does not say.
-        reached: the highest version that a group of the cluster has come to.
+    `newest` is the version that the node's program knows; 0: it does not say.
     """
     if max(newest, FIRST) >= reached:
         return ""

@@ -1,3 +1,1 @@
-"""The control loops that `NodeCore` runs between the replicas and the sessions. They are pure, and keep no durable
-state.
-"""
+"""The control loops that `NodeCore` runs between the replicas and the sessions: pure, and without durable state."""

@@ -53,9 +53,7 @@ class LeaderTaskRunner:
                 self._backfiller.leave(group)
 
     def _fire_queue_timers(self) -> None:
-        """A machine takes its time from the log, so a timer fires only with an entry. A busy stream brings one
-        anyway.
-        """
+        """A machine takes its time from the log, so a timer fires only with an entry. A busy stream has one anyway."""
         host = self._host
         for group, machine in self._queues.items():
             is_due = 0 < machine.due_ts <= host.log_time(group)

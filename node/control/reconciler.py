@@ -27,9 +27,6 @@ class Reconciler:
 
     Invariant: a queue counts as an orphan only once this node has applied the metadata entry that created it. Until
     then, its absence from the local metadata proves nothing.
-
-    Args:
-        queues: the local queue machines by group.
     """
 
     def __init__(self, host: Host, metadata: MetadataMachine, queues: Mapping[int, QueueMachine]) -> None:
@@ -39,9 +36,8 @@ class Reconciler:
         self._queues = queues
         self._to_sync: list[int] = []  # uids that `sync_queues` has yet to check
         self._deleting: set[int] = set()  # uids of expired queues whose deletion is submitted
-        self._last_submitted: dict[
-            int, tuple[int, int]
-        ] = {}  # by group: (epoch, position) in the origin stream
+        # By group: (epoch, position) in the origin stream.
+        self._last_submitted: dict[int, tuple[int, int]] = {}
 
     def start_pass(self) -> None:
         """Delete orphans and, if the last sweep has ended, give `sync_queues` all queues of the groups led here."""
@@ -75,9 +71,8 @@ class Reconciler:
     def on_queue_deleted(self, record: QueueRecord) -> bool:
         """The metadata has dropped a queue: delete it in its group too. Returns whether this node leads that group."""
         self._deleting.discard(record.uid)
-        group = self._host.all.get(
-            record.group
-        )  # None: the transient group of a node that has left the cluster
+        # None: the transient group of a node that has left the cluster.
+        group = self._host.all.get(record.group)
         if group is None or not group.leads:
             return False
         # Most queues were deleted in their group first. One whose creation arrives late is left to `start_pass`.

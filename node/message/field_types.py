@@ -135,8 +135,6 @@ class Reader:
     """Reads one value after the other from bytes. Each method raises 501 FrameError if there is no such value.
 
     Args:
-        data: the bytes.
-        offset: where the first value begins.
         text_errors: what to do if a shortstr is not UTF-8. "strict": raise, for the arguments of methods.
             "surrogateescape": keep the bytes, so that properties leave as they came.
     """
@@ -149,7 +147,6 @@ class Reader:
         self.offset = offset
 
     def fail(self) -> NoReturn:
-        """Raise the error for malformed bytes."""
         msg = f"cannot decode {erlang_bytes(self._data)}"
         raise FrameError(msg)
 
@@ -159,7 +156,6 @@ class Reader:
             self.fail()
 
     def take(self, count: int) -> bytes:
-        """The next `count` bytes."""
         end = self.offset + count
         if end > len(self._data):
             self.fail()
@@ -168,19 +164,15 @@ class Reader:
         return taken
 
     def octet(self) -> int:
-        """8 bits unsigned."""
         return self.take(1)[0]
 
     def short(self) -> int:
-        """16 bits unsigned."""
         return int.from_bytes(self.take(2), "big")
 
     def long(self) -> int:
-        """32 bits unsigned."""
         return int.from_bytes(self.take(4), "big")
 
     def longlong(self) -> int:
-        """64 bits unsigned."""
         return int.from_bytes(self.take(8), "big")
 
     def shortstr(self) -> str:

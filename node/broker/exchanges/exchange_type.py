@@ -91,7 +91,6 @@ class ExchangeType(Generic[BindingT]):
     def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection[BindingT]:
         """The bindings that a message follows, in a deterministic order, possibly with duplicates.
 
-        Args:
-            routing_keys: the routing key of the message, then those in its headers CC and BCC.
+        `routing_keys` are the routing key of the message, then those in its headers CC and BCC.
         """
         raise NotImplementedError

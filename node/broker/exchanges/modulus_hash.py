@@ -12,8 +12,6 @@ from node.broker.exchanges.routable import RoutableMessage
 
 
 class ModulusHash(ExchangeType[BindingT], name="x-modulus-hash"):
-    """Takes the hash modulo the number of bindings, which are in order of creation."""
-
     __slots__ = ()
 
     def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection[BindingT]:

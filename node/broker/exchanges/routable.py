@@ -12,8 +12,7 @@ class RoutableMessage(Protocol):
     def headers(self) -> Mapping[str, Any]:
         """Empty if the message has none."""
 
-    def properties(self) -> BasicProperties:
-        """The properties of the message."""
+    def properties(self) -> BasicProperties: ...
 
     def random_below(self, bound: int) -> int:
         """A random integer from 0 to `bound` - 1."""
@@ -44,5 +43,4 @@ RANDOM_BYTES = 8
 
 
 def random_integer(draw: Callable[[int], bytes], bound: int) -> int:
-    """A random integer from 0 to `bound` - 1."""
     return int.from_bytes(draw(RANDOM_BYTES), "big") % bound

@@ -12,8 +12,6 @@ from node.broker.version import Behaviour
 
 
 class ReverseTopic(Topic[BindingT], name="x-rtopic", since=Behaviour.RELEASE_0_3):
-    """Keeps the bindings in a trie, by the words of their keys."""
-
     __slots__ = ()
 
     def _reached(self, routing_key: str) -> Collection[TrieNode[BindingT]]:
@@ -41,7 +39,6 @@ def _matching(trie: TopicTrie[BindingT], pattern: str) -> Collection[TrieNode[Bi
 
 
 def _reach_below(reached: dict[TrieNode[BindingT], None], top: TrieNode[BindingT]) -> None:
-    """Add a node and all nodes below it to the reached ones."""
     work = [top]
     while work:
         node = work.pop()

@@ -18,8 +18,6 @@ T = TypeVar("T")
 
 
 class Topic(ExchangeType[BindingT], name="topic"):
-    """Keeps the bindings in a trie, by the words of their patterns."""
-
     __slots__ = ("trie",)
 
     def __init__(self, arguments: Arguments, bindings: Collection[BindingT]) -> None:

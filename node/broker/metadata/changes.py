@@ -228,9 +228,7 @@ def add_user(
 ) -> Parts:
     """Add a user, or change the password and tags of a user. Permissions stay. Reply: None, or 406 for a bad name.
 
-    Args:
-        salt, password_hash: see `passwords.hash_password`. With an empty hash, the user cannot log in.
-        tags: for example administrator or monitoring. A tag that is given twice is kept once.
+    With an empty hash, the user cannot log in. A tag that is given twice is kept once.
     """
     return _command(ChangeKind.ADD_USER, request_id, name, salt, password_hash, ",".join(dict.fromkeys(tags)))
 
@@ -257,8 +255,7 @@ def set_topic_permission(
 ) -> Parts:
     """Restrict a user's routing keys at a topic exchange, which need not exist. Reply: None, or 404.
 
-    Args:
-        write, read: may contain `{username}` and `{vhost}`. Raises 406 here as `set_permissions` does.
+    The patterns may contain `{username}` and `{vhost}`. Raises 406 here as `set_permissions` does.
     """
     for pattern in (write, read):
         check_pattern(expand_variables(pattern, user, vhost))
@@ -289,8 +286,7 @@ def set_vhost_metadata(request_id: int, name: str, metadata: VhostMetadata) -> P
 def count_connection(request_id: int, session: int, user: str, vhost: str, *, is_open: bool) -> Parts:
     """Count a connection of the submitting node until `close_session`. Reply: None, or 530 where a limit is reached.
 
-    Args:
-        is_open: the connection was open before the limit was set, so it is counted even above it.
+    One that `is_open` was opened before the limit was set, so it is counted even above it.
     """
     return _command(ChangeKind.COUNT_CONNECTION, request_id, session, user, vhost, is_open)
 
@@ -326,11 +322,9 @@ def clear_policy(request_id: int, vhost: str, name: str, *, is_operator: bool = 
 
 
 def set_parameter(request_id: int, vhost: str, component: str, name: str, value: Any) -> Parts:
-    """Set a runtime parameter. Reply: whether it is new, or 404. Raises 406 here for a value that is too large.
+    """Set a runtime parameter to any JSON value. Reply: whether it is new, or 404. Raises 406 here if it is too large.
 
-    Args:
-        vhost: '' for a global parameter, whose component is '', too.
-        value: any JSON value.
+    The vhost and the component of a global parameter are ''.
     """
     return _command(ChangeKind.SET_PARAMETER, request_id, vhost, component, name, write_value(value))
 
@@ -360,7 +354,6 @@ def pack_fields(fields: str, values: tuple[Any, ...]) -> bytes:
 
 
 def unpack_fields(fields: str, data: bytes, offset: int) -> list[Any]:
-    """Decode the values that `pack_fields` has encoded."""
     values: list[Any] = []
     for shape in fields:
         if shape == "Q":

@@ -66,12 +66,7 @@ def check_queue_arguments(
 def changed_online(record: QueueRecord, updates: Arguments) -> Arguments:
     """Add a change to the arguments of a running queue. Returns all arguments that differ from the declaration.
 
-    Args:
-        record: of the queue.
-        updates: the new values. None brings an argument back to its declared value.
-
-    Raises:
-        PreconditionFailed: 406: the argument cannot change while the queue runs, or no queue may have this value.
+    An update of None restores the declared value. Raises 406 for an invalid value, or one that cannot change online.
     """
     subject = describe_queue(record.vhost, record.name)
     for key in updates:
@@ -122,12 +117,7 @@ def check_same_queue(
     owner: Owner | None,
     version: int,
 ) -> None:
-    """Raise 405 or 406 if a declaration is not equivalent to the existing queue.
-
-    Args:
-        owner: the session that declares an exclusive queue. None: the declaration is not exclusive.
-        version: of the group.
-    """
+    """Raise 405 or 406 if a declaration is not equivalent to the existing queue. `owner`: None unless exclusive."""
     if record.owner != owner:
         raise locked_error(record)
     subject = describe_queue(record.vhost, record.name)

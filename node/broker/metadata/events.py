@@ -35,9 +35,7 @@ _BUILT_IN_EXCHANGES = (("", "direct"), *PREDECLARED)
 def events_of(
     changes: Iterable[RowChange], metadata: "MetadataMachine", node_name: str
 ) -> Iterator[Event | None]:
-    """The events of changed rows, without their actor. None marks a step without an event, where the caller may
-    yield.
-    """
+    """The events of changed rows, without their actor. None is a step without an event, where the caller may yield."""
     for kind, old, new in changes:
         if kind is RowKind.QUEUE:
             yield _queue_deleted(old) if new is None else _queue_created(new, node_name)

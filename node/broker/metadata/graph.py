@@ -27,8 +27,7 @@ class QueueNode:
 class ExchangeNode:
     """An exchange, with the bindings that leave it and those that lead to it.
 
-    Args:
-        routes: a cache: routing key -> queues. If the type of the exchange ignores routing keys, "" is the only key.
+    `routes` caches the queues by routing key. If the exchange type ignores routing keys, "" is the only key.
     """
 
     __slots__ = ("incoming", "matcher", "outgoing", "record", "routes")
@@ -44,9 +43,7 @@ class ExchangeNode:
 
 
 class Binding:
-    """A binding leads from an exchange to a queue or to another exchange. `arguments` is encoded by
-    `argument_tables`.
-    """
+    """Leads from an exchange to a queue or to another exchange. `arguments` is encoded by `argument_tables`."""
 
     __slots__ = ("arguments", "destination", "routing_key", "source", "uid")
 

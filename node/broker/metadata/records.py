@@ -214,8 +214,6 @@ class VhostMetadata(NamedTuple):
 
 
 class Scope(StrEnum):
-    """What a limit is for."""
-
     USER = "user"
     VHOST = "vhost"
 

@@ -49,8 +49,6 @@ class RowKind(IntEnum):
 
 
 class HeaderRow(NamedTuple):
-    """The version of the layout, and the last uid that was used."""
-
     format_version: int
     last_uid: int
 
@@ -206,7 +204,6 @@ class MetadataRows:
         self.change_log: list[RowChange] | None = None
 
     def put(self, kind: RowKind, uid: int, entity: Any) -> None:
-        """Insert or update an entity."""
         key = kind << 64 | uid
         if self.change_log is not None:
             self.change_log.append(RowChange(kind, self._entities.get(key), entity))

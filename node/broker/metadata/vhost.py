@@ -43,12 +43,8 @@ class Vhost:
     """A virtual host.
 
     Args:
-        uid, name: of the virtual host.
         rows: records each change for the next checkpoint.
         version: rises with every change that can alter a route, unless the route led to no queue.
-
-    Attributes:
-        vhost_policies: what the vhost sets for its queues and exchanges.
     """
 
     __slots__ = (
@@ -217,9 +213,7 @@ class Vhost:
     ) -> tuple[tuple[QueueRecord, ...], bool, dict[ExchangeNode, Collection[Binding]]]:
         """Follow the bindings from exchange to exchange. Each exchange is visited once, so a cycle of bindings ends.
 
-        Returns:
-            The queues; whether the route depends on nothing but the routing keys; and what was followed from each
-            exchange.
+        Returns the queues, whether they depend on the routing keys alone, and the bindings followed from each exchange.
         """
         records: dict[int, QueueRecord] = {}
         visited: dict[ExchangeNode, Collection[Binding]] = {start: ()}

@@ -51,12 +51,10 @@ class DfaBuilder:
         self._arrivals: dict[tuple[Formula, Goal], Formula] = {}
 
     def first(self) -> DfaState:
-        """The state before the first character."""
         trackers, behind = self._track((FALSE,) * len(self._lookbehinds), 0)
         return DfaState(run(self._closure(self._nfa.start, self._nfa.goal, behind)), trackers)
 
     def after(self, state: DfaState, character: int) -> DfaState:
-        """The state after one more character."""
         if state.formula in (FALSE, TRUE):
             return DfaState(state.formula, ())
         self._spend()

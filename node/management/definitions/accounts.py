@@ -48,7 +48,6 @@ class VhostSection(Section):
         return vhost
 
     def warnings(self, raw: Entity) -> Iterator[str]:
-        """Warren has neither tracing nor a default type of queues."""
         yield from super().warnings(raw)
         kind = (get_object(raw, "metadata") | raw).get("default_queue_type")
         if kind not in (None, "", "classic", "undefined"):
@@ -136,7 +135,6 @@ class PermissionSection(Section):
         return [lambda request_id: changes.set_permissions(request_id, *values)]
 
     def min_version(self, entity: Entity) -> Behaviour:
-        """Older nodes do not understand all patterns."""
         return _version_of(entity["configure"], entity["write"], entity["read"])
 
     def dependencies(self, entity: Entity) -> list[EntityKey]:
@@ -171,7 +169,6 @@ class TopicPermissionSection(Section):
         return [command]
 
     def min_version(self, entity: Entity) -> Behaviour:
-        """Older nodes do not understand all patterns."""
         return _version_of(
             *[expand_variables(entity[key], entity["user"], entity["vhost"]) for key in ("write", "read")]
         )
@@ -182,6 +179,7 @@ class TopicPermissionSection(Section):
 
 
 def _version_of(*patterns: str) -> Behaviour:
+    """Older nodes do not understand all patterns."""
     return Behaviour.RABBITMQ_4 if needs_new_syntax(*patterns) else Behaviour.RELEASE_0_3
 
 

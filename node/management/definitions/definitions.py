@@ -44,12 +44,9 @@ class Definitions:
         ]
 
     async def export(self, vhost: str | None = None) -> dict[str, Any]:
-        """The definitions, in a form that RabbitMQ imports too.
+        """The definitions, in a form that RabbitMQ imports too. With `vhost`, only that one, and without its name.
 
         A list is an iterator, because it can be long. It yields None for each entity that is filtered out.
-
-        Args:
-            vhost: export only this vhost, and omit its name.
         """
         version = AmqpOptions().version
         exported: dict[str, Any] = {"rabbit_version": version, "rabbitmq_version": version}

@@ -13,11 +13,7 @@ REPEATED = "warren_repeated_keys"
 
 
 def parse_definitions(raw: bytes, name: str) -> dict[str, Any]:
-    """The definitions in a file.
-
-    Raises:
-        TextError: it holds none. The text begins with `name`.
-    """
+    """The definitions in a file. Raises TextError, whose text begins with `name`, if it holds none."""
     text = decode(raw, name)
     too_deep = TextError(f"{name} is nested deeper than {JSON_DEPTH_MAX} levels")
     if not text.strip():

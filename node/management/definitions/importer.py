@@ -18,8 +18,7 @@ logger = logging.getLogger(__name__)
 async def run_import(plan: ImportPlan, change_all: ChangeAll, logged_max: int | None = None) -> list[Remark]:
     """Apply the plan and log its remarks. Returns the steps that the cluster rejected.
 
-    Args:
-        logged_max: lines of each kind. None: all, for an import without an HTTP response.
+    `logged_max` bounds the lines of each kind. None: all, for an import without an HTTP response.
     """
     await _log(plan.left_out, "left out", logged_max)
     await _log(plan.no_effect, "no effect", logged_max)

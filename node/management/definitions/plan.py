@@ -116,14 +116,9 @@ async def make_plan(
     definitions: Mapping[str, Any],
     vhost: str | None = None,
 ) -> ImportPlan:
-    """Diff definitions against the metadata.
+    """Diff definitions against the metadata. Raises InvalidDefinitions. `sections` are in dependency order.
 
-    Args:
-        sections: in dependency order.
-        vhost: import into this vhost only, and read only the sections that belong to a vhost.
-
-    Raises:
-        InvalidDefinitions: they are malformed.
+    With `vhost`, import into that vhost only, and read only the sections that belong to a vhost.
     """
     planner = _Planner(metadata, sections)
     planner.plan.left_out.extend(_skipped_parts(sections, definitions, vhost))

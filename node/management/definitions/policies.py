@@ -48,7 +48,6 @@ class PolicySection(Section):
         return {"vhost": get_string(raw, "vhost"), "name": get_string(raw, "name"), **_parse_policy(raw)}
 
     def warnings(self, raw: Entity) -> Iterator[str]:
-        """Keys that are kept for RabbitMQ's sake."""
         yield from super().warnings(raw)
         yield from ignored_policy_keys(get_string(raw, "apply-to", "all"), get_object(raw, "definition"))
 
@@ -57,15 +56,12 @@ class PolicySection(Section):
 
 
 class ParameterSection(Section):
-    """The parameters that belong to a vhost."""
-
     name = "parameters"
     title = "parameter"
     fields = frozenset({"vhost", "component", "name", "value", IS_JSON_TEXT})
     identity = ("vhost", "component", "name")
 
     def existing(self, metadata: MetadataMachine) -> Iterable[Entity]:
-        """The parameters, and what RabbitMQ counts among them."""
         for vhost in metadata.vhosts.names():
             for parameter in metadata.parameters.in_vhost(vhost):
                 yield _parameter(vhost, parameter.component, parameter.name, parameter.value)
@@ -104,8 +100,6 @@ class ParameterSection(Section):
 
 
 class GlobalParameterSection(Section):
-    """The parameters that belong to no vhost."""
-
     name = "global_parameters"
     title = "global parameter"
     fields = frozenset({"name", "value", IS_JSON_TEXT})

@@ -1,5 +1,4 @@
-"""The base class for one section of the definitions, such as queues: how its entities are exported, parsed and
-created.
+"""The base class for a section of the definitions, such as queues: how entities are exported, parsed and created.
 
 An entity is a dict with the same keys as in the JSON. Two entities are the same if their JSON is equal.
 """
@@ -51,7 +50,6 @@ class Section:
     is_updatable: ClassVar[bool] = True
 
     def existing(self, metadata: MetadataMachine) -> Iterable[Entity]:
-        """The entities in the metadata."""
         raise NotImplementedError
 
     def to_json(self, entity: Entity) -> Entity:

@@ -83,7 +83,6 @@ class QueueSection(Section):
         }
 
     def warnings(self, raw: Entity) -> Iterator[str]:
-        """Arguments that Warren ignores, and fields that RabbitMQ ignores too."""
         yield from super().warnings(raw)
         arguments = get_object(raw, "arguments")
         yield from ignored_queue_arguments(arguments)
@@ -164,7 +163,6 @@ class ExchangeSection(Section):
         }
 
     def warnings(self, raw: Entity) -> Iterator[str]:
-        """Arguments that this exchange type ignores."""
         yield from super().warnings(raw)
         yield from ignored_exchange_arguments(get_string(raw, "type", "direct"), get_object(raw, "arguments"))
         yield from _name_warnings(raw)

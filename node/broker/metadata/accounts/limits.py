@@ -64,14 +64,12 @@ def check_connection_limit(
 
 
 def too_many_channels(user: str, limit: int) -> NotAllowed:
-    """530 for a channel beyond the user's limit."""
     return NotAllowed(
         f"number of channels opened for user '{user}' has reached the maximum allowed user limit of ({limit})"
     )
 
 
 def too_many_queues(vhost: str, name: str, limit: int) -> PreconditionFailed:
-    """406 for a queue beyond the vhost's limit."""
     return PreconditionFailed(
         f"cannot declare queue '{name}': queue limit in vhost '{vhost}' ({limit}) is reached"
     )

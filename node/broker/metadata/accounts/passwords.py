@@ -65,12 +65,9 @@ def hash_password(password: str, salt: bytes) -> bytes:
 
 
 def verify_password(user: UserRecord | None, password: str, *, is_scrypt_used: bool = False) -> bool:
-    """Whether the password is the user's.
+    """Whether the password is the user's. `is_scrypt_used` is the result of `uses_scrypt` for all users.
 
     A failure costs one run of every slow algorithm in use, so its timing does not reveal whether the user exists.
-
-    Args:
-        is_scrypt_used: the result of `uses_scrypt` for all users.
     """
     algorithm, expected = (ARGON2ID, b"") if user is None else _split(user.password_hash)
     if user is not None and _is_default_guest(user):
@@ -108,8 +105,7 @@ def algorithm_of(text: str) -> str:
 def import_hash(text: str, algorithm: str = RABBITMQ_DEFAULT) -> tuple[bytes, bytes]:
     """The salt and hash to store, from the management API's base64 of both. Empty: no password is accepted.
 
-    Raises:
-        PreconditionFailed: 406, the text is not a hash of this algorithm.
+    Raises 406 if the text is not a hash of this algorithm.
     """
     if not text:
         return b"", b""

@@ -105,12 +105,7 @@ def _is_valid(key: str, value: Any) -> bool:
 
 @lru_cache(CACHED_TABLES_MAX)
 def effective_table(table: bytes, policy: bytes, operator_policy: bytes) -> bytes:
-    """The effective arguments of a queue, encoded.
-
-    Args:
-        table: its own arguments.
-        policy, operator_policy: the definitions; EMPTY for none.
-    """
+    """The effective arguments of a queue, encoded, from its own `table` and two definitions (EMPTY for none)."""
     arguments = decode_table(table)
     by_policy = _merge(_settings(operator_policy), _settings(policy))
     return encode_table(_merge(arguments, by_policy))
@@ -127,9 +122,7 @@ def explain(
 ) -> dict[str, tuple[Any, str]]:
     """Each setting of a queue by RabbitMQ's key: its effective value and the source of that value.
 
-    Args:
-        declared, online: the queue's own arguments, and those that were changed while it ran.
-        operator_policy, policy: the definitions; EMPTY for none.
+    `online` has the arguments that were changed while the queue ran. A missing policy is EMPTY.
     """
     changed = decode_table(online)
     sides = {

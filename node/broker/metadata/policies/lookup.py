@@ -38,11 +38,7 @@ class VhostPolicies:
 
 
 class PolicyLookup:
-    """Caches the policies of one queue or exchange until those of its vhost change.
-
-    Args:
-        kind: classic, quorum or exchange.
-    """
+    """Caches the policies of one queue or exchange until those of its vhost change. `kind` is as in `APPLY_TO`."""
 
     __slots__ = ("_cached", "_cached_for", "_kind", "_name", "vhost_policies")
 

@@ -33,7 +33,6 @@ class Accounts:
         ] = {}  # by (user, vhost), exchange
 
     def user(self, name: str) -> UserRecord | None:
-        """See `verify_password` for the check of a password."""
         return self._users.get(name)
 
     def users(self) -> Iterator[UserRecord]:
@@ -54,11 +53,9 @@ class Accounts:
         return None
 
     def vhosts_of(self, user: str) -> list[str]:
-        """The vhosts that a user may access."""
         return list(self._permissions.get(user, {}))
 
     def permissions(self) -> Iterator[tuple[str, str, Permission]]:
-        """All permissions, as (user, vhost, permission)."""
         return iter(
             [
                 (row.user, row.vhost, row.permission)
@@ -68,7 +65,6 @@ class Accounts:
         )
 
     def topic_permissions(self) -> Iterator[tuple[str, str, str, TopicPermission]]:
-        """All topic permissions, as (user, vhost, exchange, permission)."""
         return iter(
             [
                 (row.user, row.vhost, row.exchange, row.permission)
@@ -93,11 +89,7 @@ class Accounts:
     def check_topic(
         self, user: str, vhost: str, action: str, exchange: str, routing_keys: Iterable[str]
     ) -> AccessRefused | None:
-        """The 403 if topic permissions deny one of the routing keys. They apply to topic exchanges only.
-
-        Args:
-            action: write or read.
-        """
+        """The 403 if topic permissions deny `action` (write or read) for a routing key. Only for topic exchanges."""
         row = self._topic_permissions.get((user, vhost), {}).get(exchange)
         if row is None:
             return None

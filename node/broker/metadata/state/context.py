@@ -51,5 +51,4 @@ def check_name_size(kind: str, name: str) -> None:
 
 
 def split_tags(tags: str) -> tuple[str, ...]:
-    """Split the comma-separated tags of a command or row."""
     return tuple(tag for tag in tags.split(",") if tag)

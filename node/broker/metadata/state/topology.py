@@ -205,7 +205,6 @@ class Topology:
         return node
 
     def put_online(self, node: QueueNode, record: QueueRecord) -> None:
-        """Store the arguments of a queue that were changed online."""
         self._drop_online(node.record)
         self._context.rows.put(RowKind.ONLINE, record.changed, OnlineRow(record.uid, record.online))
         self._vhosts[record.vhost].change_queue(node, record)

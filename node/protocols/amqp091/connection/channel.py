@@ -389,6 +389,5 @@ _TRANSACTIONS: Final = (states.TX_SELECT, states.TX_COMMIT, states.TX_ROLLBACK)
 
 
 def _with_method(error: AmqpError, method_id: int) -> AmqpError:
-    """Set the ids of the offending method on `error`."""
     error.class_id, error.method_id = method_id >> 16, method_id & 0xFFFF
     return error

@@ -19,12 +19,7 @@ _REQUEUE: Final = 2
 
 
 class Confirms:
-    """The confirm sequence of one channel in confirm mode.
-
-    Attributes:
-        next_seq: the number that the next published message gets. The first one is 1.
-        channel: number of the channel, for the frames.
-    """
+    """The confirm sequence of one channel. `next_seq` is the number of the next published message, from 1."""
 
     __slots__ = ("_pending", "_sent", "_settled", "channel", "next_seq")
 

@@ -208,7 +208,6 @@ class Connection:
     # For the session
 
     def login_accepted(self, user: str) -> None:
-        """Accept a Login."""
         assert user, "the session checks the user"
         if self.state is ConnectionState.SECURING:
             self._write(handshake.tune(self._options))

@@ -23,12 +23,7 @@ thousands of objects."""
 
 
 def parse_publish(args: bytes) -> Destination:
-    """Decode the arguments of basic.publish without the ticket.
-
-    Raises:
-        FrameError: 501, the arguments are malformed.
-        AmqpNotImplemented: 540, `immediate` is set.
-    """
+    """Decode the arguments of basic.publish without the ticket. Raises 501 if malformed, 540 for `immediate`."""
     destination = parse_destination(args)
     if args[-1] & _IMMEDIATE:
         msg = "immediate=true"
@@ -79,9 +74,7 @@ class AssemblyBudget:
 
 
 class Assembly:
-    """A message whose header or body is still arriving. `args`: those of its valid basic.publish, from the exchange
-    on.
-    """
+    """A message whose header or body is still arriving. `args`: of its valid basic.publish, from the exchange on."""
 
     __slots__ = ("_body_bytes", "_budget", "_header", "_pieces", "_received_bytes", "_reserved_bytes", "args")
 

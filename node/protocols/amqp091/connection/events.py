@@ -76,11 +76,7 @@ class Open:
 class ConnectionClosing:
     """The connection is about to end. Answer with `finish` when all earlier events of all channels are answered.
 
-    Only the event `ConnectionClosed` may follow.
-
-    Args:
-        error: the error that ends the connection. None: the client has closed it.
-        reason: a text for the log, for example the reply text of the client.
+    `error` is None if the client has closed it. `reason` is for the log. Only `ConnectionClosed` may follow.
     """
 
     error: AmqpError | None
@@ -106,9 +102,7 @@ class ChannelOpened:
 class ChannelClosing:
     """A channel is about to end. Answer with `channel.finish` when all its earlier events are answered.
 
-    Args:
-        channel: the channel. Only the event `ChannelClosed` may follow for it.
-        error: the error that ends the channel. None: the client has closed it.
+    `error` is None if the client has closed it. Only the event `ChannelClosed` may follow for the channel.
     """
 
     channel: ChannelHandle
@@ -130,7 +124,6 @@ class Publish:
     """A burst: messages that were published on one channel, one after the other, and read together.
 
     Args:
-        channel: the channel of the messages.
         runs: (args, count, packed) in order. All messages of a run have the same exchange, routing key and flags.
             `args` are valid arguments for `content.parse_publish`. `packed` has `count` messages, as records of
             `node.message`.
@@ -147,7 +140,6 @@ class Settle:
     """The client has settled deliveries. The protocol core no longer counts them as unacknowledged.
 
     Args:
-        channel: the channel on which they were delivered.
         outcome: what the client has done with them. In a transaction, this takes effect with the commit.
         deliveries: (consumer, first_id, last_id), both ends included, in the order of their delivery tags. The session
             gave these ids to `UnackedWindow.record`. Never empty.

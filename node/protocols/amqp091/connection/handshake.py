@@ -167,7 +167,6 @@ def describe_login_failure(mechanism: str, user: str) -> str:
 
 
 def tune(options: AmqpOptions) -> ConnectionTune:
-    """The server's proposal."""
     return ConnectionTune(
         channel_max=options.channel_max, frame_max=options.frame_max, heartbeat=options.heartbeat_s
     )

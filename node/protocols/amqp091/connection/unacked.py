@@ -20,21 +20,15 @@ _SETTLED_RUNS_MAX: Final = 64
 
 
 class UnackedWindow:
-    """The unacknowledged deliveries of one channel, in the order of their tags.
-
-    Attributes:
-        count: number of unacknowledged deliveries.
-        next_tag: the tag of the next delivery.
-    """
+    """The unacknowledged deliveries of one channel, in the order of their tags. `count` says how many there are."""
 
     __slots__ = ("_head", "_runs", "_uncommitted", "count", "next_tag")
 
     def __init__(self) -> None:
         self._runs: list[Run] = []
         self._head = 0  # the runs before this index are settled; they are deleted together, now and then
-        self._uncommitted: list[Run] | None = (
-            None  # what the open transaction has settled; None: no transactions
-        )
+        # What the open transaction has settled; None: no transactions.
+        self._uncommitted: list[Run] | None = None
         self.count = 0
         self.next_tag = 1
 

@@ -63,11 +63,7 @@ class ChannelHooks(NamedTuple):
 
 
 class ChannelSession(Sequencer[ChannelEvent]):
-    """Executes the events of one channel in order.
-
-    Args:
-        connection, amqp: the connection and this channel in the protocol core.
-    """
+    """Executes the events of one channel in order. `amqp` is the same channel in the protocol core."""
 
     __slots__ = (
         "_connection",
@@ -254,7 +250,6 @@ class ChannelSession(Sequencer[ChannelEvent]):
             self.send_returned(count, packed)
 
     def send_returned(self, count: int, packed: bytes) -> None:
-        """Send basic.return for messages, now."""
         if not self.is_silenced:
             number, frame_max = self.amqp.number, self._connection.frame_max
             frames, _ = codec.content_frames(packed, 0, count, number, _RETURN, -1, b"", b"", frame_max)

@@ -92,7 +92,6 @@ def exchange_delete(channel: "ChannelSession", method: methods.ExchangeDelete) -
 
 
 def exchange_bind(channel: "ChannelSession", method: methods.ExchangeBind) -> Script:
-    """exchange.bind: the source routes to the destination."""
     yield from _bind_exchange(channel, method, changes.bind_exchange)
     if not method.no_wait:
         channel.send(methods.ExchangeBindOk())
@@ -172,7 +171,6 @@ def queue_delete(channel: "ChannelSession", method: methods.QueueDelete) -> Scri
 
 
 def queue_purge(channel: "ChannelSession", method: methods.QueuePurge) -> Script:
-    """queue.purge: drop all ready messages."""
     session = channel.session
     name = queue_name(channel, method.queue)
     check_access(session, "read", "queue", name)
@@ -187,7 +185,6 @@ def queue_purge(channel: "ChannelSession", method: methods.QueuePurge) -> Script
 
 
 def queue_bind(channel: "ChannelSession", method: methods.QueueBind) -> Script:
-    """queue.bind: the exchange routes to the queue."""
     yield from _bind_queue(channel, method, changes.bind_queue)
     if not method.no_wait:
         channel.send(methods.QueueBindOk())

@@ -66,9 +66,7 @@ _STORING_ARGUMENTS = (
 def start(channel: "ChannelSession", method: methods.Method) -> None:
     """Run the handler of a request. One that waits for a group runs as a script.
 
-    Raises:
-        CommandInvalid: 503, there is no such request.
-        PreconditionFailed: 406, its arguments have too many values.
+    Raises 503 if there is no such request, and 406 if its arguments have too many values.
     """
     channel.method = method
     immediate = _IMMEDIATE_HANDLERS.get(type(method))

@@ -36,7 +36,6 @@ def login_checked(session: "ClientSession", amqp: "Connection", rejection: str |
 
 
 def connection_created(session: "ClientSession", amqp: "Connection") -> None:
-    """connection.created: the client has entered its vhost."""
     if not _has_subscribers(session):
         return
     local = session.local
@@ -56,7 +55,6 @@ def connection_created(session: "ClientSession", amqp: "Connection") -> None:
 
 
 def connection_closed(session: "ClientSession", amqp: "Connection") -> None:
-    """connection.closed, of a client that had entered its vhost."""
     if _has_subscribers(session):
         _publish(session, "connection.closed", _connection(session, amqp))
 

@@ -25,11 +25,7 @@ def generate_name(session: "ClientSession", prefix: str) -> str:
 
 
 def queue_name(channel: "ChannelSession", name: str) -> str:
-    """The name of the queue that a request means. An empty name means the queue that was declared last on the channel.
-
-    Raises:
-        NotFound: 404, no queue was declared on this channel.
-    """
+    """The queue that a request means. An empty name is the one last declared on the channel; 404 if there is none."""
     name = strip_name(name)
     if name:
         return name
@@ -52,14 +48,9 @@ def query_state(channel: "ChannelSession", group: int, uid: int) -> Generator[No
 
 
 def find_queue(channel: "ChannelSession", name: str) -> Generator[None, Any, QueueRecord]:
-    """Find a queue that the connection may use.
+    """Find a queue that the connection may use. Raises 404, or 405 if it belongs to another connection.
 
-    If this node does not know the queue, another node may have declared it a moment ago. So a 404 comes only after a
-    read barrier.
-
-    Raises:
-        NotFound: 404, there is no such queue.
-        ResourceLocked: 405, the queue belongs to another connection.
+    Another node may have declared the queue a moment ago, so the error comes only after a read barrier.
     """
     session = channel.session
     owner = Owner(session.node.node_id, session.id)

@@ -24,8 +24,7 @@ if TYPE_CHECKING:
 def open_queue(channel: "ChannelSession", method: methods.BasicConsume, tag: str) -> tuple[int, int]:
     """Create the queue for direct replies to a channel. Returns its group and uid. Attach the consumer next.
 
-    Raises:
-        PreconditionFailed: 406, the consumer does not use no-ack, or the channel has such a consumer already.
+    Raises 406 if the consumer does not use no-ack, or the channel has such a consumer already.
     """
     if not method.no_ack:
         raise PreconditionFailed("reply consumer cannot acknowledge")
@@ -42,11 +41,7 @@ def open_queue(channel: "ChannelSession", method: methods.BasicConsume, tag: str
 
 
 def declare(channel: "ChannelSession", method: methods.QueueDeclare, name: str) -> Script:
-    """queue.declare for an address of direct replies. It creates nothing, and only checks that the requester exists.
-
-    Raises:
-        NotFound: 404, the requester has gone.
-    """
+    """queue.declare for an address of direct replies. It creates nothing, and raises 404 if the requester has gone."""
     if name != QUEUE and not (yield from _is_alive(channel, name)):
         raise NotFound(f"no {resource_name('queue', name, channel.session.vhost)}")
     channel.last_queue = name

@@ -39,9 +39,7 @@ class Commit:
         return self.session.requests.issue(self, group, has_deadline=False)
 
     def answered(self, value: object) -> None:
-        """Count the answer of a group. After the last one, resume the channel with whether queues have refused
-        messages.
-        """
+        """Count a group's answer. After the last one, resume the channel with whether queues have refused messages."""
         if not self._awaited:
             return
         self._is_partial = self._is_partial or isinstance(value, Overflowed)
@@ -63,7 +61,6 @@ class Commit:
 
 
 def select(channel: "ChannelSession", _method: methods.TxSelect) -> None:
-    """tx.select: from now on, the channel works in transactions."""
     if channel.transaction is None:
         channel.transaction = Transaction(channel.session)
     channel.send(methods.TxSelectOk())
@@ -72,8 +69,7 @@ def select(channel: "ChannelSession", _method: methods.TxSelect) -> None:
 def commit(channel: "ChannelSession", _method: methods.TxCommit) -> Script:
     """tx.commit. The client gets its answer when every group has its part on a majority of disks.
 
-    Raises:
-        PreconditionFailed: 406, full queues have refused messages. Everything else is committed.
+    Raises 406 if full queues have refused messages. Everything else is committed then.
     """
     assert channel.transaction is not None, "the protocol core knows that the channel is transactional"
     channel.transaction.check()

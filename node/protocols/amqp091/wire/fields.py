@@ -113,7 +113,6 @@ def amqp_method(
 
 
 def all_methods() -> tuple[type[Method], ...]:
-    """All methods, in the order in which they are defined."""
     return tuple(_METHODS.values())
 
 
@@ -138,7 +137,6 @@ def decode_method(method_id: int, args: bytes) -> Method:
 
 
 def frame(frame_type: int, channel: int, payload: bytes) -> bytes:
-    """Return the bytes of a frame (AMQP 4.2.3)."""
     return _FRAME_HEAD.pack(frame_type, channel, len(payload)) + payload + bytes((FRAME_END,))
 
 

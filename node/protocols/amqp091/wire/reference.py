@@ -116,10 +116,6 @@ def content_frames(  # noqa: PLR0917 - the hot call of delivery; keywords cost a
     """Make frames of basic.deliver, basic.return or basic.get-ok out of packed records.
 
     Args:
-        data: bytes that have the records somewhere.
-        offset: where the first record begins.
-        count: number of records.
-        channel: number of the channel.
         head: class id, method id, and the arguments before the delivery tag.
         first_tag: delivery tag of the first record. Each next one is higher by 1. Negative: the method has no tag.
         flags: the arguments between the delivery tag and the exchange.
@@ -198,8 +194,7 @@ def _are_valid_publish_args(data: bytes, pos: int, end: int) -> bool:
 def _scan_run(data: bytes, method: _Frame, frame_max: int, run_bytes_max: int, items: list[Item]) -> int:
     """Add the run that begins with the basic.publish `method`. It joins the burst before it if the channel is the same.
 
-    Returns:
-        The offset of the next item. _WAIT or _SINGLE if there is no complete run.
+    Returns the offset of the next item; _WAIT or _SINGLE if there is no complete run.
     """
     _, channel, start, end = method
     head = data[start - 7 : end + 1]
@@ -239,11 +234,7 @@ def _scan_run(data: bytes, method: _Frame, frame_max: int, run_bytes_max: int, i
 
 
 def _scan_content(data: bytes, pos: int, channel: int, frame_max: int) -> tuple[int, bytes, bytes] | int:
-    """Read the content that follows a basic.publish.
-
-    Returns:
-        The offset after the content, its header and its body. Or _WAIT or _SINGLE.
-    """
+    """The offset after the content that follows a basic.publish, its header and its body. Or _WAIT or _SINGLE."""
     header = _frame_at(data, pos, frame_max)
     if header is None:
         return _unfinished(data, pos, channel, _FRAME_HEADER, WAIT_HEADER_BYTES_MAX)
