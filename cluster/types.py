@@ -1,18 +1,16 @@
 """The types that every module of the cluster shares: identifiers, log entries, configurations.
 
 Nothing here knows AMQP, does IO or keeps state. `Entry` is created once per batch, never per message.
+
+Nodes have the ids 1, 2, 3 ... in the order of their sorted names. No id is used for another node later.
 """
 
 from dataclasses import dataclass
 from enum import IntEnum
 from typing import NamedTuple, NewType
 
-NodeId = NewType("NodeId", int)
-"""A node of the cluster: 1, 2, 3 ... in the order of the sorted names. No id is used for another node later."""
 GroupId = NewType("GroupId", int)
 """A Raft group: 0 is the metadata group, 1..N are shards. Ids from `TRANSIENT_GROUP` on are transient groups."""
-Term = NewType("Term", int)
-Index = NewType("Index", int)
 
 METADATA_GROUP = GroupId(0)
 TRANSIENT_GROUP = 1 << 16

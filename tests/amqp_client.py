@@ -10,7 +10,7 @@ from typing import Any
 
 from node.message.field_types import Table
 from node.message.properties import BasicProperties, encode_header
-from node.protocols.amqp091.wire.codec import ACK, BODY, ERROR, HEADER, HEARTBEAT, METHOD, Item, scan
+from node.protocols.amqp091.wire.codec import scan
 from node.protocols.amqp091.wire.methods import (
     BasicAck,
     BasicCancel,
@@ -46,6 +46,7 @@ from node.protocols.amqp091.wire.methods import (
     frame,
     method_frame,
 )
+from node.protocols.amqp091.wire.scan_items import ACK, BODY, ERROR, HEADER, HEARTBEAT, METHOD, Item
 
 NO_PROPERTIES = b"\x00\x00"
 PERSISTENT = b"\x10\x00\x02"  # only delivery-mode, 2

@@ -4,7 +4,8 @@ The broker's side is a bare `node.protocols.amqp091.connection.Connection`: logi
 and all that closes are answered at once unless a test says otherwise, all other events are the test's to answer.
 """
 
-from node.protocols.amqp091.connection import AmqpOptions, Channel, Connection
+from node.protocols.amqp091.connection.channel import Channel
+from node.protocols.amqp091.connection.connection import Connection
 from node.protocols.amqp091.connection.events import (
     ChannelClosing,
     ChannelOpened,
@@ -14,6 +15,7 @@ from node.protocols.amqp091.connection.events import (
     NewSecret,
     Open,
 )
+from node.protocols.amqp091.connection.handshake import AmqpOptions
 from node.protocols.amqp091.wire.methods import ChannelOpenOk, ConnectionUpdateSecretOk
 from tests.amqp_client import AmqpClient, ClientEvent
 

@@ -82,7 +82,6 @@ class EntryRepair:
         self._dispatch = dispatch
         self._open: dict[tuple[int, int], PendingRepair] = {}
         self._given: list[tuple[int, int]] = []  # to be stored with this turn
-        self.repaired = 0
         self.lost: dict[tuple[int, int], int] = {}
 
     def entry(self, gid: int, index: int) -> Entry:
@@ -204,8 +203,7 @@ class EntryRepair:
     def noted(self) -> None:
         """The writes of the turn can be read now, and with them the entries that came back."""
         for gid, index in self._given:
-            if self._open.pop((gid, index), None) is not None:
-                self.repaired += 1
+            self._open.pop((gid, index), None)
             damaged_entries.on_repaired(self._groups[gid].raft, index)
             self._groups[gid].touch()
         self._given.clear()

@@ -12,7 +12,7 @@ TRAIL_ROW = b"t"
 
 def changed_rows(origins: Origins, rolling_hash: RollingHash, machine: StateMachine) -> list[Row]:
     """The rows that changed since the last call."""
-    rows: list[Row] = [(ORIGIN_ROWS + k, v) for k, v in origins.rows(full=False)]
+    rows: list[Row] = [(ORIGIN_ROWS + k, v) for k, v in origins.changed_rows()]
     rows.append((TRAIL_ROW, rolling_hash.row()))
     rows += [(MACHINE_ROWS + k, v) for k, v in machine.checkpoint(full=False)]
     return rows

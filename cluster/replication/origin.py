@@ -207,9 +207,9 @@ class Origins:
         """(node, epoch) of every stream that has not ended, by node."""
         return [(node, epoch) for node, (epoch, seq) in sorted(self._streams.items()) if seq != ENDED]
 
-    def rows(self, *, full: bool) -> list[tuple[bytes, bytes | None]]:
-        """Rows of the streams that changed since the last call, or of all."""
-        nodes = sorted(self._streams if full else self._dirty)
+    def changed_rows(self) -> list[tuple[bytes, bytes | None]]:
+        """Rows of the streams that changed since the last call."""
+        nodes = sorted(self._dirty)
         self._dirty.clear()
         return [(node.to_bytes(2, "big"), _ROW.pack(*self._streams[node])) for node in nodes]
 

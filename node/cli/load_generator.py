@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple
 
 from node.cli.http_client import RequestError
 from node.message.properties import BasicProperties, encode_header
-from node.protocols.amqp091.wire.codec import ACK, BODY, METHOD, scan
+from node.protocols.amqp091.wire.codec import scan
 from node.protocols.amqp091.wire.methods import (
     BasicAck,
     BasicConsume,
@@ -36,6 +36,7 @@ from node.protocols.amqp091.wire.methods import (
     frame,
     method_frame,
 )
+from node.protocols.amqp091.wire.scan_items import ACK, BODY, METHOD
 
 PROTOCOL: Final = b"AMQP\x00\x00\x09\x01"
 CHANNEL: Final = 1

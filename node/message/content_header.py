@@ -72,7 +72,7 @@ def is_special(payload: bytes) -> bool:
 def header_fault(payload: bytes) -> AmqpError:
     """The error for a malformed content header."""
     if len(payload) < 12:
-        return FrameError(f"type 2, {_snippet(payload)}: unknown_frame")
+        return FrameError(f"type 2, {frame_snippet(payload)}: unknown_frame")
     class_id, weight, _ = _HEADER_HEAD.unpack_from(payload)
     if class_id != _CLASS_BASIC:
         return UnexpectedFrame(f"expected content header for class 60, got one for class {class_id} instead")
@@ -89,10 +89,10 @@ def header_fault(payload: bytes) -> AmqpError:
 
 def frame_fault(frame_type: int, payload: bytes, fault: str) -> str:
     """The text of a 501 for a malformed frame, in RabbitMQ's words."""
-    return f"type {frame_type}, {_snippet(payload)}: {fault}"
+    return f"type {frame_type}, {frame_snippet(payload)}: {fault}"
 
 
-def _snippet(payload: bytes) -> str:
+def frame_snippet(payload: bytes) -> str:
     if len(payload) <= 16:
         return f"all octets = {erlang_bytes(payload)}"
     return f"first 16 octets = {erlang_bytes(payload[:16])}"

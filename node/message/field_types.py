@@ -257,18 +257,21 @@ def _text_or_bytes(data: bytes) -> str | LongstrBytes:
         return LongstrBytes(data)
 
 
+def encode_octet(value: int) -> bytes:
+    if not 0 <= value <= 255:
+        raise ValueError(f"octet {value} out of range")
+    return bytes((value,))
+
+
 def encode_short(value: int) -> bytes:
-    """Encode 16 bits unsigned. Raises ValueError if the value is out of range."""
     return _pack(_SHORT, value)
 
 
 def encode_long(value: int) -> bytes:
-    """Encode 32 bits unsigned. Raises ValueError if the value is out of range."""
     return _pack(_LONG, value)
 
 
 def encode_longlong(value: int) -> bytes:
-    """Encode 64 bits unsigned. Raises ValueError if the value is out of range."""
     return _pack(_LONGLONG, value)
 
 

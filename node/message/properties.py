@@ -44,20 +44,13 @@ class BasicProperties:
     cluster_id: str | None = None
 
 
-def _encode_octet(value: int) -> bytes:
-    if not 0 <= value <= 255:
-        msg = f"octet {value} out of range"
-        raise ValueError(msg)
-    return bytes((value,))
-
-
 _Decoder = Callable[[Reader], object]
 _Encoder = Callable[..., bytes]
 
 _KINDS: Final[dict[str, tuple[_Decoder, _Encoder]]] = {
     "headers": (Reader.table, write_table),
-    "delivery_mode": (Reader.octet, _encode_octet),
-    "priority": (Reader.octet, _encode_octet),
+    "delivery_mode": (Reader.octet, field_types.encode_octet),
+    "priority": (Reader.octet, field_types.encode_octet),
     "timestamp": (Reader.longlong, field_types.encode_longlong),
 }
 _TEXT: Final[tuple[_Decoder, _Encoder]] = (Reader.shortstr, field_types.encode_shortstr)

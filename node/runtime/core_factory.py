@@ -13,7 +13,7 @@ from node.broker.version import NEWEST
 from node.config.settings import Config
 from node.core import TICK_MS, NodeCore
 from node.limits import MEMORY_SHARES, SUBMITTED_BYTES_MAX
-from node.protocols.amqp091.connection import AmqpOptions
+from node.protocols.amqp091.connection.handshake import AmqpOptions
 from node.protocols.amqp091.session.session import AmqpSession
 from node.session.context import SessionOptions
 from node.system.memory import usable_bytes

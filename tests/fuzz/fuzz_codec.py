@@ -16,6 +16,7 @@ from pathlib import Path
 from node.errors import AmqpError
 from node.message.codec import skip
 from node.message.properties import BasicProperties, decode_header, encode_header
+from node.message.published_run import parse_destination
 from node.protocols.amqp091.wire import reference
 from node.protocols.amqp091.wire.methods import (
     BasicAck,
@@ -23,7 +24,6 @@ from node.protocols.amqp091.wire.methods import (
     ConnectionStartOk,
     QueueDeclare,
     decode_method,
-    decode_publish_args,
     frame,
     method_frame,
 )
@@ -99,7 +99,7 @@ def _check_item(item: Item, frame_max: int) -> None:
     try:
         if item[0] == PUBLISH:
             for args, _, _ in item[2]:
-                decode_publish_args(args)
+                parse_destination(args)
         elif item[0] == METHOD:
             decode_method(item[2], item[3])
         elif item[0] == HEADER:

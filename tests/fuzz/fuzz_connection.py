@@ -10,7 +10,7 @@ import sys
 
 from node.errors import NotFound
 from node.message.codec import skip
-from node.protocols.amqp091.connection import AmqpOptions, Connection
+from node.protocols.amqp091.connection.connection import Connection
 from node.protocols.amqp091.connection.content import parse_publish
 from node.protocols.amqp091.connection.events import (
     ChannelClosed,
@@ -24,6 +24,7 @@ from node.protocols.amqp091.connection.events import (
     Request,
     Settle,
 )
+from node.protocols.amqp091.connection.handshake import AmqpOptions
 from node.protocols.amqp091.connection.states import IGNORING
 from node.protocols.amqp091.wire.fields import all_methods
 from node.protocols.amqp091.wire.methods import (

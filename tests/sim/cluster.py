@@ -11,7 +11,7 @@ from cluster.replication.turn import Turn
 from cluster.replication.version import FIRST
 from node.broker.version import NEWEST
 from node.core import NodeCore
-from node.protocols.amqp091.connection import AmqpOptions
+from node.protocols.amqp091.connection.handshake import AmqpOptions
 from node.protocols.amqp091.session.session import AmqpSession
 from node.session.context import SessionOptions
 from node.session.flow_control.output_budget import UNREAD_BYTES_MAX

@@ -7,8 +7,9 @@ import struct
 
 import pytest
 
-from node.protocols.amqp091.connection import AmqpOptions, Connection
+from node.protocols.amqp091.connection.connection import Connection
 from node.protocols.amqp091.connection.events import ConnectionClosing
+from node.protocols.amqp091.connection.handshake import AmqpOptions
 from node.protocols.amqp091.wire.methods import (
     BasicAck,
     BasicNack,

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import pytest
 
-from node.protocols.amqp091.wire.methods import Method, all_methods
+from node.protocols.amqp091.wire.fields import all_methods
+from node.protocols.amqp091.wire.methods import Method
 
 SPECIFICATION = """
 10 10 connection.start* ooTXX

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 from node.errors import AmqpError, InternalError, PreconditionFailed
 from node.limits import INITIAL_FRAME_MAX_BYTES
 from node.message.properties import BasicProperties, encode_header
-from node.protocols.amqp091.wire.codec import ACK, BODY, HEADER, METHOD, Item, scan
+from node.protocols.amqp091.wire.codec import scan
 from node.protocols.amqp091.wire.methods import (
     BasicAck,
     BasicPublish,
@@ -28,6 +28,7 @@ from node.protocols.amqp091.wire.methods import (
     frame,
     method_frame,
 )
+from node.protocols.amqp091.wire.scan_items import ACK, BODY, HEADER, METHOD, Item
 
 PROTOCOL = b"AMQP\x00\x00\x09\x01"
 RUN_BYTES_MAX = 1 << 20

@@ -63,9 +63,6 @@ class VhostSection(Section):
         add_vhost: Command = lambda request_id: changes.add_vhost(request_id, name)  # noqa: E731
         return [add_vhost, lambda request_id: changes.set_vhost_metadata(request_id, name, info)]
 
-    def dependencies(self, entity: Entity) -> list[EntityKey]:  # noqa: ARG002  # the same for all
-        return []
-
 
 class UserSection(Section):
     name = "users"
@@ -111,9 +108,6 @@ class UserSection(Section):
             limits = dict.fromkeys(LIMIT_NAMES[Scope.USER]) | entity["limits"]
             commands.append(lambda request_id: changes.set_limits(request_id, Scope.USER, name, limits))
         return commands
-
-    def dependencies(self, entity: Entity) -> list[EntityKey]:  # noqa: ARG002  # the same for all
-        return []
 
 
 class PermissionSection(Section):

@@ -18,7 +18,7 @@ from node.management.definitions.plan import ImportPlan, make_plan
 from node.management.definitions.policies import GlobalParameterSection, ParameterSection, PolicySection
 from node.management.definitions.section import Entity, Section
 from node.management.definitions.topology import BindingSection, ExchangeSection, QueueSection
-from node.protocols.amqp091.connection import AmqpOptions
+from node.protocols.amqp091.connection.handshake import AmqpOptions
 from node.system.cooperative import map_cooperatively
 
 PRODUCT = "Warren"

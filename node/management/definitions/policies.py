@@ -15,7 +15,6 @@ from node.management.definitions.section import (
     EXACT_KEYS,
     Command,
     Entity,
-    EntityKey,
     InvalidDefinitions,
     Section,
     describe,
@@ -122,9 +121,6 @@ class GlobalParameterSection(Section):
 
     def commands(self, entity: Entity) -> list[Command]:
         return [lambda request_id: changes.set_parameter(request_id, "", "", entity["name"], entity["value"])]
-
-    def dependencies(self, entity: Entity) -> list[EntityKey]:  # noqa: ARG002  # the same for all
-        return []
 
 
 def _parameter(vhost: str, component: str, name: str, value: Any) -> Entity:

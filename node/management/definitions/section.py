@@ -86,7 +86,7 @@ class Section:
         return Behaviour.RELEASE_0_3
 
     def dependencies(self, entity: Entity) -> list[EntityKey]:
-        return [EntityKey("vhosts", (entity["vhost"],))]
+        return [EntityKey("vhosts", (entity["vhost"],))] if "vhost" in self.identity else []
 
     def key_of(self, entity: Entity) -> EntityKey:
         return EntityKey(self.name, tuple([_hashable(entity, key) for key in self.identity]))

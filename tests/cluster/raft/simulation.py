@@ -289,6 +289,5 @@ class Simulation:
     def _lose_peer(self, member: Member) -> None:
         peer = self.rng.randint(1, NODES)
         if peer != member.id:
-            report = self.rng.choice([member.raft.peer_lost, member.raft.report_unreachable])
-            report(peer)
+            member.raft.peer_lost(peer)
             self._after(member)

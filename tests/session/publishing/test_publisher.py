@@ -2,7 +2,8 @@
 
 from typing import Any
 
-from node.protocols.amqp091.wire.codec import PUBLISH, scan
+from node.protocols.amqp091.wire.codec import scan
+from node.protocols.amqp091.wire.scan_items import PUBLISH
 from node.session.counters import Traffic
 from node.session.flow_control.accounting import charged_bytes
 from node.session.publishing.publish import publish

@@ -3,9 +3,3 @@
 It stands between `node.protocols.amqp091.wire` and `node.session`, and does no IO. Read its modules in this order:
 states, events, channel (with content, unacked, confirms), handshake, connection.
 """
-
-from node.protocols.amqp091.connection.channel import Channel
-from node.protocols.amqp091.connection.connection import Connection
-from node.protocols.amqp091.connection.handshake import AmqpOptions
-
-__all__ = ["AmqpOptions", "Channel", "Connection"]

@@ -33,7 +33,6 @@ from node.protocols.amqp091.connection.events import (
 )
 from node.protocols.amqp091.connection.states import ChannelState
 from node.protocols.amqp091.connection.unacked import UnackedWindow, unknown_tag
-from node.protocols.amqp091.wire.codec import ACK, BODY, HEADER, METHOD, PUBLISH, Item
 from node.protocols.amqp091.wire.methods import (
     BasicAck,
     BasicNack,
@@ -46,6 +45,7 @@ from node.protocols.amqp091.wire.methods import (
     decode_method,
     method_frame,
 )
+from node.protocols.amqp091.wire.scan_items import ACK, BODY, HEADER, METHOD, PUBLISH, Item
 
 _BODY_LENGTH: Final = slice(4, 8)
 """The body length in a record."""

@@ -49,7 +49,7 @@ from node.protocols.amqp091.connection.states import (
     ConnectionState,
 )
 from node.protocols.amqp091.connection.unexpected_frames import FRAME_TYPES, method_of, unexpected
-from node.protocols.amqp091.wire.codec import BODY, ERROR, HEADER, HEARTBEAT, METHOD, Item, scan
+from node.protocols.amqp091.wire.codec import scan
 from node.protocols.amqp091.wire.methods import (
     ConnectionClose,
     ConnectionCloseOk,
@@ -62,6 +62,7 @@ from node.protocols.amqp091.wire.methods import (
     decode_method,
     method_frame,
 )
+from node.protocols.amqp091.wire.scan_items import BODY, ERROR, HEADER, HEARTBEAT, METHOD, Item
 
 _RUNNING, _CLOSED = ConnectionState.RUNNING, ConnectionState.CLOSED  # enum attribute access is slow
 _STREAMING = (ConnectionState.RUNNING, ConnectionState.LEAVING, ConnectionState.CLOSING)

@@ -3,13 +3,12 @@
 from typing import Final
 
 from node.errors import UnexpectedFrame
-from node.message.field_types import erlang_bytes
+from node.message.content_header import frame_snippet
 from node.protocols.amqp091.connection import states
-from node.protocols.amqp091.wire.codec import ACK, BODY, HEADER, HEARTBEAT, METHOD, PUBLISH, Item
+from node.protocols.amqp091.wire.scan_items import ACK, BODY, HEADER, HEARTBEAT, METHOD, PUBLISH, Item
 
 FRAME_TYPES: Final = {METHOD: 1, PUBLISH: 1, ACK: 1, HEADER: 2, BODY: 3, HEARTBEAT: 8}
 """The first octet of a frame, by the kind of item that `scan` makes of the frame."""
-_OCTETS_SHOWN: Final = 16
 
 
 def unexpected(item: Item) -> UnexpectedFrame:
@@ -19,9 +18,7 @@ def unexpected(item: Item) -> UnexpectedFrame:
         payload = item[2]
     else:
         payload = b""
-    extent = "all" if len(payload) <= _OCTETS_SHOWN else f"first {_OCTETS_SHOWN}"
-    shown = erlang_bytes(payload[:_OCTETS_SHOWN])
-    return UnexpectedFrame(f"type {FRAME_TYPES[item[0]]}, {extent} octets = {shown}")
+    return UnexpectedFrame(f"type {FRAME_TYPES[item[0]]}, {frame_snippet(payload)}")
 
 
 def method_of(item: Item) -> tuple[int, int]:

@@ -1,7 +1,6 @@
 """Frames to runs (`scan`) and back (`content_frames`): the compiled codec if it was built, else `reference.py`."""
 
 from node.message import codec as message_codec
-from node.protocols.amqp091.wire.scan_items import ACK, BODY, ERROR, HEADER, HEARTBEAT, METHOD, PUBLISH, Item
 
 try:
     from node.protocols.amqp091.wire._codec import content_frames, scan
@@ -12,16 +11,4 @@ except ImportError:  # installed without a compiler
 
     COMPILED = False
 
-__all__ = [
-    "ACK",
-    "BODY",
-    "COMPILED",
-    "ERROR",
-    "HEADER",
-    "HEARTBEAT",
-    "METHOD",
-    "PUBLISH",
-    "Item",
-    "content_frames",
-    "scan",
-]
+__all__ = ["COMPILED", "content_frames", "scan"]

@@ -68,7 +68,7 @@ class Method:
 _METHODS: Final[dict[int, type[Method]]] = {}
 
 _ENCODERS: Final[dict[str, Callable[..., bytes]]] = {
-    "Octet": lambda value: field_types.encode_short(value)[1:] if value < 256 else _refuse_octet(value),
+    "Octet": field_types.encode_octet,
     "Short": field_types.encode_short,
     "Long": field_types.encode_long,
     "Longlong": field_types.encode_longlong,
@@ -163,8 +163,3 @@ def _decode_fields(layout: tuple[tuple[str, str], ...], args: bytes) -> list[obj
         bit += 1
     reader.finish()
     return values
-
-
-def _refuse_octet(value: int) -> bytes:
-    msg = f"octet {value} out of range"
-    raise ValueError(msg)

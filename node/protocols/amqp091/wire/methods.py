@@ -10,8 +10,6 @@ from __future__ import annotations
 
 from dataclasses import field
 
-from node.errors import FrameError
-from node.message.field_types import Reader
 from node.protocols.amqp091.wire.fields import (
     Bit,
     Long,
@@ -26,7 +24,6 @@ from node.protocols.amqp091.wire.fields import (
 
 # ruff: noqa: PLC0414 - the specification describes the methods; `as` makes names part of this module.
 from node.protocols.amqp091.wire.fields import Method as Method
-from node.protocols.amqp091.wire.fields import all_methods as all_methods
 from node.protocols.amqp091.wire.fields import decode_method as decode_method
 from node.protocols.amqp091.wire.fields import frame as frame
 from node.protocols.amqp091.wire.fields import method_frame as method_frame
@@ -461,22 +458,3 @@ class ConfirmSelect(Method):
 @amqp_method("confirm.select-ok", 85, 11)
 class ConfirmSelectOk(Method):
     pass
-
-
-def decode_publish_args(args: bytes) -> tuple[str, str, bool, bool]:
-    """Decode the arguments of basic.publish: exchange, routing key, mandatory, immediate.
-
-    Args:
-        args: the arguments without the ticket, as `scan` returns them.
-
-    Raises:
-        FrameError: 501, a name is not UTF-8.
-    """
-    reader = Reader(args)
-    try:
-        exchange, routing_key, flags = reader.shortstr(), reader.shortstr(), reader.octet()
-        reader.finish()
-    except FrameError as error:
-        error.class_id, error.method_id = BasicPublish.class_id, BasicPublish.method_id
-        raise
-    return exchange, routing_key, bool(flags & 1), bool(flags & 2)

@@ -6,7 +6,6 @@ import pytest
 
 from node.errors import NotAllowed, NotFound, PreconditionFailed
 from node.message.published_run import PublishedRun
-from node.protocols.amqp091.connection import AmqpOptions
 from node.protocols.amqp091.connection.content import parse_publish
 from node.protocols.amqp091.connection.events import (
     ChannelClosing,
@@ -18,6 +17,7 @@ from node.protocols.amqp091.connection.events import (
     Request,
     Settle,
 )
+from node.protocols.amqp091.connection.handshake import AmqpOptions
 from node.protocols.amqp091.connection.states import ConnectionState
 from node.protocols.amqp091.wire.methods import (
     AccessRequest,

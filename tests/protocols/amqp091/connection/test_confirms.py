@@ -3,8 +3,9 @@
 import random
 
 from node.protocols.amqp091.connection.confirms import Confirms
-from node.protocols.amqp091.wire.codec import ACK, METHOD, scan
+from node.protocols.amqp091.wire.codec import scan
 from node.protocols.amqp091.wire.methods import BasicNack, decode_method
+from node.protocols.amqp091.wire.scan_items import ACK, METHOD
 
 
 def sent_frames(confirms: Confirms) -> list[tuple[str, int, bool]]:

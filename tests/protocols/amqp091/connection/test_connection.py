@@ -6,7 +6,7 @@ import pytest
 
 from node.errors import ConnectionForced, NotAllowed
 from node.message.codec import skip
-from node.protocols.amqp091.connection import AmqpOptions, Connection
+from node.protocols.amqp091.connection.connection import Connection
 from node.protocols.amqp091.connection.events import (
     ChannelOpened,
     ConnectionClosed,
@@ -18,6 +18,7 @@ from node.protocols.amqp091.connection.events import (
     Publish,
     Settle,
 )
+from node.protocols.amqp091.connection.handshake import AmqpOptions
 from node.protocols.amqp091.connection.states import ConnectionState
 from node.protocols.amqp091.wire.methods import (
     ConnectionBlocked,

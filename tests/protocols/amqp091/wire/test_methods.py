@@ -7,6 +7,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from node.errors import AmqpError, CommandInvalid, FrameError
+from node.message.published_run import parse_destination
+from node.protocols.amqp091.wire.fields import all_methods
 from node.protocols.amqp091.wire.methods import (
     BasicConsume,
     BasicPublish,
@@ -14,9 +16,7 @@ from node.protocols.amqp091.wire.methods import (
     ExchangeDeclare,
     Method,
     QueueDeclare,
-    all_methods,
     decode_method,
-    decode_publish_args,
     frame,
     method_frame,
 )
@@ -92,7 +92,6 @@ def test_method_frame_has_type_channel_size_and_end() -> None:
 
 def test_publish_args_are_what_scan_hands_out() -> None:
     args = BasicPublish(exchange="ex", routing_key="ä", mandatory=True).encode()[6:]
-    assert decode_publish_args(args) == ("ex", "ä", True, False)
-    with pytest.raises(FrameError) as caught:
-        decode_publish_args(b"\x01\xff\x00\x00")
-    assert (caught.value.class_id, caught.value.method_id) == (60, 40)
+    assert parse_destination(args) == ("ex", "ä", True)
+    with pytest.raises(FrameError):
+        parse_destination(b"\x01\xff\x00\x00")
