@@ -29,10 +29,10 @@ class Clock:
     """
 
     __slots__ = (
-        "_are_apart",
+        "_is_skewed",
         "_majority",
         "_samples",
-        "_told",
+        "_unread_samples",
         "ahead_ms",
         "ahead_since_ms",
         "now_ms",
@@ -45,14 +45,14 @@ class Clock:
         self.ahead_ms = self.ahead_since_ms = self.run_ms = 0
         self._majority = nodes // 2 + 1
         # The last sample of each node's clock; the next `advance` compares it.
-        self._told: dict[int, int] = {}
-        self._are_apart = False  # whether clocks differ; if not, there is nothing to compare
+        self._unread_samples: dict[int, int] = {}
+        self._is_skewed = False  # whether clocks differ; if not, there is nothing to compare
         # By node: how far its clock is ahead of this one, and when that was found.
         self._samples: dict[int, tuple[int, int]] = {}
 
     def observe(self, node: int, clock_ms: int) -> None:
         """The clock of another node showed `clock_ms` a moment ago."""
-        self._told[node] = clock_ms
+        self._unread_samples[node] = clock_ms
 
     def advance(self, now_ms: int) -> None:
         """The clock of this process shows `now_ms`."""
@@ -61,20 +61,20 @@ class Clock:
             # The node stood still, or its clock jumped. The other clocks will show which. Until then the cluster's time
             # stands still.
             self._samples.clear()
-            self._are_apart = True
-            self._differ(self.ahead_ms + passed_ms)
+            self._is_skewed = True
+            self._set_skew(self.ahead_ms + passed_ms)
         else:
             self.run_ms += passed_ms
-        if self._told:
+        if self._unread_samples:
             # The clocks are compared here and not when the envelopes come: after a pause, `now_ms` is old then, and
             # every other clock would seem ahead.
-            for node, clock_ms in self._told.items():
+            for node, clock_ms in self._unread_samples.items():
                 ahead_ms = clock_ms - now_ms
                 self._samples[node] = (ahead_ms, now_ms)
                 if not -CLOSE_MS <= ahead_ms <= CLOSE_MS:
-                    self._are_apart = True
-            self._told.clear()
-            if self._are_apart:
+                    self._is_skewed = True
+            self._unread_samples.clear()
+            if self._is_skewed:
                 self._compare()
         self.ts = now_ms - self.ahead_ms
 
@@ -87,10 +87,10 @@ class Clock:
         oldest_ms = self.now_ms - SAMPLE_AGE_MS_MAX
         clocks = sorted([0, *[ahead_ms for ahead_ms, at_ms in self._samples.values() if at_ms >= oldest_ms]])
         reached = clocks[max(0, len(clocks) - self._majority)]
-        self._differ(-reached if abs(reached) > CLOSE_MS else 0)
-        self._are_apart = max(clocks[-1], -clocks[0]) > CLOSE_MS
+        self._set_skew(-reached if abs(reached) > CLOSE_MS else 0)
+        self._is_skewed = max(clocks[-1], -clocks[0]) > CLOSE_MS
 
-    def _differ(self, ahead_ms: int) -> None:
+    def _set_skew(self, ahead_ms: int) -> None:
         if ahead_ms and not self.ahead_ms:
             self.ahead_since_ms = self.now_ms
         self.ahead_ms = ahead_ms
@@ -104,27 +104,27 @@ class LogTime:
         lead_ms: how far the log was ahead of the cluster's time when this node noticed it; 0: it is not ahead.
     """
 
-    __slots__ = ("_clock", "_found_run_ms", "_found_ts", "last_ts", "lead_ms")
+    __slots__ = ("_clock", "_slew_start_run_ms", "_slew_start_ts", "last_ts", "lead_ms")
 
     def __init__(self, clock: Clock, last_ts: int = 0) -> None:
         self._clock = clock
         self.last_ts = last_ts
         self.lead_ms = 0
         # The log's time when it was found ahead, and `Clock.run_ms` then.
-        self._found_ts = self._found_run_ms = 0
+        self._slew_start_ts = self._slew_start_run_ms = 0
 
     def now(self) -> int:
         """The time that a new entry would get. Call it now and then, to notice early that the log is ahead."""
         clock = self._clock
         ts = clock.ts
         if self.lead_ms:
-            passed_ms = (clock.run_ms - self._found_run_ms) * 9 // 10
+            passed_ms = (clock.run_ms - self._slew_start_run_ms) * 9 // 10
             # The lead never grows, however fast the clock of this node runs.
-            ts = max(ts, min(self._found_ts + passed_ms, ts + self.lead_ms))
+            ts = max(ts, min(self._slew_start_ts + passed_ms, ts + self.lead_ms))
             if ts == clock.ts:
                 self.lead_ms = 0
         if self.last_ts - ts > CLOSE_MS:
-            self._found_ts, self._found_run_ms = self.last_ts, clock.run_ms
+            self._slew_start_ts, self._slew_start_run_ms = self.last_ts, clock.run_ms
             self.lead_ms = self.last_ts - clock.ts
         return max(ts, self.last_ts)
 

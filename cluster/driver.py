@@ -94,7 +94,7 @@ class Driver:
         on_failure: Callable[[Exception], None] | None = None,
         on_divergence: Callable[[Divergence], None] = lambda _: None,
         resync: Callable[[str], None] = lambda _: None,
-        on_sessions_expired: Callable[[list[tuple[int, int, str]]], None] = lambda _session_expiry: None,
+        on_sessions_expired: Callable[[list[tuple[int, int, str]]], None] = lambda _: None,
     ) -> None:
         """Take over a core.
 
@@ -114,35 +114,35 @@ class Driver:
         self._send = send
         self._carry_out = carry_out
         self._on_failure = on_failure
-        self._on_disagreement = on_divergence
-        self._begin_anew = resync
-        self._on_endings = on_sessions_expired
+        self._on_divergence = on_divergence
+        self._resync = resync
+        self._on_sessions_expired = on_sessions_expired
         self._loop = asyncio.get_running_loop()
-        self._planned = False
-        self._ticking: asyncio.TimerHandle | None = None
-        self._looking: asyncio.TimerHandle | None = None
+        self._is_scheduled = False
+        self._tick_timer: asyncio.TimerHandle | None = None
+        self._stall_timer: asyncio.TimerHandle | None = None
         self._stopped = False
 
     def start(self) -> None:
-        self._ticking = self._loop.call_later(TICK_S, self._tick)
+        self._tick_timer = self._loop.call_later(TICK_S, self._tick)
         self.wake()
 
     def stop(self) -> None:
         self._stopped = True
-        for timer in (self._ticking, self._looking):
+        for timer in (self._tick_timer, self._stall_timer):
             if timer is not None:
                 timer.cancel()
 
     def notice(self) -> None:
         """Input has arrived. If it brings work, schedule a turn for the end of this pass of the event loop."""
         # Half of what comes in only confirms what is known, or has to wait for what is in flight.
-        if not self._planned and not self._stopped and self._core.has_pending_work():
+        if not self._is_scheduled and not self._stopped and self._core.has_pending_work():
             self.wake()
 
     def wake(self) -> None:
         """Schedule a turn for the end of this pass of the event loop."""
-        if not self._planned:
-            self._planned = True
+        if not self._is_scheduled:
+            self._is_scheduled = True
             self._loop.call_soon(self._turn)
 
     def receive(self, envelope: Envelope) -> None:
@@ -166,21 +166,21 @@ class Driver:
 
     def _tick(self) -> None:
         # Always a full period from now, also if this tick was late: a long pause is one tick, not many.
-        self._ticking = self._loop.call_later(TICK_S, self._tick)
+        self._tick_timer = self._loop.call_later(TICK_S, self._tick)
         self._guarded(self._core.tick, self._clock.now_ms())
         self.notice()
 
     def _check_pending(self) -> None:
-        self._looking = None
+        self._stall_timer = None
         self._guarded(self._broadcast_if_stalled)
         self.notice()
 
     def _broadcast_if_stalled(self) -> None:
         if self._core.broadcast_if_stalled(self._clock.now_ms()):
-            self._looking = self._loop.call_later(LATE_S, self._check_pending)
+            self._stall_timer = self._loop.call_later(LATE_S, self._check_pending)
 
     def _turn(self) -> None:
-        self._planned = False
+        self._is_scheduled = False
         if self._stopped:
             return
         try:
@@ -217,19 +217,19 @@ class Driver:
             self._send(turn.envelopes)
         if turn.writes:
             self._write(turn.number, turn.writes)
-            if self._looking is None:
-                self._looking = self._loop.call_later(LATE_S, self._check_pending)
+            if self._stall_timer is None:
+                self._stall_timer = self._loop.call_later(LATE_S, self._check_pending)
         if turn.outputs:
             self._carry_out(self._core.revoke_stale(turn.outputs, self._clock.now_ms()))
         for group, node, reason in turn.expired_sessions:
             logger.info("group %d: the sessions of node %d end: %s", group, node, reason)
         for divergence in turn.divergences:
-            self._on_disagreement(divergence)
+            self._on_divergence(divergence)
         if turn.resync:
             self.stop()
-            self._begin_anew(turn.resync)
+            self._resync(turn.resync)
         if turn.expired_sessions:
-            self._on_endings(turn.expired_sessions)
+            self._on_sessions_expired(turn.expired_sessions)
         if turn.resets:
             logger.warning(
                 "groups %s took this node for dead: clients with state there are cut off", turn.resets

@@ -102,9 +102,7 @@ class LogStore(Protocol):
 
     @property
     def mark(self) -> int:
-        """The high-water mark: it rises with each durable write and never falls. It shows what may have been
-        promised.
-        """
+        """The high-water mark: each durable write raises it, and it never falls. It shows what this node promised."""
 
     @property
     def is_full(self) -> bool:

@@ -48,12 +48,12 @@ class Availability:
         self.readiness = Readiness.STARTING
         self.since_ms = now_ms
         self._awake_ms = now_ms  # the node has been running without a pause since then
-        self._level_ms = now_ms  # when last no peer was better off than this node
+        self._not_behind_ms = now_ms  # when last no peer was better off than this node
         self._minority_ms = now_ms  # when it last had no majority
 
     def resume(self, now_ms: int) -> None:
         """This node stood still until now. Perhaps all did, so its silent peers get a new grace period."""
-        self._awake_ms = self._level_ms = now_ms
+        self._awake_ms = self._not_behind_ms = now_ms
 
     def update(self, now_ms: int) -> None:
         readiness = self._readiness(now_ms)
@@ -64,12 +64,12 @@ class Availability:
         detector = self._detector
         grace_ms = detector.grace_ms
         if not detector.has_majority(self._nodes):
-            self._level_ms = self._minority_ms = now_ms
+            self._not_behind_ms = self._minority_ms = now_ms
             is_over = now_ms - max(detector.majority_ms(now_ms), self._awake_ms) > grace_ms
             return Readiness.NO_MAJORITY if is_over else self.readiness
         if self._leases.lapsed and any(detector.reports_health(n, Health.LEASED) for n in detector.contacts):
-            return Readiness.NO_LEADER if now_ms - self._level_ms > grace_ms else self.readiness
-        self._level_ms = now_ms
+            return Readiness.NO_LEADER if now_ms - self._not_behind_ms > grace_ms else self.readiness
+        self._not_behind_ms = now_ms
         may_be_electing = self._leases.lapsed and now_ms - self._minority_ms <= grace_ms
         return self.readiness if may_be_electing else Readiness.SERVING
 

@@ -67,11 +67,9 @@ class FailureDetector:
             ]
         )
         self._reports = {n: report for n in self.contacts if (report := self._peers[n].report) is not None}
-        previous = {self._node: self.contacts} | {
-            node: peer_id.contacts for node, peer_id in self._reports.items()
-        }
-        alive = self._alive = set(previous).union(*previous.values())
-        pairs = {(min(a, b), max(a, b)) for a in previous for b in alive if a != b and b not in previous[a]}
+        reached = {self._node: self.contacts} | {n: report.contacts for n, report in self._reports.items()}
+        alive = self._alive = set(reached).union(*reached.values())
+        pairs = {(min(a, b), max(a, b)) for a in reached for b in alive if a != b and b not in reached[a]}
         if pairs or self._missing:
             self._missing = {pair: self._missing.get(pair, now_ms) for pair in sorted(pairs)}
             self._suspected_ms.update((node, now_ms) for pair in self._missing for node in pair)

@@ -12,7 +12,7 @@ class Peer:
     boot: int = 0
     # The highest high-water mark of its store; if a lower one comes later, the store has lost something.
     mark: int = 0
-    up: bool = False  # the link from this node to it stands
+    up: bool = False  # the link from this node to it is up
     # Its address has refused a connection, so the process with the epoch `boot` has ended.
     ended: bool = False
     heard_ms: int = 0

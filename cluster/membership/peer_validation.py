@@ -56,13 +56,13 @@ class PeerValidator:
         self,
         nodes: Iterable[int],
         groups: Mapping[int, Group],
-        memory: TransientGroup,
+        transient: TransientGroup,
         links: Mapping[int, TransientLink],
         newest: int,
     ) -> None:
         self._nodes = frozenset(nodes)
         self._groups = groups
-        self._memory = memory
+        self._transient = transient
         self._links = links
         self._newest = newest
         self._checks: dict[type, Callable[[Group, Any], None]] = {
@@ -147,20 +147,20 @@ class PeerValidator:
 
     def check_batch(self, sender: int, boot: int, batch: Batch) -> None:
         """Check commands of a peer's stream into a group of the cluster, or into a transient group."""
-        is_for_memory = batch.group == self._memory.id or batch.group in self._links
+        is_transient = batch.group == self._transient.id or batch.group in self._links
         machine: StateMachine = (
-            self._memory.machine if is_for_memory else self.check_group(batch.group, 0).machine
+            self._transient.machine if is_transient else self.check_group(batch.group, 0).machine
         )
         if len(batch.data) < HEADER.size:
-            raise PeerProtocolError("a batch without a head")
+            raise PeerProtocolError("a batch without a header")
         node, epoch, _ = HEADER.unpack_from(batch.data)
         is_relayed = (
-            batch.group == self._memory.id and node != sender and transient_group_of(node) in self._links
+            batch.group == self._transient.id and node != sender and transient_group_of(node) in self._links
         )
         if not is_relayed and (node != sender or epoch >> EPOCH_SHIFT != boot):
             raise PeerProtocolError(f"a batch of node {node} in epoch {epoch}, from another process")
         if owner_of(batch.group) == sender:
-            raise PeerProtocolError(f"a batch of node {sender} for its own memory")
+            raise PeerProtocolError(f"a batch of node {sender} for its own transient group")
         if not machine.understands(batch.data, HEADER.size):
             raise PeerProtocolError(f"commands that group {batch.group} does not know")
 
@@ -170,9 +170,9 @@ class PeerValidator:
         if not owner:
             self.check_group(expect.group, expect.term)
             return
-        is_relayed = expect.origin == self._memory.node
+        is_relayed = expect.origin == self._transient.node
         if link is None or (owner != sender and not is_relayed):
-            raise PeerProtocolError(f"group {expect.group} is not the memory of node {sender}")
+            raise PeerProtocolError(f"group {expect.group} is not the transient group of node {sender}")
         if expect.origin and not is_relayed:
             if expect.origin not in self._nodes or expect.origin == sender:
                 raise PeerProtocolError(f"nothing can be passed on to node {expect.origin}")
@@ -192,7 +192,7 @@ class PeerValidator:
     def _checksum_report(self, report: ChecksumReport) -> None:
         self.check_group(report.group, 0)
         if not report.is_valid:
-            raise PeerProtocolError(f"checksums of group {report.group} that are none")
+            raise PeerProtocolError(f"malformed checksums of group {report.group}")
 
     def _repair_reply(self, reply: RepairReply) -> None:
         group = self.check_group(reply.group, 0)
@@ -239,8 +239,8 @@ def _check_heartbeat(group: Group, message: Heartbeat) -> None:
 
 def _check_append_reply(group: Group, message: AppendReply) -> None:
     raft = group.raft
-    is_heard = raft.is_leader and message.term == raft.term and not message.rejected
-    if is_heard and message.index > raft.last_index:
+    is_counted = raft.is_leader and message.term == raft.term and not message.rejected
+    if is_counted and message.index > raft.last_index:
         raise PeerProtocolError(f"group {group.id} has no entry {message.index} in term {message.term}")
 
 

@@ -127,7 +127,7 @@ class Raft:
         self.clock = clock
         self.time = LogTime(clock)
         self.ticks = 0
-        self.no_campaign_until = 0  # this member does not campaign before this tick; see `damage.step_down`
+        self.no_campaign_until = 0  # this member does not campaign before this tick; see damaged_entries.py
         self.role = Role.FOLLOWER
         self.term, self.voted_for = self.stored.term, self.stored.vote
         self.recovering = self.stored.recovering

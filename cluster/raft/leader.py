@@ -359,7 +359,7 @@ def step_append_reply(raft: "Raft", message: AppendReply) -> None:
             lead.wants_broadcast = True
         return
     assert message.index <= log.last_index, "a member holds more of this term than its leader"
-    is_news = progress.accepted(message.index) or was_recovering
+    has_advanced = progress.accepted(message.index) or was_recovering
     if progress.flow is ProgressState.PROBE:
         if message.index == progress.match_index:
             progress.become_replicate()
@@ -368,7 +368,7 @@ def step_append_reply(raft: "Raft", message: AppendReply) -> None:
         # The peer may have installed any snapshot: what counts is that its log reaches this one again.
         progress.become_replicate()
         lead.wants_broadcast = True
-    if is_news:
+    if has_advanced:
         if progress.match_index > log.commit:
             maybe_commit(raft)
         if progress.next_index <= log.last_index:

@@ -60,7 +60,7 @@ def changed(configuration: Configuration, change: MembershipChange) -> Configura
     if not change.operations:
         return _left(configuration)
     if configuration.outgoing:
-        raise MembershipRefused("a joint change is under way")
+        raise MembershipRefused("a joint change is in progress")
     voters, learners = list(configuration.voters), list(configuration.learners)
     for operation, node in change.operations:
         for members in (voters, learners):
@@ -89,7 +89,7 @@ def changed(configuration: Configuration, change: MembershipChange) -> Configura
 
 def _left(configuration: Configuration) -> Configuration:
     if not configuration.outgoing:
-        raise MembershipRefused("no joint change is under way")
+        raise MembershipRefused("no joint change is in progress")
     return Configuration(
         configuration.voters, tuple(sorted((*configuration.learners, *configuration.learners_next)))
     )

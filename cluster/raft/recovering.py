@@ -38,8 +38,8 @@ def finish(raft: "Raft") -> None:
 def on_append_reply(lead: "Leadership", progress: Progress, message: AppendReply) -> None:
     """Take the answer of a peer that is or was recovering. The peer may have lost entries that it acknowledged."""
     began_recovery = message.recovering and not progress.recovering
-    has_forgotten = message.rejected and message.index <= progress.match_index
-    if began_recovery or (message.recovering and has_forgotten):
+    has_lost_entries = message.rejected and message.index <= progress.match_index
+    if began_recovery or (message.recovering and has_lost_entries):
         progress.reset(message.index)
         if lead.transferee == progress.id:
             lead.transferee = 0

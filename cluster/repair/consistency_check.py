@@ -42,7 +42,7 @@ class _CheckState:
     reports: dict[int, dict[int, ChecksumReport]] = field(default_factory=dict)  # by index and member
     # Comparisons that cannot be judged without the checksums of others.
     open: dict[int, None] = field(default_factory=dict)
-    lacks_trail: bool = False  # a member does not know the checksum of its log
+    lacks_rolling_hash: bool = False  # a member does not know the checksum of its log
     divergence: Divergence | None = None
 
 
@@ -61,7 +61,7 @@ class ConsistencyCheck:
         self._clock = clock
         self._envelope = envelope
         self._states: dict[int, _CheckState] = {}
-        self._news: list[Divergence] = []
+        self._unreported: list[Divergence] = []
         self.resync_lock = ResyncLock(node, peers, envelope)
 
     @property
@@ -72,11 +72,11 @@ class ConsistencyCheck:
     @property
     def has_pending_work(self) -> bool:
         """Whether `report` has anything to report."""
-        return bool(self._news or (self.resync_lock.reason and self.resync_lock.is_complete))
+        return bool(self._unreported or (self.resync_lock.reason and self.resync_lock.is_complete))
 
     def report(self, turn: Turn) -> None:
         """Put into the turn what was found since the last one, and whether this node must resync."""
-        turn.divergences, self._news = self._news, []
+        turn.divergences, self._unreported = self._unreported, []
         if self.resync_lock.is_complete:
             turn.resync = self.resync_lock.reason
 
@@ -101,7 +101,7 @@ class ConsistencyCheck:
         if due:
             gid = min(due)[1]
             group, state = self._groups[gid], self._states[gid]
-            request = ChecksumRequest(state.following, PART_SIZE, state.lacks_trail)
+            request = ChecksumRequest(state.following, PART_SIZE, state.lacks_rolling_hash)
             if group.raft.propose(EntryKind.COMPARE, [request.encode()]) is not None:
                 state.due_ms = now_ms + COMPARE_MS
                 group.touch()
@@ -124,8 +124,8 @@ class ConsistencyCheck:
         return {ChecksumReport: self._receive_report, ResyncVote: self._receive_resync_vote}
 
     def _receive_resync_vote(self, node: int, message: ResyncVote) -> None:
-        is_whole = not any(group.raft.recovering for group in self._groups.values())
-        self.resync_lock.receive(node, message, is_intact=is_whole)
+        is_intact = not any(group.raft.recovering for group in self._groups.values())
+        self.resync_lock.receive(node, message, is_intact=is_intact)
 
     def _receive_report(self, node: int, report: ChecksumReport) -> None:
         state = self._state(report.group)
@@ -145,7 +145,7 @@ class ConsistencyCheck:
             return
         sides = _sides(reports)
         members = _members(group)
-        state.lacks_trail = any(not each.rolling_hash for each in reports.values())
+        state.lacks_rolling_hash = any(not each.rolling_hash for each in reports.values())
         if len(sides) < 2:
             if len(reports) == len(members):
                 del state.reports[index]
@@ -171,7 +171,7 @@ class ConsistencyCheck:
             state.divergence = previous._replace(index=divergence.index, entities=entities)
             return
         state.divergence = divergence
-        self._news.append(divergence)
+        self._unreported.append(divergence)
         if self._node in divergence.wrong and not self.resync_lock.reason:
             self.resync_lock.reason = (
                 f"this node's replica of group {divergence.group} differs from the majority's"
@@ -191,12 +191,12 @@ def _members(group: Group) -> tuple[int, ...]:
 
 def _sides(reports: Mapping[int, ChecksumReport]) -> tuple[tuple[int, ...], ...]:
     """The members, put together by equal checksums. The largest side comes first."""
-    knows_trail = all(each.rolling_hash for each in reports.values())
+    has_rolling_hashes = all(each.rolling_hash for each in reports.values())
     sides: dict[tuple[bytes, int, int], list[int]] = {}
     for node, each in sorted(reports.items()):
-        sides.setdefault((each.state, each.following, each.rolling_hash if knows_trail else 0), []).append(
-            node
-        )
+        sides.setdefault(
+            (each.state, each.following, each.rolling_hash if has_rolling_hashes else 0), []
+        ).append(node)
     return tuple(sorted((tuple(side) for side in sides.values()), key=lambda side: (-len(side), side)))
 
 

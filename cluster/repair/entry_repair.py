@@ -23,9 +23,9 @@ RETRY_MS = 500
 """If a member does not answer within this time, the next member is asked."""
 NEEDED_MS = 2_000
 """Whoever waits for an entry tries to read it more often than this. If nobody did, nobody waits for it any more."""
-GIVEN_UP_MS = 10_000
+GIVE_UP_MS = 10_000
 """An entry is given up if it has been missing for this long, and all other members have said that they lack it too."""
-ASKED_MAX = 16
+REQUESTS_MAX = 16
 """This many entries are requested in one tick, because each may have megabytes."""
 
 
@@ -36,7 +36,7 @@ class PendingRepair:
     Args:
         since_ms: when it was missed first.
         needed_ms: when it was missed last.
-        requested_ms: when a member was last requested it; 0: none was.
+        requested_ms: when it was last requested from a member; 0: never.
         attempts: how often members were asked.
         lacking: members that have no undamaged copy of it either.
     """
@@ -81,14 +81,14 @@ class EntryRepair:
         self._envelope = envelope
         self._dispatch = dispatch
         self._open: dict[tuple[int, int], PendingRepair] = {}
-        self._given: list[tuple[int, int]] = []  # to be stored with this turn
+        self._received: list[tuple[int, int]] = []  # to be stored with this turn
         self.lost: dict[tuple[int, int], int] = {}
 
     def entry(self, gid: int, index: int) -> Entry:
         """Read an entry with live messages.
 
         Raises:
-            RepairPending: its row is damaged or missing, and other members are requested the entry.
+            RepairPending: its row is damaged or missing, and the entry is requested from other members.
             LostEntry: no member has the entry, or its last message has gone while somebody waited for it.
             KeyError: there is no undamaged row, and no message in it is live. So the others may have deleted the entry
                 already.
@@ -100,7 +100,7 @@ class EntryRepair:
                 if (gid, index) in self._open:
                     raise LostEntry from failure  # its last message has gone while somebody waited for it
                 raise KeyError(
-                    f"group {gid} index {index}: no whole row, and nothing in it is live"
+                    f"group {gid} index {index}: no intact row, and nothing in it is live"
                 ) from failure
             if (gid, index) in self.lost:
                 raise LostEntry from failure
@@ -125,7 +125,7 @@ class EntryRepair:
                 else:
                     self._note_missing(gid, index)
         due = [key for key, repair in self._open.items() if now_ms - repair.requested_ms >= RETRY_MS]
-        for gid, index in islice(due, ASKED_MAX):
+        for gid, index in islice(due, REQUESTS_MAX):
             # Put it at the end again: then an entry that nobody has does not hold up the others.
             repair = self._open.pop((gid, index))
             if now_ms - repair.needed_ms <= NEEDED_MS:
@@ -145,10 +145,10 @@ class EntryRepair:
 
     def _request(self, group: Group, index: int, repair: PendingRepair) -> None:
         others = self._others(group)
-        hopeful = [node for node in others if node not in repair.lacking]
-        if not hopeful and index in group.raft.log.damaged:
+        candidates = [node for node in others if node not in repair.lacking]
+        if not candidates and index in group.raft.log.damaged:
             raise group.raft.log.damaged[index]
-        if not hopeful and self._clock.now_ms - repair.since_ms >= GIVEN_UP_MS:
+        if not candidates and self._clock.now_ms - repair.since_ms >= GIVE_UP_MS:
             del self._open[group.id, index]
             self.lost[group.id, index] = self._clock.now_ms
             return
@@ -157,7 +157,7 @@ class EntryRepair:
             # helps the slow ones.
             group.compactor.request()
         # A member that had no undamaged copy may have one by now.
-        reached = [node for node in hopeful or others if self._peers[node].up]
+        reached = [node for node in candidates or others if self._peers[node].up]
         repair.requested_ms = self._clock.now_ms
         repair.attempts += 1
         if reached:
@@ -198,12 +198,12 @@ class EntryRepair:
             is_committed = log.term(entry.index) == entry.term
         if is_committed:
             self._dispatch(group, GroupOutput(write=GroupWrite(group.id, live_rows=[entry])))
-            self._given.append((reply.group, reply.index))
+            self._received.append((reply.group, reply.index))
 
     def noted(self) -> None:
         """The writes of the turn can be read now, and with them the entries that came back."""
-        for gid, index in self._given:
+        for gid, index in self._received:
             self._open.pop((gid, index), None)
             damaged_entries.on_repaired(self._groups[gid].raft, index)
             self._groups[gid].touch()
-        self._given.clear()
+        self._received.clear()

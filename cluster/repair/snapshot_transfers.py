@@ -27,7 +27,7 @@ from cluster.types import Entry
 
 SENDERS_MAX = 2
 """Transfers from one node at the same time. Each reads from the disk that also serves clients."""
-PUT_OFF_MS_MAX = 3_000
+POSTPONE_MS_MAX = 3_000
 """No new checkpoint begins for this long while a slow member needs the present one. The member asks again sooner."""
 
 
@@ -134,7 +134,7 @@ class SnapshotTransfers:
         if receiver.complete:
             del self._receivers[part.group]
             if not is_state(receiver.rows, receiver.meta, group.machine):
-                raise PeerProtocolError(f"a state of group {part.group} that nobody can become")
+                raise PeerProtocolError(f"a snapshot of group {part.group} that cannot be restored")
             # All rows are here. If Raft takes the position, its next Ready has the snapshot, and the group writes these
             # rows.
             group.staged = receiver.rows
@@ -198,7 +198,7 @@ class SnapshotTransfers:
             if stalled or group.raft.term != sender.term or not group.raft.is_leader:
                 self._end(key, ok=False)
         for gid, postponed_ms in list(self._postponed.items()):
-            if now_ms - postponed_ms > PUT_OFF_MS_MAX:
+            if now_ms - postponed_ms > POSTPONE_MS_MAX:
                 del self._postponed[gid]
                 self._update_pin(gid)
                 self._groups[gid].touch()

@@ -7,13 +7,13 @@ from cluster.types import SnapshotMeta
 
 ORIGIN_ROWS = b"o"
 MACHINE_ROWS = b"m"
-TRAIL_ROW = b"t"
+ROLLING_HASH_ROW = b"t"
 
 
 def changed_rows(origins: Origins, rolling_hash: RollingHash, machine: StateMachine) -> list[Row]:
     """The rows that changed since the last call."""
     rows: list[Row] = [(ORIGIN_ROWS + k, v) for k, v in origins.changed_rows()]
-    rows.append((TRAIL_ROW, rolling_hash.row()))
+    rows.append((ROLLING_HASH_ROW, rolling_hash.row()))
     rows += [(MACHINE_ROWS + k, v) for k, v in machine.checkpoint(full=False)]
     return rows
 
@@ -29,7 +29,7 @@ def restore(
     cut = len(ORIGIN_ROWS)
     origins.restore([(k[cut:], v) for k, v in rows if k.startswith(ORIGIN_ROWS)])
     machine.restore([(k[cut:], v) for k, v in rows if k.startswith(MACHINE_ROWS)])
-    rolling_hash.restore([v for k, v in rows if k == TRAIL_ROW], applied)
+    rolling_hash.restore([v for k, v in rows if k == ROLLING_HASH_ROW], applied)
 
 
 def is_state(rows: list[tuple[bytes, bytes]], meta: SnapshotMeta, machine: StateMachine) -> bool:
@@ -38,6 +38,6 @@ def is_state(rows: list[tuple[bytes, bytes]], meta: SnapshotMeta, machine: State
     blank.version = meta.machine_version
     try:
         restore(rows, meta.index, Origins(), RollingHash(), blank)
-    except Exception:  # noqa: BLE001 - senseless rows may raise anything
+    except Exception:  # noqa: BLE001 - malformed rows may raise anything
         return False
     return True

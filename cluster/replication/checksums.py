@@ -19,9 +19,9 @@ _IDENTITY_BYTES = 32
 """The first bytes of an entry's data tell it from all others: a batch begins with its node, epoch and number."""
 SIZE_MAX = 10_000
 """How many entities a part can have. Members compute the checksums of a part in one turn."""
-_QUESTION = struct.Struct(">QQ?")
-_TRAIL = struct.Struct(">Q")
-_THING = struct.Struct(">QI")
+_REQUEST = struct.Struct(">QQ?")
+_ROLLING_HASH = struct.Struct(">Q")
+_ENTITY = struct.Struct(">QI")
 
 
 class ChecksumRequest(NamedTuple):
@@ -38,16 +38,16 @@ class ChecksumRequest(NamedTuple):
     restarts_hash: bool
 
     def encode(self) -> bytes:
-        return _QUESTION.pack(*self)
+        return _REQUEST.pack(*self)
 
     @classmethod
     def decode(cls, data: bytes) -> "ChecksumRequest":
-        return cls(*_QUESTION.unpack(data))
+        return cls(*_REQUEST.unpack(data))
 
 
 def is_checksum_request(data: bytes) -> bool:
     """Whether this can be the data of a COMPARE entry."""
-    return len(data) == _QUESTION.size and ChecksumRequest.decode(data).size <= SIZE_MAX
+    return len(data) == _REQUEST.size and ChecksumRequest.decode(data).size <= SIZE_MAX
 
 
 class ChecksumReport(NamedTuple):
@@ -71,10 +71,10 @@ class ChecksumReport(NamedTuple):
     @property
     def is_valid(self) -> bool:
         """Whether `state` is of the form that `compute_report` gives it."""
-        return len(self.state) % _THING.size == 0
+        return len(self.state) % _ENTITY.size == 0
 
     def entities(self) -> set[tuple[int, int]]:
-        return set(_THING.iter_unpack(self.state))
+        return set(_ENTITY.iter_unpack(self.state))
 
 
 class Divergence(NamedTuple):
@@ -116,11 +116,11 @@ class RollingHash:
             self.value = xxhash.xxh3_64_intdigest(data[:_IDENTITY_BYTES], seed) or 1
 
     def row(self) -> bytes:
-        return _TRAIL.pack(self.value)
+        return _ROLLING_HASH.pack(self.value)
 
     def restore(self, rows: list[bytes], applied: int) -> None:
         """Take the value that was saved at `applied`. Without a row, it is known only if nothing was applied yet."""
-        self.value = _TRAIL.unpack(rows[0])[0] if rows else int(not applied)
+        self.value = _ROLLING_HASH.unpack(rows[0])[0] if rows else int(not applied)
 
 
 def compute_report(
@@ -131,7 +131,7 @@ def compute_report(
     if request.restarts_hash:
         rolling_hash.value = 1
     checksums, following = machine.checksums(request.start, request.size)
-    state = b"".join([_THING.pack(*entity) for entity in checksums.items()])
+    state = b"".join([_ENTITY.pack(*entity) for entity in checksums.items()])
     return ChecksumReport(
         group, entry.index, request.start, request.size, following, rolling_hash.value, state
     )

@@ -13,15 +13,15 @@ class Stopwatch:
 
     Attributes:
         until: the position; 0: nothing is being measured.
-        spread: of the times, in milliseconds.
+        histogram: of the times, in milliseconds.
         last_ms: how long the last one took.
     """
 
-    __slots__ = ("_since_ms", "last_ms", "spread", "until")
+    __slots__ = ("_since_ms", "histogram", "last_ms", "until")
 
     def __init__(self) -> None:
         self.until = self.last_ms = self._since_ms = 0
-        self.spread = Histogram(LATENCIES_MS)
+        self.histogram = Histogram(LATENCIES_MS)
 
     def begin(self, until: int, now_ms: int) -> None:
         self.until, self._since_ms = until, now_ms
@@ -29,7 +29,7 @@ class Stopwatch:
     def end(self, now_ms: int) -> None:
         self.until = 0
         self.last_ms = now_ms - self._since_ms
-        self.spread.add(self.last_ms)
+        self.histogram.add(self.last_ms)
 
 
 class Latencies:

@@ -70,7 +70,7 @@ class OriginStream:
     _ends: list[tuple[int, int]] = field(default_factory=list)  # (parts, bytes) after each gathered command
     _bytes: int = 0
     _unapplied_bytes: int = 0
-    _turns_under_way: int = 0  # number of turns from which the pending batches come
+    _turns_in_flight: int = 0  # number of turns from which the pending batches come
     _is_urgent: bool = False  # somebody waits for what was gathered
 
     @property
@@ -90,10 +90,10 @@ class OriginStream:
     @property
     def can_form(self) -> bool:
         """Whether `form` would make batches now."""
-        if not self._turns_under_way:
+        if not self._turns_in_flight:
             return self._is_urgent
         is_worth_it = self._is_urgent and self._bytes >= BATCH_BESIDE_BYTES_MIN
-        return is_worth_it and self._turns_under_way < TURNS_IN_FLIGHT_MAX
+        return is_worth_it and self._turns_in_flight < TURNS_IN_FLIGHT_MAX
 
     def hurry(self) -> None:
         """Take deferred commands in the next `form`, too: they have waited long enough, or somebody needs them now."""
@@ -133,7 +133,7 @@ class OriginStream:
             self._unapplied_bytes += len(data)
             start, start_bytes, done = end, end_bytes, last + 1
         if formed and not (self.pending and self.pending[-1].turn == turn):
-            self._turns_under_way += 1
+            self._turns_in_flight += 1
         self.pending.extend(formed)
         if done == count:
             self._parts, self._ends, self._bytes = [], [], 0
@@ -153,7 +153,7 @@ class OriginStream:
             self.pending_bytes -= size - HEADER.size
             self.applied = batch.upto
             if not self.pending or self.pending[0].turn != batch.turn:
-                self._turns_under_way -= 1
+                self._turns_in_flight -= 1
 
     def from_seq(self, seq: int) -> list[PendingBatch]:
         """The formed batches from seq on, in order. A new leader needs them."""
@@ -166,7 +166,7 @@ class OriginStream:
         self.submitted = self.applied = 0
         self.pending_bytes = self._bytes = self._unapplied_bytes = 0
         self.pending.clear()
-        self._turns_under_way = 0
+        self._turns_in_flight = 0
         self._parts, self._ends = [], []
         self._is_urgent = False
 

@@ -48,10 +48,10 @@ class TransientGroup:
         self.dirty = False
         self.entries: dict[int, bytes] = {}
         self._origins = Origins()
-        self._index = self._forgotten = 0
+        self._index = self._cleaned_index = 0
         self._fresh: list[int] = []  # entries that were applied in this turn
         # Origins to which this node must report how far their streams are applied, each with the peer to send it to.
-        self._heard: dict[int, int] = {}
+        self._replies_due: dict[int, int] = {}
         # By origin: (seq, reply) that it may still lack.
         self._replies: dict[int, list[tuple[int, bytes]]] = {}
         # (number of commands submitted up to its end, data).
@@ -95,7 +95,7 @@ class TransientGroup:
     def receive_batch(self, sender: int, batch: Batch, ts: int) -> list[Any]:
         """Apply a batch of another node's stream, which that node or a relay has sent. Returns its effects here."""
         node, epoch, seq = HEADER.unpack_from(batch.data)
-        self._heard[node] = sender
+        self._replies_due[node] = sender
         self.dirty = True
         if not self._origins.accepts(node, epoch, seq):
             return []
@@ -122,10 +122,10 @@ class TransientGroup:
             self.applied = upto
         # Go on in the next turn with what was too much for this one: nothing from outside would start it.
         self.dirty = bool(self._batches)
-        if not self._heard:
+        if not self._replies_due:
             return effects, []
-        expects = [(sender, self._expect(node, sender)) for node, sender in self._heard.items()]
-        self._heard.clear()
+        expects = [(sender, self._expect(node, sender)) for node, sender in self._replies_due.items()]
+        self._replies_due.clear()
         return effects, expects
 
     def _expect(self, node: int, sender: int) -> Expect:
@@ -146,8 +146,8 @@ class TransientGroup:
             if index not in live:
                 self.entries.pop(index, None)
         self._fresh.clear()
-        if self._index - self._forgotten >= DIRTY_ENTRIES_MAX or self.machine.is_save_due:
-            self._forgotten = self._index
+        if self._index - self._cleaned_index >= DIRTY_ENTRIES_MAX or self.machine.is_save_due:
+            self._cleaned_index = self._index
             self.machine.checkpoint(full=False)
 
 
@@ -179,7 +179,7 @@ class TransientLink:
             self.stream.restart()
         return is_over
 
-    def submit(self, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:  # noqa: ARG002 - here no command is
+    def submit(self, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:  # noqa: ARG002 - never deferred
         self.stream.submit(parts)
         self._dirty[self.id] = self
 

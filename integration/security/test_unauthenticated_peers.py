@@ -238,8 +238,8 @@ def test_peer_protocol_errors_crash_no_node(cluster: Cluster) -> None:
     target = cluster.nodes[0]
     frames = {
         "there is no group 999": to_bytes(Envelope(2, 1, 0, [(999, TimeoutNow(2, 1, 1))])),
-        "a batch without a head": to_bytes(Envelope(2, 1, 0, batches=[Batch(1, b"")])),
-        "group 1048576 is not the memory of node 2": to_bytes(
+        "a batch without a header": to_bytes(Envelope(2, 1, 0, batches=[Batch(1, b"")])),
+        "group 1048576 is not the transient group of node 2": to_bytes(
             Envelope(2, 1, 0, expects=[Expect(1 << 20, 1, 1, 1)])
         ),
         "a message of a kind that this version does not know": pb.Frame(

@@ -55,7 +55,7 @@ def is_special(payload: bytes) -> bool:
     """Whether a valid content header has directives: properties that the broker must act on.
 
     They are `expiration`, `user-id`, a `priority` other than 0, a `reply-to` for direct replies, and the headers in
-    ASKING_HEADERS. Such a header does not count if it is inside another header.
+    DIRECTIVE_HEADERS. Such a header does not count if it is inside another header.
     """
     flags = payload[12] << 8 | payload[13]
     if flags & _DIRECTIVE_FLAGS:

@@ -7,7 +7,7 @@ from typing import Any
 from cluster.clock import Clock, LogTime
 from cluster.host import Host, HostOptions
 from cluster.raft.rpc import RequestVote, VoteReply
-from cluster.repair.snapshot_transfers import PUT_OFF_MS_MAX
+from cluster.repair.snapshot_transfers import POSTPONE_MS_MAX
 from cluster.replication.envelope import Envelope, Expect
 from cluster.replication.origin import BATCH_BYTES_MAX, OriginStream
 from cluster.replication.state_machine import Meta, Row
@@ -281,7 +281,7 @@ def test_a_member_that_does_not_ask_again_holds_up_no_checkpoint_for_long() -> N
     group.compactor.is_writing = True
     one.host._transfers.offer(group, 2)
     group.compactor.on_persisted()
-    one.host.clock.now_ms += PUT_OFF_MS_MAX
+    one.host.clock.now_ms += POSTPONE_MS_MAX
     one.host._transfers.drop_stalled()
     assert group.compactor.is_pinned
     one.host.clock.now_ms += 1

@@ -50,7 +50,7 @@ CONSTANTS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
     (cluster.repair.snapshot, "PART_BYTES_MAX", (1, 300, 1 << 20)),
     (cluster.repair.snapshot, "PARTS_IN_FLIGHT_MAX", (1, 4)),
     (cluster.repair.snapshot_transfers, "STALLED_MS_MAX", (300, 10_000)),
-    (cluster.repair.snapshot_transfers, "PUT_OFF_MS_MAX", (500, 3_000)),
+    (cluster.repair.snapshot_transfers, "POSTPONE_MS_MAX", (500, 3_000)),
     (cluster.repair.snapshot_transfers, "SENDERS_MAX", (1, 2)),
     (cluster.raft.log, "TAIL_BYTES_MAX", (0, 300, 4 << 20)),
     (node.broker.queues.commands, "NO_ACK_WINDOW", (1, 10, 2_000)),

@@ -49,8 +49,8 @@ def _latencies(core: NodeCore, flushes_ms: Histogram) -> list[Metric]:
     groups = [group for gid, group in core.host.groups.items() if gid != METADATA_GROUP]
     confirms, commits = Histogram(LATENCIES_MS), Histogram(LATENCIES_MS)
     for group in groups:
-        confirms.join(group.latencies.answers.spread)
-        commits.join(group.latencies.commits.spread)
+        confirms.join(group.latencies.answers.histogram)
+        commits.join(group.latencies.commits.histogram)
     histograms = (
         ("confirm_seconds", "Latency from a publish on this node to its confirm.", confirms),
         ("commit_seconds", "Latency from append to commit, in the shards that this node leads.", commits),

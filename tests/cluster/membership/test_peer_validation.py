@@ -140,7 +140,7 @@ def test_batch_is_taken_from_its_own_process_only(peers: Peers) -> None:
     for group, data, text in (
         (1, b"", "without a head"),
         (9, peers.batch(peers.member, boot), "there is no group 9"),
-        (TRANSIENT_GROUP + peers.member, peers.batch(peers.member, boot), "for its own memory"),
+        (TRANSIENT_GROUP + peers.member, peers.batch(peers.member, boot), "for its own transient group"),
         (TRANSIENT_GROUP + 9, peers.batch(peers.member, boot), "there is no group"),
         (TRANSIENT_GROUP + peers.other, peers.batch(peers.other, boot), "from another process"),
         (TRANSIENT_GROUP + peers.leader, peers.batch(peers.leader, boot), "from another process"),
@@ -161,8 +161,8 @@ def test_expect_of_what_was_never_sent_is_invalid(peers: Peers) -> None:
     epoch = host.links[TRANSIENT_GROUP + peers.leader].stream.epoch
     for expect, text in (
         (Expect(9, 1, 1, 1), "there is no group 9"),
-        (Expect(TRANSIENT_GROUP + peers.other, 0, epoch, 1), "is not the memory of node"),
-        (Expect(TRANSIENT_GROUP + 9, 0, epoch, 1), "is not the memory of node"),
+        (Expect(TRANSIENT_GROUP + peers.other, 0, epoch, 1), "is not the transient group of node"),
+        (Expect(TRANSIENT_GROUP + 9, 0, epoch, 1), "is not the transient group of node"),
         (Expect(TRANSIENT_GROUP + peers.leader, 0, epoch, 1 << 20), "had no batch"),
         (Expect(TRANSIENT_GROUP + peers.other, 0, epoch, 1 << 20, (), peers.member), "had no batch"),
         (Expect(TRANSIENT_GROUP + peers.leader, 0, epoch, 1, (), 9), "passed on to node 9"),
@@ -210,7 +210,7 @@ def test_state_that_nobody_can_become_is_not_installed() -> None:
     rows = ((b"ms", b"no python"),)
     part = SnapshotPart(1, peers.term, meta.index, 0, (), rows, last=True, transfer=1)
     envelope.rare = [SnapshotOffer(1, peers.term, meta, 1), part]
-    with pytest.raises(PeerProtocolError, match="that nobody can become"):
+    with pytest.raises(PeerProtocolError, match="that cannot be restored"):
         host.receive(envelope)
     assert host.groups[1].raft.last_index == peers.last
 
@@ -220,7 +220,7 @@ def test_checksums_that_are_none_are_invalid(peers: Peers) -> None:
     for reports in (ChecksumReport(9, 1, 0, 1, 0, 1, b""), ChecksumReport(1, 1, 0, 1, 0, 1, b"odd")):
         envelope = peers.message(peers.leader, peers.member)
         envelope.rare = [reports]
-        with pytest.raises(PeerProtocolError, match=r"no group 9|that are none"):
+        with pytest.raises(PeerProtocolError, match=r"no group 9|malformed checksums"):
             peers.host(peers.member).receive(envelope)
 
 

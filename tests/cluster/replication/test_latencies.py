@@ -20,8 +20,10 @@ def test_latencies_are_those_of_a_cluster() -> None:
     cluster.world.run(until_ms=cluster.world.now_ms + 5_000)
     groups = {node: core.host.groups[GroupId(1)] for node, core in cluster.cores.items()}
     leaders = [node for node, group in groups.items() if group.leads]
-    assert [node for node, group in groups.items() if sum(group.latencies.commits.spread.counts)] == leaders
-    assert all(sum(group.latencies.answers.spread.counts) for group in groups.values())
+    assert [
+        node for node, group in groups.items() if sum(group.latencies.commits.histogram.counts)
+    ] == leaders
+    assert all(sum(group.latencies.answers.histogram.counts) for group in groups.values())
 
 
 def test_wait_lasts_from_its_beginning_to_its_end() -> None:
@@ -29,4 +31,4 @@ def test_wait_lasts_from_its_beginning_to_its_end() -> None:
     wait.begin(4, 100)
     assert wait.until == 4
     wait.end(130)
-    assert (wait.until, wait.last_ms, wait.spread.total) == (0, 30, 30)
+    assert (wait.until, wait.last_ms, wait.histogram.total) == (0, 30, 30)

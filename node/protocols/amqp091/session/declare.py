@@ -247,8 +247,7 @@ def _declare(
                 # x-expires counts from the moment at which the group creates it.
                 session.context.queue_creator.create(record)
             # The shard learns of the queue from the first node that uses it, or from its leader. Until then the queue
-            # is
-            # empty, which is true for a new queue.
+            # is empty, which is true for a new queue.
             return record, QueueState(0, 0)
         if record.settings.expires_ms:
             session.context.queue_creator.create(record)  # for x-expires, a declaration counts as use

@@ -267,8 +267,8 @@ def _unfinished(data: bytes, pos: int, channel: int, frame_type: int, bytes_max:
     """Return _WAIT if the incomplete frame at `pos` may become the frame that must come next, else _SINGLE."""
     if len(data) - pos < 7:
         return _WAIT
-    found_type, found_channel, size = _FRAME_HEAD.unpack_from(data, pos)
-    is_due = found_type == frame_type and found_channel == channel and size <= bytes_max
+    actual_type, actual_channel, size = _FRAME_HEAD.unpack_from(data, pos)
+    is_due = actual_type == frame_type and actual_channel == channel and size <= bytes_max
     return _WAIT if is_due else _SINGLE
 
 
