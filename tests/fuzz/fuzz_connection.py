@@ -26,7 +26,7 @@ from node.protocols.amqp091.connection.events import (
 )
 from node.protocols.amqp091.connection.handshake import AmqpOptions
 from node.protocols.amqp091.connection.states import IGNORING
-from node.protocols.amqp091.wire.fields import all_methods
+from node.protocols.amqp091.wire.fields import METHODS_BY_ID
 from node.protocols.amqp091.wire.methods import (
     BasicAck,
     BasicGet,
@@ -157,7 +157,7 @@ def random_frames(rng: random.Random) -> bytes:
         return b"".join(method_frame(channel, BasicAck(tag)) for tag in tags)
     if kind == 2:
         return method_frame(channel, rng.choice(METHODS))
-    made = rng.choice(all_methods())
+    made = rng.choice(list(METHODS_BY_ID.values()))
     payload = struct.pack(">HH", made.class_id, made.method_id) + rng.randbytes(rng.randrange(20))
     return frame(rng.choices((1, 2, 3, 8), (20, 1, 1, 1))[0], channel, payload)
 

@@ -10,7 +10,7 @@ from node.limits import ARGUMENT_VALUES_MAX, COPY_KEYS_MAX
 from node.message import field_types as p
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods as m
-from node.protocols.amqp091.wire.fields import all_methods
+from node.protocols.amqp091.wire.fields import METHODS_BY_ID
 from node.session.publishing import directives
 from tests.management.api.stored_state import nested
 from tests.session.client import Client
@@ -98,7 +98,7 @@ def test_odd_method_is_no_fault_of_the_node() -> None:
     }  # fmt: skip
     broker = Loopback()
     ready(broker)
-    for kind in all_methods():
+    for kind in METHODS_BY_ID.values():
         usual = {
             name: "q" if name == "queue" else "amq.topic"
             for name, shape in kind.layout

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import pytest
 
-from node.protocols.amqp091.wire.fields import all_methods
+from node.protocols.amqp091.wire.fields import METHODS_BY_ID
 from node.protocols.amqp091.wire.methods import Method
 
 SPECIFICATION = """
@@ -108,7 +108,9 @@ WIRE: dict[str, tuple[str, dict[str, object]]] = {
         {"reply_code": 404, "reply_text": "NF", "failed_class_id": 50, "failed_method_id": 10},
     ),
 }
-BY_NAME: dict[str, type[Method]] = {method_class.name: method_class for method_class in all_methods()}
+BY_NAME: dict[str, type[Method]] = {
+    method_class.name: method_class for method_class in METHODS_BY_ID.values()
+}
 
 
 @pytest.mark.parametrize("row", ROWS, ids=lambda row: row[2])
@@ -127,7 +129,9 @@ def test_there_is_no_other_method() -> None:
     assert sorted(BY_NAME) == sorted(row[2].rstrip("*#") for row in ROWS)
 
 
-@pytest.mark.parametrize("method_class", all_methods(), ids=lambda method_class: method_class.name)
+@pytest.mark.parametrize(
+    "method_class", list(METHODS_BY_ID.values()), ids=lambda method_class: method_class.name
+)
 def test_class_is_named_after_the_method(method_class: type[Method]) -> None:
     assert method_class.__name__.lower() == method_class.name.replace(".", "").replace("-", "")
 

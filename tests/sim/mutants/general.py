@@ -171,7 +171,7 @@ def older_snapshot_is_installed(patch: Patch) -> None:
 
 def checkpoint_lacks_the_streams(patch: Patch) -> None:
     """Saved states hold the machine, but not how far each node's commands have come."""
-    patch.setattr(Origins, "rows", lambda origins, *, full: [])
+    patch.setattr(Origins, "changed_rows", lambda origins: [])
 
 
 def checkpoint_lacks_the_members(patch: Patch) -> None:

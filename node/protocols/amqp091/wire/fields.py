@@ -65,7 +65,7 @@ class Method:
         return b"".join(parts)
 
 
-_METHODS: Final[dict[int, type[Method]]] = {}
+METHODS_BY_ID: Final[dict[int, type[Method]]] = {}
 
 _ENCODERS: Final[dict[str, Callable[..., bytes]]] = {
     "Octet": field_types.encode_octet,
@@ -105,15 +105,11 @@ def amqp_method(
         method_class.has_content = has_content
         method_class.layout = layout
         key = class_id << 16 | method_id
-        assert key not in _METHODS, f"{name} has the ids of {_METHODS[key].name}"
-        _METHODS[key] = method_class
+        assert key not in METHODS_BY_ID, f"{name} has the ids of {METHODS_BY_ID[key].name}"
+        METHODS_BY_ID[key] = method_class
         return method_class
 
     return decorate
-
-
-def all_methods() -> tuple[type[Method], ...]:
-    return tuple(_METHODS.values())
 
 
 def decode_method(method_id: int, args: bytes) -> Method:
@@ -124,7 +120,7 @@ def decode_method(method_id: int, args: bytes) -> Method:
         FrameError: 501, the arguments are malformed.
         AmqpSyntaxError: 502, a table nests too deep.
     """
-    method_class = _METHODS.get(method_id)
+    method_class = METHODS_BY_ID.get(method_id)
     if method_class is None:
         msg = "unimplemented method"
         raise CommandInvalid(msg, method_id >> 16, method_id & 0xFFFF)

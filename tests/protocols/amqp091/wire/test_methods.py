@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from node.errors import AmqpError, CommandInvalid, FrameError
 from node.message.published_run import parse_destination
-from node.protocols.amqp091.wire.fields import all_methods
+from node.protocols.amqp091.wire.fields import METHODS_BY_ID
 from node.protocols.amqp091.wire.methods import (
     BasicConsume,
     BasicPublish,
@@ -37,7 +37,7 @@ VALUES: dict[str, st.SearchStrategy[object]] = {
 @settings(max_examples=400)
 @given(st.data())
 def test_method_survives_a_round_trip(data: st.DataObject) -> None:
-    method_class = data.draw(st.sampled_from(all_methods()))
+    method_class = data.draw(st.sampled_from(list(METHODS_BY_ID.values())))
     method = method_class(**{name: data.draw(VALUES[kind]) for name, kind in method_class.layout})
     payload = method.encode()
     assert payload[:4] == bytes((0, method_class.class_id, 0, method_class.method_id))
@@ -47,7 +47,7 @@ def test_method_survives_a_round_trip(data: st.DataObject) -> None:
 
 
 @settings(max_examples=400)
-@given(st.sampled_from(all_methods()), st.binary(max_size=40))
+@given(st.sampled_from(list(METHODS_BY_ID.values())), st.binary(max_size=40))
 def test_method_decodes_or_raises_an_amqp_error(method_class: type[Method], args: bytes) -> None:
     try:
         decode_method(method_class.class_id << 16 | method_class.method_id, args)
