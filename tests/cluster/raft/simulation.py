@@ -289,5 +289,6 @@ class Simulation:
     def _lose_peer(self, member: Member) -> None:
         peer = self.rng.randint(1, NODES)
         if peer != member.id:
-            member.raft.peer_lost(peer)
+            report = self.rng.choice([member.raft.peer_lost, member.raft.report_unreachable])
+            report(peer)
             self._after(member)
