@@ -362,7 +362,7 @@ MUTANTS: list[tuple[Any, int]] = [
     (timers_are_forgotten_at_restore, 14),
     (consumers_time_out_early, 12),
     (what_times_out_is_lost, 12),
-    (commits_come_in_pieces, 10),
+    (commits_come_in_pieces, 54),
     (settlements_do_not_wait_for_the_commit, 22),
     (argument_changes_are_not_reconciled, 13),
     (messages_keep_their_time_to_live, 29),
