@@ -129,6 +129,5 @@ class LogTime:
         return max(ts, self.last_ts)
 
     def stamp(self) -> int:
-        """The time of a new entry."""
         self.last_ts = ts = self.now()
         return ts

@@ -142,7 +142,6 @@ class NodeCore:
         return self._placement.choose_shard()
 
     def now_ms(self) -> int:
-        """The time of this turn."""
         return self.host.now_ms
 
     def next_id(self) -> int:
@@ -240,7 +239,6 @@ class NodeCore:
             self.frontend.lag_control.observe(machine.take_flows())
 
     def _dispatch(self, turn: Turn) -> None:
-        """Pass the output of the groups on to the sessions."""
         frontend = self.frontend
         for group in turn.lost:
             self._forwarded.pop(group, None)

@@ -26,7 +26,6 @@ class Readiness(Enum):
 
     @property
     def is_cut_off(self) -> bool:
-        """Whether clients are to go elsewhere."""
         return self in (Readiness.NO_MAJORITY, Readiness.NO_LEADER)
 
 

@@ -84,7 +84,6 @@ class PeerValidator:
         }
 
     def check_process(self, envelope: Envelope) -> None:
-        """Check the boot epoch, the high-water mark and the clock of an envelope."""
         if envelope.boot > BOOT_MAX:
             raise PeerProtocolError(f"a node cannot have started {envelope.boot} times")
         if envelope.mark > MARK_MAX:
@@ -102,7 +101,6 @@ class PeerValidator:
         return group
 
     def check_message(self, number: int, message: RaftMessage) -> Group:
-        """Check a Raft message. Returns its group."""
         group = self.check_group(number, message.term)
         check = self._checks.get(message.__class__)
         if check is not None:
@@ -180,7 +178,6 @@ class PeerValidator:
             raise PeerProtocolError(f"group {expect.group} had no batch {expect.seq - 1}")
 
     def check_rare(self, message: Rare) -> None:
-        """Check a message about snapshots, checksums, repairs or health."""
         check = self._rare.get(message.__class__)
         if check is not None:
             check(message)

@@ -24,15 +24,12 @@ BACKOFF_TICKS = 40
 
 
 class CatchUpThrottle:
-    """What one member of one group does while its disk is full."""
-
     def __init__(self, raft: "Raft") -> None:
         self._raft = raft
         self._backoff_until = 0  # in ticks
 
     @property
     def is_backing_off(self) -> bool:
-        """Whether this member has declined something a moment ago."""
         return self._raft.ticks < self._backoff_until
 
     def step(self, message: RaftMessage) -> list[RaftMessage]:

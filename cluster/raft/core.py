@@ -157,7 +157,6 @@ class Raft:
 
     @property
     def applied(self) -> int:
-        """Index up to which the state machine has applied the log."""
         return self.log.applied
 
     @property
@@ -167,7 +166,6 @@ class Raft:
 
     @property
     def hard_state(self) -> HardState:
-        """What this member must find again after a restart."""
         return HardState(self.term, self.voted_for, self.log.commit, self.recovering)
 
     @property
@@ -268,7 +266,6 @@ class Raft:
         return leader.transfer(self, target)
 
     def campaign(self) -> None:
-        """Request pre-votes now, unless this member leads or must not campaign."""
         if self.role is not Role.LEADER:
             candidate.campaign(self)
 
@@ -401,7 +398,6 @@ class Raft:
             candidate.record_vote(self, self.id, granted=True)
 
     def on_applied(self, index: int) -> None:
-        """All entries up to `index` are applied."""
         applying = self.applying
         while applying and applying[0][0] <= index:
             self.applying_bytes -= applying.popleft()[1]

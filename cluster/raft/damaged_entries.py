@@ -46,6 +46,5 @@ def on_snapshot_unavailable(raft: "Raft") -> None:
 
 
 def on_repaired(raft: "Raft", index: int) -> None:
-    """The entry can be read again."""
     if raft.log.damaged.pop(index, None) is not None and raft.leadership is not None:
         raft.leadership.wants_broadcast = True

@@ -226,7 +226,6 @@ class RaftLog:
         self.commit = self.applied = self.handed = meta.index
 
     def has_unwritten(self) -> bool:
-        """Whether the next Ready has to store something of the log."""
         return (
             self.written < self.last_index
             or self.pending_snapshot is not None

@@ -36,8 +36,7 @@ class MembershipChange:
 LEAVE_JOINT = MembershipChange()
 
 
-class MembershipRefused(Exception):
-    """The change cannot be made from this configuration."""
+class MembershipRefused(Exception): ...
 
 
 def encode_change(change: MembershipChange) -> bytes:

@@ -70,7 +70,6 @@ class Progress:
         self.is_paused = paused
 
     def become_replicate(self) -> None:
-        """The logs match up to match_index: send without waiting."""
         self.next_index = self.match_index + 1
         self._enter(ProgressState.REPLICATE)
 

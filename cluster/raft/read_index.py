@@ -14,8 +14,6 @@ from cluster.types import Configuration
 
 
 class ReadRequest(NamedTuple):
-    """The node that asks, and the token by which this node knows its question."""
-
     node: int
     token: int
 

@@ -33,8 +33,6 @@ KEPT_MAX = 8
 
 @dataclass(slots=True)
 class _CheckState:
-    """How far the comparisons of one group have come."""
-
     due_ms: int = 0  # when this node, if it leads, proposes the next comparison
     index: int = 0  # index of the last comparison
     following: int = 0  # where the next part begins
@@ -71,7 +69,6 @@ class ConsistencyCheck:
 
     @property
     def has_pending_work(self) -> bool:
-        """Whether `report` has anything to report."""
         return bool(self._unreported or (self.resync_lock.reason and self.resync_lock.is_complete))
 
     def report(self, turn: Turn) -> None:
@@ -201,6 +198,5 @@ def _sides(reports: Mapping[int, ChecksumReport]) -> tuple[tuple[int, ...], ...]
 
 
 def _differing(reports: Mapping[int, ChecksumReport], sides: tuple[tuple[int, ...], ...]) -> tuple[int, ...]:
-    """The uids of the entities on which the sides do not agree."""
     entities = [reports[side[0]].entities() for side in sides]
     return tuple(sorted({uid for other in entities[1:] for uid, _ in entities[0] ^ other}))

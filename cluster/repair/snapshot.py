@@ -25,8 +25,6 @@ STALLED_MS_MAX = 10_000
 
 @dataclass(slots=True)
 class SnapshotSender:
-    """One transfer in flight from here to `peer`."""
-
     group: int
     peer: int
     term: int
@@ -45,7 +43,6 @@ class SnapshotSender:
             self._parts = self._make_parts(store, entry, applied)
 
     def next_parts(self) -> list[SnapshotPart]:
-        """The parts that may be sent now."""
         parts: list[SnapshotPart] = []
         while (
             self._parts is not None and not self.finished and self.sent - self.received < PARTS_IN_FLIGHT_MAX

@@ -83,7 +83,6 @@ class SnapshotTransfers:
         return bool(self._senders)
 
     def send(self) -> None:
-        """Put the parts that may be sent now into this turn's envelopes."""
         for sender in self._senders.values():
             parts = sender.next_parts()
             if parts:

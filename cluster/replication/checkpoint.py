@@ -25,7 +25,6 @@ def restore(
     rolling_hash: RollingHash,
     machine: StateMachine,
 ) -> None:
-    """Restore streams, rolling hash and machine from the rows that were saved at `applied`."""
     cut = len(ORIGIN_ROWS)
     origins.restore([(k[cut:], v) for k, v in rows if k.startswith(ORIGIN_ROWS)])
     machine.restore([(k[cut:], v) for k, v in rows if k.startswith(MACHINE_ROWS)])

@@ -46,7 +46,6 @@ class ChecksumRequest(NamedTuple):
 
 
 def is_checksum_request(data: bytes) -> bool:
-    """Whether this can be the data of a COMPARE entry."""
     return len(data) == _REQUEST.size and ChecksumRequest.decode(data).size <= SIZE_MAX
 
 
@@ -70,7 +69,6 @@ class ChecksumReport(NamedTuple):
 
     @property
     def is_valid(self) -> bool:
-        """Whether `state` is of the form that `compute_report` gives it."""
         return len(self.state) % _ENTITY.size == 0
 
     def entities(self) -> set[tuple[int, int]]:
@@ -109,7 +107,6 @@ class RollingHash:
         self.value = 1  # 0: not known, because the checkpoint is of a version without a rolling hash
 
     def add(self, entry: Entry) -> None:
-        """Count in an entry that this replica has just applied."""
         if self.value:
             _, term, _, ts, data = entry
             seed = self.value + ts + (term << 42)  # xxhash takes the lower 64 bits of it

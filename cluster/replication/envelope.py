@@ -119,8 +119,6 @@ class ResyncVote(NamedTuple):
 
 
 class Health(IntFlag):
-    """What a node says of itself."""
-
     LOW_ON_DISK = 1
     LOW_ON_MEMORY = 2
     RECOVERING = 4  # it lacks data that its disk has lost or has no space for, so no majority can count on it

@@ -89,7 +89,6 @@ class OriginStream:
 
     @property
     def can_form(self) -> bool:
-        """Whether `form` would make batches now."""
         if not self._turns_in_flight:
             return self._is_urgent
         is_worth_it = self._is_urgent and self._bytes >= BATCH_BESIDE_BYTES_MIN
@@ -190,7 +189,6 @@ class Origins:
         return seq == expected if epoch == current_epoch else epoch > current_epoch and seq == 1
 
     def advance(self, node: int, epoch: int, seq: int) -> None:
-        """The batch was accepted."""
         self._streams[node] = (epoch, seq + 1)
         self._dirty.add(node)
 
@@ -208,7 +206,6 @@ class Origins:
         return [(node, epoch) for node, (epoch, seq) in sorted(self._streams.items()) if seq != ENDED]
 
     def changed_rows(self) -> list[tuple[bytes, bytes | None]]:
-        """Rows of the streams that changed since the last call."""
         nodes = sorted(self._dirty)
         self._dirty.clear()
         return [(node.to_bytes(2, "big"), _ROW.pack(*self._streams[node])) for node in nodes]

@@ -66,11 +66,9 @@ class TransientGroup:
 
     @property
     def is_busy(self) -> bool:
-        """Whether the next turn has commands to apply."""
         return self.dirty
 
     def submit(self, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:
-        """Submit one command of this node. `is_deferred` is as in `Group.submit`."""
         size = 0
         for part in parts:
             size += len(part)
@@ -184,7 +182,6 @@ class TransientLink:
         self._dirty[self.id] = self
 
     def collect(self, turn: int, now_ms: int) -> list[Batch]:
-        """Batches to send to `via` now."""
         if not self.stream.pending:
             self.progress_ms = now_ms
         formed = self.stream.form(turn)

@@ -23,8 +23,6 @@ from cluster.replication.envelope import Batch, Envelope, Expect
 
 @dataclass(slots=True)
 class GroupOutput:
-    """What one group wants written, sent and answered in a turn."""
-
     write: GroupWrite | None = None
     ready_number: int = 0
     messages: list[RaftMessage] = field(default_factory=list)
@@ -39,7 +37,6 @@ class GroupOutput:
     goes_on: bool = False  # the group has more to do, once all this is carried out
 
     def open_write(self, group: int) -> GroupWrite:
-        """The write of this turn, which is made at the first call."""
         if self.write is None:
             self.write = GroupWrite(group)
         return self.write

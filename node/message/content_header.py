@@ -70,7 +70,6 @@ def is_special(payload: bytes) -> bool:
 
 
 def header_fault(payload: bytes) -> AmqpError:
-    """The error for a malformed content header."""
     if len(payload) < 12:
         return FrameError(f"type 2, {frame_snippet(payload)}: unknown_frame")
     class_id, weight, _ = _HEADER_HEAD.unpack_from(payload)
@@ -129,7 +128,6 @@ def _skip_properties(payload: bytes, count: int) -> int:
 
 
 def _header_names(payload: bytes) -> set[bytes]:
-    """The names in the property `headers`."""
     pos = _skip_to_headers(payload)
     end = pos + 4 + int.from_bytes(payload[pos : pos + 4], "big")
     pos += 4

@@ -31,5 +31,4 @@ def parse_destination(args: bytes) -> Destination:
 
 
 def exchange_of(args: bytes) -> str:
-    """The exchange in the valid arguments of a run."""
     return args[1 : 1 + args[0]].decode()

@@ -62,7 +62,6 @@ def parts_of(data: bytes, offset: int) -> tuple[bytes, bytes, bytes, int]:
 
 
 def joined_record(head: bytes, properties: bytes, body: bytes) -> bytes:
-    """Pack a message from the parts that `parts_of` returns."""
     size = _HEADER_START.size + len(properties)
     lengths = _LENGTHS.pack(len(head) + size, len(body))
     return b"".join((lengths, head, _HEADER_START.pack(_CLASS_BASIC, 0, len(body)), properties, body))

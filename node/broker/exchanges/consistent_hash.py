@@ -45,7 +45,6 @@ class ConsistentHash(ExchangeType[BindingT], name="x-consistent-hash"):
             raise PreconditionFailed(f"Unsupported property: {show(name)}")
 
     def check_binding(self, routing_key: str, arguments: Arguments) -> None:
-        """Raise 406 if the routing key of a binding is not a weight."""
         try:
             weight = int(routing_key)
         except ValueError:

@@ -36,7 +36,6 @@ class Headers(ExchangeType[BindingT], name="headers"):
         self._unconditional: set[int] = set()
 
     def check_binding(self, routing_key: str, arguments: Arguments) -> None:
-        """Raise 406 if x-match has an unknown value."""
         mode = arguments.get("x-match", "all")
         if not isinstance(mode, str):
             kind = type_name(mode)

@@ -19,8 +19,6 @@ class RoutableMessage(Protocol):
 
 
 class DecodedMessage:
-    """A message whose properties are decoded already."""
-
     def __init__(self, properties: BasicProperties, draw: Callable[[int], bytes]) -> None:
         """Args: draw: returns so many random bytes."""
         self._properties = properties

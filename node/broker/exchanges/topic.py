@@ -40,8 +40,6 @@ class Topic(ExchangeType[BindingT], name="topic"):
 
 
 class TrieNode(Generic[T]):
-    """A node of the trie: the words that may come next, and what is bound here."""
-
     __slots__ = ("bound", "children", "is_hash")
 
     def __init__(self, *, is_hash: bool = False) -> None:
@@ -51,8 +49,6 @@ class TrieNode(Generic[T]):
 
 
 class TopicTrie(Generic[T]):
-    """Maps patterns to the values bound to them."""
-
     __slots__ = ("root",)
 
     def __init__(self) -> None:

@@ -96,7 +96,6 @@ _SIZE = struct.Struct(">I")
 
 
 def strip_name(name: str) -> str:
-    """Remove CR and LF from the name of an exchange or queue."""
     return name.replace("\r", "").replace("\n", "")
 
 

@@ -85,14 +85,12 @@ def changed_online(record: QueueRecord, updates: Arguments) -> Arguments:
 
 
 def check_name_prefix(arguments: Arguments) -> None:
-    """Raise 406 if x-name-prefix is too long or not a string."""
     prefix = arguments.get("x-name-prefix", "")
     if not isinstance(prefix, str) or len(prefix.encode("utf-8", "surrogateescape")) > NAME_PREFIX_BYTES_MAX:
         raise PreconditionFailed(f"Queue name prefix '{show(prefix)}' exceeds the 64-byte limit")
 
 
 def check_alternate(vhost: str, name: str, arguments: Arguments) -> None:
-    """Raise 406 if the alternate exchange is not the name of an exchange."""
     alternate = arguments.get("alternate-exchange", "")
     if not isinstance(alternate, str):
         kind, subject = type_name(alternate), describe_exchange(vhost, name)
@@ -129,7 +127,6 @@ def check_same_queue(
 
 
 def check_same_exchange(record: ExchangeRecord, requested: ExchangeRecord) -> None:
-    """Raise 406 if a declaration is not equivalent to the existing exchange."""
     subject = describe_exchange(record.vhost, record.name)
     _check_same(subject, "type", record.type, requested.type)
     _check_same(subject, "durable", record.durable, requested.durable)

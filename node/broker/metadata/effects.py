@@ -13,15 +13,11 @@ from node.broker.metadata.rows import RowChange
 
 
 class QueueDeclared(NamedTuple):
-    """Reply to declare_queue: the queue, and whether this command created it."""
-
     record: QueueRecord
     created: bool
 
 
 class ExchangeDeclared(NamedTuple):
-    """Reply to declare_exchange: the exchange, and whether this command created it."""
-
     record: ExchangeRecord
     created: bool
 
@@ -39,8 +35,6 @@ class PolicyChanged(NamedTuple):
 
 
 class QueueEnd(Enum):
-    """Why a queue is gone."""
-
     DELETED = "deleted"  # by delete_queue; the shard has deleted the queue before
     SESSION_CLOSED = "session closed"  # the queue was exclusive, and its session has ended
     ORIGIN_GONE = "origin gone"  # the queue was exclusive, and the node of its session has ended

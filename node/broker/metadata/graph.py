@@ -14,8 +14,6 @@ BindingKey = tuple[bool, str, str, bytes]
 
 
 class QueueNode:
-    """A queue, with the bindings that lead to it."""
-
     __slots__ = ("incoming", "record", "route")
 
     def __init__(self, record: QueueRecord) -> None:
@@ -67,5 +65,4 @@ class Binding:
 
     @property
     def key(self) -> BindingKey:
-        """Identifies this binding among the bindings of its source."""
         return (self.to_exchange, self.destination.record.name, self.routing_key, self.arguments)

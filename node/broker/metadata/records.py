@@ -156,8 +156,6 @@ class ExchangeRecord:
 
 
 class BindingRecord(NamedTuple):
-    """A binding, for listings."""
-
     vhost: str
     source: str
     destination: str

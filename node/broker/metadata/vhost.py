@@ -235,7 +235,6 @@ class Vhost:
     def _matching_bindings(
         self, node: ExchangeNode, routing_keys: Sequence[str], message: RoutableMessage
     ) -> Collection[Binding]:
-        """The bindings by which a message leaves an exchange."""
         if node.record.name:
             matched = node.matcher.match(routing_keys, message)
         else:  # the default exchange is the alternate exchange of another one, or a message is being traced

@@ -47,7 +47,6 @@ class Automaton:
         return self._accepting[state]
 
     def encode(self) -> bytes:
-        """The form that is stored in the log."""
         bounds = struct.pack(f">{len(self._bounds)}I", *self._bounds)
         cells = [cell for row in self._rows for cell in row]
         return b"".join(

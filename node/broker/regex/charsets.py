@@ -33,7 +33,6 @@ def single(code_point: int) -> Charset:
 
 
 def with_both_cases(charset: Charset) -> Charset:
-    """The set, and the other case of each letter in it."""
     ranges = list(charset)
     for first, last in charset:
         for low, high, gap in ((ord("A"), ord("Z"), _CASE_GAP), (ord("a"), ord("z"), -_CASE_GAP)):

@@ -14,8 +14,6 @@ class PatternError(Exception):
 
 @dataclass(slots=True, frozen=True)
 class Character:
-    """One character out of a set."""
-
     charset: Charset
 
 

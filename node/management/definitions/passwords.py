@@ -36,7 +36,6 @@ _RABBITMQ_GUEST_HASH = b64encode(GUEST_SALT[:4] + hashlib.sha256(GUEST_SALT[:4] 
 
 
 def hash_of(user: UserRecord) -> Entity:
-    """The hash of a user's password, and its algorithm."""
     exported, algorithm = export_hash(user)
     return {"password_hash": exported, "hashing_algorithm": algorithm}
 

@@ -53,7 +53,6 @@ class Section:
         raise NotImplementedError
 
     def to_json(self, entity: Entity) -> Entity:
-        """The exported form of an entity from `existing`."""
         return entity
 
     def parse(self, raw: Entity) -> Entity:

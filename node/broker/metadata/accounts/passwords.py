@@ -84,7 +84,6 @@ def verify_password(user: UserRecord | None, password: str, *, is_scrypt_used: b
 
 
 def uses_scrypt(users: Iterable[UserRecord]) -> bool:
-    """Whether any user still has a scrypt hash."""
     return any(_split(user.password_hash)[0] == SCRYPT and not _is_default_guest(user) for user in users)
 
 

@@ -32,7 +32,6 @@ class ResourceLimits:
         return {row.name: row.limits for row in self._limits.values() if row.scope is scope}
 
     def connection_count(self, scope: Scope, name: str) -> int:
-        """How many connections count against the limit of a user or vhost."""
         return self._connection_counts.get((scope, name), 0)
 
     def is_connection_counted(self, owner: Owner) -> bool:

@@ -32,7 +32,6 @@ class Confirms:
 
     @property
     def open_count(self) -> int:
-        """The number of unconfirmed messages."""
         return self.next_seq - 1 - self._settled - sum([last - first + 1 for first, last in self._sent])
 
     def number(self, count: int) -> int:

@@ -456,7 +456,6 @@ class Connection:
         self._deadline_ms = self._shared.now_ms + SILENT_CLOSE_MS
 
     def _abort(self, reason: str, events: list[Event]) -> None:
-        """Close without sending connection.close."""
         self._end(ConnectionState.CLOSED)
         events.append(ConnectionClosed(reason))
 
@@ -480,7 +479,6 @@ class Connection:
             self._buffer.clear()
 
     def _end_late_channels(self, events: list[Event]) -> None:
-        """Close the leaving channels whose deadline has passed."""
         for channel, deadline_ms in list(self._shared.leaving.items()):
             if self._shared.now_ms >= deadline_ms:
                 channel.finish()

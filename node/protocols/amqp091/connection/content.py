@@ -122,7 +122,6 @@ class Assembly:
         return self._received_bytes == self._body_bytes
 
     def wrong_frame(self) -> UnexpectedFrame:
-        """The error for a frame of the wrong kind."""
         if self._header is None:
             return UnexpectedFrame(
                 f"expected content header for class {_BASIC}, got non content header frame instead"
@@ -130,7 +129,6 @@ class Assembly:
         return UnexpectedFrame("expected content body, got non content body frame instead")
 
     def run(self) -> PublishedRun:
-        """Return the complete message as a run."""
         assert self._header is not None and self._received_bytes == self._body_bytes, "incomplete"
         exrk = self.args[:-_FLAGS_BYTES]
         lengths = _RECORD.pack(len(exrk) + len(self._header), self._body_bytes)

@@ -33,7 +33,6 @@ class Heartbeats:
         )
 
     def is_due(self, now_ms: int) -> bool:
-        """Whether the node must send a heartbeat now."""
         return 0 < self.interval_ms <= 2 * (now_ms - self.sent_ms)
 
     def is_client_dead(self, now_ms: int) -> bool:

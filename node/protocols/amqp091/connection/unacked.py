@@ -147,7 +147,6 @@ class UnackedWindow:
         return _merged(taken)
 
     def _index_of(self, tag: int) -> int | None:
-        """The index of the run that has `tag`. None if there is none."""
         at = bisect_right(self._runs, tag, lo=self._head, key=_FIRST_TAG) - 1
         return None if at < self._head or self._runs[at][1] < tag else at
 

@@ -22,7 +22,6 @@ def unexpected(item: Item) -> UnexpectedFrame:
 
 
 def method_of(item: Item) -> tuple[int, int]:
-    """The ids of class and method of an item that is a method."""
     method_id = {PUBLISH: states.BASIC_PUBLISH, ACK: states.BASIC_ACK}.get(item[0])
     if method_id is None:
         assert item[0] == METHOD, "the other kinds are no methods"

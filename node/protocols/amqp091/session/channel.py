@@ -264,7 +264,6 @@ class ChannelSession(Sequencer[ChannelEvent]):
     # As a writer
 
     def write(self, consumer: "ClientConsumer", piece: "Slice") -> None:
-        """Send messages by basic.deliver."""
         count = piece.count
         self.write_slice(consumer.group, piece, consumer.head, b"", 0 if consumer.no_ack else consumer.id)
         counters = self.holders[consumer.id].traffic
@@ -307,7 +306,6 @@ class ChannelSession(Sequencer[ChannelEvent]):
             self.notify(BasicCancel(consumer_tag=consumer.tag, no_wait=True))
 
     def remove_consumer(self, consumer: "ClientConsumer") -> None:
-        """Send no more deliveries to a consumer."""
         consumer.end()
         if self.consumers.get(consumer.tag) is consumer:
             del self.consumers[consumer.tag]

@@ -65,7 +65,6 @@ def find_queue(channel: "ChannelSession", name: str) -> Generator[None, Any, Que
 
 
 def rejection_error(session: "ClientSession", rejection: Rejection, name: str) -> AmqpError:
-    """The error that a client gets if the group of a queue refuses a command."""
     queue = resource_name("queue", name, session.vhost)
     match rejection:
         case Rejection.NO_QUEUE:

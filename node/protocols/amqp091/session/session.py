@@ -117,7 +117,6 @@ class AmqpSession(ClientSession):
             self.touch()
 
     def on_timer(self, now_ms: int) -> None:
-        """Send a heartbeat or time out, if that is due."""
         self.handle(self.amqp.tick(now_ms))
         self._set_timer()
 
@@ -196,11 +195,9 @@ class AmqpSession(ClientSession):
 
     @property
     def consumes(self) -> bool:
-        """Whether a channel has a consumer, or has used basic.get."""
         return any(channel.consumers or channel.getters for channel in self.channels.values())
 
     def is_known_to(self, group: int) -> bool:
-        """Whether a channel has a session in the group."""
         return any(group in channel.groups for channel in self.channels.values())
 
     def rows(self, kind: "Kind") -> "Iterable[Row]":

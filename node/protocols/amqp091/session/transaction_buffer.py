@@ -36,7 +36,6 @@ class Transaction:
         return sum([last - first + 1 for _, first, last in settled])
 
     def keep(self, bundles: "list[Bundle]", size_bytes: int) -> None:
-        """Buffer routed messages."""
         self.bundles += bundles
         self._charge(size_bytes)
 
