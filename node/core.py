@@ -40,8 +40,6 @@ class NodeCore:
 
     Attributes:
         names: of the nodes, for texts. A node without a name goes by its number.
-        metadata: the local replica of the metadata.
-        shards: the local replicas of the shards.
         queues: the queue machines by group: the shards, and this node's transient queues.
     """
 

@@ -22,12 +22,7 @@ NO_STORE = ""
 
 
 class BootstrapRecord(NamedTuple):
-    """The beginning of a cluster; every member keeps it in its store.
-
-    Args:
-        cluster: identity of the cluster, drawn when it was bootstrapped.
-        stores: identity of each node's store at that time, in the order of the nodes.
-    """
+    """The identities of a cluster and of its nodes' stores, in node order, at bootstrap. Every member stores it."""
 
     cluster: str
     stores: tuple[str, ...]

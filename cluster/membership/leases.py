@@ -19,8 +19,7 @@ from cluster.replication.group import Group
 class Leases:
     """The leases of one node in all its groups. They begin as lapsed.
 
-    Attributes:
-        lapsed: the groups without a lease, each with the request id of the barrier that renews it, or 0.
+    `lapsed` has the groups without a lease, each with the request id of the barrier that renews it, or 0.
     """
 
     def __init__(

@@ -55,10 +55,8 @@ class SessionExpiry:
     def give_up_links(self, now_ms: int) -> tuple[list[int], list[int]]:
         """Give up the commands for transient groups that are out of reach: nobody will answer them.
 
-        Only the metadata says whether the queues of such a group have ended. This node may be the one that is cut off.
-
-        Returns:
-            The transient groups whose queues have ended, and those that may still have them.
+        Returns the groups whose queues have ended, and those that may still have them. Only the metadata says which:
+        this node may be the one that is cut off.
         """
         lost: list[int] = []
         unreachable: list[int] = []

@@ -27,10 +27,7 @@ TAIL_BYTES_MAX = 4 << 20
 class RaftLog:
     """The stored log, its unstable tail, and the marks between them.
 
-    Args:
-        view: the stored log. All that it holds now is durable.
-        commit: the commit index found in the hard state.
-        applied: index to which the state machine was restored.
+    All that `view` holds at the start is durable. `applied` is the index to which the machine was restored.
     """
 
     __slots__ = (

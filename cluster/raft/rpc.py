@@ -78,8 +78,7 @@ class AppendReply:
 class Heartbeat:
     """Leader to member: I lead. `leader_commit` does not pass the entries that the member is known to hold.
 
-    Args:
-        token: number of the newest round of reads of this leader and term. The reply has the same number.
+    `token` numbers the newest round of reads of this leader and term. The reply echoes it.
     """
 
     KIND: ClassVar[RpcKind] = RpcKind.HEARTBEAT

@@ -53,7 +53,6 @@ class ChecksumReport(NamedTuple):
     """The checksums that one member computed for a group as of the entry `index`.
 
     Args:
-        start, size: of the request.
         following: where the next part begins; 0: this was the last one.
         rolling_hash: checksum of the log up to here; 0: not known.
         state: uid and checksum of each entity in the part.

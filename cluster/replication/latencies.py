@@ -9,13 +9,7 @@ from cluster.replication.origin import OriginStream
 
 
 class Stopwatch:
-    """How long it takes until a count has reached a position.
-
-    Attributes:
-        until: the position; 0: nothing is being measured.
-        histogram: of the times, in milliseconds.
-        last_ms: how long the last one took.
-    """
+    """How long a count takes to reach the position `until`, in milliseconds. `until` 0: nothing is measured."""
 
     __slots__ = ("_since_ms", "histogram", "last_ms", "until")
 

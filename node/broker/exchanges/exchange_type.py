@@ -28,7 +28,6 @@ class ExchangeType(Generic[BindingT]):
     """A type of exchange. An instance is the matcher of one exchange: it selects the bindings for a message.
 
     Args:
-        arguments: of the exchange.
         bindings: a live view of the bindings that leave the exchange, in order of creation.
 
     Attributes:

@@ -25,9 +25,7 @@ class ExchangeDeclared(NamedTuple):
 class PolicyChanged(NamedTuple):
     """Reply to set_policy and clear_policy.
 
-    Args:
-        created: the policy is new.
-        policies: the old and the new one. Only queues that one of them matches can have other effective arguments.
+    `policies` are the old and the new one. Only queues that one of them matches can have other effective arguments.
     """
 
     created: bool

@@ -11,12 +11,7 @@ from node.errors import NotFound, PreconditionFailed
 
 
 class MetadataContext:
-    """The rows, the uid allocator and the vhosts.
-
-    Attributes:
-        version: the behaviour version under which the current entry is applied.
-        effects: of the current entry.
-    """
+    """The rows, the uid allocator and the vhosts. `version` and `effects` are those of the entry being applied."""
 
     def __init__(self) -> None:
         self.rows = MetadataRows()

@@ -38,12 +38,7 @@ def check_publish(args: bytes) -> None:
 
 
 class AssemblyBudget:
-    """Bounds the partly received messages of a connection.
-
-    Attributes:
-        used_bytes: received so far.
-        partial_bytes: their size when complete.
-    """
+    """Bounds a connection's partly received messages: `used_bytes` so far, `partial_bytes` when complete."""
 
     __slots__ = ("message_size_bytes_max", "partial_bytes", "used_bytes")
 

@@ -136,14 +136,9 @@ def start_frame(options: AmqpOptions, *, is_certified: bool) -> bytes:
 def credentials(
     options: AmqpOptions, mechanism: str, response: bytes, certified_user: str | None = None
 ) -> tuple[str, str]:
-    """User and password of a start-ok. The password is empty where the mechanism has none.
+    """User and password of a start-ok; the password may be empty. `certified_user` is as in `Connection`.
 
-    Args:
-        certified_user: see `Connection`. With "", EXTERNAL finds no user; with None, EXTERNAL is unknown.
-
-    Raises:
-        CommandInvalid: 503, the mechanism is unknown or not offered.
-        AmqpSyntaxError: 502, the response is malformed.
+    Raises 503 if the mechanism is unknown or not offered, as EXTERNAL without TLS, and 502 for a malformed response.
     """
     if mechanism == EXTERNAL and certified_user is not None:
         return certified_user, ""

@@ -9,12 +9,9 @@ if TYPE_CHECKING:
 
 
 class Holder(NamedTuple):
-    """A consumer, or the state of basic.get for one queue: unacked messages are held under its id.
+    """A consumer (`consume_method`), or basic.get on one queue (`getter`): unacked messages are held under its id.
 
-    Args:
-        traffic: the counters of the channel, the queue and the vhost.
-        consume_method: set for a consumer.
-        getter: set for basic.get.
+    `traffic` has the counters of the channel, the queue and the vhost.
     """
 
     group: int

@@ -115,10 +115,7 @@ def amqp_method(
 def decode_method(method_id: int, args: bytes) -> Method:
     """Decode the arguments of a method. `method_id` is `class << 16 | method`.
 
-    Raises:
-        CommandInvalid: 503, there is no such method.
-        FrameError: 501, the arguments are malformed.
-        AmqpSyntaxError: 502, a table nests too deep.
+    Raises 503 for an unknown method, 501 for malformed arguments, and 502 if a table nests too deep.
     """
     method_class = METHODS_BY_ID.get(method_id)
     if method_class is None:
