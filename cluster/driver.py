@@ -89,7 +89,7 @@ class Driver:
         clock: ProcessClock,
         write: Callable[[int, Sequence[GroupWrite]], None],
         send: Callable[[Mapping[int, Envelope]], None],
-        carry_out: Callable[[list[Any]], None],
+        execute: Callable[[list[Any]], None],
         *,
         on_failure: Callable[[Exception], None] | None = None,
         on_divergence: Callable[[Divergence], None] = lambda _: None,
@@ -101,7 +101,7 @@ class Driver:
         Args:
             write: hands a turn's writes to the writer.
             send: hands envelopes to the links.
-            carry_out: does what the core wants done with client sockets.
+            execute: does what the core wants done with client sockets.
             on_failure: called when the core broke one of its own rules. Its state is then worth nothing, so the process
                 must end, and no turn follows. The event loop alone would only log the error. None: the error is raised.
             on_divergence: called when replicas turned out to differ.
@@ -112,7 +112,7 @@ class Driver:
         self._clock = clock
         self._write = write
         self._send = send
-        self._carry_out = carry_out
+        self._execute = execute
         self._on_failure = on_failure
         self._on_divergence = on_divergence
         self._resync = resync
@@ -186,7 +186,7 @@ class Driver:
         try:
             # Clients go first: a consumer works on its next message while its ack goes to the groups.
             if outputs := self._core.take_output():
-                self._carry_out(self._core.revoke_stale(outputs, self._clock.now_ms()))
+                self._execute(self._core.revoke_stale(outputs, self._clock.now_ms()))
             if self._core.has_pending_work():
                 self._take_turn()
         except Exception as error:  # noqa: BLE001 - the root of a task
@@ -220,7 +220,7 @@ class Driver:
             if self._stall_timer is None:
                 self._stall_timer = self._loop.call_later(LATE_S, self._check_pending)
         if turn.outputs:
-            self._carry_out(self._core.revoke_stale(turn.outputs, self._clock.now_ms()))
+            self._execute(self._core.revoke_stale(turn.outputs, self._clock.now_ms()))
         for group, node, reason in turn.expired_sessions:
             logger.info("group %d: the sessions of node %d end: %s", group, node, reason)
         for divergence in turn.divergences:

@@ -61,7 +61,12 @@ def _checksum(queue: Queue) -> int:
         taken = sum(
             [source.low + sum([last for _, last in source.taken]) for source in queue.sources.values()]
         )
-        numbers += (queue.delayed.count, queue.outbox.run_count, taken & _MASK, queue.dedup_window.tail)
+        numbers += (
+            queue.delayed.count,
+            queue.outbox.run_count,
+            taken & _MASK,
+            queue.dedup_window.end_position,
+        )
     if queue.revision:
         numbers += (queue.revision & _MASK, queue.backfill_pending[0] & _MASK)
     if queue.consumers.pause is not None:

@@ -310,8 +310,7 @@ def test_declaring_a_queue_leaves_the_routes_of_others_alone() -> None:
 
 
 def test_new_queue_invalidates_a_route_through_an_alternate_exchange() -> None:
-    """The default exchange as an alternate, behind an exchange that also routes elsewhere: the cached route is stale.
-    """
+    """The cached route is stale if the default exchange is the alternate of one that also routes elsewhere."""
     driver = MetadataDriver()
     driver.queue("p")
     driver.exchange("x", "fanout")

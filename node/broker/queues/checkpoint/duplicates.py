@@ -22,7 +22,7 @@ def add_changes(queue: Queue, rows: Rows) -> None:
         source = queue.sources.get(source_uid)
         rows[NUMBER_KEY.pack(b"Q", queue.uid, SOURCE, source_uid)] = _source_value(source) if source else None
     window = queue.dedup_window
-    if window.tail == window.saved_tail:
+    if window.end_position == window.saved_tail:
         return
     low, high = window.chunk_range()
     for number in range(window.saved_low, min(window.saved_high, low)):

@@ -34,7 +34,7 @@ class DedupWindow:
             self.head += 1 << CHUNK_SHIFT
 
     @property
-    def tail(self) -> int:
+    def end_position(self) -> int:
         """The position after the last id."""
         return self.head + len(self.ids)
 
@@ -42,7 +42,7 @@ class DedupWindow:
         """Return the numbers of the first chunk and of the one after the last."""
         if not self.ids:
             return 0, 0
-        return self.head >> CHUNK_SHIFT, ((self.tail - 1) >> CHUNK_SHIFT) + 1
+        return self.head >> CHUNK_SHIFT, ((self.end_position - 1) >> CHUNK_SHIFT) + 1
 
     def chunk(self, number: int) -> bytes:
         """Return the ids of a chunk, each after its length."""
@@ -61,7 +61,7 @@ class DedupWindow:
     def mark_saved(self) -> None:
         """Record that the store has all chunks."""
         self.saved_low, self.saved_high = self.chunk_range()
-        self.saved_tail = self.tail
+        self.saved_tail = self.end_position
 
 
 def _split_ids(value: bytes) -> list[bytes]:

@@ -230,7 +230,7 @@ class AmqpSession(ClientSession):
             case Login(mechanism, user, password):
                 self._login(mechanism, user, password)
             case Open(vhost):
-                self._open(vhost)
+                self._open_vhost(vhost)
             case NewSecret(new):
                 self._update_secret(new)
             case ConnectionClosing():
@@ -311,7 +311,7 @@ class AmqpSession(ClientSession):
         self.touch()
         self._set_timer()
 
-    def _open(self, vhost: str) -> None:
+    def _open_vhost(self, vhost: str) -> None:
         self.context.metadata_sync.wait(self, lambda: self.enter(vhost))
 
     def enter(self, vhost: str) -> None:
