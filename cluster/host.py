@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from cluster.clock import Clock, LogTime
+from cluster.cluster_time import Clock, LogTime
 from cluster.membership.availability import Availability
 from cluster.membership.failure_detector import FailureDetector
 from cluster.membership.leader_balancer import LeaderBalancer

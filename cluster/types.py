@@ -45,7 +45,7 @@ class Entry(NamedTuple):
         index: position in the log, from 1, without gaps.
         term: term of the leader that made the entry.
         kind: an `EntryKind`.
-        ts: time of the log when the leader made the entry, in milliseconds since the epoch (cluster/clock.py).
+        ts: time of the log when the leader made the entry, in milliseconds since the epoch (cluster/cluster_time.py).
         data: opaque to Raft.
     """
 

@@ -13,7 +13,7 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from cluster.clock import Clock, LogTime
+from cluster.cluster_time import Clock, LogTime
 from cluster.ports import LogView
 from cluster.raft import candidate, follower, leader, membership
 from cluster.raft.leader import Leadership

@@ -10,7 +10,7 @@ replica resyncs (resync.py). Without such a majority, an operator must decide.
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 
-from cluster.clock import Clock
+from cluster.cluster_time import Clock
 from cluster.membership.peer import Peer
 from cluster.repair.resync import ResyncLock
 from cluster.replication.checksums import ChecksumReport, ChecksumRequest, Divergence

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from itertools import islice
 
-from cluster.clock import Clock
+from cluster.cluster_time import Clock
 from cluster.membership.peer import Peer
 from cluster.ports import DamagedRow, GroupWrite, LogStore, LostEntry, RepairPending
 from cluster.raft import damaged_entries

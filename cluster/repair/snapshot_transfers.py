@@ -6,7 +6,7 @@ host. The host hands in the messages of peers, and gives access to the envelopes
 
 from collections.abc import Callable, Mapping
 
-from cluster.clock import Clock
+from cluster.cluster_time import Clock
 from cluster.ports import DamagedRow, GroupWrite, LogStore
 from cluster.raft import catch_up_throttle, damaged_entries
 from cluster.raft.rpc import InstallSnapshot

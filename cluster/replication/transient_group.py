@@ -9,7 +9,7 @@ from collections import deque
 from collections.abc import Iterable
 from typing import Any
 
-from cluster.clock import LogTime
+from cluster.cluster_time import LogTime
 from cluster.replication.envelope import Batch, Expect
 from cluster.replication.origin import BATCH_BYTES_MAX, HEADER, Origins, OriginStream, PendingBatch
 from cluster.replication.state_machine import Meta, RemoteReply, StateMachine

@@ -11,7 +11,7 @@ from typing import Any
 from node.errors import AmqpError, PreconditionFailed
 from node.limits import ARGUMENT_VALUES_MAX, ARGUMENTS_BYTES_MAX
 from node.message import codec, field_types
-from node.message.table_size import has_more_values, is_deeper
+from node.message.nesting import has_more_values, is_deeper
 
 EMPTY = b"\x00\x00\x00\x00"
 """The bytes of an empty table."""

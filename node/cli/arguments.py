@@ -9,7 +9,7 @@ from node.cli.api_client import URL_VARIABLE, ApiClient
 from node.cli.http_client import RequestError
 from node.cli.listing import list_entities
 from node.limits import JSON_DEPTH_MAX
-from node.message.table_size import is_deeper
+from node.message.nesting import is_deeper
 
 Commands: TypeAlias = "argparse._SubParsersAction[argparse.ArgumentParser]"
 """What `add_subparsers` returns; argparse has no public name for it."""

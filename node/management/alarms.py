@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from cluster.clock import CLOSE_MS
+from cluster.cluster_time import CLOSE_MS
 from cluster.replication.checksums import Divergence
 from node.core import NodeCore
 from node.management.health import ClusterHealth

@@ -4,7 +4,7 @@ import random
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from cluster.clock import Clock, LogTime
+from cluster.cluster_time import Clock, LogTime
 from cluster.host import Host, HostOptions
 from cluster.raft.rpc import RequestVote, VoteReply
 from cluster.repair.snapshot_transfers import POSTPONE_MS_MAX

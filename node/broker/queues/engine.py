@@ -14,7 +14,7 @@ from node.broker.queues.checkpoint.machine_rows import DirtyQueues
 from node.broker.queues.effect_buffer import EffectBuffer
 from node.broker.queues.state import columns
 from node.broker.queues.state.consumer import Consumer
-from node.broker.queues.state.consumer_index import ConsumerIndex
+from node.broker.queues.state.consumer_registry import ConsumerRegistry
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.refcounts import live_counts
 from node.broker.queues.state.runs import COUNT
@@ -47,7 +47,7 @@ class Engine:
         self.effects = effects
         self.queues = queues
         self.expired = dict.fromkeys(expired)
-        self.consumers = ConsumerIndex(effects.local_node, queues.values())
+        self.consumers = ConsumerRegistry(effects.local_node, queues.values())
         self.timers = TimerHeap(queues)
         self.refcounts = live_counts(queues.values())
         self.dirty = DirtyQueues()

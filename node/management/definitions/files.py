@@ -6,7 +6,7 @@ from typing import Any
 
 from node.config.textfile import TextError, decode
 from node.limits import JSON_DEPTH_MAX
-from node.message.table_size import is_deeper
+from node.message.nesting import is_deeper
 
 REPEATED = "warren_repeated_keys"
 """The field that `note_repeated` adds. It travels with the definitions from the CLI to the node."""

@@ -2,7 +2,7 @@
 
 import tracemalloc
 
-from cluster.clock import Clock, LogTime
+from cluster.cluster_time import Clock, LogTime
 from cluster.replication.state_machine import Meta
 from cluster.replication.transient_group import TransientGroup
 from node.broker.effects import Probed, QueueEffect, QueueState, Rejection, Reply

@@ -11,7 +11,7 @@ Nothing happens by itself: `pump` takes the Readys, `persist` finishes writes, `
 import zlib
 from collections.abc import Callable, Iterable
 
-from cluster.clock import Clock
+from cluster.cluster_time import Clock
 from cluster.raft import recovering
 from cluster.raft.core import Raft, RaftOptions
 from cluster.raft.membership import MembershipChange, Operation

@@ -6,7 +6,7 @@ One wrong clock moves the time in no log. Where all were wrong, what is due come
 import random
 from typing import TYPE_CHECKING
 
-from cluster.clock import CLOSE_MS
+from cluster.cluster_time import CLOSE_MS
 from tests.sim.checks.history import Violation
 
 if TYPE_CHECKING:

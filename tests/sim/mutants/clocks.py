@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from cluster.clock import Clock, LogTime
+from cluster.cluster_time import Clock, LogTime
 from cluster.host import Host
 
 Patch = pytest.MonkeyPatch

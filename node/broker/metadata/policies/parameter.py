@@ -5,7 +5,7 @@ from typing import Any, NamedTuple
 
 from node.errors import PreconditionFailed
 from node.limits import PARAMETER_DEPTH_MAX
-from node.message.table_size import is_deeper
+from node.message.nesting import is_deeper
 
 VALUE_SIZE_MAX = 64 * 1024
 """Characters of a value in JSON."""

@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any, Final
 
 from node.limits import JSON_DEPTH_MAX
-from node.message.table_size import is_deeper
+from node.message.nesting import is_deeper
 from node.system.cooperative import yield_if_due
 
 SHORT_BYTES: Final = 32 << 10

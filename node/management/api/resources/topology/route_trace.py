@@ -19,8 +19,8 @@ from node.management.api.resources.topology.bindings import list_bindings, show_
 from node.management.api.resources.topology.exchanges import exchange_name, find_exchange
 from node.management.api.responses.pagination import Listing
 from node.message.field_types import TABLE_DEPTH_MAX, encode_shortstr
+from node.message.nesting import is_deeper
 from node.message.properties import BasicProperties, decode_header, encode_header
-from node.message.table_size import is_deeper
 from node.session.publishing.directives import cc_routing_keys
 from node.system.cooperative import map_cooperatively, yield_if_due
 

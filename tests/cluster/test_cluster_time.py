@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster.clock import CLOSE_MS, SAMPLE_AGE_MS_MAX, Clock, LogTime
+from cluster.cluster_time import CLOSE_MS, SAMPLE_AGE_MS_MAX, Clock, LogTime
 
 NOW = 1_700_000_000_000
 HOUR = 3_600_000

@@ -6,7 +6,7 @@ from node.broker.queues.state.consumer import Consumer, ConsumerKey
 from node.broker.queues.state.queue import Queue
 
 
-class ConsumerIndex:
+class ConsumerRegistry:
     """Invariant: it has exactly the consumers of the queues' `ConsumerSet`s, and no session without a consumer.
 
     Attributes:
