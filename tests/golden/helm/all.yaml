@@ -96,7 +96,7 @@ data:
   replicaCount: "5"
 ---
 # Source: warren/templates/services.yaml
-# For the nodes among themselves: names of pods, also of those that are not ready, or a cluster that
+# Headless, for peer discovery: names of pods, also of those that are not ready, or a cluster that
 # was stopped as a whole could never find itself again.
 apiVersion: v1
 kind: Service
@@ -328,11 +328,11 @@ spec:
                     must_wait() {
                       exec 3<>"/dev/tcp/localhost/$1" || return 1
                       printf 'GET /health/stoppable HTTP/1.0\r\n\r\n' >&3
-                      # A busy node is asked again. An image without the route answers 401 or 404.
+                      # A busy node is polled again. An image without the route answers 401 or 404.
                       read -r -t 2 _ status _ <&3 || status=503
                       [ "$status" = 503 ]
                     }
-                    # Meanwhile Kubernetes takes the pod out of the Service, so that the clients that it closes come to another one.
+                    # Meanwhile Kubernetes takes the pod out of the Service, so that its clients reconnect to another pod.
                     sleep 3
                     while [ "$SECONDS" -lt "$2" ] && must_wait "$1"; do sleep 0.5; done
                     # Pods that are deleted together all ask before the first one stops, and do not wait for each other.
@@ -347,7 +347,7 @@ spec:
               port: http
             failureThreshold: 150
             periodSeconds: 2
-          # Live means that the process answers, whatever the other nodes do: a restart would not bring them back.
+          # Liveness means that the process answers, whatever the other nodes do: a restart would not bring them back.
           livenessProbe:
             httpGet:
               path: /health/live
@@ -490,7 +490,7 @@ spec:
   privateKey:
     algorithm: ECDSA
     rotationPolicy: Always
-  # Nodes call each other, so the certificate is one of a client, too.
+  # Nodes call each other, so the certificate is a client certificate, too.
   usages: [digital signature, server auth, client auth]
   dnsNames:
     - localhost
@@ -606,7 +606,7 @@ spec:
         severity: warning
 ---
 # Source: warren/templates/monitoring.yaml
-# Prometheus reads every node, also one that is not ready.
+# Prometheus scrapes every node, also one that is not ready.
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
@@ -625,7 +625,7 @@ spec:
       app.kubernetes.io/name: warren
       app.kubernetes.io/instance: shop
   endpoints:
-    # Only the service of the nodes among themselves has this port.
+    # Only the headless service has this port.
     - port: metrics
 ---
 # Source: warren/templates/routes.yaml

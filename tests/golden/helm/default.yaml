@@ -31,7 +31,7 @@ metadata:
 automountServiceAccountToken: false
 ---
 # Source: warren/templates/cluster-secret.yaml
-# What the nodes know each other by.
+# The shared secret with which nodes authenticate each other.
 apiVersion: v1
 kind: Secret
 metadata:
@@ -87,7 +87,7 @@ data:
   replicaCount: "3"
 ---
 # Source: warren/templates/services.yaml
-# For the nodes among themselves: names of pods, also of those that are not ready, or a cluster that
+# Headless, for peer discovery: names of pods, also of those that are not ready, or a cluster that
 # was stopped as a whole could never find itself again.
 apiVersion: v1
 kind: Service
@@ -268,11 +268,11 @@ spec:
                     must_wait() {
                       exec 3<>"/dev/tcp/localhost/$1" || return 1
                       printf 'GET /health/stoppable HTTP/1.0\r\n\r\n' >&3
-                      # A busy node is asked again. An image without the route answers 401 or 404.
+                      # A busy node is polled again. An image without the route answers 401 or 404.
                       read -r -t 2 _ status _ <&3 || status=503
                       [ "$status" = 503 ]
                     }
-                    # Meanwhile Kubernetes takes the pod out of the Service, so that the clients that it closes come to another one.
+                    # Meanwhile Kubernetes takes the pod out of the Service, so that its clients reconnect to another pod.
                     sleep 3
                     while [ "$SECONDS" -lt "$2" ] && must_wait "$1"; do sleep 0.5; done
                     # Pods that are deleted together all ask before the first one stops, and do not wait for each other.
@@ -287,7 +287,7 @@ spec:
               port: http
             failureThreshold: 150
             periodSeconds: 2
-          # Live means that the process answers, whatever the other nodes do: a restart would not bring them back.
+          # Liveness means that the process answers, whatever the other nodes do: a restart would not bring them back.
           livenessProbe:
             httpGet:
               path: /health/live
