@@ -10,6 +10,7 @@ import argparse
 import ast
 import importlib
 import os
+import runpy
 import sys
 from collections.abc import Iterator
 from pathlib import Path
@@ -61,7 +62,7 @@ def commands() -> Iterator[str]:
         argparse.ArgumentParser, "parse_args", autospec=True, side_effect=SystemExit
     ) as parse:
         try:
-            importlib.import_module("node.cli.main").main([])
+            runpy.run_module("node", run_name="__main__")
         except SystemExit:
             yield from _command("warren", parse.call_args.args[0])
 
@@ -82,7 +83,7 @@ def _command(words: str, parser: argparse.ArgumentParser) -> Iterator[str]:
 
 
 def settings() -> Iterator[str]:
-    config = importlib.import_module("node.config.settings")
+    config = _first_module("node.config.settings", "node.config")
     fields = config.Config.model_fields
     yield from (f"setting {name}" for name in getattr(config, "setting_names", lambda: fields)())
     tried = [f"{name.upper()}={value}" for name, field in fields.items() for value in _values(name, field)]
@@ -115,11 +116,19 @@ def alarms(sources: Path) -> Iterator[str]:
                     yield f"alarm {name}"
 
 
-def log_areas(sources: Path) -> Iterator[str]:
-    if (sources / "node/system/logs.py").exists():
-        yield from (f"log-area {area}" for area in importlib.import_module("node.system.logs").AREAS)
+def log_areas() -> Iterator[str]:
+    if logs := _first_module("node.system.logs", "node.logs"):
+        yield from (f"log-area {area}" for area in logs.AREAS)
+
+
+def _first_module(*names: str) -> Any:
+    """Releases differ in where a module lies. None: this release has none of them."""
+    for name in names:
+        if (Path(sys.argv[1]) / f"{name.replace('.', '/')}.py").exists():
+            return importlib.import_module(name)
+    return None
 
 
 if __name__ == "__main__":
     sys.path.insert(0, sys.argv[1])
-    print(*commands(), *settings(), *alarms(Path(sys.argv[1])), *log_areas(Path(sys.argv[1])), sep="\n")
+    print(*commands(), *settings(), *alarms(Path(sys.argv[1])), *log_areas(), sep="\n")

@@ -51,5 +51,5 @@ def program(sources: Path) -> tuple[str, ...]:
     """The arguments with which Python runs the command `warren` of these sources."""
     return (
         "-c",
-        f"import sys; sys.path.insert(0, {str(sources)!r}); from node.cli.main import main; sys.exit(main())",
+        f"import runpy, sys; sys.path.insert(0, {str(sources)!r}); runpy.run_module('node', run_name='__main__')",
     )
