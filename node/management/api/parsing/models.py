@@ -22,6 +22,7 @@ from pydantic import (
 from node.errors import drop_traceback
 from node.limits import TAG_SIZE_MAX, TAGS_MAX
 from node.management.api import errors
+from node.management.api.parsing.json_reader import VALUES_MAX
 from node.message.properties import BasicProperties
 
 _EXPECTED: Final = {"string_type": "a string", "int_type": "an integer"}
@@ -126,6 +127,15 @@ def _strings(value: Any) -> list[str]:
     return value
 
 
+def _split_commas(value: Any) -> Any:
+    """A string stands for a list, and so has the limit of a body's values."""
+    if not isinstance(value, str):
+        return value
+    if value.count(",") >= VALUES_MAX:
+        raise ValueError(f"a list of at most {VALUES_MAX} values")
+    return value.split(",")
+
+
 def _tags(value: Any) -> tuple[str, ...]:
     tags = _strings(value)
     if len(tags) > TAGS_MAX or any(len(tag) > TAG_SIZE_MAX or "," in tag for tag in tags):
@@ -150,7 +160,7 @@ def _properties(value: Any) -> BasicProperties:
     return BasicProperties(**known)
 
 
-COMMA_SEPARATED: Final = BeforeValidator(lambda value: value.split(",") if isinstance(value, str) else value)
+COMMA_SEPARATED: Final = BeforeValidator(_split_commas)
 _STRINGS_OR_STRING: Final = WithJsonSchema(
     {"oneOf": [_STRINGS, {"type": "string"}], "description": "A list, or a comma-separated string."}
 )

@@ -200,3 +200,9 @@ def test_invalid_request_changes_nothing(api: ApiDriver, action: str, body: dict
     publish(api, "a")
     assert operate(api, action, body) == 400
     assert texts(api) == ["a"]
+
+
+def test_ids_in_one_string_have_the_limit_of_a_list(api: ApiDriver) -> None:
+    """Else one request with millions of commas would stall the node."""
+    answer = api("POST", f"{MESSAGES}/delete", {"ids": "," * 20_000})
+    assert (answer.status, answer.json["reason"]) == (400, "ids must be a list of at most 20000 values")
