@@ -185,7 +185,8 @@ def test_an_impostor_at_the_address_of_a_node_gains_nothing(cluster: Cluster) ->
         impostor = Impostor(caller)
         server = await impostor.listen(dead.cluster)
         async with asyncio.timeout(20):
-            while len(impostor.gained) < 2:
+            # Until the caller has seen through it: if the impostor left earlier, the cause would be a reset.
+            while len(impostor.gained) < 2 or "is node 1: correct the addresses in peers" not in caller.log():
                 await asyncio.sleep(0.05)
         await server.stop(None)
         await impostor.channel.close()
@@ -195,7 +196,6 @@ def test_an_impostor_at_the_address_of_a_node_gains_nothing(cluster: Cluster) ->
         impostor = asyncio.run(run())
         assert impostor.frames == 0
         assert not any(b"test" in said for said in impostor.gained)
-        assert "is node 1: correct the addresses in peers" in caller.log()
     finally:
         cluster.restart(dead)
     assert wait_for(lambda: all(member["is_up"] for member in caller.status()["members"]), 20)

@@ -51,7 +51,7 @@ test("what is wrong with a limit stands beside it, and the others are set", asyn
   await form.getByLabel("Connections").fill("5");
   await form.getByLabel("Channels per node").fill("many");
   await form.getByRole("button", { name: "Save" }).click();
-  await form.getByText("value must be a whole number").waitFor();
+  await form.getByText("value must be an integer").waitFor();
   assert.equal(await form.getByLabel("Connections").inputValue(), "5");
   await form.getByLabel("Channels per node").fill("");
   await form.getByRole("button", { name: "Save" }).click();
