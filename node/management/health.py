@@ -19,17 +19,14 @@ class ClusterHealth:
     def unready_reason(self) -> str | None:
         """None if this node can serve clients; else the reason, phrased to follow "this node"."""
         host = self._host
-        service = host.availability.readiness
-        if service is Readiness.SERVING:
+        if host.availability.readiness is Readiness.SERVING:
             return None
         if not host.failure_detector.has_majority(host.options.nodes):
             return f"has no majority: it does not reach {self._join_names(self._unreachable())}"
         groups = ", ".join(map(str, sorted(host.leases.lapsed)))
-        return (
-            f"does not reach the leaders of groups {groups}, or is still catching up with them"
-            if groups
-            else "starting"
-        )
+        if not groups:
+            return "starting"
+        return f"does not reach the leaders of groups {groups}, or is still catching up with them"
 
     def unstoppable_reason(self) -> str | None:
         """None if the others keep their quorums without this node, or if no waiting could give them one."""
@@ -72,9 +69,8 @@ class ClusterHealth:
 
     def _peers_low_on(self, resource: Health, name: str) -> tuple[str, int] | None:
         """Text and start time of the alarm, if it is active."""
-        nodes = [
-            node for node, shortage in self._host.failure_detector.shortages().items() if shortage & resource
-        ]
+        shortages = self._host.failure_detector.shortages()
+        nodes = [node for node, shortage in shortages.items() if shortage & resource]
         if not nodes:
             self._short_since_ms.pop(resource, None)
             return None

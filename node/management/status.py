@@ -93,10 +93,9 @@ class CoreStatus:
 
     def _shard(self, group: Group, queues: int) -> ShardStatus:
         raft = group.raft
-        leader = self._names.get(raft.leader)
         return ShardStatus(
             group=group.id,
-            leader=leader,
+            leader=self._names.get(raft.leader),
             term=raft.term,
             commit=raft.commit,
             applied=group.applied,

@@ -45,12 +45,7 @@ class Received(NamedTuple):
 
 
 class InternalClient(asyncio.Transport):
-    """One connection with one channel.
-
-    Args:
-        peer: the node's side of the connection, whose transport this object is.
-        host: the HTTP caller's address.
-    """
+    """One connection with one channel, and the transport of `peer`, the node's side. `host`: the caller's address."""
 
     def __init__(self, peer: asyncio.Protocol, host: str) -> None:
         super().__init__({"peername": (host, 0)})

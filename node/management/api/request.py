@@ -125,7 +125,6 @@ class ApiRequest:
             raise errors.not_allowed(tag.error_text)
 
     def may_enter(self, vhost: str) -> bool:
-        """Whether the caller can access a vhost."""
         if self.has_tag(Tag.ADMINISTRATOR):
             return True
         if self.caller.grant is not None:
@@ -174,5 +173,4 @@ class ApiRequest:
         await self.node.changes.require(version)
 
     async def change(self, text: str, command: Callable[[int], Parts]) -> Any:
-        """`AdminPort.change` on behalf of the caller."""
         return await self.node.changes.change(self.caller, text, command)

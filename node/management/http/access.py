@@ -46,7 +46,6 @@ class AccessGuard:
 
     @property
     def check(self) -> Middleware:
-        """The middleware."""
 
         @web.middleware
         async def check(request: web.Request, handler: Handler) -> web.StreamResponse:

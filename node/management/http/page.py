@@ -57,7 +57,6 @@ class Page:
         return frozenset({"/", *[f"/{name}" for name in self._files]})
 
     def add_to(self, app: web.Application) -> None:
-        """Serve the page under `/`."""
         for path in sorted(self.paths):
             app.router.add_get(path, self._serve)
 

@@ -12,7 +12,6 @@ from functools import partial
 from typing import Final, cast
 
 from aiohttp import web
-from aiohttp.typedefs import Middleware
 
 from node.auth.failed_logins import FailedLoginLog, RejectionLog
 from node.config.addresses import Address
@@ -191,7 +190,7 @@ def build(source: StatusSource, managed: ManagedNode | None = None) -> web.Appli
     page = Page()
     resources = _Resources(source)
     guard = AccessGuard(source, failed_logins, PROBED | page.paths, managed)
-    app = web.Application(middlewares=[resources.one_request, guard.check], client_max_size=BODY_BYTES_MAX)
+    app = web.Application(middlewares=[_close_after_response, guard.check], client_max_size=BODY_BYTES_MAX)
     app[SHARE] = lambda shares: shares.http
     app.router.add_get("/status", resources.status)
     app.router.add_get("/health/live", resources.live)
@@ -212,23 +211,19 @@ async def _is_formed(_request: web.Request) -> web.Response:
     return web.json_response({"status": "ok"})
 
 
+@web.middleware
+async def _close_after_response(request: web.Request, handler: Handler) -> web.StreamResponse:
+    """Close after each response, so that the timeout never hits a kept-alive connection between requests."""
+    response = await handler(request)
+    response.force_close()
+    # A browser must not sniff a name or a message as HTML.
+    response.headers["X-Content-Type-Options"] = "nosniff"
+    return response
+
+
 class _Resources:
     def __init__(self, source: StatusSource) -> None:
         self._source = source
-
-    @property
-    def one_request(self) -> Middleware:
-        """Close after each response, so that the timeout never hits a kept-alive connection between requests."""
-
-        @web.middleware
-        async def end(request: web.Request, handler: Handler) -> web.StreamResponse:
-            response = await handler(request)
-            response.force_close()
-            # A browser must not sniff a name or a message as HTML.
-            response.headers["X-Content-Type-Options"] = "nosniff"
-            return response
-
-        return end
 
     async def status(self, request: web.Request) -> web.Response:
         try:

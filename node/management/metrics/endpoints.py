@@ -37,7 +37,6 @@ class Scrapes:
         self._managed = managed
 
     def add_to(self, app: web.Application) -> None:
-        """Serve `PATHS`."""
         app.router.add_get("/metrics", self._node)
         app.router.add_get("/metrics/per-object", self._per_object)
         app.router.add_get("/metrics/detailed", self._detailed)

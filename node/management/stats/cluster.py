@@ -57,7 +57,6 @@ class ClusterTraffic:
         self._counted: dict[tuple[str, Any], list[Counted]] = {}  # by each node that has counted something
 
     def merge(self, rows: list[Any]) -> None:
-        """Merge rows from a node."""
         for kind, name, value in rows:
             if kind == "open":
                 self.open[name] += value
@@ -125,10 +124,8 @@ class ClusterStats:
         cached = self._traffic.get(has_queues)
         if cached is None or now_s >= cached[0]:
             query = {"about": "traffic"} if has_queues else {"about": "traffic", "queues": []}
-            cached = self._traffic[has_queues] = (
-                now_s + TRAFFIC_S,
-                asyncio.create_task(self._query_traffic(query)),
-            )
+            task = asyncio.create_task(self._query_traffic(query))
+            cached = self._traffic[has_queues] = (now_s + TRAFFIC_S, task)
         # One waiter's cancellation must not cancel the shared task.
         return await asyncio.shield(cached[1])
 

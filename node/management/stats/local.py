@@ -115,10 +115,9 @@ class LocalStats:
         if kind == "connections":
             return {**row, **socket, "node": self.name, "type": "network"}
         if kind == "channels":
-            name_of_channel = f"{name} ({row['number']})"
             return {
                 **row,
-                "name": name_of_channel,
+                "name": f"{name} ({row['number']})",
                 "node": self.name,
                 "connection_details": {"name": name, **peer},
             }

@@ -38,7 +38,6 @@ def counter(name: str) -> Callable[[Counted], float] | None:
 
 
 def exchange_stats(counted: Counted) -> dict[str, Any]:
-    """The `message_stats` of an exchange."""
     return _with_details(counted, EXCHANGE_NAMES)
 
 

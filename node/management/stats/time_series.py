@@ -66,7 +66,6 @@ class TimeSeries:
                 self._thin(at_s, max(POINTS_MIN, points_max * 9 // 10))
 
     def at(self, at_s: int) -> Sequence[int]:
-        """The values at a time."""
         return self._point(max(bisect_right(self._times_s, at_s) - 1, 0))
 
     def _point(self, index: int) -> Sequence[int]:
@@ -108,7 +107,6 @@ class Samples:
         self._now_s = now_s
 
     def record(self, key: Key, values: Values) -> None:
-        """The values of this round."""
         series = self._series.get(key)
         if series is None:
             if not any(values):

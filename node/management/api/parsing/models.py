@@ -56,8 +56,6 @@ class Model(BaseModel):
 
 
 class Inputs(NamedTuple):
-    """See `takes`."""
-
     body: type[Model] | None = None
     query: type[Model] | None = None
     ranges: tuple[str, ...] = ()

@@ -1,5 +1,6 @@
 """`/api/connections`, `/api/channels` and `/api/consumers`: the clients of all nodes, from any node."""
 
+from collections.abc import Callable
 from typing import Any
 
 from node.broker.metadata.records import QueueRecord
@@ -74,10 +75,7 @@ class ConsumersOfConnection(Resource, path="connections/{connection}/consumers")
         await _connection(request)
         name = request["connection"]
         rows = await _rows(request, "consumers", connection=name)
-        return _consumers(
-            request,
-            await filter_cooperatively(lambda row: row["channel_details"]["connection_name"] == name, rows),
-        )
+        return await _consumers(request, rows, lambda row: row["channel_details"]["connection_name"] == name)
 
 
 class ConnectionsOfVhost(Resource, path="vhosts/{vhost}/connections"):
@@ -104,8 +102,8 @@ class OneChannel(Resource, path="channels/{channel}"):
         name = request["channel"]
         channel = await _find(request, "channels", name)
         rows = await _rows(request, "consumers", connection=channel["connection_details"]["name"])
-        consumers = await filter_cooperatively(lambda row: row["channel_details"]["name"] == name, rows)
-        return {**channel, "consumer_details": await _consumers(request, consumers).answer({})}
+        consumers = await _consumers(request, rows, lambda row: row["channel_details"]["name"] == name)
+        return {**channel, "consumer_details": await consumers.answer({})}
 
 
 class ChannelsOfVhost(Resource, path="vhosts/{vhost}/channels"):
@@ -122,9 +120,7 @@ class AllConsumers(Resource, path="consumers"):
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List those that the caller may see."""
         rows = await _rows(request, "consumers")
-        return _consumers(
-            request, await filter_cooperatively(lambda row: request.may_enter(_vhost_of(row)), rows)
-        )
+        return await _consumers(request, rows, lambda row: request.may_enter(_vhost_of(row)))
 
 
 class ConsumersOfVhost(Resource, path="consumers/{vhost}"):
@@ -133,23 +129,16 @@ class ConsumersOfVhost(Resource, path="consumers/{vhost}"):
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List those that the caller may see."""
         vhost = request.vhost
-        return _consumers(
-            request,
-            await filter_cooperatively(
-                lambda row: _vhost_of(row) == vhost, await _rows(request, "consumers")
-            ),
-        )
+        rows = await _rows(request, "consumers")
+        return await _consumers(request, rows, lambda row: _vhost_of(row) == vhost)
 
 
 async def consumers_of(request: ApiRequest, queue: QueueRecord) -> Listing[Row]:
     """The consumers of a queue that the caller may see. It costs the nodes less than a list of all consumers."""
     name = {"vhost": queue.vhost, "name": queue.name}
     rows = (await request.node.stats.consumers(queue.vhost, queue.name)).rows
-    return _consumers(
-        request,
-        await filter_cooperatively(
-            lambda row: row["queue"] == name and _may_access(request, row, is_change=False), rows
-        ),
+    return await _consumers(
+        request, rows, lambda row: row["queue"] == name and _may_access(request, row, is_change=False)
     )
 
 
@@ -166,9 +155,9 @@ async def visible_consumers(request: ApiRequest) -> dict[tuple[str, int], Row]:
     }
 
 
-def _consumers(request: ApiRequest, rows: list[Row]) -> Listing[Row]:
+async def _consumers(request: ApiRequest, rows: list[Row], matches: Callable[[Row], bool]) -> Listing[Row]:
     return Listing(
-        rows,
+        await filter_cooperatively(matches, rows),
         lambda row: {**row, "consumer_timeout": _timeout_ms(request, row)},
         lambda row: (_vhost_of(row), row["consumer_tag"]),
     )

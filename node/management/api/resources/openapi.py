@@ -166,7 +166,6 @@ def _schema(model: type[Model]) -> Schema:
 
 
 def _docstring(described: object) -> str:
-    """On one line."""
     return " ".join((described.__doc__ or "").split())
 
 

@@ -37,7 +37,7 @@ async def sorted_cooperatively(
             break
         ends = [len(run) if pivot is None else bisect_left(run, pivot) for run in runs]
         count = sum(ends) - sum(begins)
-        if done < last and done + count > first:
+        if done + count > first:
             # These rows all follow the previous pivot. Timsort detects the sorted parts and merges them.
             parts = [run[begin:end] for run, begin, end in zip(runs, begins, ends, strict=True)]
             merged = sorted(chain.from_iterable(parts))[max(first - done, 0) : max(last - done, 0)]

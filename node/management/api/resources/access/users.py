@@ -60,14 +60,8 @@ class UsersWithoutPermissions(Resource, path="users/without-permissions", read_t
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List them."""
-        return _list(
-            request,
-            [
-                user
-                for user in request.metadata.accounts.users()
-                if not request.metadata.accounts.vhosts_of(user.name)
-            ],
-        )
+        accounts = request.metadata.accounts
+        return _list(request, [user for user in accounts.users() if not accounts.vhosts_of(user.name)])
 
 
 class BulkDelete(Resource, path="users/bulk-delete", write_tag=ADMIN):
@@ -93,9 +87,8 @@ class OneUser(Resource, path="users/{user}", read_tag=ADMIN, write_tag=ADMIN):
     async def put(self, request: ApiRequest) -> Created | None:
         """Create the user, or replace the password and tags. Without a password the user cannot log in with one."""
         name, body = request["user"], request.body(UserBody)
-        await request.require(
-            Behaviour.RELEASE_0_3
-        )  # older nodes cannot check a password that was hashed here
+        # Older nodes cannot check a password that was hashed here.
+        await request.require(Behaviour.RELEASE_0_3)
         salt, password_hash = await read_password(body)
         is_new = request.metadata.accounts.user(name) is None
         await request.change(

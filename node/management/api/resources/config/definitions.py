@@ -80,9 +80,8 @@ async def _import(request: ApiRequest, vhost: str | None) -> dict[str, Any] | No
     if not isinstance(request.content, dict):
         cause = "the file is empty" if request.content is None else "the file is not a JSON object"
         raise errors.bad_request(NOT_JSON, {"file": cause})
-    owner = (
-        request.caller.name if request.caller.grant is None else None
-    )  # else only the token gives permissions
+    # A caller with a token gets permissions only from the token.
+    owner = request.caller.name if request.caller.grant is None else None
     try:
         plan = await Definitions(request.node.core).plan(request.content, vhost, owner)
     except InvalidDefinitions as error:

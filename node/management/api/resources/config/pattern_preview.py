@@ -42,12 +42,8 @@ class Matches(Resource, path="matches/{vhost}"):
         pattern, apply_to = params.pattern, params.apply_to
         automaton = await _compile(pattern)
         queues = ((record.type, record.name) for record in request.metadata.topology.queues(vhost))
-        records = (
-            each
-            for each in request.metadata.topology.exchanges(vhost)
-            if apply_to is None or each.policy_lookup
-        )
-        exchanges = (("exchange", record.name) for record in records)
+        records = request.metadata.topology.exchanges(vhost)
+        exchanges = (("exchange", each.name) for each in records if apply_to is None or each.policy_lookup)
         if apply_to is None:
             # Permissions call the default exchange amq.default; policies never apply to it.
             exchanges = ((kind, name or "amq.default") for kind, name in exchanges)

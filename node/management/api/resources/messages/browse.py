@@ -63,9 +63,8 @@ class MessagePayload(Resource, path="queues/{vhost}/{queue}/messages/{id}/payloa
     async def get(self, request: ApiRequest) -> Payload:
         """Download it in full, as raw bytes. `id` comes from `.../messages`."""
         record = await open_queue(request)
-        async with aclosing(
-            search_in(request, record, SearchParams.parse({"ids": request["id"]})).results()
-        ) as matches:
+        search = search_in(request, record, SearchParams.parse({"ids": request["id"]}))
+        async with aclosing(search.results()) as matches:
             async for each in matches:
                 return Payload(each.record.body)
         raise errors.not_found()

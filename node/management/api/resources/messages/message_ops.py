@@ -54,10 +54,8 @@ class DeleteMessages(Resource, path="queues/{vhost}/{queue}/messages/delete"):
         search, matches = await _select(
             request, request.body(Selection), record, MessageState.READY, MessageState.DELAYED
         )
-        return {
-            "deleted": await _submit(request, record, MessageAction.DELETE, 0, matches),
-            **continuation(search),
-        }
+        deleted = await _submit(request, record, MessageAction.DELETE, 0, matches)
+        return {"deleted": deleted, **continuation(search)}
 
 
 class MoveMessages(Resource, path="queues/{vhost}/{queue}/messages/move"):

@@ -100,11 +100,9 @@ class ConnectionLimit(Resource, path="health/checks/below-node-connection-limit"
         """Passes if the node is below it."""
         row = request.node.stats.local.describe()
         count, limit = row["sockets_used"], row["sockets_total"]
-        return (
-            PASSED
-            if count < limit
-            else _failed("node connection limit is reached", connections=count, limit=limit)
-        )
+        if count < limit:
+            return PASSED
+        return _failed("node connection limit is reached", connections=count, limit=limit)
 
 
 class Leaderless(Resource, path="health/checks/quorum-queues-without-elected-leaders/all-vhosts"):

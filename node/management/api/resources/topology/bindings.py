@@ -163,7 +163,6 @@ def _implicit(vhost: str, queue: str) -> BindingRecord:
 
 
 def list_bindings(bindings: Iterable[BindingRecord]) -> Listing[BindingRecord]:
-    """Ordered by vhost and source."""
     return Listing(bindings, show_binding, lambda each: (each.vhost, each.source))
 
 

@@ -38,12 +38,8 @@ class AllExchanges(Resource, path="exchanges"):
     @takes(ranges=("msg_rates",))
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List those of all virtual hosts that the caller can access."""
-        return await _list(
-            request,
-            chain.from_iterable(
-                [request.metadata.topology.exchanges(vhost) for vhost in request.open_vhosts()]
-            ),
-        )
+        by_vhost = [request.metadata.topology.exchanges(vhost) for vhost in request.open_vhosts()]
+        return await _list(request, chain.from_iterable(by_vhost))
 
 
 class ExchangesOfVhost(Resource, path="exchanges/{vhost}"):

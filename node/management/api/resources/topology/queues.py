@@ -62,10 +62,8 @@ class AllQueues(Resource, path="queues"):
     @takes(ranges=RANGES)
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List those of all virtual hosts that the caller can access."""
-        return await _list(
-            request,
-            chain.from_iterable([request.metadata.topology.queues(vhost) for vhost in request.open_vhosts()]),
-        )
+        by_vhost = [request.metadata.topology.queues(vhost) for vhost in request.open_vhosts()]
+        return await _list(request, chain.from_iterable(by_vhost))
 
 
 class DetailedQueues(AllQueues, path="queues/detailed"):
@@ -247,7 +245,6 @@ def lengths_keys(vhosts: Iterable[str]) -> list[Key]:
 
 
 async def count_vhost(node: ManagedNode, vhost: str, traffic: ClusterTraffic) -> Totals:
-    """Count what is in the queues of a virtual host."""
     records = node.core.metadata.topology.queues(vhost)
     return total(await map_cooperatively(lambda record: counts_of(node, record, traffic), records))
 
