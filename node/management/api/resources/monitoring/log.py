@@ -31,7 +31,7 @@ class Log(Resource, path="log", read_tag=Tag.MONITORING):
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """The latest lines from each node's log buffer, newest first.
 
-        `unreachable` (deprecated alias: `unreachable`) lists the nodes that did not respond.
+        `unreachable` (deprecated alias: `silent`) lists the nodes that did not respond.
         """
         params = request.params(LogParams)
         node, count = params.node, min(params.count, LINES_MAX)
