@@ -80,7 +80,8 @@ RUN chmod 4755 /usr/local/libexec/warren-make-data \
     done
 COPY cluster /opt/warren/src/cluster
 COPY node /opt/warren/src/node
-RUN chmod -R a+rX /opt/warren/src \
+# Only what a strict umask has left unreadable is changed: a chmod copies the file into this layer.
+RUN find /opt/warren/src \( ! -perm -a+r -o -type d ! -perm -a+x \) -exec chmod a+rX {} + \
     && python -m compileall -q -j 0 /opt/warren/src \
     && python -P -c "from node.protocols.amqp091.wire import codec; assert codec.COMPILED"
 # Without a group, so that the user is also in the group rabbitmq, and reads files that were prepared for it.
