@@ -43,12 +43,15 @@ class Clock:
     def __init__(self, now_ms: int = 0, nodes: int = 1) -> None:
         self.now_ms = self.ts = now_ms
         self.ahead_ms = self.ahead_since_ms = self.run_ms = 0
-        self._majority = nodes // 2 + 1
+        self.set_node_count(nodes)
         # The last sample of each node's clock; the next `advance` compares it.
         self._unread_samples: dict[int, int] = {}
         self._is_skewed = False  # whether clocks differ; if not, there is nothing to compare
         # By node: how far its clock is ahead of this one, and when that was found.
         self._samples: dict[int, tuple[int, int]] = {}
+
+    def set_node_count(self, nodes: int) -> None:
+        self._majority = nodes // 2 + 1
 
     def observe(self, node: int, clock_ms: int) -> None:
         """The clock of another node showed `clock_ms` a moment ago."""

@@ -18,6 +18,7 @@ from cluster.replication.checksums import Divergence
 from cluster.replication.envelope import Envelope, PeerProtocolError
 from cluster.replication.turn import Turn
 from cluster.replication.version import UnsupportedVersion
+from cluster.roster import Roster
 
 logger = logging.getLogger(__name__)
 
@@ -38,6 +39,9 @@ class Core(Protocol):
         """A link to a process of the peer is up. `version` is the newest one that its program knows."""
 
     def peer_down(self, node: int, *, refused: bool) -> None: ...
+
+    def adopt_roster(self, roster: Roster) -> None:
+        """A peer has shown this committed roster."""
 
     def tick(self, now_ms: int) -> None: ...
 
@@ -95,6 +99,7 @@ class Driver:
         on_divergence: Callable[[Divergence], None] = lambda _: None,
         resync: Callable[[str], None] = lambda _: None,
         on_sessions_expired: Callable[[list[tuple[int, int, str]]], None] = lambda _: None,
+        on_roster: Callable[[Roster], None] = lambda _: None,
     ) -> None:
         """Take over a core.
 
@@ -107,6 +112,7 @@ class Driver:
             on_divergence: called when replicas turned out to differ.
             resync: this node must give up its store, for the given reason, and get its state from the others.
             on_sessions_expired: takes `Turn.expired_sessions`, for the log.
+            on_roster: takes `Turn.roster`.
         """
         self._core = core
         self._clock = clock
@@ -117,6 +123,7 @@ class Driver:
         self._on_divergence = on_divergence
         self._resync = resync
         self._on_sessions_expired = on_sessions_expired
+        self._on_roster = on_roster
         self._loop = asyncio.get_running_loop()
         self._is_scheduled = False
         self._tick_timer: asyncio.TimerHandle | None = None
@@ -163,6 +170,10 @@ class Driver:
     def peer_down(self, node: int, refused: bool) -> None:
         self._guarded(partial(self._core.peer_down, refused=refused), node)
         self.wake()
+
+    def adopt_roster(self, roster: Roster) -> None:
+        self._guarded(self._core.adopt_roster, roster)
+        self.notice()
 
     def _tick(self) -> None:
         # Always a full period from now, also if this tick was late: a long pause is one tick, not many.
@@ -212,6 +223,8 @@ class Driver:
 
     def _take_turn(self) -> None:
         turn = self._core.flush(self._clock.now_ms())
+        if turn.roster is not None:
+            self._on_roster(turn.roster)
         # Envelopes go first: the peers need more time for them than the disk here needs for its write.
         if turn.envelopes:
             self._send(turn.envelopes)

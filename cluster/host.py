@@ -14,6 +14,7 @@ from cluster.membership.availability import Availability
 from cluster.membership.failure_detector import FailureDetector
 from cluster.membership.leader_balancer import LeaderBalancer
 from cluster.membership.leases import Leases
+from cluster.membership.manager import MembershipManager
 from cluster.membership.peer import Peer
 from cluster.membership.peer_validation import PeerValidator
 from cluster.membership.session_expiry import SessionExpiry
@@ -24,13 +25,22 @@ from cluster.raft.rpc import HeartbeatReply, RaftMessage
 from cluster.repair.consistency_check import ConsistencyCheck
 from cluster.repair.entry_repair import EntryRepair
 from cluster.repair.snapshot_transfers import SnapshotTransfers
-from cluster.replication.envelope import Batch, Envelope, Expect, Handler, Health, HealthReport
+from cluster.replication.envelope import (
+    Batch,
+    Envelope,
+    Expect,
+    Handler,
+    Health,
+    HealthReport,
+    RosterProposal,
+)
 from cluster.replication.group import Group
 from cluster.replication.origin import EPOCH_SHIFT, OriginStream
 from cluster.replication.state_machine import StateMachine
 from cluster.replication.transient_group import TransientGroup, TransientLink
 from cluster.replication.turn import GroupOutput, Turn
 from cluster.replication.version import FIRST
+from cluster.roster import Roster, State
 from cluster.types import METADATA_GROUP, owner_of, transient_group_of
 
 RESEND_MS = 1_000
@@ -46,21 +56,23 @@ class HostOptions:
     """What the host must know about its node and the cluster.
 
     Args:
-        nodes: all nodes, ascending.
+        roster: the newest one that this node has stored.
         boot: boot epoch of this process, higher than those of all earlier ones.
         marks: for each other node, the highest mark of its store that earlier processes of this node have seen.
         silent_ms_max: a peer that is silent for longer is taken for dead. Its unacked messages go to other consumers.
+        dead_node_ms: a member that is silent for longer is replaced, if others can take its votes. 0: never.
         version: the newest version that the state machines of this program know (cluster/replication/version.py).
     """
 
     node: int
-    nodes: tuple[int, ...]
+    roster: Roster
     boot: int
     election_ticks: int = 20
     heartbeat_ticks: int = 2
     silent_ms_max: int = 5_000
     marks: Mapping[int, int] = field(default_factory=dict)
     version: int = FIRST
+    dead_node_ms: int = 600_000
 
 
 @dataclass(slots=True)
@@ -73,6 +85,18 @@ class _Waiting:
     messages: list[RaftMessage]
     checkpoint: bool
     install: bool
+
+
+class _AllGroups(dict[int, AnyGroup]):
+    """The metadata may still have exclusive queues of a removed node. A link to that node reports them as lost."""
+
+    def __init__(self, open_link: Callable[[int], TransientLink]) -> None:
+        self._open_link = open_link
+
+    def __missing__(self, group: int) -> AnyGroup:
+        if not owner_of(group):
+            raise KeyError(group)
+        return self._open_link(owner_of(group))
 
 
 class Host:
@@ -88,14 +112,13 @@ class Host:
         self.options = options
         self.node = options.node
         self.now_ms = now_ms
-        self.clock = Clock(now_ms, len(options.nodes))
-        self.all: dict[int, AnyGroup] = {}  # groups of every kind
+        self.clock = Clock(now_ms, len(options.roster.members))
+        self.all: dict[int, AnyGroup] = _AllGroups(self._open_link)  # groups of every kind
         self.groups: dict[int, Group] = {}
         self._touched: dict[int, Group] = {}
         self.active: dict[int, AnyGroup] = {}  # groups that had something to do in the open turn
         self._touched_next: dict[int, Group] = {}  # these take part in the next turn, not in this one
-        others = [node for node in options.nodes if node != options.node]
-        self.peers = {node: Peer(mark=options.marks.get(node, 0), heard_ms=now_ms) for node in others}
+        self.peers: dict[int, Peer] = {}  # the other members of the roster, ascending
         self.links: dict[int, TransientLink] = {}
         self._dirty_links: dict[int, TransientLink] = {}
         self._store = store
@@ -104,6 +127,7 @@ class Host:
         self._waiting: deque[_Waiting] = deque()
         self.failure_detector = FailureDetector(self.node, self.peers, options.silent_ms_max)
         self.shortage = Health(0)  # set from outside: what this node is low on
+        self.is_drained = False  # set from outside: this node is leaving, and its clients have gone
         self.has_stalled = False  # it stood still for so long that it may count as dead; cleared from outside
         self.balancer = LeaderBalancer(self.node, self.groups, self.peers, self.failure_detector)
         self.consistency_check = ConsistencyCheck(
@@ -123,24 +147,22 @@ class Host:
         self._answered: dict[tuple[int, int], int] = {}  # (group, leader) -> last token
         self._ticks = 0
         self._pause_ms_max = min(PAUSE_MS_MAX, options.silent_ms_max // 2)
+        self._open_groups(machines, draw)
+        self._validator = PeerValidator(self.groups, self.transient, self.links, options.version)
+        self.leases = Leases(self.groups, self.failure_detector)
+        self.availability = Availability(self.groups, self.failure_detector, self.leases, now_ms)
+        self._turn = Turn(1)
+        self._open_membership()
+
+    def _open_groups(self, machines: Mapping[int, StateMachine], draw: Callable[[int, int], int]) -> None:
+        options = self.options
         epoch = options.boot << EPOCH_SHIFT
-        time = LogTime(self.clock, now_ms)
+        time = LogTime(self.clock, self.now_ms)
         self.transient = TransientGroup(machines[transient_group_of(options.node)], options.node, epoch, time)
-        for node in self.peers:
-            group = transient_group_of(node)
-            self.links[group] = TransientLink(OriginStream(options.node, group, epoch), self._dirty_links)
         for gid in sorted(machines):
             if gid != self.transient.id:
                 self._open_group(gid, machines[gid], epoch, draw)
-        self.all.update({**self.groups, **self.links, self.transient.id: self.transient})
-        self._validator = PeerValidator(
-            options.nodes, self.groups, self.transient, self.links, options.version
-        )
-        self.leases = Leases(options.nodes, self.groups, self.failure_detector)
-        self.availability = Availability(
-            options.nodes, self.groups, self.failure_detector, self.leases, now_ms
-        )
-        self._turn = Turn(1)
+        self.all.update({**self.groups, self.transient.id: self.transient})
 
     def _open_group(
         self, gid: int, machine: StateMachine, epoch: int, draw: Callable[[int, int], int]
@@ -157,6 +179,66 @@ class Host:
         group = Group(raft, machine, self._store, stream, self._touched, newest=self.options.version)
         group.submit(())  # begins the epoch of this process, and so ends the earlier one
         self.groups[gid] = group
+
+    def _open_link(self, node: int) -> TransientLink:
+        group = transient_group_of(node)
+        link = TransientLink(OriginStream(self.node, group, self.transient.epoch), self._dirty_links)
+        self.all[group] = self.links[group] = link
+        return link
+
+    # -- the roster ------------------------------------------------------------------------------------
+
+    def _open_membership(self) -> None:
+        options = self.options
+        self.membership = MembershipManager(
+            self.node,
+            options.roster,
+            self.groups,
+            self.peers,
+            self.failure_detector,
+            envelope=self._envelope,
+            dead_node_ms=options.dead_node_ms,
+        )
+        self._handlers[RosterProposal] = self.membership.requests.receive
+        self._update_peers(options.roster)
+        self._adopt_applied_roster()
+
+    @property
+    def roster(self) -> Roster:
+        return self.membership.roster
+
+    def adopt_roster(self, roster: Roster) -> None:
+        """Go by a committed roster from now on, unless this node has a newer one. `Turn.roster` reports it."""
+        if roster.revision > self.roster.revision:
+            self.membership.follow(roster)
+            self._turn.roster = roster
+            self._update_peers(roster)
+
+    def _adopt_applied_roster(self) -> None:
+        roster = self.groups[METADATA_GROUP].register.roster
+        if roster is not None:
+            self.adopt_roster(roster)
+
+    def _update_peers(self, roster: Roster) -> None:
+        now_ms = self.now_ms
+        for node in [node for node in self.peers if node not in roster.members]:
+            self.peer_down(node, refused=False)
+            self._transfers.drop_peer(node)
+            self._deferred_replies.pop(node, None)
+            self._turn.envelopes.pop(node, None)
+            del self.peers[node]
+        for node, member in roster.members.items():
+            if node == self.node:
+                continue
+            if node not in self.peers:
+                self.peers[node] = Peer(
+                    mark=self.options.marks.get(node, 0), heard_ms=now_ms, alive_ms=now_ms
+                )
+                if transient_group_of(node) not in self.links:
+                    self._open_link(node)
+            self.peers[node].is_active = member.state is State.ACTIVE
+        self.clock.set_node_count(len(roster.members) - len(roster.ids(State.JOINING)))
+        self.failure_detector.update(now_ms)
 
     # -- inputs ----------------------------------------------------------------------------------------
 
@@ -212,10 +294,11 @@ class Host:
                 self._send_batches(link, link.resend(now_ms))
         self.repair.tick()
         self.upgrade.tick()
+        self.membership.tick(self.now_ms)
         if self._ticks % TICK_TASKS == 0:
             self._expire_sessions()
             self.balancer.avoid_broken_links(self.now_ms)
-            self.balancer.rebalance(self.now_ms)
+            self.balancer.rebalance(self.roster, self.now_ms)
             self._transfers.drop_stalled()
             self.consistency_check.tick()
 
@@ -247,7 +330,7 @@ class Host:
         self.availability.resume(self.now_ms)
         self._check_links()
         for peer in self.peers.values():
-            peer.heard_ms = self.now_ms
+            peer.heard_ms = peer.alive_ms = self.now_ms
         for link in self.links.values():
             link.progress_ms = self.now_ms
 
@@ -267,7 +350,7 @@ class Host:
                 self._send_batches(link, link.resend(now_ms))
 
     def _health(self) -> Health:
-        health = self.shortage
+        health = self.shortage | Health.DRAINED if self.is_drained else self.shortage
         is_stuck = self.leases.lapsed and self._store.is_full
         if is_stuck or any(group.raft.recovering for group in self.groups.values()):
             health |= Health.RECOVERING
@@ -298,10 +381,10 @@ class Host:
         stream.resent_at_ms = self.now_ms
 
     def peer_up(self, node: int, boot: int, version: int) -> None:
-        peer = self.peers[node]
-        self._note_boot(node, boot)
-        if boot < peer.boot:
+        peer = self.peers.get(node)
+        if peer is None or boot < peer.boot:
             return
+        self._note_boot(node, boot)
         peer.up, peer.ended, peer.version = True, False, version
         peer.heard_ms = peer.since_ms = peer.contact_ms = self.now_ms
         self.failure_detector.reset_reported(node)
@@ -312,7 +395,9 @@ class Host:
 
     def peer_down(self, node: int, *, refused: bool) -> None:
         """The link broke. `refused`: the peer's address refuses connections, so its process has ended."""
-        peer = self.peers[node]
+        peer = self.peers.get(node)
+        if peer is None:
+            return
         if peer.up:
             peer.up = False
             for group in self.groups.values():
@@ -324,7 +409,7 @@ class Host:
             self._expire_sessions()
 
     def _expire_sessions(self) -> None:
-        self._turn.expired_sessions += self._session_expiry.end_origins(self.now_ms)
+        self._turn.expired_sessions += self._session_expiry.end_origins(self.roster, self.now_ms)
         lost, unreachable = self._session_expiry.give_up_links(self.now_ms)
         self._turn.lost += lost
         self._turn.unreachable += unreachable
@@ -369,7 +454,7 @@ class Host:
                 self._emit(
                     batch.group, self.transient.receive_batch(node, batch, self.transient.time.stamp())
                 )
-            elif batch.group in self.links:
+            elif batch.group not in self.groups:
                 self._relay_batch(batch)
             else:
                 group = self.groups[batch.group]
@@ -386,15 +471,14 @@ class Host:
     def _relay_batch(self, batch: Batch) -> None:
         """Pass on a batch for the transient group of a third node. An older release would take it for a fault."""
         owner = owner_of(batch.group)
-        if self.peers[owner].report is not None:
+        if owner in self.peers and self.peers[owner].report is not None:
             self._envelope(owner).batches.append(batch)
 
     def _receive_expect(self, node: int, expect: Expect) -> None:
-        link = self.links.get(expect.group)
-        if link is not None:
-            if expect.origin in self.peers:
+        if owner_of(expect.group):
+            if expect.origin not in (0, self.node):
                 self._envelope(expect.origin).expects.append(expect)
-            else:
+            elif (link := self.links.get(expect.group)) is not None:
                 self._emit(link.id, link.receive_expect(expect, self.now_ms))
             return
         group = self.groups[expect.group]
@@ -443,6 +527,7 @@ class Host:
                 group.collect(turn.number, self.now_ms, output)
                 self._dispatch(group, output)
         if METADATA_GROUP in self.active:
+            self._adopt_applied_roster()
             # Behind a broken link, only the metadata shows a restart, and it does so before it has its queues.
             origins = self.groups[METADATA_GROUP].origins
             for link in self.links.values():
@@ -495,7 +580,7 @@ class Host:
         output = (
             turn.envelopes or turn.effects or turn.writes or turn.passed or turn.lost or turn.expired_sessions
         )
-        return bool(output or turn.unreachable) or self._transfers.is_sending
+        return bool(output or turn.unreachable or turn.roster) or self._transfers.is_sending
 
     def _finish_durable(self) -> None:
         """Finish what waited for a turn that is durable now. What waits for no write is finished at once."""
@@ -560,8 +645,11 @@ class Host:
         return previous == reply.token
 
     def _envelope(self, node: int) -> Envelope:
+        """This turn's envelope to a peer. That to a node outside the roster is never sent."""
         envelope = self._turn.envelopes.get(node)
         if envelope is None:
+            if node not in self.peers:
+                return Envelope(self.node, self.options.boot, 0)
             peer = self.peers[node]
             envelope = Envelope(self.node, self.options.boot, peer.boot)
             envelope.messages = self._deferred_replies.pop(node, [])

@@ -2,7 +2,7 @@
 
 Nothing here knows AMQP, does IO or keeps state. `Entry` is created once per batch, never per message.
 
-Nodes have the ids 1, 2, 3 ... in the order of their sorted names. No id is used for another node later.
+Nodes have the ids 1, 2, 3 ..., which the roster gives out (roster.py). No id is used for another node later.
 """
 
 from dataclasses import dataclass
@@ -36,6 +36,7 @@ class EntryKind(IntEnum):
     ORIGIN_GONE = 3  # the origin named in the data has ended (see cluster.replication.origin)
     COMPARE = 4  # members compare their states as of this entry (see cluster.replication.checksums)
     VERSION = 5  # the group comes to the version in the data (see cluster.replication.version)
+    ROSTER = 6  # a newer roster, or its revision (see cluster.replication.roster_register)
 
 
 class Entry(NamedTuple):

@@ -13,6 +13,7 @@ from cluster.ports import LogStore
 from cluster.replication.envelope import Envelope
 from cluster.replication.state_machine import StateMachine
 from cluster.replication.turn import Turn
+from cluster.roster import Roster
 from cluster.types import METADATA_GROUP, GroupId, transient_group_of
 from node.broker.effects import Reply
 from node.broker.metadata.effects import QueueDeleted
@@ -21,6 +22,7 @@ from node.broker.queues import commands
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.transient import TransientQueueMachine, decode_rejection
 from node.control.alarms import propagate_alarms, vhosts_over_quota
+from node.control.drain import drain_clients
 from node.control.leader_tasks import LeaderTaskRunner
 from node.control.queue_placement import QueuePlacement
 from node.control.reconciler import Reconciler
@@ -39,7 +41,7 @@ class NodeCore:
     """Implements `node.session.ports.NodePort` for the sessions, and the interface that `cluster/driver.py` drives.
 
     Attributes:
-        names: of the nodes, for texts. A node without a name goes by its number.
+        names: of the nodes, by id, for texts. It follows the roster.
         queues: the queue machines by group: the shards, and this node's transient queues.
     """
 
@@ -56,13 +58,13 @@ class NodeCore:
     ) -> None:
         """Args: shards: how many; draw: a random integer within bounds; draw_bytes: so many random bytes."""
         self.node_id = options.node
-        self.names: Mapping[int, str] = {}
         self.metadata = MetadataMachine(options.node)
         self.shards = {GroupId(gid): QueueMachine(options.node) for gid in range(1, shards + 1)}
         self.queues: dict[int, QueueMachine] = dict(self.shards.items())
         self.queues[transient_group_of(options.node)] = self._transient = TransientQueueMachine(options.node)
         machines: dict[int, StateMachine] = {METADATA_GROUP: self.metadata, **self.queues}
         self.host = Host(options, store, machines, draw, now_ms)
+        self.names: Mapping[int, str] = self.host.membership.names
         self.frontend = Frontend(sessions, self)
         self.frontend.fence(self.host.leases.lapsed)
         self._placement = QueuePlacement(self.host, self.metadata, self.shards)
@@ -92,7 +94,7 @@ class NodeCore:
 
     @property
     def node_name(self) -> str:
-        return self.names.get(self.node_id, str(self.node_id))
+        return self.names[self.node_id]
 
     def leads(self, group: int) -> bool:
         return self.host.all[group].leads
@@ -163,10 +165,14 @@ class NodeCore:
     def peer_down(self, node: int, *, refused: bool) -> None:
         self.host.peer_down(node, refused=refused)
 
+    def adopt_roster(self, roster: Roster) -> None:
+        self.host.adopt_roster(roster)
+
     def tick(self, now_ms: int) -> None:
         """Run the periodic work. Called every `TICK_MS`."""
         self.host.tick(now_ms)
         self.frontend.set_cut_off(is_cut_off=self.host.availability.readiness.is_cut_off)
+        drain_clients(self.host, self.frontend)
         propagate_alarms(self.host, self.frontend, self.node_id, self.names)
         self.frontend.tick()
         self._update_lag_control()

@@ -15,6 +15,7 @@ from cluster.replication.envelope import Envelope
 from cluster.replication.state_machine import Meta, Row
 from cluster.replication.version import FIRST
 from cluster.types import TRANSIENT_GROUP, GroupId
+from tests.rosters import roster_of
 from tests.sim.disk import Disk
 
 NODES = (1, 2, 3)
@@ -83,7 +84,11 @@ class Cluster:
             self.machines[node] = machines
             # Timeouts differ by the node's number: one of them is first, deterministically.
             self.hosts[node] = Host(
-                HostOptions(node, NODES, 1), self.disks[node], machines, lambda low, high: low, self.now_ms
+                HostOptions(node, roster_of(len(NODES), groups - 1), 1),
+                self.disks[node],
+                machines,
+                lambda low, high: low,
+                self.now_ms,
             )
         for node in NODES:
             for other in NODES:

@@ -1,9 +1,9 @@
 """Readiness: whether a node can serve clients, and how many failures its cluster tolerates.
 
 A node that is alive but partitioned must disconnect its clients, or they wait for ever although other nodes would
-serve them. It is cut off in two ways: it has no contact with a majority of the nodes, or it lacks a leader that a
-peer has. Shards that have no leader anywhere cut nobody off: no other node would do better, and the other shards
-still work.
+serve them. It is cut off in two ways: it has no contact with a majority of the metadata's voters, or it lacks a
+leader that a peer has. Shards that have no leader anywhere cut nobody off: no other node would do better, and the
+other shards still work.
 """
 
 from collections.abc import Mapping
@@ -14,6 +14,7 @@ from cluster.membership.failure_detector import FailureDetector
 from cluster.membership.leases import Leases
 from cluster.replication.envelope import Health
 from cluster.replication.group import Group
+from cluster.types import METADATA_GROUP
 
 
 class Readiness(Enum):
@@ -34,13 +35,11 @@ class Availability:
 
     def __init__(
         self,
-        nodes: tuple[int, ...],
         groups: Mapping[int, Group],
         detector: FailureDetector,
         leases: Leases,
         now_ms: int,
     ) -> None:
-        self._nodes = nodes
         self._groups = groups
         self._detector = detector
         self._leases = leases
@@ -49,6 +48,14 @@ class Availability:
         self._awake_ms = now_ms  # the node has been running without a pause since then
         self._not_behind_ms = now_ms  # when last no peer was better off than this node
         self._minority_ms = now_ms  # when it last had no majority
+
+    @property
+    def has_majority(self) -> bool:
+        return self._detector.has_majority(self._metadata_voters)
+
+    @property
+    def _metadata_voters(self) -> tuple[int, ...]:
+        return self._groups[METADATA_GROUP].raft.configuration.voters
 
     def resume(self, now_ms: int) -> None:
         """This node stood still until now. Perhaps all did, so its silent peers get a new grace period."""
@@ -62,9 +69,11 @@ class Availability:
     def _readiness(self, now_ms: int) -> Readiness:
         detector = self._detector
         grace_ms = detector.grace_ms
-        if not detector.has_majority(self._nodes):
+        if not self.has_majority:
             self._not_behind_ms = self._minority_ms = now_ms
-            is_over = now_ms - max(detector.majority_ms(now_ms), self._awake_ms) > grace_ms
+            is_over = (
+                now_ms - max(detector.majority_ms(self._metadata_voters, now_ms), self._awake_ms) > grace_ms
+            )
             return Readiness.NO_MAJORITY if is_over else self.readiness
         if self._leases.lapsed and any(detector.reports_health(n, Health.LEASED) for n in detector.contacts):
             return Readiness.NO_LEADER if now_ms - self._not_behind_ms > grace_ms else self.readiness

@@ -68,7 +68,11 @@ class FailureDetector:
         )
         self._reports = {n: report for n in self.contacts if (report := self._peers[n].report) is not None}
         reached = {self._node: self.contacts} | {n: report.contacts for n, report in self._reports.items()}
-        alive = self._alive = set(reached).union(*reached.values())
+        # A peer's roster may be older or newer, so it may name nodes that this one does not know.
+        alive = self._alive = {self._node, *(self._peers.keys() & set().union(*reached.values()))}
+        for node, peer in self._peers.items():
+            if node in alive:
+                peer.alive_ms = now_ms
         pairs = {(min(a, b), max(a, b)) for a in reached for b in alive if a != b and b not in reached[a]}
         if pairs or self._missing:
             self._missing = {pair: self._missing.get(pair, now_ms) for pair in sorted(pairs)}
@@ -115,14 +119,22 @@ class FailureDetector:
         return report is not None and health in report.health
 
     def shortages(self) -> dict[int, Health]:
-        """The other nodes that are low on disk or memory, ascending. A contact relays those behind a broken link."""
+        """The other active members that are low on disk or memory, ascending.
+
+        A contact relays those behind a broken link. Nodes that join or leave do not count: the cluster does without
+        them.
+        """
         shortages = {
             node: shortage
             for report in self._reports.values()
             for node, shortage in report.shortages
             if node != self._node and node not in self.contacts
         }
-        return dict(sorted([*shortages.items(), *self._direct_shortages()]))
+        shortages.update(self._direct_shortages())
+        peers = self._peers
+        return {
+            node: each for node, each in sorted(shortages.items()) if node in peers and peers[node].is_active
+        }
 
     def relay_to(self, node: int) -> int:
         """A contact that is in contact with a node; 0: there is none, so nobody vouches that the node is alive."""
@@ -132,9 +144,10 @@ class FailureDetector:
         """Whether this node and its contacts are a majority of these nodes."""
         return sum([voter == self._node or voter in self.contacts for voter in voters]) * 2 > len(voters)
 
-    def majority_ms(self, now_ms: int) -> int:
-        """When this node last was in contact with a majority of all nodes; 0: never."""
-        times = sorted([now_ms, *(peer.contact_ms for peer in self._peers.values())], reverse=True)
+    def majority_ms(self, voters: tuple[int, ...], now_ms: int) -> int:
+        """When this node last was in contact with a majority of these nodes; 0: never."""
+        contact_ms = {node: peer.contact_ms for node, peer in self._peers.items()} | {self._node: now_ms}
+        times = sorted([contact_ms.get(voter, 0) for voter in voters], reverse=True)
         return times[len(times) // 2]
 
     def broken_count(self, node: int) -> int:

@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from cluster.membership.failure_detector import FailureDetector
 from cluster.membership.peer import Peer
 from cluster.replication.group import Group
+from cluster.roster import Roster
 
 SETTLED_MS = 5_000
 """A peer must have been up, with all its links, for this long before leadership is handed back to it."""
@@ -28,18 +29,19 @@ class LeaderBalancer:
         self._peers = peers
         self._detector = detector
         self._yielded_ms: dict[int, int] = {}  # when each group was last offered to a better connected voter
+        self._offers: dict[
+            int, tuple[int, int]
+        ] = {}  # group -> its wanted leader at the last offer, and when
 
-    def preferred_leader(self, group: Group) -> int:
-        voters = group.raft.configuration.voters
-        return voters[group.id % len(voters)]
-
-    def rebalance(self, now_ms: int) -> None:
+    def rebalance(self, roster: Roster, now_ms: int) -> None:
         """Give the lead of one group back to the node that should have it, once that node is healthy.
 
         If this node should lead a group that has no leader, it campaigns.
         """
         for group in self._groups.values():
-            preferred = self.preferred_leader(group)
+            preferred = roster.placements[group.id].leader
+            if preferred not in group.raft.configuration.voters:
+                continue
             if preferred == self._node:
                 # Only if no campaign is in flight: one may still wait for votes, or for the own vote to be durable.
                 if group.raft.is_idle and self._detector.has_majority(group.raft.configuration.voters):
@@ -48,8 +50,11 @@ class LeaderBalancer:
                 continue
             if not group.leads or not self._is_settled(preferred, now_ms):
                 continue
-            if now_ms - group.offered_ms >= REBALANCE_MS and group.raft.keeps_up(preferred):
-                group.offered_ms = now_ms
+            offered_to, offered_ms = self._offers.get(group.id, (0, 0))
+            if (offered_to != preferred or now_ms - offered_ms >= REBALANCE_MS) and group.raft.keeps_up(
+                preferred
+            ):
+                self._offers[group.id] = (preferred, now_ms)
                 group.raft.transfer_leader(preferred)
                 group.touch()
                 return

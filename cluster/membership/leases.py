@@ -14,6 +14,7 @@ from collections.abc import Mapping
 
 from cluster.membership.failure_detector import FailureDetector
 from cluster.replication.group import Group
+from cluster.types import METADATA_GROUP
 
 
 class Leases:
@@ -22,10 +23,7 @@ class Leases:
     `lapsed` has the groups without a lease, each with the request id of the barrier that renews it, or 0.
     """
 
-    def __init__(
-        self, nodes: tuple[int, ...], groups: Mapping[int, Group], detector: FailureDetector
-    ) -> None:
-        self._nodes = nodes
+    def __init__(self, groups: Mapping[int, Group], detector: FailureDetector) -> None:
         self._groups = groups
         self._detector = detector
         self._request_id = 0  # negative, so that they differ from the request ids of the host's caller
@@ -33,7 +31,7 @@ class Leases:
 
     def update(self) -> None:
         """Let leases lapse, and request those that can be renewed."""
-        has_majority = self._detector.has_majority(self._nodes)
+        has_majority = self._detector.has_majority(self._groups[METADATA_GROUP].raft.configuration.voters)
         for gid, group in self._groups.items():
             if group.throttle.is_backing_off:  # it falls behind, and its clients had better go elsewhere
                 self.lapsed.setdefault(gid, 0)

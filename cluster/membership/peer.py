@@ -16,6 +16,8 @@ class Peer:
     # Its address has refused a connection, so the process with the epoch `boot` has ended.
     ended: bool = False
     heard_ms: int = 0
+    alive_ms: int = 0  # when this node or one of its contacts last was in contact with it
+    is_active: bool = True  # it is neither joining nor leaving
     since_ms: int = 0  # when it came up
     version: int = 0  # the newest version that its program knows; 0: the program has not said so yet
     clock_ms: int = 0  # its own clock in its newest envelope

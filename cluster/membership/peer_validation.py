@@ -5,6 +5,7 @@ message that no correct peer can send, the validator raises `PeerProtocolError`:
 node goes on. After validation, a failed `assert` means a fault of our own.
 
 As Raft does, the validator trusts a leader about its log. But it lets only entries pass that every member can apply.
+A peer's roster may be newer or older than this node's, so any node id passes: the host drops what is for unknown nodes.
 """
 
 import struct
@@ -21,7 +22,7 @@ from cluster.raft.rpc import (
     InstallSnapshot,
     RaftMessage,
 )
-from cluster.replication import version
+from cluster.replication import roster_register, version
 from cluster.replication.checksums import ChecksumReport, is_checksum_request
 from cluster.replication.envelope import (
     Batch,
@@ -32,6 +33,7 @@ from cluster.replication.envelope import (
     Rare,
     RepairReply,
     RepairRequest,
+    RosterProposal,
     SnapshotAccept,
     SnapshotOffer,
     SnapshotPart,
@@ -41,7 +43,8 @@ from cluster.replication.group import Group
 from cluster.replication.origin import BOOT_MAX, EPOCH_SHIFT, GONE, HEADER
 from cluster.replication.state_machine import StateMachine
 from cluster.replication.transient_group import TransientGroup, TransientLink
-from cluster.types import Entry, EntryKind, owner_of, transient_group_of
+from cluster.roster import NODE_ID_MAX, Roster
+from cluster.types import Entry, EntryKind, owner_of
 
 LEAP_MAX = 1 << 40
 """No correct peer names a term or an index further ahead than this. If a group took one over, it could exceed a u64."""
@@ -54,13 +57,11 @@ class PeerValidator:
 
     def __init__(
         self,
-        nodes: Iterable[int],
         groups: Mapping[int, Group],
         transient: TransientGroup,
         links: Mapping[int, TransientLink],
         newest: int,
     ) -> None:
-        self._nodes = frozenset(nodes)
         self._groups = groups
         self._transient = transient
         self._links = links
@@ -80,7 +81,8 @@ class PeerValidator:
             ChecksumReport: self._checksum_report,
             RepairRequest: lambda request: self.check_group(request.group, 0),
             RepairReply: self._repair_reply,
-            HealthReport: self._report,
+            HealthReport: _check_report,
+            RosterProposal: _check_proposal,
         }
 
     def check_process(self, envelope: Envelope) -> None:
@@ -121,40 +123,33 @@ class PeerValidator:
         """Check that every member can apply an entry. A bad one would end the process of each member, at each start."""
         kind, data = entry.kind, entry.data
         if kind == EntryKind.BATCH:
-            is_valid = len(data) >= HEADER.size and HEADER.unpack_from(data)[0] in self._nodes
+            is_valid = len(data) >= HEADER.size and HEADER.unpack_from(data)[0] > 0
             is_valid = is_valid and group.machine.understands(data, HEADER.size)
         elif kind == EntryKind.MEMBERSHIP:
-            is_valid = self._is_change(data)
+            is_valid = _is_change(data)
         elif kind == EntryKind.COMPARE:
             is_valid = is_checksum_request(data)
         elif kind == EntryKind.VERSION:
             is_valid = 0 < version.decode(data) <= self._newest
         elif kind == EntryKind.ORIGIN_GONE:
-            is_valid = len(data) == GONE.size and GONE.unpack(data)[0] in self._nodes
+            is_valid = len(data) == GONE.size and GONE.unpack(data)[0] > 0
+        elif kind == EntryKind.ROSTER:
+            is_valid = roster_register.is_valid(group.id, data)
         else:
             is_valid = kind == EntryKind.NOOP
         if not is_valid or entry.ts > TS_MAX:
             raise PeerProtocolError(f"an entry of group {group.id} that nobody can apply")
 
-    def _is_change(self, data: bytes) -> bool:
-        try:
-            change = decode_change(data)
-        except (ValueError, struct.error):
-            return False
-        return all(node in self._nodes for _, node in change.operations)
-
     def check_batch(self, sender: int, boot: int, batch: Batch) -> None:
         """Check commands of a peer's stream into a group of the cluster, or into a transient group."""
-        is_transient = batch.group == self._transient.id or batch.group in self._links
+        is_transient = 0 < owner_of(batch.group) <= NODE_ID_MAX
         machine: StateMachine = (
             self._transient.machine if is_transient else self.check_group(batch.group, 0).machine
         )
         if len(batch.data) < HEADER.size:
             raise PeerProtocolError("a batch without a header")
         node, epoch, _ = HEADER.unpack_from(batch.data)
-        is_relayed = (
-            batch.group == self._transient.id and node != sender and transient_group_of(node) in self._links
-        )
+        is_relayed = batch.group == self._transient.id and node not in (0, sender, self._transient.node)
         if not is_relayed and (node != sender or epoch >> EPOCH_SHIFT != boot):
             raise PeerProtocolError(f"a batch of node {node} in epoch {epoch}, from another process")
         if owner_of(batch.group) == sender:
@@ -169,22 +164,18 @@ class PeerValidator:
             self.check_group(expect.group, expect.term)
             return
         is_relayed = expect.origin == self._transient.node
-        if link is None or (owner != sender and not is_relayed):
+        if owner == self._transient.node or not _are_nodes([owner]) or (owner != sender and not is_relayed):
             raise PeerProtocolError(f"group {expect.group} is not the transient group of node {sender}")
         if expect.origin and not is_relayed:
-            if expect.origin not in self._nodes or expect.origin == sender:
+            if not _are_nodes([expect.origin]) or expect.origin == sender:
                 raise PeerProtocolError(f"nothing can be passed on to node {expect.origin}")
-        elif expect.epoch == link.stream.epoch and expect.seq > link.stream.next_seq:
+        elif link is not None and expect.epoch == link.stream.epoch and expect.seq > link.stream.next_seq:
             raise PeerProtocolError(f"group {expect.group} had no batch {expect.seq - 1}")
 
     def check_rare(self, message: Rare) -> None:
         check = self._rare.get(message.__class__)
         if check is not None:
             check(message)
-
-    def _report(self, report: HealthReport) -> None:
-        if not self._nodes.issuperset([*report.contacts, *(node for node, _ in report.shortages)]):
-            raise PeerProtocolError("a report of nodes that the cluster does not have")
 
     def _checksum_report(self, report: ChecksumReport) -> None:
         self.check_group(report.group, 0)
@@ -204,7 +195,7 @@ class PeerValidator:
             raise PeerProtocolError(
                 f"group {offer.group} cannot have come to entry {meta.index} of term {meta.term}"
             )
-        if not meta.configuration.voters or not self._nodes.issuperset(members(meta.configuration)):
+        if not meta.configuration.voters or not _are_nodes(members(meta.configuration)):
             raise PeerProtocolError(f"group {offer.group} cannot have members {members(meta.configuration)}")
         if meta.machine_version > self._newest:
             raise PeerProtocolError(
@@ -219,6 +210,30 @@ class PeerValidator:
                 raise PeerProtocolError(f"entries of group {part.group} that its snapshot cannot hold")
             index = entry.index
             self._entry(group, entry)
+
+
+def _are_nodes(ids: Iterable[int]) -> bool:
+    return all(0 < node <= NODE_ID_MAX for node in ids)
+
+
+def _is_change(data: bytes) -> bool:
+    try:
+        change = decode_change(data)
+    except (ValueError, struct.error):
+        return False
+    return _are_nodes([node for _, node in change.operations])
+
+
+def _check_report(report: HealthReport) -> None:
+    if not _are_nodes([*report.contacts, *(node for node, _ in report.shortages)]):
+        raise PeerProtocolError("a report of nodes that no cluster has")
+
+
+def _check_proposal(proposal: RosterProposal) -> None:
+    try:
+        Roster.decode(proposal.roster)
+    except ValueError as error:
+        raise PeerProtocolError(str(error)) from error
 
 
 def _check_leader(group: Group, message: AppendEntries | Heartbeat) -> None:

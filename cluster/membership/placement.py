@@ -1,9 +1,12 @@
-"""Replica placement: which nodes vote in which group, decided at bootstrap.
+"""The placement of a new cluster. It is frozen: logs begin with these configurations, and older releases compute them.
 
 Every node is a member of every group and applies its log, because a node answers its clients from its own replica. Some
-members of a group vote. The others are learners.
+members of a group vote. The others are learners. planner.py takes over from here.
 """
 
+from collections.abc import Sequence
+
+from cluster.roster import Formation, Member, Placement, Profile, Roster
 from cluster.types import METADATA_GROUP, Configuration
 
 METADATA_VOTERS_MAX = 5
@@ -19,3 +22,18 @@ def first_configuration(group: int, nodes: tuple[int, ...], replicas: int) -> Co
     rotated = nodes[start:] + nodes[:start]
     voters = rotated[: min(voter_count, len(nodes))]
     return Configuration(tuple(sorted(voters)), tuple(sorted(rotated[len(voters) :])))
+
+
+def first_configurations(formation: Formation) -> list[Configuration]:
+    """By group. Every empty replica starts from these, also that of a node which joins later, and replays the log."""
+    nodes = tuple(range(1, len(formation.founders) + 1))
+    return [first_configuration(group, nodes, formation.replicas) for group in range(formation.shards + 1)]
+
+
+def first_roster(founders: Sequence[Profile], *, shards: int, replicas: int) -> Roster:
+    """The roster at revision 0. The founders get the ids 1, 2, 3 ... in the given order."""
+    formation = Formation(tuple([profile.name for profile in founders]), shards, replicas)
+    voters = [configuration.voters for configuration in first_configurations(formation)]
+    placements = tuple([Placement(each, each[group % len(each)]) for group, each in enumerate(voters)])
+    members = {node: Member(node, profile) for node, profile in enumerate(founders, start=1)}
+    return Roster(0, formation, replicas, len(members) + 1, members, placements)

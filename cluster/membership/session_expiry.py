@@ -7,6 +7,7 @@ from cluster.membership.peer import Peer
 from cluster.replication.group import Group
 from cluster.replication.origin import ENDED, EPOCH_SHIFT
 from cluster.replication.transient_group import TransientLink
+from cluster.roster import Roster
 from cluster.types import METADATA_GROUP
 
 VOUCHED_GRACES = 2
@@ -29,7 +30,7 @@ class SessionExpiry:
         # Group -> last term in which this node has led it, and since when.
         self._led: dict[int, tuple[int, int]] = {}
 
-    def end_origins(self, now_ms: int) -> list[tuple[int, int, str]]:
+    def end_origins(self, roster: Roster, now_ms: int) -> list[tuple[int, int, str]]:
         """As a leader, propose to end the streams of dead processes. Returns (group, node, reason) of each."""
         ended: list[tuple[int, int, str]] = []
         for group in self._groups.values():
@@ -39,11 +40,10 @@ class SessionExpiry:
                 self._led[group.id] = (group.raft.term, now_ms)
             led_ms = now_ms - self._led[group.id][1]
             for node, epoch in group.origins.alive():
-                reason = (
-                    self._death_reason(node, epoch >> EPOCH_SHIFT, now_ms, led_ms)
-                    if node in self._peers
-                    else ""
-                )
+                if node in self._peers:
+                    reason = self._death_reason(node, epoch >> EPOCH_SHIFT, now_ms, led_ms)
+                else:
+                    reason = "it has left the cluster" if roster.has_removed(node) else ""
                 if not reason:
                     continue
                 mark = (epoch, group.raft.term)

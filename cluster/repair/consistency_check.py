@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 
 from cluster.cluster_time import Clock
 from cluster.membership.peer import Peer
+from cluster.raft.membership import members
 from cluster.repair.resync import ResyncLock
 from cluster.replication.checksums import ChecksumReport, ChecksumRequest, Divergence
 from cluster.replication.envelope import Envelope, Handler, ResyncVote
@@ -91,7 +92,7 @@ class ConsistencyCheck:
         due: list[tuple[int, int]] = []
         for gid, group in self._groups.items():
             state = self._state(gid)
-            if not group.leads or len(_members(group)) < 2:
+            if not group.leads or len(members(group.raft.configuration)) < 2:
                 state.due_ms = now_ms + FIRST_MS
             elif state.due_ms <= now_ms and (state.following or group.applied > state.index):
                 due.append((state.due_ms, gid))
@@ -112,7 +113,7 @@ class ConsistencyCheck:
             if state.divergence is not None and state.divergence.index < state.began:
                 state.divergence = None
             state.began = own.index
-        for member in _members(group):
+        for member in members(group.raft.configuration):
             if member != self._node:
                 self._envelope(member).rare.append(own)
         self._receive_report(self._node, own)
@@ -141,14 +142,16 @@ class ConsistencyCheck:
         if own is None:
             return
         sides = _sides(reports)
-        members = _members(group)
+        nodes = members(group.raft.configuration)
         state.lacks_rolling_hash = any(not each.rolling_hash for each in reports.values())
         if len(sides) < 2:
-            if len(reports) == len(members):
+            if len(reports) >= len(nodes):
                 del state.reports[index]
             return
-        has_majority = 2 * len(sides[0]) > len(members)
-        awaited = [node for node in members if node not in reports and self._peers[node].up]
+        has_majority = 2 * len(sides[0]) > len(nodes)
+        awaited = [
+            node for node, peer in self._peers.items() if peer.up and node in nodes and node not in reports
+        ]
         if awaited and not has_majority:
             state.open[index] = None
             return
@@ -179,11 +182,6 @@ class ConsistencyCheck:
         if state is None:
             state = self._states[group] = _CheckState()
         return state
-
-
-def _members(group: Group) -> tuple[int, ...]:
-    configuration = group.raft.configuration
-    return configuration.voters + configuration.learners
 
 
 def _sides(reports: Mapping[int, ChecksumReport]) -> tuple[tuple[int, ...], ...]:

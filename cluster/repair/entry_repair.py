@@ -13,7 +13,7 @@ from itertools import islice
 from cluster.cluster_time import Clock
 from cluster.membership.peer import Peer
 from cluster.ports import DamagedRow, GroupWrite, LogStore, LostEntry, RepairPending
-from cluster.raft import damaged_entries
+from cluster.raft import damaged_entries, membership
 from cluster.replication.envelope import Envelope, Handler, RepairReply, RepairRequest
 from cluster.replication.group import Group
 from cluster.replication.turn import GroupOutput
@@ -140,8 +140,7 @@ class EntryRepair:
             repair.needed_ms = self._clock.now_ms
 
     def _others(self, group: Group) -> list[int]:
-        configuration = group.raft.configuration
-        return [node for node in configuration.voters + configuration.learners if node != self._node]
+        return [node for node in membership.members(group.raft.configuration) if node != self._node]
 
     def _request(self, group: Group, index: int, repair: PendingRepair) -> None:
         others = self._others(group)
@@ -157,7 +156,7 @@ class EntryRepair:
             # helps the slow ones.
             group.compactor.request()
         # A member that had no undamaged copy may have one by now.
-        reached = [node for node in candidates or others if self._peers[node].up]
+        reached = [node for node in candidates or others if node in self._peers and self._peers[node].up]
         repair.requested_ms = self._clock.now_ms
         repair.attempts += 1
         if reached:

@@ -31,7 +31,7 @@ class ResyncLock:
         if not self.reason or not all(self._has_agreed(node) for node in self._peers):
             return False
         return not any(
-            node < self._node and self._peers[node].boot == boot for node, boot in self._allowed.items()
+            node < self._node and self._allowed.get(node) == peer.boot for node, peer in self._peers.items()
         )
 
     def _has_agreed(self, node: int) -> bool:

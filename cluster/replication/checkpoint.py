@@ -1,34 +1,45 @@
-"""The rows of a group's checkpoint: its origin streams, its state machine, and the rolling hash of its log."""
+"""The rows of a group's checkpoint: its origin streams, its state machine, its roster, and the hash of its log."""
+
+from dataclasses import dataclass, field
 
 from cluster.replication.checksums import RollingHash
 from cluster.replication.origin import Origins
+from cluster.replication.roster_register import RosterRegister
 from cluster.replication.state_machine import Row, StateMachine
 from cluster.types import SnapshotMeta
 
 ORIGIN_ROWS = b"o"
 MACHINE_ROWS = b"m"
+ROSTER_ROW = b"r"
 ROLLING_HASH_ROW = b"t"
 
 
-def changed_rows(origins: Origins, rolling_hash: RollingHash, machine: StateMachine) -> list[Row]:
+@dataclass(slots=True, frozen=True)
+class GroupState:
+    """All that applied entries change, but for the configuration and the version, which `SnapshotMeta` has."""
+
+    machine: StateMachine
+    origins: Origins = field(default_factory=Origins)
+    register: RosterRegister = field(default_factory=RosterRegister)
+    rolling_hash: RollingHash = field(default_factory=RollingHash)
+
+
+def changed_rows(state: GroupState) -> list[Row]:
     """The rows that changed since the last call."""
-    rows: list[Row] = [(ORIGIN_ROWS + k, v) for k, v in origins.changed_rows()]
-    rows.append((ROLLING_HASH_ROW, rolling_hash.row()))
-    rows += [(MACHINE_ROWS + k, v) for k, v in machine.checkpoint(full=False)]
+    rows: list[Row] = [(ORIGIN_ROWS + k, v) for k, v in state.origins.changed_rows()]
+    if (roster := state.register.changed_row()) is not None:
+        rows.append((ROSTER_ROW, roster))
+    rows.append((ROLLING_HASH_ROW, state.rolling_hash.row()))
+    rows += [(MACHINE_ROWS + k, v) for k, v in state.machine.checkpoint(full=False)]
     return rows
 
 
-def restore(
-    rows: list[tuple[bytes, bytes]],
-    applied: int,
-    origins: Origins,
-    rolling_hash: RollingHash,
-    machine: StateMachine,
-) -> None:
+def restore(rows: list[tuple[bytes, bytes]], applied: int, state: GroupState) -> None:
     cut = len(ORIGIN_ROWS)
-    origins.restore([(k[cut:], v) for k, v in rows if k.startswith(ORIGIN_ROWS)])
-    machine.restore([(k[cut:], v) for k, v in rows if k.startswith(MACHINE_ROWS)])
-    rolling_hash.restore([v for k, v in rows if k == ROLLING_HASH_ROW], applied)
+    state.origins.restore([(k[cut:], v) for k, v in rows if k.startswith(ORIGIN_ROWS)])
+    state.machine.restore([(k[cut:], v) for k, v in rows if k.startswith(MACHINE_ROWS)])
+    state.register.restore([v for k, v in rows if k == ROSTER_ROW])
+    state.rolling_hash.restore([v for k, v in rows if k == ROLLING_HASH_ROW], applied)
 
 
 def is_state(rows: list[tuple[bytes, bytes]], meta: SnapshotMeta, machine: StateMachine) -> bool:
@@ -36,7 +47,7 @@ def is_state(rows: list[tuple[bytes, bytes]], meta: SnapshotMeta, machine: State
     blank = machine.blank()
     blank.version = meta.machine_version
     try:
-        restore(rows, meta.index, Origins(), RollingHash(), blank)
+        restore(rows, meta.index, GroupState(blank))
     except Exception:  # noqa: BLE001 - malformed rows may raise anything
         return False
     return True

@@ -10,9 +10,7 @@ from collections.abc import Callable
 from cluster.ports import GroupWrite, LogStore
 from cluster.raft.core import Raft
 from cluster.replication import checkpoint
-from cluster.replication.checksums import RollingHash
-from cluster.replication.origin import Origins
-from cluster.replication.state_machine import StateMachine
+from cluster.replication.checkpoint import GroupState
 from cluster.replication.turn import GroupOutput
 from cluster.types import SnapshotMeta
 
@@ -41,20 +39,17 @@ class Compactor:
     def __init__(
         self,
         raft: Raft,
-        machine: StateMachine,
+        state: GroupState,
         store: LogStore,
-        origins: Origins,
-        rolling_hash: RollingHash,
         *,
         touch: Callable[[], None],
     ) -> None:
         """Args: touch: has `step` called in the next turn."""
         self._group = raft.options.group
         self._raft = raft
-        self._machine = machine
+        self._state = state
+        self._machine = machine = state.machine
         self._store = store
-        self._origins = origins
-        self._rolling_hash = rolling_hash
         self._touch = touch
         self.checkpoint = self._compactable = SnapshotMeta(0, 0, 0, raft.configuration, machine.version)
         self.applied_bytes = self._checkpoint_at_bytes = self._compacted_at_bytes = 0
@@ -66,7 +61,7 @@ class Compactor:
     def restore(self, meta: SnapshotMeta) -> None:
         """Load the state from the checkpoint in the store, and find the rows that were not trimmed yet."""
         rows = list(self._store.rows(self._group))
-        checkpoint.restore(rows, meta.index, self._origins, self._rolling_hash, self._machine)
+        checkpoint.restore(rows, meta.index, self._state)
         self.checkpoint = self._compactable = meta
         live = self._machine.live()
         stored = self._store.stored_below(self._group, self._first_index() - 1)
@@ -120,7 +115,7 @@ class Compactor:
         write.checkpoint = self.checkpoint = SnapshotMeta(
             applied, term, ts, self._raft.configuration, self._machine.version
         )
-        write.checkpoint_rows = checkpoint.changed_rows(self._origins, self._rolling_hash, self._machine)
+        write.checkpoint_rows = checkpoint.changed_rows(self._state)
         write.hard_state = self._raft.hard_state
         self.is_writing, self._is_idle = True, False
         self._checkpoint_at_bytes = self.applied_bytes

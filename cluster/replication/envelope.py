@@ -118,11 +118,18 @@ class ResyncVote(NamedTuple):
     is_consent: bool
 
 
+class RosterProposal(NamedTuple):
+    """The roster that the sender wants next, encoded, for the metadata leader (membership/roster_requests.py)."""
+
+    roster: bytes
+
+
 class Health(IntFlag):
     LOW_ON_DISK = 1
     LOW_ON_MEMORY = 2
     RECOVERING = 4  # it lacks data that its disk has lost or has no space for, so no majority can count on it
     LEASED = 8  # it has its lease in every group (cluster/membership/leases.py)
+    DRAINED = 16  # it is leaving, and its clients have gone
     SHORTAGE = LOW_ON_DISK | LOW_ON_MEMORY
 
 
@@ -150,6 +157,7 @@ Rare = (
     | RepairRequest
     | RepairReply
     | ResyncVote
+    | RosterProposal
     | HealthReport
 )
 """What few envelopes have. A `ChecksumReport` has the checksums of the sender's replica, for a comparison of states."""

@@ -8,20 +8,22 @@ view of the store.
 from typing import Any
 
 from cluster.ports import LogStore
-from cluster.raft import recovering
+from cluster.raft import membership, recovering
 from cluster.raft.catch_up_throttle import CatchUpThrottle
 from cluster.raft.core import Raft
 from cluster.raft.ready import Ready
 from cluster.raft.rpc import RaftMessage
-from cluster.replication import version
-from cluster.replication.checksums import RollingHash, compute_report
+from cluster.replication import roster_register, version
+from cluster.replication.checkpoint import GroupState
+from cluster.replication.checksums import compute_report
 from cluster.replication.compactor import Compactor
 from cluster.replication.envelope import Batch, Expect
 from cluster.replication.latencies import Latencies
-from cluster.replication.origin import GONE, HEADER, Intake, Origins, OriginStream
+from cluster.replication.origin import GONE, HEADER, Intake, OriginStream
 from cluster.replication.read_barriers import ReadBarriers
 from cluster.replication.state_machine import Meta, StateMachine
 from cluster.replication.turn import GroupOutput
+from cluster.roster import Roster
 from cluster.types import Entry, EntryKind
 
 IDLE_TICKS = 10
@@ -50,15 +52,15 @@ class Group:
         self.raft = raft
         self.machine = machine
         self.stream = stream
-        self.origins = Origins()
+        state = GroupState(machine)
+        self.origins, self.register, self.rolling_hash = state.origins, state.register, state.rolling_hash
         self.intake = Intake()
-        self.rolling_hash = RollingHash()
         self.throttle = CatchUpThrottle(raft)
         self.applied = 0
         self.applied_term = 0
         self.last_ts = 0
         self._touched = touched
-        self.compactor = Compactor(raft, machine, store, self.origins, self.rolling_hash, touch=self.touch)
+        self.compactor = Compactor(raft, state, store, touch=self.touch)
         self._barriers = ReadBarriers(raft, stream)
         self._store = store
         self._newest = newest
@@ -66,9 +68,9 @@ class Group:
         self.installing = False  # the rows in `staged` are on their way to the disk
         self.installs = 0  # how often this replica has installed a snapshot
         self.latencies = Latencies(raft, stream)
-        self.offered_ms = 0  # when leadership was last offered to the node that should have it
         self.resend_mark = 0  # seq of the oldest batch when the host last checked for overdue ones
         self._ready_term = 0  # the term in which this node leads and has applied an entry of its own
+        self._proposed_roster = (0, 0)  # term and index of the last ROSTER entry that this node has proposed
         self._postponed: list[Entry] = []  # committed entries that the next turn applies
         self._refused: dict[int, int] = {}  # node -> bytes of its batch that the log did not take
         self._requested_ms = 0
@@ -174,6 +176,22 @@ class Group:
         self.touch()
         return self.raft.propose(EntryKind.VERSION, [version.encode(number)]) is not None
 
+    def propose_roster(self, roster: Roster) -> None:
+        """As the leader, propose a newer roster, unless one is in flight. Repeat this until it is applied."""
+        if self._is_roster_settled and self.machine.version >= version.ROSTER:
+            index = self.raft.propose(EntryKind.ROSTER, [roster_register.encode(self.id, roster)])
+            if index is not None:
+                self._proposed_roster = (self.raft.term, index)
+                self.touch()
+
+    def follows(self, roster: Roster) -> bool:
+        """Whether this node leads, and this roster is the last one in its log. Only then may it act on the roster."""
+        return self._is_roster_settled and self.register.revision == roster.revision
+
+    @property
+    def _is_roster_settled(self) -> bool:
+        return self.leads and self._proposed_roster <= (self.raft.term, self.applied)
+
     # An idle group has only heartbeats and answers to them. `step` and `tick` return these at once, because a share of
     # a turn costs several times as much.
 
@@ -273,7 +291,9 @@ class Group:
             if entry.kind == EntryKind.BATCH:
                 self._apply_batch(entry, output)
             elif entry.kind == EntryKind.MEMBERSHIP:
-                self.raft.apply_membership(entry)
+                self._apply_membership(entry, output)
+            elif entry.kind == EntryKind.ROSTER:
+                self.register.apply(entry.data)
             elif entry.kind == EntryKind.ORIGIN_GONE:
                 self._apply_gone(entry, output)
             elif entry.kind == EntryKind.COMPARE:
@@ -303,6 +323,12 @@ class Group:
                 self.touch()
         self.publish_effects(effects, output)
 
+    def _apply_membership(self, entry: Entry, output: GroupOutput) -> None:
+        before = membership.members(self.raft.configuration)
+        after = membership.members(self.raft.apply_membership(entry))
+        if self.leads:
+            output.expects += [(node, self.expect_of(node)) for node in after if node not in before]
+
     def _apply_gone(self, entry: Entry, output: GroupOutput) -> None:
         node, epoch = GONE.unpack(entry.data)
         if not self.origins.end(node, epoch):
@@ -328,9 +354,8 @@ class Group:
 
     def _begin_leading(self, output: GroupOutput) -> None:
         self._ready_term = self.raft.term
-        members = self.raft.configuration.voters + self.raft.configuration.learners
-        self.intake.begin(self.origins, members)
-        for node in members:
+        self.intake.begin(self.origins)
+        for node in membership.members(self.raft.configuration):
             output.expects.append((node, self.expect_of(node)))
 
     def expect_of(self, node: int) -> Expect:

@@ -201,6 +201,10 @@ class Origins:
         self._dirty.add(node)
         return True
 
+    def positions(self) -> dict[int, tuple[int, int]]:
+        """`get` of every node that has sent a batch."""
+        return dict(self._streams)
+
     def alive(self) -> list[tuple[int, int]]:
         """(node, epoch) of every stream that has not ended, by node."""
         return [(node, epoch) for node, (epoch, seq) in sorted(self._streams.items()) if seq != ENDED]
@@ -226,9 +230,9 @@ class Intake:
     def __init__(self) -> None:
         self._expected: dict[int, tuple[int, int]] = {}
 
-    def begin(self, origins: Origins, nodes: tuple[int, ...]) -> None:
+    def begin(self, origins: Origins) -> None:
         """Begin with what is applied. The leader has applied an entry of its own term, and so all earlier entries."""
-        self._expected = {node: origins.get(node) for node in nodes}
+        self._expected = origins.positions()
 
     def get(self, node: int) -> tuple[int, int]:
         """(epoch, seq) of the batch that the leader wants next from a node."""

@@ -19,6 +19,7 @@ from cluster.ports import GroupWrite
 from cluster.raft.rpc import RaftMessage
 from cluster.replication.checksums import ChecksumReport, Divergence
 from cluster.replication.envelope import Batch, Envelope, Expect
+from cluster.roster import Roster
 
 
 @dataclass(slots=True)
@@ -59,6 +60,7 @@ class Turn:
         expired_sessions: (group, node, reason) of each process that this node, as the group's leader, declared dead.
         divergences: replicas that turned out to differ.
         resync: why this node must give up its store and resync now. Empty: it need not.
+        roster: this node has adopted a newer roster: store it, and link to its members and to no others.
         more: there is more to do, and nothing to wait for.
     """
 
@@ -73,5 +75,6 @@ class Turn:
     expired_sessions: list[tuple[int, int, str]] = field(default_factory=list)
     divergences: list[Divergence] = field(default_factory=list)
     resync: str = ""
+    roster: Roster | None = None
     outputs: list[Any] = field(default_factory=list)
     more: bool = False

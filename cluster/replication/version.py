@@ -13,6 +13,8 @@ FIRST = 2
 """The version of a group whose log names none. A program that does not name its newest version knows this one."""
 UNRELEASED = range(3, 13)
 """Only development builds wrote these. Version 13 has replaced them, so a program that knows 13 cannot follow them."""
+ROSTER = 16
+"""From this version on the members can change: logs have ROSTER entries, and peers send roster proposals."""
 
 _VERSION = struct.Struct(">I")
 

@@ -18,6 +18,7 @@ from cluster.replication.envelope import (
     RepairReply,
     RepairRequest,
     ResyncVote,
+    RosterProposal,
     SnapshotAccept,
     SnapshotOffer,
     SnapshotPart,
@@ -139,6 +140,7 @@ _PLAIN: dict[type, str] = {
     ChecksumReport: "checksum_report",
     RepairRequest: "repair_request",
     ResyncVote: "resync_vote",
+    RosterProposal: "roster_proposal",
 }
 _PLAIN_BY_FIELD: dict[str, Any] = {name: kind for kind, name in _PLAIN.items()}
 

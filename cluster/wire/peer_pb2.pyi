@@ -123,7 +123,7 @@ class Shortage(_message.Message):
     def __init__(self, node: _Optional[int] = ..., health: _Optional[int] = ...) -> None: ...
 
 class Rare(_message.Message):
-    __slots__ = ("offer", "accept", "part", "part_reply", "checksum_report", "repair_request", "repair_reply", "resync_vote")
+    __slots__ = ("offer", "accept", "part", "part_reply", "checksum_report", "repair_request", "repair_reply", "resync_vote", "roster_proposal")
     OFFER_FIELD_NUMBER: _ClassVar[int]
     ACCEPT_FIELD_NUMBER: _ClassVar[int]
     PART_FIELD_NUMBER: _ClassVar[int]
@@ -132,6 +132,7 @@ class Rare(_message.Message):
     REPAIR_REQUEST_FIELD_NUMBER: _ClassVar[int]
     REPAIR_REPLY_FIELD_NUMBER: _ClassVar[int]
     RESYNC_VOTE_FIELD_NUMBER: _ClassVar[int]
+    ROSTER_PROPOSAL_FIELD_NUMBER: _ClassVar[int]
     offer: SnapshotOffer
     accept: SnapshotAccept
     part: SnapshotPart
@@ -140,7 +141,14 @@ class Rare(_message.Message):
     repair_request: RepairRequest
     repair_reply: RepairReply
     resync_vote: ResyncVote
-    def __init__(self, offer: _Optional[_Union[SnapshotOffer, _Mapping]] = ..., accept: _Optional[_Union[SnapshotAccept, _Mapping]] = ..., part: _Optional[_Union[SnapshotPart, _Mapping]] = ..., part_reply: _Optional[_Union[SnapshotPartReply, _Mapping]] = ..., checksum_report: _Optional[_Union[ChecksumReport, _Mapping]] = ..., repair_request: _Optional[_Union[RepairRequest, _Mapping]] = ..., repair_reply: _Optional[_Union[RepairReply, _Mapping]] = ..., resync_vote: _Optional[_Union[ResyncVote, _Mapping]] = ...) -> None: ...
+    roster_proposal: RosterProposal
+    def __init__(self, offer: _Optional[_Union[SnapshotOffer, _Mapping]] = ..., accept: _Optional[_Union[SnapshotAccept, _Mapping]] = ..., part: _Optional[_Union[SnapshotPart, _Mapping]] = ..., part_reply: _Optional[_Union[SnapshotPartReply, _Mapping]] = ..., checksum_report: _Optional[_Union[ChecksumReport, _Mapping]] = ..., repair_request: _Optional[_Union[RepairRequest, _Mapping]] = ..., repair_reply: _Optional[_Union[RepairReply, _Mapping]] = ..., resync_vote: _Optional[_Union[ResyncVote, _Mapping]] = ..., roster_proposal: _Optional[_Union[RosterProposal, _Mapping]] = ...) -> None: ...
+
+class RosterProposal(_message.Message):
+    __slots__ = ("roster",)
+    ROSTER_FIELD_NUMBER: _ClassVar[int]
+    roster: bytes
+    def __init__(self, roster: _Optional[bytes] = ...) -> None: ...
 
 class ResyncVote(_message.Message):
     __slots__ = ("is_consent",)

@@ -6,6 +6,8 @@
 
 from enum import IntEnum
 
+from cluster.replication import version
+
 
 class Behaviour(IntEnum):
     """What each version adds. A group starts at 2, the behaviour of Warren 0.1. No release has used 3 to 12."""
@@ -18,6 +20,8 @@ class Behaviour(IntEnum):
     """Checkpoints store runs in packed blocks. Due retries wait while very many returned runs are ready."""
     RABBITMQ_4 = 15
     """Arguments, headers and permission patterns are accepted as in RabbitMQ 4.2."""
+    ROSTER = version.ROSTER
+    """Nodes join and leave."""
 
 
 NEWEST = max(Behaviour)

@@ -21,7 +21,7 @@ class ClusterHealth:
         host = self._host
         if host.availability.readiness is Readiness.SERVING:
             return None
-        if not host.failure_detector.has_majority(host.options.nodes):
+        if not host.availability.has_majority:
             return f"has no majority: it does not reach {self._join_names(self._unreachable())}"
         groups = ", ".join(map(str, sorted(host.leases.lapsed)))
         if not groups:

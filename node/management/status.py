@@ -164,7 +164,7 @@ class CoreStatus:
             # A rolling restart must not go on to the next node while this one does not count for a quorum.
             return "is recovering lost data from its peers"
         host, refusals = self._core.host, self._refusals()
-        if refusals and not host.failure_detector.has_majority(host.options.nodes):
+        if refusals and not host.availability.has_majority:
             return "; ".join([f"node {self._names[node]} {why}" for node, why in refusals.items()])
         return self._health.unready_reason()
 

@@ -7,7 +7,9 @@ from collections.abc import Callable, Mapping
 from functools import partial
 
 from cluster.host import HostOptions
+from cluster.membership.placement import first_roster
 from cluster.ports import LogStore
+from cluster.roster import Profile
 from node import __version__
 from node.broker.version import NEWEST
 from node.config.settings import Config
@@ -21,9 +23,10 @@ from node.system.memory import usable_bytes
 
 def make_core(config: Config, store: LogStore, boot: int, marks: Mapping[int, int], now_ms: int) -> NodeCore:
     """`boot` is the epoch of this process, `marks` the last known high-water marks of the peers' stores."""
+    founders = [Profile(member.name, str(member.address)) for member in config.members]
     host = HostOptions(
         node=config.node_id,
-        nodes=tuple(range(1, len(config.members) + 1)),
+        roster=first_roster(founders, shards=config.shards, replicas=config.replicas),
         boot=boot,
         election_ticks=max(2, config.election_timeout_ms // TICK_MS),
         heartbeat_ticks=max(1, config.raft_heartbeat_ms // TICK_MS),
@@ -32,7 +35,7 @@ def make_core(config: Config, store: LogStore, boot: int, marks: Mapping[int, in
         version=NEWEST,
     )
     rng = random.SystemRandom()
-    core = NodeCore(
+    return NodeCore(
         host,
         _session_options(config),
         config.shards,
@@ -41,8 +44,6 @@ def make_core(config: Config, store: LogStore, boot: int, marks: Mapping[int, in
         draw_bytes=secrets.token_bytes,
         now_ms=now_ms,
     )
-    core.names = {node: member.name for node, member in enumerate(config.members, start=1)}
-    return core
 
 
 def amqp_sessions(config: Config) -> Callable[..., AmqpSession]:

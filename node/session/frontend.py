@@ -42,7 +42,8 @@ class Frontend:
     """The entry point of the shell (sockets, time) and of the node core (effects) into the sessions."""
 
     __slots__ = (
-        "_context", "_is_cut_off", "_node", "_sessions", "_unlimited_windows", "dead_lettering", "lag_control",
+        "_context", "_is_cut_off", "_node", "_sessions", "_unlimited_windows", "dead_lettering", "is_draining",
+        "lag_control",
     )  # fmt: skip
 
     def __init__(self, options: SessionOptions, node: NodePort) -> None:
@@ -53,6 +54,7 @@ class Frontend:
         self.dead_lettering = DeadLetterForwarders(self._context)
         self._unlimited_windows = UnlimitedWindows(self._context.consumers, self._context.pressure)
         self._is_cut_off = False
+        self.is_draining = False  # the node leaves its cluster, and takes no new clients
 
     # The shell's side: sockets and time
 
@@ -78,7 +80,7 @@ class Frontend:
             self._context, conn, peer=peer, is_loopback=loopback, certified_user=certified_user
         )
         session.local = local
-        if self._is_cut_off and not session.is_internal:
+        if (self._is_cut_off or self.is_draining) and not session.is_internal:
             # Before the handshake: some clients take an end during the login for a wrong password, and give up.
             self.disconnect(conn)
             self._context.outputs.append(Close(conn))

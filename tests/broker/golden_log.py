@@ -31,6 +31,7 @@ from node.broker.queues.commands.framing import frames
 from node.broker.queues.machine import QueueMachine
 from node.broker.version import NEWEST
 from tests.broker.golden_commands import make_change, make_command
+from tests.rosters import roster_of
 from tests.sim.disk import Disk
 
 FOLDER = Path(__file__).parents[1] / "golden/logs"
@@ -53,7 +54,8 @@ Checksums = dict[int, int]
 def replay(group: GroupId, log: list[Entry]) -> Checksums:
     """Start a node whose disk holds this log, all of it committed and none of it applied."""
     disk = Disk()
-    disk.form(group, Configuration(NODES))
+    for gid in range(group + 1):
+        disk.form(gid, Configuration(NODES))
     for image in (disk.images[group], disk.durable[group]):
         image.log, image.last = {entry.index: entry for entry in log}, len(log)
         image.hard_state = HardState(log[-1].term, 0, len(log))
@@ -70,8 +72,12 @@ def replay(group: GroupId, log: list[Entry]) -> Checksums:
         return watched
 
     machine.apply, machine.origin_gone = watch(machine.apply), watch(machine.origin_gone)  # type: ignore[method-assign]
-    machines: Any = {group: machine, transient_group_of(1): QueueMachine(1)}
-    options = HostOptions(1, NODES, boot=START_MS, version=NEWEST)
+    machines: Any = {
+        METADATA_GROUP: MetadataMachine(1),
+        group: machine,
+        transient_group_of(1): QueueMachine(1),
+    }
+    options = HostOptions(1, roster_of(len(NODES), group), boot=START_MS, version=NEWEST)
     host = Host(options, disk, machines, random.Random(1).randint, START_MS)
     while host.groups[group].applied < len(log):
         turn = host.flush(START_MS)

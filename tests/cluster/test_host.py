@@ -19,6 +19,7 @@ from cluster.replication.group import Group
 from cluster.replication.state_machine import Meta, Row
 from cluster.replication.turn import GroupOutput
 from cluster.types import TRANSIENT_GROUP, Entry, EntryKind, GroupId
+from tests.rosters import roster_of
 from tests.sim.world import LinkRules, SimNode, World
 
 GROUPS = (0, 1, 2)
@@ -103,7 +104,12 @@ class Cluster:
         machines[GroupId(TRANSIENT_GROUP + sim.id)] = self.make_machine(sim)
         self.machines[sim.id] = dict(machines)  # type: ignore[arg-type]
         options = HostOptions(
-            sim.id, tuple(world.nodes), sim.boot, election_ticks=10, heartbeat_ticks=2, version=sim.version
+            sim.id,
+            roster_of(len(world.nodes), len(GROUPS) - 1),
+            sim.boot,
+            election_ticks=10,
+            heartbeat_ticks=2,
+            version=sim.version,
         )
         draw = random.Random(world.random.random()).randint
         host = Host(options, sim.disk, machines, draw, world.now_ms)  # type: ignore[arg-type]

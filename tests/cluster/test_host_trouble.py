@@ -14,6 +14,7 @@ from cluster.replication.state_machine import Meta, Row
 from cluster.replication.transient_group import TURN_BYTES_MAX, TransientGroup
 from cluster.replication.version import FIRST
 from cluster.types import TRANSIENT_GROUP, Configuration, GroupId
+from tests.rosters import roster_of
 from tests.sim.disk import Disk
 
 START_MS = 1_700_000_000_000
@@ -74,7 +75,7 @@ class OneHost:
         self.machine = CountingMachine()
         self.memory = CountingMachine()
         machines = {0: CountingMachine(), 1: self.machine, TRANSIENT_GROUP + 1: self.memory}
-        options = HostOptions(1, (1, 2), boot=START_MS, election_ticks=4)
+        options = HostOptions(1, roster_of(2, 1, replicas=1), boot=START_MS, election_ticks=4)
         self.host = Host(options, self.disk, machines, random.Random(1).randint, START_MS)  # type: ignore[arg-type]
         self.lost: list[int] = []
 
@@ -233,9 +234,14 @@ def test_an_answer_to_the_stream_before_means_nothing() -> None:
 def test_a_slow_disk_does_not_begin_the_election_anew() -> None:
     """The node that should lead campaigns at once where nobody does, but once: its vote must become durable."""
     disk = Disk()
+    disk.form(0, Configuration((1,), (2, 3)))
     disk.form(1, Configuration((1, 2, 3)))
-    machines = {GroupId(1): CountingMachine(), GroupId(TRANSIENT_GROUP + 2): CountingMachine()}
-    options = HostOptions(2, (1, 2, 3), boot=START_MS, election_ticks=100)
+    machines = {
+        GroupId(0): CountingMachine(),
+        GroupId(1): CountingMachine(),
+        GroupId(TRANSIENT_GROUP + 2): CountingMachine(),
+    }
+    options = HostOptions(2, roster_of(3, 1), boot=START_MS, election_ticks=100)
     host = Host(options, disk, machines, random.Random(1).randint, START_MS)  # type: ignore[arg-type]
     for peer in (1, 3):
         host.peer_up(peer, START_MS, FIRST)

@@ -9,6 +9,7 @@ from node.broker.metadata import changes
 from node.core import NodeCore
 from node.session.context import SessionOptions
 from node.session.ports import Output
+from tests.rosters import roster_of
 from tests.sim.disk import Disk
 
 START_MS = 1_700_000_000_000
@@ -25,7 +26,7 @@ class SingleNode:
         self.disk = Disk()
         for group in (METADATA_GROUP, SHARD):
             self.disk.form(group, Configuration((1,)))
-        options = HostOptions(1, (1,), boot=START_MS, election_ticks=4, version=version)
+        options = HostOptions(1, roster_of(1, 1), boot=START_MS, election_ticks=4, version=version)
         self.core = NodeCore(
             options,
             SessionOptions(),

@@ -18,6 +18,7 @@ from node.session.flow_control.output_budget import UNREAD_BYTES_MAX
 from node.session.ports import CheckLogin, Close, Fault, PauseReading, ResumeReading, Write
 from node.session.token_scopes import Identity
 from tests.amqp_client import AmqpClient, ClientEvent
+from tests.rosters import roster_of
 from tests.sim.checks.history import Violation
 from tests.sim.disk import Disk
 from tests.sim.limits import Limits
@@ -208,7 +209,7 @@ class SimCluster:
         sim.version, sim.reached = NEWEST if sim.id in self.cores else self._first_version, lambda: 0
         options = HostOptions(
             sim.id,
-            tuple(world.nodes),
+            roster_of(len(world.nodes), self.shards),
             sim.boot,
             election_ticks=limits.election_ticks,
             heartbeat_ticks=limits.heartbeat_ticks,

@@ -263,11 +263,11 @@ def streams_are_forgotten_at_failover(patch: Patch) -> None:
     """A new leader knows nothing of the streams, takes what comes first, and so does apply."""
     original = Intake.begin
 
-    def begin(intake: Any, origins: Any, nodes: Any) -> None:
+    def begin(intake: Any, origins: Any) -> None:
         forgotten = Origins()
-        for node in nodes:
+        for node in origins.positions():
             forgotten.advance(node, origins.get(node)[0], 0)
-        original(intake, forgotten, nodes)
+        original(intake, forgotten)
 
     patch.setattr(Intake, "begin", begin)
     accepts = Origins.accepts

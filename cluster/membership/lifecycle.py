@@ -1,0 +1,125 @@
+"""The life cycle of members, as the metadata leader drives it: joining -> active -> leaving -> removed.
+
+Invariant: a member is removed only when no group has it as a voter, and none can make it one any more. The second
+part holds once every group has reached the revision at which the member began to leave (roster_register.py).
+"""
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+from cluster.membership import planner, roster_changes
+from cluster.membership.failure_detector import FailureDetector
+from cluster.membership.peer import Peer
+from cluster.raft.membership import is_voter
+from cluster.replication.envelope import Health
+from cluster.replication.group import Group
+from cluster.roster import Departure, Member, Roster, State
+
+SILENT_SHARE_MAX = 3
+"""If more than one member in so many is silent, the cause is likely the network or a mistake, and none is replaced."""
+
+
+class Lifecycle:
+    """Args: dead_node_ms: a member that is silent for so long is replaced; 0: never."""
+
+    def __init__(
+        self,
+        node: int,
+        groups: Mapping[int, Group],
+        peers: Mapping[int, Peer],
+        detector: FailureDetector,
+        dead_node_ms: int,
+    ) -> None:
+        self._node = node
+        self._groups = groups
+        self._peers = peers
+        self._detector = detector
+        self.dead_node_ms = dead_node_ms
+        self._planned: object = None  # the input of the last plan that changed nothing
+
+    def next_roster(self, roster: Roster, now_ms: int) -> Roster:
+        """What the roster should be now, at the same revision."""
+        for member in list(roster.members.values()):
+            roster = self._advance(roster, member, now_ms)
+        unfit = self.unfit()
+        # For the planner, a joining node is available as long as it is on its way.
+        available = [n for n, m in roster.members.items() if n not in unfit or self._is_arriving(m)]
+        voting = {gid: group.raft.configuration.voters for gid, group in self._groups.items()}
+        if self._planned == (roster, available, voting):
+            return roster
+        placements = planner.plan(roster, available, voting)
+        if placements == roster.placements:
+            self._planned = (roster, available, voting)
+        return replace(roster, placements=placements)
+
+    def _advance(self, roster: Roster, member: Member, now_ms: int) -> Roster:
+        node = member.id
+        if member.departure is Departure.DEAD and self.is_running(node):
+            return roster_changes.set_state(roster, node, State.ACTIVE)
+        if member.departure is not None:
+            is_released = not self.groups_holding(roster, member) and not self.has_clients(node)
+            return roster_changes.remove(roster, node, member.departure) if is_released else roster
+        if member.state is State.JOINING and self._has_caught_up(node):
+            return roster_changes.set_state(roster, node, State.ACTIVE)
+        is_dead = 0 < self.dead_node_ms <= self.silent_ms(node, now_ms)
+        if is_dead and not self.why_not_replaced(roster, member):
+            return roster_changes.set_state(roster, node, State.LEAVING, Departure.DEAD)
+        return roster
+
+    def _has_caught_up(self, node: int) -> bool:
+        reports = self._detector.reports_health
+        return reports(node, Health.LEASED) and not reports(node, Health.RECOVERING)
+
+    def _is_arriving(self, member: Member) -> bool:
+        return member.state is State.JOINING and self.is_running(member.id)
+
+    def is_running(self, node: int) -> bool:
+        """Whether this node, or a peer of it, is in contact with a member."""
+        detector = self._detector
+        return node == self._node or node in detector.contacts or bool(detector.relay_to(node))
+
+    def silent_ms(self, node: int, now_ms: int) -> int:
+        """At most the time for which this process has run without a pause."""
+        return 0 if self.is_running(node) else now_ms - self._peers[node].alive_ms
+
+    def unfit(self) -> dict[int, str]:
+        """The members that could take no vote now, each with the reason as a predicate."""
+        detector, unfit = self._detector, {}
+        for node in (self._node, *self._peers):
+            if node != self._node and node not in detector.contacts:
+                unfit[node] = "is down"
+            elif detector.reports_health(node, Health.LOW_ON_DISK):
+                unfit[node] = "is low on disk space"
+            elif detector.reports_health(node, Health.RECOVERING):
+                unfit[node] = "is still copying data"
+        return unfit
+
+    def why_not_replaced(self, roster: Roster, member: Member) -> str:
+        """Why a silent member stays, however long it is silent; empty if it would be replaced."""
+        if not self.dead_node_ms:
+            return "dead nodes are not replaced automatically"
+        if member.state is State.JOINING:
+            return ""
+        voters = [node for node, each in roster.members.items() if each.state is not State.JOINING]
+        if sum([not self.is_running(node) for node in voters]) * SILENT_SHARE_MAX > len(voters):
+            return "more than a third of the nodes are down"
+        unfit = self.unfit()
+        if sum([node not in unfit for node in roster.ids(State.ACTIVE)]) < roster.replicas:
+            return "no other node can take over its replicas"
+        return ""
+
+    def groups_holding(self, roster: Roster, member: Member) -> list[int]:
+        """The groups in which a leaving member votes, or might still come to vote."""
+        return [
+            gid
+            for gid, group in self._groups.items()
+            if is_voter(group.raft.configuration, member.id)
+            or member.id in roster.placements[gid].voters
+            or group.register.revision < member.since
+            or group.installing  # its configuration is newer than its register
+        ]
+
+    def has_clients(self, node: int) -> bool:
+        """Whether a leaving member has yet to report that its clients have gone. A silent one has none."""
+        is_reached = node == self._node or node in self._detector.contacts
+        return is_reached and not self._detector.reports_health(node, Health.DRAINED)

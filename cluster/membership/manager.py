@@ -1,0 +1,103 @@
+"""The membership of one node: its roster, its peers, and the control loops that follow and change the roster."""
+
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from functools import partial
+
+from cluster.membership import roster_changes
+from cluster.membership.failure_detector import FailureDetector
+from cluster.membership.lifecycle import Lifecycle
+from cluster.membership.peer import Peer
+from cluster.membership.reconfiguration import Reconfiguration
+from cluster.membership.roster_changes import ChangeRefused
+from cluster.membership.roster_requests import Outcome, RosterRequests
+from cluster.replication.envelope import Envelope
+from cluster.replication.group import Group
+from cluster.roster import Member, Profile, Roster
+from cluster.types import METADATA_GROUP
+
+IDLE_TICKS = 10
+"""Ticks between two passes of the control loops. While a group is being reconfigured, each tick has one."""
+
+
+class NodeNames(dict[int, str]):
+    """The names of the members, by id. Logs may name other nodes too, so a lookup never fails."""
+
+    roster: Roster
+
+    def follow(self, roster: Roster) -> None:
+        self.roster = roster
+        self.clear()
+        self.update({node: member.name for node, member in roster.members.items()})
+
+    def __missing__(self, node: int) -> str:
+        tombstone = self.roster.tombstone(node)
+        return tombstone.name if tombstone is not None else f"#{node}"
+
+
+class MembershipManager:
+    """Holds the newest roster that this node knows. It may be ahead of the metadata replica, or behind a shard.
+
+    Attributes:
+        profile_refusal: why the roster does not have this node's profile; empty if nothing is in the way.
+    """
+
+    def __init__(
+        self,
+        node: int,
+        roster: Roster,
+        groups: Mapping[int, Group],
+        peers: Mapping[int, Peer],
+        detector: FailureDetector,
+        *,
+        envelope: Callable[[int], Envelope],
+        dead_node_ms: int,
+    ) -> None:
+        self._node = node
+        self._metadata = groups[METADATA_GROUP]
+        self.names = NodeNames()
+        self.requests = RosterRequests(self._metadata, envelope)
+        self.lifecycle = Lifecycle(node, groups, peers, detector, dead_node_ms)
+        self.profile_refusal = ""
+        self._reconfiguration = Reconfiguration(node, groups, detector)
+        self._idle_ticks = 0
+        self.follow(roster)
+
+    @property
+    def member(self) -> Member | None:
+        """This node; None once it is removed."""
+        return self.roster.members.get(self._node)
+
+    def follow(self, roster: Roster) -> None:
+        self.roster = roster
+        self.names.follow(roster)
+        self._idle_ticks = 0
+
+    def register(self, profile: Profile) -> None:
+        """Bring this node's entry in the roster up to date."""
+        self.requests.submit(
+            partial(roster_changes.set_profile, node=self._node, profile=profile), self._registered
+        )
+
+    def _registered(self, outcome: Outcome) -> None:
+        self.profile_refusal = str(outcome) if isinstance(outcome, ChangeRefused) else ""
+
+    def admit(self, roster: Roster, profile: Profile) -> Roster:
+        """`roster_changes.admit`, by what this node knows of the members now."""
+        return roster_changes.admit(roster, profile, list(filter(self.lifecycle.is_running, roster.members)))
+
+    def drain(self, roster: Roster, names: list[str]) -> Roster:
+        """`roster_changes.drain`, by what this node knows of the members now."""
+        return roster_changes.drain(roster, names, self.lifecycle.unfit())
+
+    def tick(self, now_ms: int) -> None:
+        roster = self.roster
+        self.requests.tick(roster, now_ms)
+        self._idle_ticks -= 1
+        if self._idle_ticks > 0 or not self.requests.is_enabled or self.member is None:
+            return
+        self._idle_ticks = 0 if self._reconfiguration.tick(roster, now_ms) else IDLE_TICKS
+        if self._metadata.follows(roster):
+            wanted = self.lifecycle.next_roster(roster, now_ms)
+            if wanted != roster:
+                self.requests.propose(replace(wanted, revision=roster.revision + 1))

@@ -1,0 +1,97 @@
+"""Reconfiguration: each leader brings the members of its group to what the roster wants, one step at a time.
+
+1. New members become learners, and removed ones are dropped.
+2. A leader that is to lose its vote transfers its leadership.
+3. Once all incoming voters have caught up, they and the outgoing ones are swapped in one joint change. So a group
+   never has fewer voters, or a worse spread over zones, than before or after the move.
+"""
+
+from collections.abc import Mapping
+
+from cluster.membership.failure_detector import FailureDetector
+from cluster.raft.membership import MembershipChange, Operation
+from cluster.replication.group import Group
+from cluster.roster import Roster, State
+from cluster.types import METADATA_GROUP
+
+TRANSFER_BACKOFF_MS = 5_000
+"""After a leadership transfer that failed: each attempt can block the group for an election timeout."""
+
+
+class Reconfiguration:
+    def __init__(self, node: int, groups: Mapping[int, Group], detector: FailureDetector) -> None:
+        self._node = node
+        self._groups = groups
+        self._detector = detector
+        self._transfers: dict[int, tuple[int, int]] = {}  # group -> own term and time of the last attempt
+
+    def tick(self, roster: Roster, now_ms: int) -> bool:
+        """Take the next step in each group that this node leads. Returns whether any of them has steps left."""
+        fence = max([roster.members[node].since for node in roster.ids(State.LEAVING)], default=0)
+        is_busy = False
+        for group in self._groups.values():
+            if group.leads and (group.register.revision < fence or not is_placed(roster, group)):
+                is_busy = True
+                self._step(roster, group, now_ms)
+        return is_busy
+
+    def _step(self, roster: Roster, group: Group, now_ms: int) -> None:
+        if group.register.revision < roster.revision and group.id != METADATA_GROUP:
+            group.propose_roster(roster)
+        elif group.follows(roster) and not group.raft.configuration.outgoing and not group.raft.transferee:
+            operations = _learner_changes(roster, group) or self._voter_changes(roster, group, now_ms)
+            if operations:
+                group.raft.propose_membership(MembershipChange(tuple(operations)))
+                group.touch()
+
+    def _voter_changes(self, roster: Roster, group: Group, now_ms: int) -> list[tuple[Operation, int]]:
+        placement, voters = roster.placements[group.id], group.raft.configuration.voters
+        wanted = list(placement.voters)
+        ready = [node for node in wanted if self._is_ready(group, node)]
+        if self._node not in wanted:
+            if successors := [node for node in ready if node in voters]:
+                self._transfer(
+                    group, placement.leader if placement.leader in successors else successors[0], now_ms
+                )
+                return []
+            # Nobody can take over yet. This node keeps its vote for one more step.
+            wanted.append(self._node)
+            ready.append(self._node)
+        incoming = [node for node in wanted if node not in voters]
+        # A placement may lag behind a drain. But lifecycle.py relies on it that a leaving member gains no vote.
+        can_promote = all(node in ready and roster.members[node].state is State.ACTIVE for node in incoming)
+        if not can_promote or 2 * len(ready) <= len(wanted):
+            return []
+        outgoing = [node for node in voters if node not in wanted]
+        return [(Operation.ADD_VOTER, node) for node in incoming] + [
+            (Operation.ADD_LEARNER, node) for node in outgoing
+        ]
+
+    def _is_ready(self, group: Group, node: int) -> bool:
+        if node == self._node:
+            return True
+        raft = group.raft
+        return node in self._detector.contacts and raft.keeps_up(node) and not raft.progress[node].recovering
+
+    def _transfer(self, group: Group, successor: int, now_ms: int) -> None:
+        term, attempted_ms = self._transfers.get(group.id, (0, 0))
+        if term != group.raft.term or now_ms - attempted_ms >= TRANSFER_BACKOFF_MS:
+            self._transfers[group.id] = (group.raft.term, now_ms)
+            group.raft.transfer_leader(successor)
+            group.touch()
+
+
+def is_placed(roster: Roster, group: Group) -> bool:
+    """Whether a group has the voters and learners that the roster wants, as far as this replica knows."""
+    configuration = group.raft.configuration
+    return (
+        configuration.voters == roster.placements[group.id].voters
+        and not configuration.outgoing
+        and not _learner_changes(roster, group)
+    )
+
+
+def _learner_changes(roster: Roster, group: Group) -> list[tuple[Operation, int]]:
+    voters, learners = group.raft.configuration.voters, group.raft.configuration.learners
+    added = [(Operation.ADD_LEARNER, node) for node in roster.members if node not in voters + learners]
+    return added + [(Operation.REMOVE, node) for node in learners if roster.has_removed(node)]

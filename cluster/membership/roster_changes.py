@@ -1,0 +1,120 @@
+"""The changes that nodes and operators make to the roster.
+
+Each is a pure function from a roster to a roster of the same revision, and is idempotent: it returns an equal roster
+once its aim is reached. roster_requests.py repeats it until then.
+"""
+
+from collections.abc import Collection
+from dataclasses import replace
+
+from cluster.roster import NODE_ID_MAX, Departure, Member, Profile, Roster, State, Tombstone
+
+MEMBERS_MAX = 64
+"""Each node has four streams to every other one."""
+REPLICAS_MAX = 7
+TOMBSTONES_MAX = 256
+"""A node whose tombstone has gone counts as one that was dead: it may join again."""
+
+
+class ChangeRefused(Exception):
+    """The text is one line for the operator: the reason, and what to do."""
+
+
+class UnknownMember(ChangeRefused):
+    def __init__(self, name: str) -> None:
+        super().__init__(f"the cluster has no node {name!r}: `warren nodes` lists the members")
+
+
+def admit(roster: Roster, profile: Profile, running: Collection[int]) -> Roster:
+    """Let a node with an empty store join. One that has the name of a member resyncs under that member's id.
+
+    `running`: the members whose processes are known to be alive.
+    """
+    member = roster.named(profile.name)
+    if member is not None:
+        if member.profile.store == profile.store:
+            return roster
+        if member.id in running:
+            raise ChangeRefused(f"another node of the name {profile.name!r} is running: choose another name")
+        if member.state is not State.JOINING:
+            return roster.with_member(replace(member, profile=profile))
+        # Two new nodes of one name must never share an id. This member has never voted, so nothing depends on it.
+        roster = remove(roster, member.id, Departure.DEAD)
+    if len(roster.members) >= MEMBERS_MAX:
+        raise ChangeRefused(f"the cluster has {MEMBERS_MAX} nodes, which is the limit")
+    if roster.next_id > NODE_ID_MAX:
+        raise ChangeRefused(f"all {NODE_ID_MAX} node ids are used up: restore a backup into a new cluster")
+    joined = roster.with_member(Member(roster.next_id, profile, State.JOINING, roster.revision + 1))
+    return replace(joined, next_id=roster.next_id + 1)
+
+
+def set_profile(roster: Roster, node: int, profile: Profile) -> Roster:
+    """Record a member's present name, address and failure domains."""
+    member, namesake = roster.members.get(node), roster.named(profile.name)
+    if member is None:
+        return roster
+    if namesake is not None and namesake.id != node:
+        raise ChangeRefused(f"another member has the name {profile.name!r}: this node stays {member.name!r}")
+    return roster.with_member(replace(member, profile=profile))
+
+
+def drain(roster: Roster, names: Collection[str], unfit: dict[int, str]) -> Roster:
+    """Begin to drain all of these members, or none. A name that was removed earlier is drained already.
+
+    `unfit`: why a member could take no vote now, such as "is down" or "is low on disk space".
+    """
+    removed = {tombstone.name for tombstone in roster.tombstones}
+    unknown = [name for name in names if roster.named(name) is None and name not in removed]
+    if unknown:
+        raise UnknownMember(unknown[0])
+    members = [member for member in roster.members.values() if member.name in names]
+    if any(member.state is State.ACTIVE for member in members):
+        _check_enough_left(roster, names, unfit)
+    for member in members:
+        if member.departure is not Departure.DRAINED:
+            roster = set_state(roster, member.id, State.LEAVING, Departure.DRAINED)
+    return roster
+
+
+def _check_enough_left(roster: Roster, names: Collection[str], unfit: dict[int, str]) -> None:
+    staying = [m for m in roster.members.values() if m.name not in names and m.state is not State.LEAVING]
+    problems = {m.name: "is still joining" if m.state is State.JOINING else unfit.get(m.id) for m in staying}
+    fit_count = sum([problem is None for problem in problems.values()])
+    if fit_count >= roster.replicas:
+        return
+    text = f"without {', '.join(names)}, only {fit_count} nodes could keep the {roster.replicas} replicas"
+    causes = [f"{name} {problem}" for name, problem in problems.items() if problem is not None]
+    if len(staying) >= roster.replicas:
+        raise ChangeRefused(f"{text} ({', '.join(causes)}): try again when that is over, or add a node")
+    fewer = f", or lower the replicas with `warren replicas {len(staying)}`" if staying else ""
+    raise ChangeRefused(f"{text}: add a node first{fewer}")
+
+
+def undrain(roster: Roster, name: str) -> Roster:
+    """Cancel the drain of a member. If the node was removed already, let it join again."""
+    member = roster.named(name)
+    if member is not None:
+        return set_state(roster, member.id, State.ACTIVE) if member.departure is Departure.DRAINED else roster
+    if not any(tombstone.name == name for tombstone in roster.tombstones):
+        raise UnknownMember(name)
+    tombstones = [replace(each, may_rejoin=True) if each.name == name else each for each in roster.tombstones]
+    return replace(roster, tombstones=tuple(tombstones))
+
+
+def set_replicas(roster: Roster, replicas: int) -> Roster:
+    """Set how many voters each shard should have. While the cluster has fewer nodes, all of them vote."""
+    if not 1 <= replicas <= REPLICAS_MAX:
+        raise ChangeRefused(f"replicas must be 1 to {REPLICAS_MAX}, not {replicas}")
+    return replace(roster, replicas=replicas)
+
+
+def set_state(roster: Roster, node: int, state: State, departure: Departure | None = None) -> Roster:
+    member = replace(roster.members[node], state=state, since=roster.revision + 1, departure=departure)
+    return roster.with_member(member)
+
+
+def remove(roster: Roster, node: int, departure: Departure) -> Roster:
+    """Replace a member by its tombstone. No placement may name it."""
+    tombstone = Tombstone(node, roster.members[node].name, departure, may_rejoin=departure is Departure.DEAD)
+    members = {each: member for each, member in roster.members.items() if each != node}
+    return replace(roster, members=members, tombstones=(*roster.tombstones, tombstone)[-TOMBSTONES_MAX:])

@@ -1,0 +1,91 @@
+"""Roster requests: any node changes the roster by compare-and-swap.
+
+A node applies its change to the newest roster that it has, and sends the result to the metadata leader. The leader
+proposes it only if it directly follows the leader's own. The node repeats this until the change changes nothing any
+more, so a lost message, a new leader or a concurrent change need no handling of their own.
+"""
+
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+
+from cluster.membership.roster_changes import ChangeRefused
+from cluster.replication import version
+from cluster.replication.envelope import Envelope, RosterProposal
+from cluster.replication.group import Group
+from cluster.roster import Roster
+
+RESEND_MS = 500
+
+Change = Callable[[Roster], Roster]
+"""See roster_changes.py. It may raise ChangeRefused."""
+Outcome = Roster | ChangeRefused
+"""A committed roster that has the change, or why there is none."""
+
+
+@dataclass(slots=True, eq=False)
+class RosterRequest:
+    change: Change
+    on_done: Callable[[Outcome], None]
+    sent: tuple[int, int, int] = (
+        -1,
+        0,
+        0,
+    )  # the revision that it was last based on, to which leader, and when
+
+
+class RosterRequests:
+    """The requests of this node and, if it leads the metadata, the proposals of all."""
+
+    def __init__(self, metadata: Group, envelope: Callable[[int], Envelope]) -> None:
+        self._metadata = metadata
+        self._envelope = envelope
+        self._pending: list[RosterRequest] = []
+
+    @property
+    def is_enabled(self) -> bool:
+        """Whether every node runs a release that knows rosters. Until then requests wait."""
+        return self._metadata.machine.version >= version.ROSTER
+
+    def submit(self, change: Change, on_done: Callable[[Outcome], None]) -> RosterRequest:
+        """`on_done` is called once, from a later tick, unless the request is cancelled."""
+        request = RosterRequest(change, on_done)
+        self._pending.append(request)
+        return request
+
+    def cancel(self, request: RosterRequest) -> None:
+        """Stop repeating a request. It may still take effect."""
+        if request in self._pending:
+            self._pending.remove(request)
+
+    def tick(self, roster: Roster, now_ms: int) -> None:
+        for request in list(self._pending):
+            outcome = self._try(request, roster, now_ms)
+            if outcome is not None:
+                self._pending.remove(request)
+                request.on_done(outcome)
+
+    def _try(self, request: RosterRequest, roster: Roster, now_ms: int) -> Outcome | None:
+        try:
+            changed = request.change(roster)
+        except ChangeRefused as refusal:
+            return refusal
+        if changed == roster:
+            return roster
+        leader = self._metadata.raft.leader
+        is_due = request.sent[:2] != (roster.revision, leader) or now_ms - request.sent[2] >= RESEND_MS
+        if leader and is_due and self.is_enabled:
+            request.sent = (roster.revision, leader, now_ms)
+            proposal = replace(changed, revision=roster.revision + 1)
+            if leader == self._metadata.node:
+                self.propose(proposal)
+            else:
+                self._envelope(leader).rare.append(RosterProposal(proposal.encode()))
+        return None
+
+    def receive(self, _node: int, proposal: RosterProposal) -> None:
+        self.propose(Roster.decode(proposal.roster))
+
+    def propose(self, roster: Roster) -> None:
+        """As the metadata leader, propose a roster if it is the next one."""
+        if roster.revision == self._metadata.register.revision + 1:
+            self._metadata.propose_roster(roster)

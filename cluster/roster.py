@@ -1,0 +1,205 @@
+"""The roster: which nodes belong to the cluster, and which of them should vote in and lead each group.
+
+A roster is an immutable value. Each change makes a new one with a higher revision, which the metadata group commits
+as a whole (replication/roster_register.py). Only committed rosters leave that group, so a node may adopt a newer one
+from anywhere: from its log, its data directory, or a peer.
+"""
+
+import json
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass, fields, replace
+from enum import StrEnum
+from typing import Any, NamedTuple, Self, TypeVar
+
+NODE_ID_MAX = 0xFFFF
+"""Batches name their origin in 16 bits."""
+GENERATION_SHIFT = 32
+"""The high bits of a revision count recoveries. So a recovered roster is newer than any that lost nodes can commit."""
+REVISION_MAX = (1 << 63) - 1
+
+T = TypeVar("T")
+
+
+class State(StrEnum):
+    """joining -> active <-> leaving -> removed. A removed member is a `Tombstone`."""
+
+    JOINING = "joining"  # it copies the data, and has never voted
+    ACTIVE = "active"
+    LEAVING = "leaving"  # its votes, leaderships and clients move away
+
+
+class Departure(StrEnum):
+    """Why a member leaves."""
+
+    DRAINED = "drained"  # an operator asked for it
+    DEAD = "dead"  # it was silent for too long
+    LOST = "lost"  # a recovery went on without it
+
+
+@dataclass(slots=True, frozen=True)
+class Profile:
+    """What a node says about itself. All of it may change.
+
+    Args:
+        address: host:port at which the others reach it.
+        host, zone: its failure domains; empty if unknown.
+        store: identity of its store, which tells two processes of one name apart.
+    """
+
+    name: str
+    address: str = ""
+    host: str = ""
+    zone: str = ""
+    store: str = ""
+
+
+@dataclass(slots=True, frozen=True)
+class Member:
+    """Args: since: the revision at which it entered its state. departure: set while it is leaving."""
+
+    id: int
+    profile: Profile
+    state: State = State.ACTIVE
+    since: int = 0
+    departure: Departure | None = None
+
+    @property
+    def name(self) -> str:
+        return self.profile.name
+
+
+@dataclass(slots=True, frozen=True)
+class Tombstone:
+    """A removed member. Unless it `may_rejoin`, a node that returns with its data directory stays outside."""
+
+    id: int
+    name: str
+    departure: Departure
+    may_rejoin: bool
+
+
+class Placement(NamedTuple):
+    """The wanted voters of a group, ascending, and its wanted leader. All other members are learners."""
+
+    voters: tuple[int, ...]
+    leader: int
+
+
+@dataclass(slots=True, frozen=True)
+class Formation:
+    """How the cluster was bootstrapped. It never changes: each group's log begins with the configuration it implies.
+
+    Args:
+        founders: their names then, in the order of their ids 1, 2, 3 ...
+    """
+
+    founders: tuple[str, ...]
+    shards: int
+    replicas: int
+
+
+@dataclass(slots=True, frozen=True)
+class Roster:
+    """The members of a cluster at one revision. At revision 0 each node derives it from its settings.
+
+    Args:
+        replicas: how many voters each shard should have.
+        next_id: of the next node that joins. Ids are never used again.
+        members: by id, ascending.
+        placements: by group.
+        tombstones: the members that were removed last, oldest first.
+    """
+
+    revision: int
+    formation: Formation
+    replicas: int
+    next_id: int
+    members: Mapping[int, Member]
+    placements: tuple[Placement, ...]
+    tombstones: tuple[Tombstone, ...] = ()
+
+    @property
+    def generation(self) -> int:
+        return self.revision >> GENERATION_SHIFT
+
+    def named(self, name: str) -> Member | None:
+        return next((member for member in self.members.values() if member.name == name), None)
+
+    def ids(self, state: State) -> list[int]:
+        return [node for node, member in self.members.items() if member.state is state]
+
+    def has_removed(self, node: int) -> bool:
+        """False for an id that a newer roster may have given out."""
+        return node < self.next_id and node not in self.members
+
+    def tombstone(self, node: int) -> Tombstone | None:
+        return next((each for each in self.tombstones if each.id == node), None)
+
+    def with_member(self, member: Member) -> Self:
+        """The same revision, with a member added or replaced."""
+        return replace(self, members=dict(sorted({**self.members, member.id: member}.items())))
+
+    def encode(self) -> bytes:
+        document = asdict(replace(self, members={}))
+        document["members"] = [asdict(member) for member in self.members.values()]
+        return json.dumps(document, separators=(",", ":")).encode()
+
+    @classmethod
+    def decode(cls, data: bytes) -> "Roster":
+        """Read what `encode` made, and skip the fields of a later release. Raises ValueError."""
+        try:
+            roster = _read_roster(json.loads(data))
+        except (KeyError, TypeError, AttributeError, RecursionError) as error:
+            raise ValueError(f"a malformed roster: {error!r}") from error
+        if not roster._is_consistent():
+            raise ValueError("a roster that contradicts itself")
+        return roster
+
+    def _is_consistent(self) -> bool:
+        return (
+            0 <= self.revision <= REVISION_MAX
+            and self.replicas > 0
+            and all(0 < node < self.next_id <= NODE_ID_MAX + 1 for node in self.members)
+            and len(self.placements) == self.formation.shards + 1
+            and all(
+                leader in voters and self.members.keys() >= set(voters) for voters, leader in self.placements
+            )
+        )
+
+
+def _read_roster(document: Any) -> Roster:
+    formation = document["formation"]
+    members = sorted(map(_read_member, document["members"]), key=lambda member: member.id)
+    return Roster(
+        _typed(document["revision"], int),
+        Formation(
+            tuple([_typed(name, str) for name in formation["founders"]]),
+            _typed(formation["shards"], int),
+            _typed(formation["replicas"], int),
+        ),
+        _typed(document["replicas"], int),
+        _typed(document["next_id"], int),
+        {member.id: member for member in members},
+        tuple([Placement(tuple(voters), leader) for voters, leader in document["placements"]]),
+        tuple(map(_read_tombstone, document["tombstones"])),
+    )
+
+
+def _read_member(item: Any) -> Member:
+    profile = Profile(*[_typed(item["profile"][each.name], str) for each in fields(Profile)])
+    departure = item["departure"] and Departure(item["departure"])
+    return Member(
+        _typed(item["id"], int), profile, State(item["state"]), _typed(item["since"], int), departure
+    )
+
+
+def _read_tombstone(item: Any) -> Tombstone:
+    return Tombstone(
+        _typed(item["id"], int), _typed(item["name"], str), Departure(item["departure"]), item["may_rejoin"]
+    )
+
+
+def _typed(value: object, kind: type[T]) -> T:
+    if not isinstance(value, kind):
+        raise TypeError(f"{kind.__name__} expected")
+    return value

@@ -1,0 +1,31 @@
+"""Moves the clients off a node that is being drained."""
+
+from itertools import islice
+
+from cluster.host import Host
+from cluster.raft.membership import is_voter
+from cluster.roster import Departure
+from node.session.frontend import Frontend
+
+DRAINED = "the node leaves its cluster; connect to another node"
+CLOSES_MAX = 50
+"""Connections that one tick closes, so that the other nodes get a thousand logins a second at most."""
+
+
+def drain_clients(host: Host, frontend: Frontend) -> None:
+    """Close the clients once the node has no vote left, so a drain that waits or is cancelled disturbs none.
+
+    The node reports itself drained when the groups have applied the last acks of these clients.
+    """
+    member = host.membership.member
+    is_closing = (member is None or member.departure is Departure.DRAINED) and not any(
+        is_voter(group.raft.configuration, host.node) for group in host.groups.values()
+    )
+    frontend.is_draining, host.is_drained = is_closing, False
+    if not is_closing:
+        return
+    clients = [session for session in frontend.sessions() if not session.is_internal]
+    for session in islice((each for each in clients if not each.ended), CLOSES_MAX):
+        frontend.close(session.conn, DRAINED)
+    streams = [group.stream for group in host.groups.values()]
+    host.is_drained = not clients and all(stream.applied == stream.submitted for stream in streams)
