@@ -20,6 +20,14 @@ class Address(NamedTuple):
         """Format as the user writes it, with brackets around an IPv6 address."""
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
 
+    @property
+    def is_wildcard(self) -> bool:
+        """Whether a listener at this address accepts connections on all interfaces."""
+        try:
+            return ipaddress.ip_address(self.host).is_unspecified
+        except ValueError:
+            return False
+
 
 class Member(NamedTuple):
     """One node of the cluster as the configuration lists it."""
@@ -40,6 +48,12 @@ def parse_address(value: object) -> Address:
     if not host or not port.isascii() or not port.isdigit() or not 0 < int(port) < 65536:
         raise ValueError(f"{text!r} is not host:port")
     return Address(host, int(port))
+
+
+def parse_addresses(value: object) -> tuple[Address, ...]:
+    """Read `host:port,host:port`, or a list of such items. Raises ValueError with the reason."""
+    items = value if isinstance(value, list | tuple) else str(value).split(",")
+    return tuple(dict.fromkeys(parse_address(item) for item in items if str(item).strip()))
 
 
 def parse_networks(value: object) -> tuple[Network, ...]:

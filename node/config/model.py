@@ -5,6 +5,7 @@ the names; sizes also take `64MiB`. Nothing on a message's path reads it: `node.
 """
 
 import json
+import socket
 from collections.abc import Collection
 from pathlib import Path
 from typing import Annotated, Literal
@@ -12,7 +13,16 @@ from typing import Annotated, Literal
 from pydantic import BeforeValidator, Field, PrivateAttr, ValidationInfo, field_validator, model_validator
 from pydantic_settings import BaseSettings, NoDecode, PydanticBaseSettingsSource, SettingsConfigDict
 
-from node.config.addresses import NAME, Address, Member, Network, parse_address, parse_networks, parse_peers
+from node.config.addresses import (
+    NAME,
+    Address,
+    Member,
+    Network,
+    parse_address,
+    parse_addresses,
+    parse_networks,
+    parse_peers,
+)
 from node.config.sizes import parse_loose_size
 
 ENV_PREFIX = "WARREN_"
@@ -43,6 +53,7 @@ def _parse_table(value: object) -> object:
 
 AddressField = Annotated[Address, NoDecode, BeforeValidator(parse_address)]
 OptionalAddressField = Annotated[Address | None, NoDecode, BeforeValidator(_parse_optional)]
+AddressesField = Annotated[tuple[Address, ...], NoDecode, BeforeValidator(parse_addresses)]
 FileField = Annotated[Path | None, BeforeValidator(lambda value: value or None)]
 PeersField = Annotated[tuple[Member, ...], NoDecode, BeforeValidator(parse_peers)]
 NamesField = Annotated[tuple[str, ...], NoDecode, BeforeValidator(_split)]
@@ -58,7 +69,10 @@ class Config(BaseSettings):
         env_prefix=ENV_PREFIX, extra="forbid", frozen=True, validate_default=True
     )
 
-    name: str = Field("n1", description="name of this node; no other node may have it, and it never changes")
+    name: str = Field("n1", description="name of this node; no other node may have it")
+    former_name: str = Field(
+        "", description="to rename this node: the name that its data directory has so far"
+    )
     cluster_name: str = Field(
         "warren", description="name of the cluster; it is the same on each node and never changes"
     )
@@ -82,7 +96,25 @@ class Config(BaseSettings):
     )
     peers: PeersField = Field(
         (),
-        description="all nodes, each with the address at which the others reach it: n1=host:port,n2=host:port,...",
+        description="nodes that bootstrap a new cluster together, unless one of them has a cluster to join: "
+        "n1=host:port,n2=host:port,...",
+    )
+    seeds: AddressesField = Field(
+        (),
+        description="nodes of a running cluster that this node joins: host:port,...; "
+        "a DNS name stands for all its addresses",
+    )
+    advertise: OptionalAddressField = Field(
+        None,
+        description="address at which the other nodes reach this one, host:port; else as in peers or cluster",
+    )
+    host: str = Field(
+        "",
+        max_length=253,
+        description="machine on which this node runs; replicas spread over hosts; empty: the host name",
+    )
+    zone: str = Field(
+        "", max_length=253, description="availability zone of this node; replicas spread over zones"
     )
     cluster_secret: str = Field(
         "",
@@ -137,7 +169,15 @@ class Config(BaseSettings):
         3,
         ge=1,
         le=7,
-        description="number of nodes that vote in each shard; fixed at the first start of the cluster",
+        description="number of nodes that vote in each shard of a new cluster; `warren replicas` changes it later",
+    )
+    dead_node_timeout_s: int = Field(
+        600,
+        ge=0,
+        description="seconds of silence after which a node is removed, if others can take its replicas; 0: never",
+    )
+    copy_bytes_per_s_max: SizeField = Field(
+        64 << 20, ge=64 << 10, description="rate limit of the snapshots that this node sends to other nodes"
     )
 
     default_user: str = Field("guest", min_length=1, description="first user of a new cluster")
@@ -279,6 +319,20 @@ class Config(BaseSettings):
             raise ValueError(f"{value!r} is not a name of up to 63 letters, digits, '-', '_' and '.'")
         return value
 
+    @field_validator("host", "zone")
+    @classmethod
+    def _check_label(cls, value: str) -> str:
+        if not value.isprintable():
+            raise ValueError(f"{value!r} has a control character")
+        return value.strip()
+
+    @field_validator("advertise")
+    @classmethod
+    def _check_advertised(cls, value: Address | None) -> Address | None:
+        if value is not None and value.is_wildcard:
+            raise ValueError(f"no node can connect to {value}: give a name or an IP address of this machine")
+        return value
+
     @field_validator("*", mode="before")
     @classmethod
     def _reject_bool_as_number(cls, value: object, info: ValidationInfo) -> object:
@@ -306,7 +360,7 @@ class Config(BaseSettings):
             raise ValueError("election_timeout_ms: must be at least 3 times raft_heartbeat_ms")
         self._check_tls()
         self._check_oauth()
-        if len(self.peers) > 1 and not self.cluster_secret:
+        if (len(self.peers) > 1 or self.seeds) and not self.cluster_secret:
             raise ValueError(
                 "cluster_secret: a cluster of several nodes needs a secret: make one with `openssl rand -hex 32` "
                 f"and give it to every node, as {ENV_PREFIX}CLUSTER_SECRET or in a file that "
@@ -354,6 +408,10 @@ class Config(BaseSettings):
     def former_cluster_secret(self) -> str:
         """What earlier releases read from cluster_secret_file, if that is not cluster_secret; else empty."""
         return self._former_cluster_secret
+
+    @property
+    def host_label(self) -> str:
+        return self.host or socket.gethostname()
 
     @property
     def members(self) -> tuple[Member, ...]:

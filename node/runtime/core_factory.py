@@ -31,6 +31,7 @@ def make_core(config: Config, store: LogStore, boot: int, marks: Mapping[int, in
         election_ticks=max(2, config.election_timeout_ms // TICK_MS),
         heartbeat_ticks=max(1, config.raft_heartbeat_ms // TICK_MS),
         silent_ms_max=config.session_grace_ms,
+        dead_node_ms=config.dead_node_timeout_s * 1000,
         marks=dict(marks),
         version=NEWEST,
     )
