@@ -180,7 +180,7 @@ def _read_roster(document: Any) -> Roster:
         _typed(document["replicas"], int),
         _typed(document["next_id"], int),
         {member.id: member for member in members},
-        tuple([Placement(tuple(voters), leader) for voters, leader in document["placements"]]),
+        tuple([_read_placement(*item) for item in document["placements"]]),
         tuple(map(_read_tombstone, document["tombstones"])),
     )
 
@@ -191,6 +191,10 @@ def _read_member(item: Any) -> Member:
     return Member(
         _typed(item["id"], int), profile, State(item["state"]), _typed(item["since"], int), departure
     )
+
+
+def _read_placement(voters: Any, leader: Any) -> Placement:
+    return Placement(tuple([_typed(node, int) for node in voters]), _typed(leader, int))
 
 
 def _read_tombstone(item: Any) -> Tombstone:

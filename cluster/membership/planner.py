@@ -50,8 +50,11 @@ class _VoterPlanner:
         self._roster = roster
         self._active = roster.ids(State.ACTIVE)
         self._candidates = [node for node in self._active if node in available]
-        self._is_growing = any(node in available for node in roster.ids(State.JOINING))
+        # Two voters survive no failure. If a third is on its way, a group goes from one to three in one change.
+        is_growing = any(node in available for node in roster.ids(State.JOINING))
+        self._awaits_third = is_growing and len(self._active) == 2 and roster.replicas > 2
         self._voting = voting
+        self._crowdings: dict[frozenset[int], tuple[int, int]] = {}
         self._voters = [
             [node for node in placement.voters if self._keeps(gid, node)]
             for gid, placement in enumerate(roster.placements)
@@ -59,7 +62,7 @@ class _VoterPlanner:
         self._load = Counter([node for voters in self._voters for node in voters])
 
     def plan(self) -> list[list[int]]:
-        groups = range(len(self._voters))
+        groups = [gid for gid, voters in enumerate(self._voters) if not self._waits(gid, voters)]
         for gid in groups:
             self._resize(gid)
         while any([self._improve(gid) for gid in groups]):  # noqa: C419 - each group gets a step in each pass
@@ -70,13 +73,12 @@ class _VoterPlanner:
         """A vote that a node has not got yet does not wait for its return."""
         return node in self._candidates or (node in self._active and node in self._voting[gid])
 
+    def _waits(self, gid: int, voters: list[int]) -> bool:
+        return self._awaits_third and len(voters) == 1 and voters == list(self._voting[gid])
+
     def _count(self, gid: int) -> int:
-        wanted = self._roster.replicas
-        if gid == METADATA_GROUP:
-            wanted = self._metadata_voters()
-        count = max(1, min(wanted, len(self._active)))
-        # Two voters survive no failure. If a third is on its way, go from one to three in one change.
-        return 1 if count == 2 < wanted and self._is_growing and len(self._voting[gid]) == 1 else count
+        wanted = self._metadata_voters() if gid == METADATA_GROUP else self._roster.replicas
+        return max(1, min(wanted, len(self._active)))
 
     def _metadata_voters(self) -> int:
         """Five, but three if there are fewer nodes, or if only that survives a lost zone. Never below a shard's."""
@@ -100,7 +102,7 @@ class _VoterPlanner:
                 min(
                     spare,
                     key=lambda n: (
-                        crowding(roster, [*voters, n]),
+                        self._crowding([*voters, n]),
                         self._load[n],
                         n not in self._voting[gid],
                         n,
@@ -117,7 +119,7 @@ class _VoterPlanner:
         """Orders the voters of a group by how much it would miss them."""
         rest = [each for each in self._voters[gid] if each != node]
         is_leader = node == self._roster.placements[gid].leader
-        return node in self._candidates, crowding(self._roster, rest), -self._load[node], is_leader, -node
+        return node in self._candidates, self._crowding(rest), -self._load[node], is_leader, -node
 
     def _improve(self, gid: int) -> bool:
         """Make the best swap that spreads the group better, or as well and with more equal shares."""
@@ -125,7 +127,7 @@ class _VoterPlanner:
         leader = roster.placements[gid].leader
         swaps = [
             (
-                crowding(roster, [new, *(v for v in voters if v != old)]),
+                self._crowding([new, *(v for v in voters if v != old)]),
                 load[new] - load[old],
                 old == leader,
                 old,
@@ -136,11 +138,17 @@ class _VoterPlanner:
             for new in self._candidates
             if new not in voters
         ]
-        if not swaps or (best := min(swaps))[:2] >= (crowding(roster, voters), -1):
+        if not swaps or (best := min(swaps))[:2] >= (self._crowding(voters), -1):
             return False
         self._remove(voters, best[3])
         self._add(voters, best[4])
         return True
+
+    def _crowding(self, voters: list[int]) -> tuple[int, int]:
+        key = frozenset(voters)
+        if key not in self._crowdings:
+            self._crowdings[key] = crowding(self._roster, voters)
+        return self._crowdings[key]
 
     def _add(self, voters: list[int], node: int) -> None:
         voters.append(node)

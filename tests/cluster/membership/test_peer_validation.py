@@ -14,9 +14,12 @@ from cluster.replication.envelope import (
     Batch,
     Envelope,
     Expect,
+    Health,
+    HealthReport,
     PeerProtocolError,
     RepairReply,
     RepairRequest,
+    RosterProposal,
     SnapshotAccept,
     SnapshotOffer,
     SnapshotPart,
@@ -24,11 +27,13 @@ from cluster.replication.envelope import (
 )
 from cluster.replication.origin import BOOT_MAX, EPOCH_SHIFT, GONE, HEADER
 from cluster.replication.version import FIRST, encode
+from cluster.roster import NODE_ID_MAX
 from cluster.types import TRANSIENT_GROUP, Configuration, Entry, EntryKind, SnapshotMeta
 from tests.cluster.test_host import Cluster
 
 FAR = 1 << 50
-STRANGER_JOINS = encode_change(MembershipChange(((Operation.ADD_VOTER, 9),)))
+NO_NODE = NODE_ID_MAX + 1
+NO_NODE_JOINS = encode_change(MembershipChange(((Operation.ADD_VOTER, NO_NODE),)))
 
 
 class Peers:
@@ -84,11 +89,13 @@ MESSAGES: list[tuple[str, Callable[[Peers], rpc.RaftMessage]]] = [
     ("that nobody can apply", lambda p: p.append(p.entry(b"short"))),
     ("that nobody can apply", lambda p: p.append(p.entry(b"", kind=EntryKind.NOOP, ts=1 << 63))),
     ("that nobody can apply", lambda p: p.append(p.entry(b"question", kind=EntryKind.COMPARE))),
-    ("that nobody can apply", lambda p: p.append(p.entry(p.batch(9, 1)))),
+    ("that nobody can apply", lambda p: p.append(p.entry(p.batch(0, 1)))),
     ("that nobody can apply", lambda p: p.append(p.entry(p.batch(1, 1, b"odd")))),
     ("that nobody can apply", lambda p: p.append(p.entry(b"\xff" * 5, kind=EntryKind.MEMBERSHIP))),
-    ("that nobody can apply", lambda p: p.append(p.entry(STRANGER_JOINS, kind=EntryKind.MEMBERSHIP))),
-    ("that nobody can apply", lambda p: p.append(p.entry(GONE.pack(9, 1), kind=EntryKind.ORIGIN_GONE))),
+    ("that nobody can apply", lambda p: p.append(p.entry(NO_NODE_JOINS, kind=EntryKind.MEMBERSHIP))),
+    ("that nobody can apply", lambda p: p.append(p.entry(GONE.pack(0, 1), kind=EntryKind.ORIGIN_GONE))),
+    ("that nobody can apply", lambda p: p.append(p.entry(b"odd", kind=EntryKind.ROSTER))),
+    ("that nobody can apply", lambda p: p.append(p.entry(b"\xff" * 8, kind=EntryKind.ROSTER))),
     ("that nobody can apply", lambda p: p.append(p.entry(b"odd", kind=EntryKind.VERSION))),
     ("that nobody can apply", lambda p: p.append(p.entry(encode(FIRST + 1), kind=EntryKind.VERSION))),
 ]
@@ -141,7 +148,7 @@ def test_batch_is_taken_from_its_own_process_only(peers: Peers) -> None:
         (1, b"", "without a head"),
         (9, peers.batch(peers.member, boot), "there is no group 9"),
         (TRANSIENT_GROUP + peers.member, peers.batch(peers.member, boot), "for its own transient group"),
-        (TRANSIENT_GROUP + 9, peers.batch(peers.member, boot), "there is no group"),
+        (TRANSIENT_GROUP + NO_NODE, peers.batch(peers.member, boot), "there is no group"),
         (TRANSIENT_GROUP + peers.other, peers.batch(peers.other, boot), "from another process"),
         (TRANSIENT_GROUP + peers.leader, peers.batch(peers.leader, boot), "from another process"),
         (1, peers.batch(peers.other, boot), "from another process"),
@@ -155,6 +162,31 @@ def test_batch_is_taken_from_its_own_process_only(peers: Peers) -> None:
             host.receive(envelope)
 
 
+def test_what_concerns_a_node_of_a_newer_roster_is_dropped(peers: Peers) -> None:
+    """The sender may know a new member before this node does. That must neither end the link nor raise an alarm."""
+    host, boot = peers.host(peers.member), peers.cluster.world.nodes[peers.leader].boot
+    envelope = peers.message(peers.leader, peers.member)
+    envelope.batches = [Batch(TRANSIENT_GROUP + 9, peers.batch(peers.leader, boot))]
+    envelope.expects = [
+        Expect(TRANSIENT_GROUP + peers.leader, 0, 1, 1, (), 9),
+        Expect(TRANSIENT_GROUP + 9, 0, 1, 1, (), peers.member),
+    ]
+    envelope.rare = [
+        HealthReport(host.now_ms, (peers.member, peers.other, 9), Health(0), ((9, Health.LOW_ON_DISK),))
+    ]
+    host.receive(envelope)
+    assert 9 not in host.flush(host.now_ms).envelopes
+    assert host.failure_detector.shortages() == {}
+    assert host.failure_detector.suspected_ms(9) == 0
+
+
+def test_proposal_that_is_no_roster_is_invalid(peers: Peers) -> None:
+    envelope = peers.message(peers.member, peers.leader)
+    envelope.rare = [RosterProposal(b"[]")]
+    with pytest.raises(PeerProtocolError, match="malformed roster"):
+        peers.host(peers.leader).receive(envelope)
+
+
 def test_expect_of_what_was_never_sent_is_invalid(peers: Peers) -> None:
     """A transient group is spoken for by its owner alone."""
     host = peers.host(peers.member)
@@ -165,7 +197,7 @@ def test_expect_of_what_was_never_sent_is_invalid(peers: Peers) -> None:
         (Expect(TRANSIENT_GROUP + 9, 0, epoch, 1), "is not the transient group of node"),
         (Expect(TRANSIENT_GROUP + peers.leader, 0, epoch, 1 << 20), "had no batch"),
         (Expect(TRANSIENT_GROUP + peers.other, 0, epoch, 1 << 20, (), peers.member), "had no batch"),
-        (Expect(TRANSIENT_GROUP + peers.leader, 0, epoch, 1, (), 9), "passed on to node 9"),
+        (Expect(TRANSIENT_GROUP + peers.leader, 0, epoch, 1, (), NO_NODE), "passed on to node"),
     ):
         envelope = peers.message(peers.leader, peers.member)
         envelope.expects = [expect]
@@ -181,7 +213,7 @@ def test_snapshot_that_no_group_can_have_is_invalid(peers: Peers) -> None:
         (peers.state(index=FAR), "cannot have come to entry"),
         (peers.state(ts=1 << 63), "cannot have come to entry"),
         (peers.state(configuration=Configuration(())), "cannot have members"),
-        (peers.state(configuration=Configuration((1, 9))), "cannot have members"),
+        (peers.state(configuration=Configuration((1, NO_NODE))), "cannot have members"),
         (peers.state(machine_version=FIRST + 1), f"of the newer version {FIRST + 1}"),
     ]
     for meta, text in offers:

@@ -1,0 +1,132 @@
+"""The planner's aims, on chosen and on random rosters."""
+
+import random
+from collections import Counter
+from dataclasses import replace
+from itertools import combinations
+
+import pytest
+
+from cluster.membership.planner import crowding, plan
+from cluster.membership.roster_changes import admit, set_profile, set_replicas, set_state
+from cluster.roster import Departure, Profile, Roster, State
+from tests.rosters import roster_of
+
+SHARDS = 16
+
+
+def planned(roster: Roster, down: tuple[int, ...] = ()) -> Roster:
+    """The next roster of a cluster that has carried out this one."""
+    voting = {gid: placement.voters for gid, placement in enumerate(roster.placements)}
+    return replace(roster, placements=plan(roster, [n for n in roster.members if n not in down], voting))
+
+
+def grown(roster: Roster, state: State = State.ACTIVE, zone: str = "", host: str = "") -> Roster:
+    node = roster.next_id
+    return set_state(admit(roster, Profile(f"n{node}", host=host, zone=zone), ()), node, state)
+
+
+def in_zones(zones: str) -> Roster:
+    roster = roster_of(len(zones), SHARDS)
+    for node, zone in enumerate(zones, start=1):
+        roster = set_profile(roster, node, Profile(f"n{node}", host=f"h{node}", zone=zone))
+    return roster
+
+
+def moved_votes(before: Roster, after: Roster) -> int:
+    return sum(
+        len({*b.voters} - {*a.voters}) for a, b in zip(before.placements, after.placements, strict=True)
+    )
+
+
+def spread(counts: Counter[int], roster: Roster) -> int:
+    shares = [counts[node] for node in roster.ids(State.ACTIVE)]
+    return max(shares) - min(shares)
+
+
+@pytest.mark.parametrize("nodes", [1, 2, 3])
+def test_small_cluster_keeps_the_placement_of_its_bootstrap(nodes: int) -> None:
+    assert planned(roster_of(nodes, SHARDS)) == roster_of(nodes, SHARDS)
+
+
+@pytest.mark.parametrize("nodes", range(1, SHARDS + 1))
+def test_every_node_votes_and_leads_its_share(nodes: int) -> None:
+    one_by_one = roster_of(1, SHARDS)
+    while len(one_by_one.members) < nodes:
+        one_by_one = planned(grown(one_by_one))
+    for roster in (one_by_one, planned(roster_of(nodes, SHARDS))):
+        assert spread(Counter(node for each in roster.placements for node in each.voters), roster) <= 1
+        assert spread(Counter(each.leader for each in roster.placements[1:]), roster) <= 1
+
+
+def test_new_node_takes_only_its_share() -> None:
+    before = planned(roster_of(5, SHARDS))
+    after = planned(grown(before))
+    assert moved_votes(before, after) == (3 * SHARDS + 5) // 6
+
+
+def test_one_voter_becomes_three_in_one_change() -> None:
+    waiting = planned(grown(grown(roster_of(1, SHARDS)), State.JOINING))
+    assert {each.voters for each in waiting.placements} == {(1,)}
+    assert {each.voters for each in planned(waiting, down=(3,)).placements} == {(1, 2)}
+    assert {each.voters for each in planned(set_state(waiting, 3, State.ACTIVE)).placements} == {(1, 2, 3)}
+
+
+def test_node_that_is_down_neither_loses_nor_gains_votes() -> None:
+    roster = planned(roster_of(5, SHARDS))
+    assert planned(roster, down=(2,)) == roster
+    assert planned(grown(roster), down=(6,)).placements == roster.placements
+
+
+def test_vote_that_was_not_taken_yet_goes_to_another_node() -> None:
+    before = planned(roster_of(5, SHARDS))
+    wanted = planned(set_state(before, 1, State.LEAVING, Departure.DRAINED))
+    voting = {gid: placement.voters for gid, placement in enumerate(before.placements)}
+    for gid, placement in enumerate(plan(wanted, [1, 2, 3, 4], voting)):
+        assert 5 not in placement.voters or 5 in voting[gid]
+
+
+def test_leaving_node_keeps_its_votes_until_somebody_can_take_them() -> None:
+    roster = set_state(grown(roster_of(3, SHARDS)), 1, State.LEAVING, Departure.DRAINED)
+    waiting = planned(roster, down=(4,))
+    assert {each.voters for each in waiting.placements} == {(1, 2, 3)}
+    assert all(each.leader != 1 for each in waiting.placements)
+    assert {each.voters for each in planned(waiting).placements} == {(2, 3, 4)}
+
+
+@pytest.mark.parametrize("zones", ["abc", "aabc", "aabbc", "aaabc", "aabbcc", "aaaaaaabc", "aaabbbccc"])
+def test_no_zone_has_a_majority_of_any_group(zones: str) -> None:
+    roster = planned(in_zones(zones))
+    for placement in roster.placements:
+        assert 2 * max(Counter(zones[node - 1] for node in placement.voters).values()) < len(placement.voters)
+
+
+def test_five_replicas_on_five_nodes_and_back() -> None:
+    five = planned(set_replicas(roster_of(5, SHARDS), 5))
+    assert {each.voters for each in five.placements} == {(1, 2, 3, 4, 5)}
+    three = planned(set_replicas(five, 3))
+    assert [len(each.voters) for each in three.placements] == [5] + [3] * SHARDS
+
+
+@pytest.mark.parametrize("seed", range(40))
+def test_plan_is_as_well_spread_as_can_be_and_rests(seed: int) -> None:
+    rng = random.Random(seed)
+    roster = roster_of(1, rng.choice((1, 4, SHARDS)))
+    for _ in range(10):
+        active = roster.ids(State.ACTIVE)
+        if (draw := rng.random()) < 0.6:
+            host = rng.randrange(7)
+            roster = grown(roster, host=f"h{host}", zone=f"z{host % 3}")
+        elif draw < 0.8:
+            roster = set_replicas(roster, rng.randint(1, 5))
+        elif len(active) > 1:
+            roster = set_state(roster, rng.choice(active), State.LEAVING, Departure.DRAINED)
+        roster = planned(roster)
+        assert planned(roster) == roster
+        assert Roster.decode(roster.encode()) == roster
+        active = roster.ids(State.ACTIVE)
+        count = min(roster.replicas, len(active))
+        best = min(crowding(roster, voters) for voters in combinations(active, count))
+        for voters, _ in roster.placements[1:]:
+            assert len(voters) == count and {*voters} <= {*active}
+            assert crowding(roster, voters) == best
